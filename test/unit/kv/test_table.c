@@ -13,6 +13,7 @@
 #include "base/codec.h"
 #include "base/prng.h"
 #include "io/testing.h"
+#include "kv/hash.h"
 #include "kv/table.h"
 #include "lib/case.h"
 
@@ -462,6 +463,27 @@ TEST(kv_table, finds_every_key_while_it_grows)
     kv_table_stat(table, &stat);
     CHECK_INT(stat.keys, MANY);
     CHECK(stat.bytes < MANY * (uint64_t)(16 + 64)); /* Key, value, and 64 bytes a key. */
+    kv_table_destroy(table);
+    io_destroy(io);
+}
+
+/* A word of a key that makes one factor of the hash zero takes the other word out of it. Whoever
+ * could choose such a word without knowing the seed would fill any table with a hundred keys. */
+TEST(kv_table, takes_keys_that_were_chosen_to_collide)
+{
+    static const uint64_t words[] = {0, UINT64_MAX, KV_HASH_ONE, KV_HASH_TWO};
+    struct io *io = make_io();
+    struct kv_table *table = make_table(io, (uint64_t)4 << 20);
+
+    for (uint64_t number = 0; number < 8000; number++) {
+        uint64_t key[2] = {number, number};
+        key[number % 2] = words[number / 2 % 4];
+        const struct kv_change change = {.key = {(const uint8_t *)key, sizeof key}};
+        struct kv_entry *entry = NULL;
+        CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
+        kv_table_confirm(table, entry, (int64_t)number);
+    }
+
     kv_table_destroy(table);
     io_destroy(io);
 }
