@@ -42,12 +42,12 @@ static enum pyr_err check_topic(const struct cluster_meta *meta,
 
 /* Check @fact by itself, and put its rows into @index. */
 static enum pyr_err check_fact(const struct cluster_meta *meta,
-                               const struct kv_view *view,
+                               const struct kv_entry *entry,
                                struct kv_map *index,
                                struct pyr_error *reterr)
 {
-    ASSERT(view->version < meta->offset_end);
-    struct cluster_fact fact = fold_fact(view);
+    ASSERT(kv_entry_version(entry) < meta->offset_end);
+    struct cluster_fact fact = fold_fact(entry);
     struct cluster_topic topic;
     enum pyr_err err = PYR_OK;
     if (fact.kind == CLUSTER_KIND_TOPIC) {
@@ -88,12 +88,11 @@ enum pyr_err cluster_meta_check(const struct cluster_meta *meta, struct pyr_erro
 
     struct kv_map index;
     kv_map_init(&index, meta->io, meta->index.seed, meta->index.bytes_max);
-    struct kv_view view;
     enum pyr_err err = PYR_OK;
-    bool is_there = kv_map_seek(&meta->facts, (struct bytes){0}, &view);
-    while (is_there && err == PYR_OK) {
-        err = check_fact(meta, &view, &index, reterr);
-        is_there = kv_map_next(&meta->facts, &view);
+    const struct kv_entry *entry = kv_rows_after(&meta->facts, (struct bytes){0});
+    while (entry && err == PYR_OK) {
+        err = check_fact(meta, entry, &index, reterr);
+        entry = kv_rows_after(&meta->facts, kv_entry_key(entry));
     }
     if (err == PYR_OK) {
         err = check_alike(&index, &meta->index, reterr); /* META-2 */

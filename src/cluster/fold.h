@@ -7,10 +7,11 @@
 
 #include "cluster/meta.h"
 #include "kv/map.h"
+#include "kv/rows.h"
 
 struct cluster_meta {
     struct io *io;
-    struct kv_map facts; /* As they were written. */
+    struct kv_rows facts; /* As they were written. */
     struct kv_map index;
     int64_t offset_end;
     int64_t time_ms;
@@ -22,6 +23,6 @@ struct cluster_meta {
 };
 
 /** Decode an entry of @meta's facts: it was read once before. */
-struct cluster_fact fold_fact(const struct kv_view *view);
+struct cluster_fact fold_fact(const struct kv_entry *entry);
 
 #endif /* CLUSTER_FOLD_H */

@@ -19,14 +19,15 @@ static bool find(const struct cluster_meta *meta,
     wanted.is_retracted = true;
     struct cluster_record record;
     cluster_fact_write(&wanted, &record);
-    struct kv_view view;
-    if (!kv_map_get(&meta->facts, (struct bytes){record.key, record.key_bytes}, &view)) {
+    const struct kv_entry *entry =
+        kv_rows_get(&meta->facts, (struct bytes){record.key, record.key_bytes});
+    if (!entry) {
         return false;
     }
-    *ret_fact = fold_fact(&view);
+    *ret_fact = fold_fact(entry);
     ASSERT(ret_fact->kind == wanted.kind);
     if (ret_fact->kind == CLUSTER_KIND_TOPIC) {
-        ret_fact->as.topic.version = (uint64_t)view.version + 1;
+        ret_fact->as.topic.version = (uint64_t)kv_entry_version(entry) + 1;
     }
     return true;
 }
@@ -177,11 +178,12 @@ bool cluster_meta_node_next(const struct cluster_meta *meta, struct cluster_node
                                       .as.node.id = node->id.value > 0 ? node->id : first};
     struct cluster_record record;
     cluster_fact_write(&last, &record);
-    struct kv_view view;
-    if (!kv_map_after(&meta->facts, (struct bytes){record.key, record.key_bytes}, &view)) {
+    const struct kv_entry *entry =
+        kv_rows_after(&meta->facts, (struct bytes){record.key, record.key_bytes});
+    if (!entry) {
         return false;
     }
-    const struct cluster_fact next = fold_fact(&view);
+    const struct cluster_fact next = fold_fact(entry);
     if (next.kind == CLUSTER_KIND_NODE) {
         *node = next.as.node;
     }

@@ -31,7 +31,7 @@ enum pyr_err cluster_meta_create(struct io *io,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the metadata's changes");
     }
     meta->io = io;
-    kv_map_init(&meta->facts, io, seed, CLUSTER_META_BYTES_MAX / 2);
+    kv_rows_init(&meta->facts, io, seed, CLUSTER_META_BYTES_MAX / 2);
     kv_map_init(&meta->index, io, seed, CLUSTER_META_BYTES_MAX / 2);
     *ret_meta = meta;
     return PYR_OK;
@@ -42,16 +42,16 @@ void cluster_meta_destroy(struct cluster_meta *meta)
     if (!meta) {
         return;
     }
-    kv_map_clear(&meta->facts);
+    kv_rows_clear(&meta->facts);
     kv_map_clear(&meta->index);
     io_free(meta->io, meta->changes);
     io_free(meta->io, meta);
 }
 
-struct cluster_fact fold_fact(const struct kv_view *view)
+struct cluster_fact fold_fact(const struct kv_entry *entry)
 {
     struct cluster_fact fact;
-    enum pyr_err err = cluster_fact_read(view->key, view->value, &fact, NULL);
+    enum pyr_err err = cluster_fact_read(kv_entry_key(entry), kv_entry_value(entry), &fact, NULL);
     ASSERT(err == PYR_OK);
     ASSERT(!fact.is_retracted);
     return fact;
@@ -104,20 +104,6 @@ static void count(struct cluster_meta *meta, const struct cluster_fact *fact, in
     }
 }
 
-/* Take the fact under @key, if there is one, out of everything. */
-static void take_back(struct cluster_meta *meta, struct bytes key)
-{
-    ASSERT(key.count > 0);
-    struct kv_view view;
-    if (!kv_map_get(&meta->facts, key, &view)) {
-        return;
-    }
-    struct cluster_fact fact = fold_fact(&view);
-    index_delete(&meta->index, &fact);
-    count(meta, &fact, -1);
-    (void)kv_map_delete(&meta->facts, key); /* It was found just now. */
-}
-
 /* Note that @fact changed, unless it is a request's, which nobody waits for in this way. */
 static void note_change(struct cluster_meta *meta, const struct cluster_fact *fact)
 {
@@ -138,22 +124,6 @@ static void note_change(struct cluster_meta *meta, const struct cluster_fact *fa
     meta->changes_end++;
 }
 
-/* Forget the oldest requests of a log in which nobody ever took any back. */
-static void forget_requests(struct cluster_meta *meta)
-{
-    while (meta->counts.requests > 2 * CLUSTER_REQUESTS_MAX) {
-        struct cluster_request request = {0};
-        bool is_there = cluster_meta_request_next(meta, &request);
-        ASSERT(is_there);
-        struct cluster_fact fact = {.kind = CLUSTER_KIND_REQUEST,
-                                    .is_retracted = true,
-                                    .as.request = request};
-        struct cluster_record record;
-        cluster_fact_write(&fact, &record);
-        take_back(meta, (struct bytes){record.key, record.key_bytes});
-    }
-}
-
 /* Let @fact, of @key and @value, take the place of what is there. */
 static enum pyr_err replace(struct cluster_meta *meta,
                             const struct cluster_fact *fact,
@@ -162,26 +132,46 @@ static enum pyr_err replace(struct cluster_meta *meta,
                             struct pyr_error *reterr)
 {
     ASSERT(!meta->has_failed);
-    struct kv_view before;
-    bool is_known = kv_map_get(&meta->facts, key, &before) && !fact->is_retracted &&
-                    bytes_equal(before.value, value);
-    if (is_known) { /* It was carried to the log's end, see partition/carry.h. */
-        return kv_map_put(&meta->facts, key, value, meta->offset_end, reterr);
+    const struct kv_change change = {.key = key, .value = value, .is_deletion = fact->is_retracted};
+    const struct kv_entry *entry = kv_rows_get(&meta->facts, key);
+    const struct cluster_fact before = entry ? fold_fact(entry) : (struct cluster_fact){0};
+    /* It was carried to the log's end, see partition/carry.h. */
+    bool is_known = entry && !fact->is_retracted && bytes_equal(kv_entry_value(entry), value);
+    enum pyr_err err = kv_rows_apply(&meta->facts, &change, meta->offset_end, reterr);
+    if (err != PYR_OK || is_known) {
+        return err;
     }
-    take_back(meta, key);
+    if (before.kind != CLUSTER_KIND_NONE) {
+        index_delete(&meta->index, &before);
+        count(meta, &before, -1);
+    }
     if (!fact->is_retracted) {
-        enum pyr_err err = kv_map_put(&meta->facts, key, value, meta->offset_end, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
         count(meta, fact, 1);
         err = index_put(&meta->index, fact, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
     }
-    note_change(meta, fact);
-    return PYR_OK;
+    if (err == PYR_OK) {
+        note_change(meta, fact);
+    }
+    return err;
+}
+
+/* Forget the oldest requests of a log in which nobody ever took any back. */
+static enum pyr_err forget_requests(struct cluster_meta *meta, struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    while (err == PYR_OK && meta->counts.requests > 2 * CLUSTER_REQUESTS_MAX) {
+        struct cluster_request request = {0};
+        bool is_there = cluster_meta_request_next(meta, &request);
+        ASSERT(is_there);
+        struct cluster_fact fact = {.kind = CLUSTER_KIND_REQUEST,
+                                    .is_retracted = true,
+                                    .as.request = request};
+        struct cluster_record record;
+        cluster_fact_write(&fact, &record);
+        err = replace(meta, &fact, (struct bytes){record.key, record.key_bytes}, (struct bytes){0},
+                      reterr);
+    }
+    return err;
 }
 
 enum pyr_err cluster_meta_apply(struct cluster_meta *meta,
@@ -204,6 +194,9 @@ enum pyr_err cluster_meta_apply(struct cluster_meta *meta,
         meta->offset_end = offset;
         err = replace(meta, &fact, key, value, reterr);
     }
+    if (err == PYR_OK) {
+        err = forget_requests(meta, reterr);
+    }
     if (err != PYR_OK) {
         meta->has_failed = true;
         err_wrap(reterr, "metadata at offset %" PRId64, offset);
@@ -211,7 +204,6 @@ enum pyr_err cluster_meta_apply(struct cluster_meta *meta,
     }
     meta->offset_end = offset + 1;
     meta->time_ms = time_ms > meta->time_ms ? time_ms : meta->time_ms;
-    forget_requests(meta);
     return PYR_OK;
 }
 
@@ -242,7 +234,7 @@ void cluster_meta_restart(struct cluster_meta *meta, int64_t offset)
     ASSERT(offset >= meta->offset_end);
 
     if (!MUTANT(fold_kept_at_restart)) {
-        kv_map_clear(&meta->facts);
+        kv_rows_clear(&meta->facts);
         kv_map_clear(&meta->index);
         memset(meta->loads, 0, sizeof meta->loads);
         meta->counts = (struct cluster_counts){0};

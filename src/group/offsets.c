@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * group/offsets - three maps: the offsets as they were written, the groups, and the groups by age.
+ * group/offsets - a table of the offsets as they were written, and two maps of their groups.
  *
  *     rows      1, group, 0, topic id, partition   ->  version, offset, metadata
  *               2, group                           ->  its members, as group_record.c has them
@@ -18,6 +18,7 @@
 #include "base/codec.h"
 #include "group/group_record.h"
 #include "kv/replay.h"
+#include "kv/rows.h"
 #include "record/partitioner.h"
 
 enum {
@@ -37,7 +38,7 @@ enum {
 
 struct offsets {
     struct io *io;
-    struct kv_map rows;
+    struct kv_rows rows;
     struct kv_map groups;
     struct kv_map idle;
     int64_t offset_end;
@@ -167,7 +168,7 @@ enum pyr_err offsets_create(struct io *io,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the offsets of groups");
     }
     offsets->io = io;
-    kv_map_init(&offsets->rows, io, seed, MAP_BYTES_MAX);
+    kv_rows_init(&offsets->rows, io, seed, MAP_BYTES_MAX);
     kv_map_init(&offsets->groups, io, seed, MAP_BYTES_MAX);
     kv_map_init(&offsets->idle, io, seed, MAP_BYTES_MAX);
     *ret_offsets = offsets;
@@ -177,7 +178,7 @@ enum pyr_err offsets_create(struct io *io,
 void offsets_destroy(struct offsets *offsets)
 {
     if (offsets) {
-        kv_map_clear(&offsets->rows);
+        kv_rows_clear(&offsets->rows);
         kv_map_clear(&offsets->groups);
         kv_map_clear(&offsets->idle);
         io_free(offsets->io, offsets);
@@ -238,20 +239,17 @@ static enum pyr_err apply(struct offsets *offsets,
     struct bytes group = group_of(record->key);
     struct group_state before = find_group(offsets, group);
     struct group_state after = before;
-    struct kv_view view;
-    bool is_there = kv_map_get(&offsets->rows, record->key, &view);
-    if (record_is_null(record->value)) {
-        if (!is_there) {
-            return PYR_OK;
-        }
-        after.rows--;
-        (void)kv_map_delete(&offsets->rows, record->key); /* It was found just now. */
-        return set_group(offsets, group, before, after, reterr);
-    }
-    enum pyr_err err =
-        kv_map_put(&offsets->rows, record->key, record->value, record->offset, reterr);
-    if (err != PYR_OK) {
+    const struct kv_change change = {.key = record->key,
+                                     .value = record->value,
+                                     .is_deletion = record_is_null(record->value)};
+    bool is_there = kv_rows_get(&offsets->rows, record->key) != NULL;
+    enum pyr_err err = kv_rows_apply(&offsets->rows, &change, record->offset, reterr);
+    if (err != PYR_OK || (change.is_deletion && !is_there)) {
         return err;
+    }
+    if (change.is_deletion) {
+        after.rows--;
+        return set_group(offsets, group, before, after, reterr);
     }
     after.rows += !is_there;
     after.time_ms = record->timestamp > before.time_ms ? record->timestamp : before.time_ms;
@@ -289,7 +287,7 @@ void offsets_restart(struct offsets *offsets, int64_t offset)
     ASSERT(offset >= offsets->offset_end);
     ASSERT(offsets->io);
 
-    kv_map_clear(&offsets->rows);
+    kv_rows_clear(&offsets->rows);
     kv_map_clear(&offsets->groups);
     kv_map_clear(&offsets->idle);
     offsets->offset_end = offset;
@@ -308,47 +306,48 @@ uint32_t offsets_groups(const struct offsets *offsets)
     return (uint32_t)offsets->groups.count;
 }
 
-/* Fill @ret_row from @view. */
-static void read_row(const struct kv_view *view, struct group_offset *ret_row)
+/* Fill @ret_row from @entry. */
+static void read_row(const struct kv_entry *entry, struct group_offset *ret_row)
 {
-    const uint8_t *tail = view->key.data + view->key.count - ROW_TAIL_BYTES + 1;
-    ASSERT(view->value.count >= ROW_VALUE_BYTES_MIN);
+    const struct bytes key = kv_entry_key(entry);
+    const struct bytes value = kv_entry_value(entry);
+    const uint8_t *tail = key.data + key.count - ROW_TAIL_BYTES + 1;
+    ASSERT(value.count >= ROW_VALUE_BYTES_MIN);
     memcpy(ret_row->topic.value, tail, TOPIC_ID_BYTES);
     ret_row->partition = (int32_t)get_be32(tail + TOPIC_ID_BYTES);
-    ret_row->offset = (int64_t)get_le64(view->value.data + 1);
-    ret_row->metadata = (struct bytes){.data = view->value.data + ROW_VALUE_BYTES_MIN,
-                                       .count = view->value.count - ROW_VALUE_BYTES_MIN};
+    ret_row->offset = (int64_t)get_le64(value.data + 1);
+    ret_row->metadata = (struct bytes){.data = value.data + ROW_VALUE_BYTES_MIN,
+                                       .count = value.count - ROW_VALUE_BYTES_MIN};
 }
 
 bool offsets_find(const struct offsets *offsets, struct bytes group, struct group_offset *row)
 {
     ASSERT(row);
-    struct kv_view view;
     if (!is_group_name(group)) {
         return false;
     }
     struct row_key key = make_key(group, row);
-    if (!kv_map_get(&offsets->rows, key_bytes(&key), &view)) {
+    const struct kv_entry *entry = kv_rows_get(&offsets->rows, key_bytes(&key));
+    if (!entry) {
         return false;
     }
-    read_row(&view, row);
+    read_row(entry, row);
     return true;
 }
 
 bool offsets_next(const struct offsets *offsets, struct bytes group, struct group_offset *row)
 {
     ASSERT(row->partition >= -1);
-    struct kv_view view;
     if (!is_group_name(group)) {
         return false;
     }
     struct row_key prefix = make_key(group, NULL);
     struct row_key key = row->partition < 0 ? prefix : make_key(group, row);
-    if (!kv_map_after(&offsets->rows, key_bytes(&key), &view) ||
-        !kv_has_prefix(view.key, key_bytes(&prefix))) {
+    const struct kv_entry *entry = kv_rows_after(&offsets->rows, key_bytes(&key));
+    if (!entry || !kv_has_prefix(kv_entry_key(entry), key_bytes(&prefix))) {
         return false;
     }
-    read_row(&view, row);
+    read_row(entry, row);
     return true;
 }
 
@@ -422,15 +421,15 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
 bool offsets_members(const struct offsets *offsets, struct bytes group, struct bytes *ret_record)
 {
     ASSERT(ret_record);
-    struct kv_view view;
     if (!is_group_name(group)) {
         return false;
     }
     struct row_key key = make_members_key(group);
-    if (!kv_map_get(&offsets->rows, key_bytes(&key), &view)) {
+    const struct kv_entry *entry = kv_rows_get(&offsets->rows, key_bytes(&key));
+    if (!entry) {
         return false;
     }
-    *ret_record = view.value;
+    *ret_record = kv_entry_value(entry);
     return true;
 }
 

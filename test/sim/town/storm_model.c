@@ -227,12 +227,11 @@ static void fold_judge(const struct model *model, int32_t number)
     struct storm *storm = model->storm;
     const struct cluster_meta *meta = town_station(storm->town, number, 0)->office->meta;
     struct pyr_error error;
-    struct kv_view view;
     size_t count = 0;
-    bool is_there = kv_map_seek(&meta->facts, (struct bytes){0}, &view);
-    for (; is_there; is_there = kv_map_next(&meta->facts, &view)) {
-        const struct row *row = row_find(model, view.key);
-        if (!row || !bytes_equal(row->value, view.value)) {
+    const struct kv_entry *entry = kv_rows_after(&meta->facts, (struct bytes){0});
+    for (; entry; entry = kv_rows_after(&meta->facts, kv_entry_key(entry))) {
+        const struct row *row = row_find(model, kv_entry_key(entry));
+        if (!row || !bytes_equal(row->value, kv_entry_value(entry))) {
             storm_violate(storm, "node %d has a fact that the log has not", number + 1);
         }
         count++;

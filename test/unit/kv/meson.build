@@ -4,6 +4,7 @@ test('kv', executable('test_kv', files(
   'test_map.c',
   'test_order.c',
   'test_replay.c',
+  'test_rows.c',
   'test_table.c'),
   include_directories: include_directories('..'), implicit_include_directories: false,
   dependencies: [kv_dep, case_dep]), protocol: 'tap', suite: 'unit')
