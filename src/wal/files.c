@@ -381,39 +381,46 @@ static int headers_write(const struct wal_prepare *prepare, bool is_durable)
     return 0;
 }
 
-static int zeros_write(const struct wal_prepare *prepare)
+static int zeros_write(struct wal_prepare *prepare)
 {
-    ASSERT(prepare->zeros);
-    ASSERT(prepare->header.identity.file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN);
-
     int64_t bytes = (int64_t)prepare->header.identity.file_bytes;
-    int error = io_allocate(prepare->io, prepare->file, bytes);
-    if (error != 0 && error != EOPNOTSUPP) {
-        return error;
-    }
+    ASSERT(prepare->zeros_done < prepare->zeros_end);
+    ASSERT(prepare->zeros_end <= bytes);
+
+    int error = prepare->zeros_done == 0 ? io_allocate(prepare->io, prepare->file, bytes) : 0;
+    error = error == EOPNOTSUPP ? 0 : error;
     int64_t piece = (int64_t)wal_zero_bytes(&prepare->header.identity);
-    for (int64_t position = 0; position < bytes; position += piece) {
-        int64_t left = bytes - position;
+    while (error == 0 && prepare->zeros_done < prepare->zeros_end) {
+        int64_t left = prepare->zeros_end - prepare->zeros_done;
         size_t count = left < piece ? (size_t)left : (size_t)piece;
         error = io_write_whole(prepare->io, prepare->file, (struct bytes){prepare->zeros, count},
-                               position, false);
-        if (error != 0) {
-            return error;
-        }
+                               prepare->zeros_done, false);
+        prepare->zeros_done += (int64_t)count;
     }
-    return 0;
+    return error;
 }
 
-/* Fill the new file at @path_new and give it its name. Return 0 or an errno value. */
-static int file_fill(struct wal_prepare *prepare, const char *path_new, const char *path)
+/* Write the name of the file of @prepare, with @suffix, to @path. */
+static void prepare_path(const struct wal_prepare *prepare,
+                         const char *suffix,
+                         char path[PATH_BYTES_MAX])
+{
+    ASSERT(prepare->folder);
+    ASSERT(suffix[0] == '.');
+
+    (void)snprintf(path, PATH_BYTES_MAX, "%s/%08u%s", prepare->folder, prepare->header.slot,
+                   suffix);
+}
+
+/* Give the filled file at @path_new its headers and its name. Return 0 or an errno value. */
+static int file_finish(struct wal_prepare *prepare, const char *path_new)
 {
     ASSERT(prepare->file);
-    ASSERT(strcmp(path_new, path) != 0);
+    ASSERT(!wal_prepare_is_halfway(prepare)); /* WALX-1 */
 
-    int error = zeros_write(prepare);
-    if (error == 0) {
-        error = headers_write(prepare, false);
-    }
+    char path[PATH_BYTES_MAX];
+    prepare_path(prepare, ".wal", path);
+    int error = headers_write(prepare, false);
     if (error == 0) {
         error = io_sync(prepare->io, prepare->file);
     }
@@ -426,31 +433,43 @@ static int file_fill(struct wal_prepare *prepare, const char *path_new, const ch
     return error;
 }
 
-static void file_make(struct wal_prepare *prepare)
+void wal_prepare_give_up(struct wal_prepare *prepare)
 {
+    ASSERT(prepare->file);
     ASSERT(!prepare->is_recycling);
-    ASSERT(!prepare->file);
 
-    char path[PATH_BYTES_MAX];
     char path_new[PATH_BYTES_MAX];
-    uint32_t slot = prepare->header.slot;
-    (void)snprintf(path, sizeof path, "%s/%08u.wal", prepare->folder, slot);
-    (void)snprintf(path_new, sizeof path_new, "%s/%08u.new", prepare->folder, slot);
-    int error = file_open(prepare->io, path_new, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE,
-                          &prepare->is_direct, &prepare->file);
-    if (error != 0) {
-        prepare->err = err_set_errno(&prepare->reason, error, "create '%s'", path_new);
-        return;
-    }
-    error = file_fill(prepare, path_new, path);
-    if (error == 0) {
-        return;
-    }
-    prepare->err = err_set_errno(&prepare->reason, error, "fill '%s'", path_new);
+    prepare_path(prepare, ".new", path_new);
     io_close(prepare->io, prepare->file);
     prepare->file = NULL;
     int ignored = io_remove(prepare->io, path_new); /* Gives back its space; open does so too. */
     (void)ignored;
+}
+
+static void file_make(struct wal_prepare *prepare)
+{
+    ASSERT(!prepare->is_recycling);
+    ASSERT((prepare->file == NULL) == (prepare->zeros_done == 0));
+
+    char path_new[PATH_BYTES_MAX];
+    prepare_path(prepare, ".new", path_new);
+    int error = 0;
+    if (!prepare->file) {
+        error = file_open(prepare->io, path_new, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE,
+                          &prepare->is_direct, &prepare->file);
+    }
+    if (error != 0) {
+        prepare->err = err_set_errno(&prepare->reason, error, "create '%s'", path_new);
+        return;
+    }
+    error = zeros_write(prepare);
+    if (error == 0 && !wal_prepare_is_halfway(prepare)) {
+        error = file_finish(prepare, path_new);
+    }
+    if (error != 0) {
+        prepare->err = err_set_errno(&prepare->reason, error, "fill '%s'", path_new);
+        wal_prepare_give_up(prepare);
+    }
 }
 
 bool wal_prepare_begin(struct wal_files *files, struct wal_prepare *prepare)
@@ -479,6 +498,8 @@ bool wal_prepare_begin(struct wal_files *files, struct wal_prepare *prepare)
     prepare->is_direct = files->is_direct;
     prepare->is_recycling = chosen != NULL;
     prepare->file = chosen ? chosen->file : NULL;
+    prepare->zeros_done = 0;
+    prepare->zeros_end = (int64_t)files->identity.file_bytes;
     prepare->err = PYR_OK;
     prepare->header = (struct wal_file_header){
         .identity = files->identity,

@@ -131,9 +131,23 @@ struct wal_prepare {
     const char *folder;
     uint8_t *zeros;          /* wal_zero_bytes() of them, aligned, borrowed. */
     uint8_t *block;          /* BLOCK_BYTES, aligned, borrowed; holds the header. */
+    int64_t zeros_end;       /* Making: how far this run fills the file. */
+    int64_t zeros_done;      /* Result: how far it is filled. */
     enum pyr_err err;        /* Result. */
     struct pyr_error reason; /* Result. */
 };
+
+/** Return whether @prepare has a file that is begun, and wants another run. */
+static inline bool wal_prepare_is_halfway(const struct wal_prepare *prepare)
+{
+    ASSERT(prepare->zeros_done <= prepare->zeros_end);
+
+    return prepare->file && !prepare->is_recycling &&
+           (uint64_t)prepare->zeros_done < prepare->header.identity.file_bytes;
+}
+
+/** Close and remove the file that @prepare has begun. Blocks. */
+void wal_prepare_give_up(struct wal_prepare *prepare);
 
 /** Take a FREE file, or the next slot, for @prepare, and give it the next generation. Return false
  * if there is neither. */

@@ -105,6 +105,7 @@ struct wal {
     bool is_prepare_due;   /* Fewer files may be ready than wanted. */
     bool is_disk_full;     /* The last try to make a file met a full disk. */
     bool is_preparing;
+    uint64_t waits_spare_before; /* That counter, when the file was begun. */
     struct io_job prepare_job;
     struct wal_prepare prepare;
     uint8_t *zeros; /* wal_zero_bytes() and one block behind. */
@@ -238,5 +239,13 @@ void wal_landmark_add(struct wal *wal, const struct wal_link *link);
 
 /** Move the running checkpoint on: append its mark, or free files once that is durable (WAL-5). */
 void wal_checkpoint_advance(struct wal *wal);
+
+/* -- spares.c -- */
+
+/** Go on with the file that is being made, or begin the next if fewer are ready than wanted. */
+void wal_spares_start(struct wal *wal);
+
+/** Let a rest, or the wait for room, be over: what the retry timer does. */
+void wal_spares_fire(struct io_timer *timer);
 
 #endif /* WAL_JOURNAL_H */

@@ -590,6 +590,9 @@ void wal_destroy(struct wal *wal)
     if (wal->twin.memory) {
         wal_twin_free(wal->io, &wal->twin);
     }
+    if (wal_prepare_is_halfway(&wal->prepare)) {
+        wal_prepare_give_up(&wal->prepare);
+    }
     wal_files_close(&wal->files);
     memory_free(wal);
     io_free(wal->io, wal);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/wal - the state machine, the calls of the hot path, the timers, and the spare files.
+ * wal/wal - the state machine, the calls of the hot path, and the timers.
  *
  *   edge                     taken by
  *   REPLAYING -> OPEN        wal_start, when the raised run number is durable
@@ -18,14 +18,6 @@
 
 #include "base/assert.h"
 #include "wal/journal.h"
-
-#define NS_PER_MS UINT64_C(1000000)
-
-/* A file that could not be made is tried again after this. */
-#define PREPARE_RETRY_NS (100 * NS_PER_MS)
-
-/* Ready files that are wanted: one spare, and those in reserve. */
-enum { FILES_READY_WANTED = 1 + WAL_FILES_RESERVED };
 
 /* -- State -- */
 
@@ -91,79 +83,6 @@ enum wal_state wal_state(const struct wal *wal, struct pyr_error *ret_reason)
         *ret_reason = wal->reason;
     }
     return wal->state;
-}
-
-/* -- Spare files -- */
-
-static void prepare_run(struct io_job *job)
-{
-    struct wal_prepare *prepare = job->ctx;
-    ASSERT(prepare->zeros);
-    ASSERT(prepare->block);
-
-    wal_prepare_run(prepare);
-}
-
-static void prepare_done(struct io_job *job)
-{
-    struct wal_prepare *prepare = job->ctx;
-    struct wal *wal = container_of(prepare, struct wal, prepare);
-    ASSERT(wal->files.count <= wal->files.rows_max);
-    ASSERT(wal->is_preparing);
-
-    wal->is_preparing = false;
-    enum pyr_err err = prepare->err;
-    wal_prepare_end(&wal->files, prepare);
-    wal->is_disk_full = err == PYR_ERR_DISK_FULL;
-    if (err == PYR_OK) {
-        wal->counters.files_recycled += prepare->is_recycling ? 1 : 0;
-        wal->counters.files_made += prepare->is_recycling ? 0 : 1;
-        wal->is_prepare_due = true;
-        bool is_reserve_back = wal_files_count(&wal->files, WAL_FILE_READY) >= WAL_FILES_RESERVED;
-        wal->is_reserve_taken = wal->is_reserve_taken && !is_reserve_back;
-    } else if (err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY) {
-        wal->counters.disk_full += err == PYR_ERR_DISK_FULL ? 1 : 0;
-        if (wal->state == WAL_STATE_OPEN) {
-            io_timer_start(wal->loop, &wal->retry_timer,
-                           io_now_mono_ns(wal->io) + PREPARE_RETRY_NS);
-        }
-    } else {
-        wal_fail(wal, &prepare->reason); /* A file that may be half made is not built upon. */
-    }
-    wal_pump(wal);
-}
-
-/* Have the next file made or recycled, if fewer are ready than wanted. */
-static void prepare_start(struct wal *wal)
-{
-    ASSERT(wal->active);
-
-    bool is_wanted = wal->is_prepare_due && !wal->is_preparing && wal->state == WAL_STATE_OPEN;
-    if (!is_wanted) {
-        return;
-    }
-    wal->is_prepare_due = false;
-    bool is_enough = wal_files_count(&wal->files, WAL_FILE_READY) >= FILES_READY_WANTED;
-    if (is_enough || !wal_prepare_begin(&wal->files, &wal->prepare)) {
-        return;
-    }
-    ASSERT(wal->prepare.header.generation > wal->active->generation);
-    wal->prepare.zeros = wal->zeros;
-    wal->prepare.block = wal->zeros + wal_zero_bytes(&wal->identity);
-    wal->is_preparing = true;
-    wal->prepare_job =
-        (struct io_job){.run = prepare_run, .done = prepare_done, .ctx = &wal->prepare};
-    io_job_start(wal->loop, &wal->prepare_job);
-}
-
-static void retry_fire(struct io_timer *timer)
-{
-    struct wal *wal = timer->ctx;
-    ASSERT(wal->state == WAL_STATE_OPEN);
-    ASSERT(timer == &wal->retry_timer);
-
-    wal->is_prepare_due = true;
-    wal_pump(wal);
 }
 
 /* -- The idle tail and the stop -- */
@@ -281,7 +200,7 @@ void wal_pump(struct wal *wal)
     wal_checkpoint_advance(wal);
     wal_flush_submit(wal);
     wal_flush_sync(wal);
-    prepare_start(wal);
+    wal_spares_start(wal);
     if (wal->state == WAL_STATE_STOPPING) {
         stop_advance(wal);
         wal_flush_sync(wal);
@@ -519,7 +438,7 @@ void wal_timers_init(struct wal *wal)
 
     wal->gather_timer = (struct io_timer){.fire = gather_fire, .ctx = wal};
     wal->idle_timer = (struct io_timer){.fire = idle_fire, .ctx = wal};
-    wal->retry_timer = (struct io_timer){.fire = retry_fire, .ctx = wal};
+    wal->retry_timer = (struct io_timer){.fire = wal_spares_fire, .ctx = wal};
     wal->gather_timer_ns = IO_TIME_NEVER;
     ASSERT(wal->loop);
 }

@@ -132,8 +132,9 @@ enum pyr_err journal_case_try(struct journal_case *c,
                               size_t bytes,
                               uint64_t *ret_position)
 {
-    static uint8_t dots[256 << 10];
-    memset(dots, '.', sizeof dots);
+    static uint8_t dots[12 << 20];
+    CHECK(bytes <= sizeof dots);
+    memset(dots, '.', bytes);
     size_t count = strlen(text);
     struct wal_entry entry = {
         .kind = WAL_ENTRY_APPEND,

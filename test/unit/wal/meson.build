@@ -6,6 +6,7 @@ wal_tests = files(
   'test_format.c',
   'test_inspect.c',
   'test_replay.c',
+  'test_spares.c',
   'test_twin.c',
   'test_wal.c')
 foreach implementation : ['posix', 'uring', 'sim']
