@@ -12,7 +12,7 @@ import members
 import wire
 
 STATES = ("stall", "swallow", "cut")
-SMALL_DISK_BYTES = 96 << 20
+SMALL_DISK_BYTES = 160 << 20
 QUORUM_NODES = 3  # With fewer a lost disk is lost data.
 
 
@@ -137,6 +137,14 @@ def full(torture):
     return [victim]
 
 
+def crawl(torture):
+    """the disk of a node is slow: its writes take up to a second"""
+    victim, seconds = torture.draw.choice(list(torture.cluster.disks)), torture.draw.choice((0.05, 0.3, 1))
+    for _ in range(torture.draw.randrange(2, 7)):
+        torture.cluster.disks[victim].stall(seconds)
+    return [victim, f"{seconds} s"]
+
+
 def lose(torture):
     """a node has lost its disk, and comes back with an empty folder"""
     victim = some(torture)[0]
@@ -222,7 +230,8 @@ DISKS = (lose, damage, helix)  # Only if no disk is in doubt: disks.py, DSK-1.
 MEMBERS = (move, resize, leave, stay)
 ALONE = (put_back, exchange)  # Likewise, and nothing else happens meanwhile: DSK-3.
 WEIGHTS = {kill: 8, kill_again: 2, pause: 3, restart: 2, isolate: 2, deafen: 1, silence: 1, part: 2, flap: 1, slow: 1,
-           full: 1, lose: 1, damage: 2, helix: 1, copy: 1, put_back: 1, exchange: 0.3, move: 3, resize: 1, leave: 1, stay: 1}
+           full: 4, crawl: 4,
+           lose: 1, damage: 2, helix: 1, copy: 1, put_back: 1, exchange: 0.3, move: 3, resize: 1, leave: 1, stay: 1}
 
 
 def possible(torture):
@@ -230,8 +239,8 @@ def possible(torture):
     cluster, names = torture.cluster, torture.options.faults
     found = {fault: weight for fault, weight in WEIGHTS.items()
              if (not names or fault.__name__ in names) and (fault not in LINKS or cluster.network)
-             and (fault is not full or cluster.disks) and (fault is not put_back or torture.disks.copies())
-             and (fault not in (*DISKS, *ALONE, copy) or len(cluster.nodes) >= QUORUM_NODES)
+             and (fault not in (full, crawl) or cluster.disks) and (fault is not put_back or torture.disks.copies())
+             and (fault not in (*DISKS, *ALONE, copy) or (len(cluster.nodes) >= QUORUM_NODES and not cluster.disks))
              and (fault not in MEMBERS or len(cluster.nodes) > members.SPREAD)}
     if any(fault in DISKS + ALONE for fault in found) and not torture.disks.may_be_touched():
         found = {fault: weight for fault, weight in found.items() if fault not in DISKS + ALONE}

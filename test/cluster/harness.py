@@ -81,7 +81,7 @@ class Port:
 
 
 class Disk:
-    """A small file system of its own, which can be filled and emptied; needs root."""
+    """A small file system of its own, which can be filled, emptied and held up; needs root."""
 
     def __init__(self, folder, size_bytes):
         self.image, self.place = folder.with_suffix(".image"), folder
@@ -93,7 +93,7 @@ class Disk:
 
     def fill(self):
         """Leave no free byte."""
-        with open(self.place / "ballast", "ab", buffering=0) as file:
+        with contextlib.suppress(OSError), open(self.place / "ballast", "ab", buffering=0) as file:
             for size in (1 << 20, 4096, 1):
                 with contextlib.suppress(OSError):
                     while True:
@@ -101,6 +101,14 @@ class Disk:
 
     def free(self):
         (self.place / "ballast").unlink(missing_ok=True)
+
+    def stall(self, seconds):
+        """Let every write wait for so long."""
+        if not self.place.is_mount():  # It would be the machine's own disk that stands still.
+            raise Trouble(f"{self.place} is no file system of its own")
+        # One process for both, which thaws it even if this one is killed.
+        subprocess.run(["sh", "-c", 'fsfreeze --freeze "$0" && sleep "$1"; fsfreeze --unfreeze "$0"', self.place, f"{seconds:.3f}"],
+                       check=True, start_new_session=True)
 
     def close(self):
         subprocess.run(["umount", "--lazy", self.place], check=False)
@@ -207,10 +215,11 @@ class Cluster:
     def build(self, count, settings, disks, with_proxy):
         for number in range(1, count + 1):
             folder = self.folder / f"node{number}"
-            if number in disks:
-                self.disks[number] = Disk(folder, disks[number])
-            folder.mkdir(exist_ok=True)
+            folder.mkdir()
             self.nodes[number] = Node(number, folder)
+            if number in disks:
+                self.disks[number] = Disk(folder / "disk", disks[number])
+                self.nodes[number].data = folder / "disk" / "data"
         if with_proxy and count > 1:
             self.network = proxy.Network({number: node.peer.number for number, node in self.nodes.items()})
         for number, node in self.nodes.items():

@@ -65,7 +65,8 @@ class Chapter:
         settings = {"storage.segment_config.max_size": self.draw.choice((MIB // 16, MIB, 8 * MIB)),
                     "storage.wal.file_bytes": self.draw.choice((MIB, 16 * MIB)), **SCRUB, **self.options.settings}
         small = {}
-        if self.options.full_disks:
+        if self.options.small_disks and self.seed % self.options.small_disks == 0:
+            settings["storage.wal.file_bytes"] = MIB
             small = {self.draw.randrange(1, nodes + 1): faults.SMALL_DISK_BYTES}
         self.cluster = harness.Cluster(nodes, settings, small, keep=self.folder / "cluster")
         self.disks = disks.Disks(self.cluster)
@@ -267,7 +268,7 @@ class Story:
                  f"median {recoveries[len(recoveries) // 2]:.2f} s, longest {recoveries[-1]:.2f} s"
                  if recoveries else "never measured")]
         lines = ["# Real processes under torture", "",
-                 "Made by `test/cluster/torture.py --results`: clusters of three and five nodes under load, with faults, "
+                 "Made by `test/cluster/torture.py --results`: clusters of three to five nodes under load, with faults, "
                  "judged by `test/cluster/checker.py`.", "", "| | |", "|---|---|",
                  *(f"| {name} | {text} |" for name, text in rows), "", "| fault | times |", "|---|---|",
                  *(f"| {fault.__doc__} | {self.count()[fault.__name__]} |" for fault in faults.WEIGHTS)]
@@ -280,14 +281,17 @@ def options_of(arguments):
     parser.add_argument("--seconds", type=float, help="how long, all chapters together")
     parser.add_argument("--kills", type=int, help="go on until there were so many cycles with kill -9")
     parser.add_argument("--chapter-seconds", type=float, default=CHAPTER_SECONDS)
-    parser.add_argument("--nodes", type=int, help="default: 3 or 5, drawn")
+    parser.add_argument("--nodes", type=int, help="default: 3 to 5, drawn")
     parser.add_argument("--faults", type=lambda text: text.split(","), help="only these")
     parser.add_argument("--topics", type=lambda text: text.split(","), default=["orders", *FORGETFUL],
                         help="orders keeps all, news what is young, states the newest of each key")
     parser.add_argument("--pause-ms", type=float, default=0, help="of a producer after each answer: a lighter load for long runs")
-    parser.add_argument("--full-disks", action="store_true", help="one node has a small disk (needs root)")
+    parser.add_argument("--small-disks", type=int, metavar="N",
+                        help="in every N-th chapter one node has a disk that runs full or is slow (needs root)")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=JSON", help="a setting of all nodes")
     parser.add_argument("--resume", type=Path, help="keep the chapters in this file, and go on from there")
+    parser.add_argument("--beside", type=Path, action="append", default=[], metavar="FILE",
+                        help="the chapters that a run of the same build has kept there count for the page, too")
     parser.add_argument("--results", type=Path, help="write a page")
     parser.add_argument("--folder", type=Path, default=harness.ROOT / "build" / "torture")
     parser.add_argument("--verbose", action="store_true")
@@ -321,6 +325,7 @@ def main(arguments):
     if story.failed():
         print(f"kept in {options.folder}; again: torture.py --seed={story.failed()[0]}")
     if options.results:
+        story.chapters += [chapter for path in options.beside for chapter in Story(path).chapters]
         options.results.write_text(story.page(" ".join(["torture.py", *arguments])))
     return 1 if story.failed() else 0
 
