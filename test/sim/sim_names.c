@@ -441,13 +441,15 @@ int disk_sync_folder(struct sim_disk *disk, const char *path)
     /* From the newest to the oldest: what touches the folder, and what an already chosen change of
      * the same name must not overtake. */
     bool *chosen = sim_must(calloc(disk->change_count + 1, sizeof *chosen));
+    size_t oldest = disk->change_count; /* Of the chosen ones. */
     for (size_t index = disk->change_count; index-- > 0;) {
         const struct change *change = &disk->changes[index];
         chosen[index] = (change->from && change->from_folder == folder) ||
                         (change->to && change->to_folder == folder);
-        for (size_t later = index + 1; later < disk->change_count && !chosen[index]; later++) {
+        for (size_t later = oldest; later < disk->change_count && !chosen[index]; later++) {
             chosen[index] = chosen[later] && changes_meet(change, &disk->changes[later]);
         }
+        oldest = chosen[index] ? index : oldest;
     }
     size_t kept = 0;
     for (size_t index = 0; index < disk->change_count; index++) {

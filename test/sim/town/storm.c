@@ -148,6 +148,7 @@ void storm_violate(struct storm *storm, const char *format, ...)
     va_start(arguments, format);
     (void)vsnprintf(storm->result->violation, sizeof storm->result->violation, format, arguments);
     va_end(arguments);
+    judge_tell(storm);
     storm_tell(storm, "VIOLATION: %s", storm->result->violation);
 }
 

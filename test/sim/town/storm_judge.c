@@ -13,6 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/checksum.h"
+#include "base/text.h"
 #include "node/office.h"
 #include "record/walk.h"
 #include "sim/town/storm_parts.h"
@@ -200,6 +202,59 @@ const char *judge_unrest(struct storm *storm, bool is_late)
     return unrest ? unrest : leftovers_unrest(storm);
 }
 
+/* -- For who looks into a violation -- */
+
+/* Write who votes and learns under @config: node, and its disk and stay in a few digits. */
+static void config_tell(struct text *text, const struct quorum_config *config)
+{
+    for (int32_t index = 0; index < config->rules.voter_count + config->learner_count; index++) {
+        int32_t learner = index - config->rules.voter_count;
+        const struct quorum_member *member =
+            learner < 0 ? &config->voters[index] : &config->learners[learner];
+        const struct bytes storage = {(const uint8_t *)&member->storage, sizeof member->storage};
+        text_format(text, " %s%d:%02x", learner < 0 ? "" : "+", (int)member->node.value,
+                    (uint8_t)checksum_hash64(0, storage));
+    }
+}
+
+static void resident_tell(struct storm *storm, const struct resident *resident)
+{
+    const struct partition *log = resident->partition;
+    const struct replica *replica = member_replica(resident->member);
+    struct member_config now;
+    char line[512];
+    struct text text = text_of(line, sizeof line);
+    member_config(resident->member, &now);
+    config_tell(&text, &(struct quorum_config){.rules.voter_count = 1, .voters = {resident->self}});
+    text_format(&text, "%s%s%s, promise %d.%d, has %lld to %lld, committed %lld;%s members",
+                replica->role == REPLICA_LEADER ? " leads" : "",
+                replica->role == REPLICA_STOPPED ? " has stopped" : "",
+                replica->is_asking ? " asks what it had told" : "", replica->promise / EPOCH_NODES,
+                replica->promise % EPOCH_NODES, (long long)log->offset_start,
+                (long long)log->offset_end, (long long)log->offset_committed,
+                now.is_changing ? " changing" : "");
+    config_tell(&text, &now.config);
+    if (resident->has_wish) {
+        text_format(&text, "; move %u wants", resident->move);
+        config_tell(&text, &resident->wanted);
+    }
+    storm_tell(storm, "log '%s' at%s", log->name, line);
+}
+
+void judge_tell(struct storm *storm)
+{
+    for (int32_t number = 0; number < storm->options->nodes; number++) {
+        uint32_t stations =
+            town_is_up(storm->town, number) ? town_stations(storm->town, number) : 0;
+        for (uint32_t index = 0; index < stations; index++) {
+            const struct station *station = town_station(storm->town, number, index);
+            for (const struct resident *one = station->all; one; one = one->all_next) {
+                resident_tell(storm, one);
+            }
+        }
+    }
+}
+
 /* -- Reading -- */
 
 bool judge_read(struct storm *storm,
@@ -210,6 +265,8 @@ bool judge_read(struct storm *storm,
                 struct bytes_mut *ret_batches)
 {
     struct bytes_mut batches = {malloc(READ_BYTES), 0};
+    const struct office *office = town_station(storm->town, number, 0)->office;
+    bool is_metadata = log_id_equal(log, &office->log->partition->id);
     size_t room = READ_BYTES;
     int64_t committed = offset + 1;
     while (offset < committed) {
@@ -220,6 +277,11 @@ bool judge_read(struct storm *storm,
         struct wire_message answer;
         bool is_answered = town_ask(storm->town, number, &question, 10 * NS_PER_S, &answer);
         const struct wire_fetch_answer *fetch = &answer.as.fetch_answer;
+        if (is_answered && fetch->error == PYR_ERR_OUT_OF_RANGE && is_metadata &&
+            offset < office->log->partition->offset_start) {
+            free(batches.data);
+            return false;
+        }
         if (!is_answered || fetch->error != PYR_OK || answer.payload.count == 0) {
             storm_violate(storm, "node %d does not give what it has from offset %lld on: %s",
                           number + 1, (long long)offset,

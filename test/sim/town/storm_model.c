@@ -321,7 +321,9 @@ void judge_metadata(struct storm *storm)
         town_run(storm->town, NS_PER_S / 2);
         end = fold_end(storm);
         model.offset_start = log_start(storm);
-        batches = log_read(storm, model.offset_start);
+        bool is_known = model.offset_start < end; /* To all: the leader is the first. */
+        batches = is_known ? log_read(storm, model.offset_start) : (struct bytes_mut){0};
+        end = is_known && log_start(storm) == model.offset_start ? end : -1;
     }
     if (model.offset_start > 0) {
         storm_count(storm, STORM_COUNT_compacted);

@@ -251,8 +251,12 @@ void judge_all(struct storm *storm);
 /** Look at the metadata log alone; NULL if it is as it should be. See storm_model.c. */
 void judge_metadata(struct storm *storm);
 
+/** Tell the history how each replica stands. */
+void judge_tell(struct storm *storm);
+
 /** Read the committed batches of the log @log, of which @key is the shard, at node @number, from
- * @offset on into *@ret_batches, which is to be freed. False: it cannot be read, and that was said.
+ * @offset on into *@ret_batches, which is to be freed. False: it cannot be read, and that was said;
+ * or it is the metadata, whose begin has gone meanwhile.
  */
 bool judge_read(struct storm *storm,
                 int32_t number,
