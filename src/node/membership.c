@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/mutant.h"
 #include "node/beats.h"
 
 enum {
@@ -165,7 +166,11 @@ void membership_step(struct station *station)
         return;
     }
     station->wishes_ns = station->now_ns + LOOK_NS;
-    const struct resident *meta = station->office ? station->office->log : NULL;
+    struct resident *meta = station->office ? station->office->log : NULL;
+    int32_t epoch = 0;
+    if (meta && !member_leads(meta->member, &epoch) && !MUTANT(wish_outlives_lead)) {
+        membership_leave(meta); /* Only who leads keeps that wish up to date. */
+    }
     int changes = 0;
     for (struct resident *one = station->all; one; one = one->all_next) {
         if (one->has_wish && (changes < CHANGES_MAX || one == meta)) {

@@ -310,6 +310,11 @@ int32_t slow_successor(struct replica *replica, const struct replica_event *even
 
 /* -- reads.c -- */
 
+/** Return whether @answer is to a question that @replica has asked since it was opened. One run of
+ * a process may open a log several times, also as another member; but an older program repeats no
+ * mark, and names the run. */
+bool reads_is_ours(const struct replica *replica, const struct replica_tail *answer);
+
 /** Tell @member how far the log reaches. */
 void reads_tail(struct replica *replica, const struct replica_event *event, int32_t member);
 

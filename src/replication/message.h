@@ -95,7 +95,7 @@ struct replica_answer {
 
 /* TAIL and TAIL_ANSWER. */
 struct replica_tail {
-    uint64_t run;                /* Answer: the asker's, of its envelope. */
+    uint64_t run;                /* The asker's mark, see reads_is_ours. */
     uint64_t number;             /* Of the question. */
     struct quorum_position log;  /* How far the sender's reaches, if it answers or has started, */
     struct quorum_position seen; /* and the furthest that the asker ever told it of its disk: what

@@ -42,7 +42,15 @@ struct replica_message reads_question(const struct quorum_read *read, const stru
                                     .epoch = replica->promise,
                                     .promise = replica->promise_durable,
                                     .config_end = replica->config_end,
-                                    .as.tail = {.number = read->number}};
+                                    .as.tail = {.run = replica->mark, .number = read->number}};
+}
+
+bool reads_is_ours(const struct replica *replica, const struct replica_tail *answer)
+{
+    ASSERT(replica->self.from.node.value > 0);
+    ASSERT(answer);
+
+    return answer->run == replica->mark || answer->run == replica->self.run;
 }
 
 void reads_answer(struct quorum_read *read,
@@ -56,7 +64,7 @@ void reads_answer(struct quorum_read *read,
     const struct replica_tail *tail = &message->as.tail;
     int32_t member = quorum_set_find(&replica->set, from);
     bool is_asked = tail->number == read->number || MUTANT(read_takes_stale_answer);
-    bool is_ours = tail->run == replica->self.run && is_asked; /* QRD-1 */
+    bool is_ours = reads_is_ours(replica, tail) && is_asked; /* QRD-1 */
     bool counts = is_ours && member != QUORUM_NO_MEMBER && reads_asks(read, replica, member);
     if (counts && tail->log.end >= 0 && tail->log.epoch >= EPOCH_NONE) {
         read->answers[member] = tail->log;
@@ -123,7 +131,8 @@ void reads_tail(struct replica *replica, const struct replica_event *event, int3
     }
     struct replica_message *answer =
         effect_send(replica, member, REPLICA_TAIL_ANSWER, event->message->epoch);
-    answer->as.tail = (struct replica_tail){.run = event->from->run,
+    uint64_t mark = MUTANT(answer_without_mark) ? 0 : event->message->as.tail.run;
+    answer->as.tail = (struct replica_tail){.run = mark != 0 ? mark : event->from->run,
                                             .number = event->message->as.tail.number,
                                             .log = log,
                                             .seen = seen,

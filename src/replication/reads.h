@@ -31,8 +31,9 @@
  * ASKING until that has come, and is then begun anew. (It may not come, if it is cut: so a read
  * that lasts too long is begun anew, too.)
  *
- * An answer counts only for the question that it answers, told apart by a number and the run of the
- * process: what a voter had before the read began says nothing about what was committed meanwhile.
+ * An answer counts only for the question that it answers, told apart by a number and the mark of
+ * the process: what a voter had before the read began says nothing about what was committed
+ * meanwhile.
  *
  * Invariants:
  *   QRD-1  Only answers to this very question count, of voters, each one
@@ -65,7 +66,7 @@ struct quorum_read {
 /**
  * Begin @read at @replica, whose set allows quorum reads (quorum_set_reads_allowed). Borrows.
  *
- * @number  not used before in this run of the process for this log.
+ * @number  not used before since the replica was opened.
  */
 void reads_begin(struct quorum_read *read, const struct replica *replica, uint64_t number);
 

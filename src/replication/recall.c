@@ -211,8 +211,9 @@ static void ask(struct replica *replica, int32_t member)
 {
     ASSERT(member != replica->peer);
     struct replica_message *question = effect_send(replica, member, REPLICA_TAIL, replica->promise);
-    question->as.tail =
-        (struct replica_tail){.number = RECALL_NUMBER, .log = recall_offer(replica)};
+    question->as.tail = (struct replica_tail){.run = replica->mark,
+                                              .number = RECALL_NUMBER,
+                                              .log = recall_offer(replica)};
 }
 
 void recall_time(struct replica *replica, uint64_t now_ns)
@@ -357,7 +358,7 @@ void recall_take(struct replica *replica, const struct replica_event *event, int
         reads_tail(replica, event, member);
         return;
     }
-    if (tail->run != replica->self.run || tail->seen.end < 0) {
+    if (!reads_is_ours(replica, tail) || tail->seen.end < 0) {
         return; /* Of another start, or no place at all. */
     }
     bool has_forgotten = has_less(replica, tail->seen, tail->seen_batch);

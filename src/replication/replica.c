@@ -104,6 +104,7 @@ void replica_init(struct replica *replica, const struct replica_start *start)
     *replica = (struct replica){
         .self = start->self,
         .prng = prng_of(start->seed, 1),
+        .mark = start->self.run + start->seed,
         .epochs = start->epochs,
         .durable = start->epochs.offset_end,
         .committed = start->committed,

@@ -218,6 +218,7 @@ struct replica {
     struct quorum_member strangers[2];
     enum replica_role role;
     struct prng prng;
+    uint64_t mark; /* Of its questions: another each time it is opened. */
 
     struct epoch_table epochs;    /* And with it the log's end. */
     struct quorum_position floor; /* Where the log begins, with the epoch of the batch before: what

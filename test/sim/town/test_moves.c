@@ -5,6 +5,7 @@
  * Covers cluster/moves.c, node/membership.c and node/holding.c, as whole nodes do it.
  */
 #include "lib/case.h"
+#include "node/membership.h"
 #include "node/office.h"
 #include "sim/town/asking.h"
 
@@ -474,5 +475,25 @@ TEST(town, takes_back_whom_all_others_have_left)
 
     ask_read(town, 0, &log, values);
     CHECK_TEXT(values, "ab");
+    town_destroy(town);
+}
+
+/* A controller wanted other members for the metadata, and lost its lead before they came. Were it
+ * to keep that wish, it would look at it for ever, and act on it when it leads again. */
+TEST(town, leaves_the_members_of_the_metadata_to_who_leads)
+{
+    const int32_t nodes = 3;
+    struct town *town = town_of(nodes, 39);
+    controller_move(town, nodes, 0);
+    struct station *former = town_station(town, 1, 0);
+    struct member_config now;
+    member_config(former->office->log->member, &now);
+    now.config.voters[2].storage.value[0]++;
+    membership_want(former->office->log, &now.config, 0);
+    CHECK_INT(former->wishes, 1);
+
+    town_run(town, S);
+
+    CHECK_INT(former->wishes, 0);
     town_destroy(town);
 }

@@ -26,7 +26,9 @@ static int32_t epoch_at(int32_t round)
 }
 
 /* Start B, whose log was made with the members @first, or with A, B, C. */
-static void starting_begin_with(struct starting *starting, const struct quorum_config *first)
+static void starting_begin_with(struct starting *starting,
+                                const struct quorum_config *first,
+                                uint64_t seed)
 {
     memset(starting, 0, sizeof *starting);
     starting->config.rules =
@@ -40,7 +42,7 @@ static void starting_begin_with(struct starting *starting, const struct quorum_c
                                   .epochs = {.rows = starting->rows, .count_max = 8},
                                   .config = first ? first : &starting->config,
                                   .timeout_ns = TIMEOUT_NS,
-                                  .seed = 1,
+                                  .seed = seed,
                                   .now_ns = TIMEOUT_NS,
                                   .asks_first = true,
                                   .effects = starting->effects,
@@ -53,7 +55,7 @@ static void starting_begin_with(struct starting *starting, const struct quorum_c
 
 static void starting_begin(struct starting *starting)
 {
-    starting_begin_with(starting, NULL);
+    starting_begin_with(starting, NULL, 1);
 }
 
 static void pass(struct starting *starting, uint64_t ns)
@@ -106,6 +108,31 @@ TEST(recall, asks_all_and_goes_on_when_they_have_answered)
     pass(&starting, TIMEOUT_NS); /* RPL-7 */
     hear(&starting, 0, &vote);
     CHECK_INT(starting.replica.promise, epoch_at(3));
+}
+
+/* A log leaves a node and comes back, empty and as another member, while an answer to its first
+ * stay is on a slow link. What that one had promised is nothing that this one has forgotten. */
+TEST(recall, takes_no_answer_that_an_earlier_stay_asked_for)
+{
+    static struct starting asker;
+    static struct starting other;
+    starting_begin(&asker);
+    pass(&asker, 0);
+    starting_begin(&other);
+    const struct replica_envelope envelope = {.from = other.config.voters[0], .run = RUN};
+    replica_remember(&other.replica, &envelope.from, (struct quorum_position){epoch_at(3), 0});
+    replica_step(&other.replica, &(struct replica_event){.kind = REPLICA_EVENT_MESSAGE,
+                                                         .now_ns = other.now_ns,
+                                                         .from = &envelope,
+                                                         .message = &asker.effects[0].message});
+    const struct replica_message late = other.effects[0].message;
+
+    starting_begin_with(&other, NULL, 2);
+    hear(&other, 0, &late);
+    hear(&asker, 0, &late);
+
+    CHECK_INT(other.replica.role, REPLICA_FOLLOWER);
+    CHECK_INT(asker.replica.role, REPLICA_STOPPED);
 }
 
 /* RPL-11: for good, whoever else says what. */
@@ -308,12 +335,12 @@ TEST(recall, asks_those_who_came_after_a_log_of_one)
     struct quorum_config all = starting.config;
     struct quorum_config alone = {.rules = {.voter_count = 1, .write_quorum = 1, .read_quorum = 1},
                                   .voters = {all.voters[1]}};
-    starting_begin_with(&starting, &alone);
+    starting_begin_with(&starting, &alone, 1);
     learn(&starting, &all, false);
     pass(&starting, 0);
     CHECK(starting.replica.is_asking);
 
-    starting_begin_with(&starting, &alone);
+    starting_begin_with(&starting, &alone, 1);
     pass(&starting, 0); /* Nobody came: it leads at once. */
     CHECK_INT(starting.replica.role, REPLICA_CANDIDATE);
 }
