@@ -41,6 +41,7 @@ struct run {
     struct client_topic *topic;
     struct client_partition *partition;
     int64_t offset_end; /* Behind the last record; the log has a few entries of its own, too. */
+    uint64_t bytes;     /* Of whole batches that were read. */
 };
 
 static void run_open(struct run *run)
@@ -130,6 +131,7 @@ static uint64_t read_batches(struct run *run)
         struct bytes batches;
         bench_must(client_reader_batches(reader, PATIENCE_MS, &batches, &error), &error, "read");
         bench_use(batches.data[batches.count - 1]);
+        run->bytes += batches.count;
     }
     uint64_t records = (uint64_t)client_reader_offset(reader);
     client_reader_close(reader);
@@ -140,10 +142,11 @@ static void measure(const char *name,
                     const struct bench_options *options,
                     uint64_t (*read)(struct run *run))
 {
-    struct run run;
+    struct run run = {0};
     run_open(&run);
     fill(&run, BATCHES, BATCH_RECORDS);
     (void)read(&run); /* The first time finds everything cold. */
+    run.bytes = 0;
     uint64_t records = 0;
     uint64_t begin_ns = bench_begin();
     uint64_t end_ns = begin_ns + (uint64_t)(options->seconds * 1e9);
@@ -154,9 +157,10 @@ static void measure(const char *name,
         }
         records += more;
     }
-    bench_print(&(struct bench_figure){.name = name,
-                                       .value = bench_rate(records, bench_end(begin_ns)),
-                                       .unit = "records/s"});
+    bench_print(&(struct bench_figure){
+        .name = name,
+        .value = bench_rate(run.bytes > 0 ? run.bytes : records, bench_end(begin_ns)),
+        .unit = run.bytes > 0 ? "bytes/s" : "records/s"});
     run_close(&run);
 }
 
@@ -187,7 +191,7 @@ static uint64_t ask_ns(struct run *run, struct wire_message *message)
 /* One record after the other, at random places. */
 static void single(const char *name, const struct bench_options *options)
 {
-    struct run run;
+    struct run run = {0};
     struct prng prng = prng_of(1, 1);
     struct histogram *reads = bench_histogram();
     struct histogram *pings = bench_histogram();

@@ -2,7 +2,7 @@
 /*
  * bench/bench_kv - how many keys a second does a table take, find and go through?
  *
- * Method: as bench/contender.h has it, with an embedded table under the policy os; the store's log
+ * Method: as bench/contender.h has it, with an embedded table; the store's log
  * is written all the while. The table is closed and opened again before it is read, so that what is
  * read is what was saved of it, and its log. For scans and all else the table is ordered; "get" and
  * "put" are of one that is not.
@@ -13,6 +13,7 @@
  */
 #include <pyralog/kv.h>
 #include <stdlib.h>
+#include <time.h>
 
 #include "base/limits.h"
 #include "contender.h"
@@ -21,12 +22,12 @@
 #define TABLE_BYTES(k)   ((k)*400 + ((uint64_t)64 << 20))
 #define LOG_BYTES_A_KEY  200
 #define WARM_BYTES_A_KEY 180
+#define SETTLE_NS        500000000 /* A new store makes the reserve of its journal first. */
 
 struct ours {
     struct pyr_store *store;
     struct pyr_kv *kv;
-    uint64_t keys;
-    bool is_ordered;
+    struct contender_plan plan;
 };
 
 static void open_table(struct ours *ours, const struct bench_options *options, uint64_t warm_bytes)
@@ -35,26 +36,26 @@ static void open_table(struct ours *ours, const struct bench_options *options, u
     bench_path(options, FOLDER_NAME, path, sizeof path);
     struct pyr_kv_options kv_options;
     pyr_kv_options_init(&kv_options);
-    kv_options.sync = PYR_SYNC_OS;
-    kv_options.memory_max_size = TABLE_BYTES(ours->keys);
-    kv_options.is_ordered = ours->is_ordered;
+    kv_options.sync = ours->plan.sync;
+    kv_options.memory_max_size = TABLE_BYTES(ours->plan.keys);
+    kv_options.is_ordered = ours->plan.is_ordered;
     kv_options.memory_warm_bytes = warm_bytes;
     struct pyr_error error;
     bench_must(pyr_store_open(path, NULL, &ours->store, &error), &error, "open");
     bench_must(pyr_kv_open(ours->store, "bench", &kv_options, &ours->kv, &error), &error, "open");
 }
 
-static void *ours_open(const struct bench_options *options, uint64_t keys, bool is_ordered)
+static void *ours_open(const struct bench_options *options, struct contender_plan plan)
 {
     struct ours *ours = calloc(1, sizeof *ours);
     if (!ours) {
         bench_fail("no memory");
     }
     bench_remove(options, FOLDER_NAME);
-    bench_warm_memory(options, keys * LOG_BYTES_A_KEY);
-    ours->keys = keys;
-    ours->is_ordered = is_ordered;
-    open_table(ours, options, keys * WARM_BYTES_A_KEY);
+    ours->plan = plan;
+    open_table(ours, options, plan.keys * WARM_BYTES_A_KEY);
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &(struct timespec){.tv_nsec = SETTLE_NS}, NULL);
+    bench_warm_memory(options, plan.keys * LOG_BYTES_A_KEY);
     return ours;
 }
 
@@ -93,6 +94,14 @@ static void ours_settle(void *store)
     const struct ours *ours = store;
     struct pyr_error error;
     bench_must(pyr_log_sync(pyr_kv_log(ours->kv), &error), &error, "sync");
+}
+
+static uint64_t ours_bytes(void *store)
+{
+    const struct ours *ours = store;
+    struct pyr_kv_stat stat;
+    pyr_kv_stat(ours->kv, &stat);
+    return stat.bytes;
 }
 
 static void *ours_reader_open(void *store)
@@ -179,6 +188,7 @@ int main(int argument_count, char **arguments)
         .settle = ours_settle,
         .shut = ours_shut,
         .reopen = ours_reopen,
+        .bytes = ours_bytes,
         .reader_open = ours_reader_open,
         .reader_close = ours_reader_close,
         .get = ours_get,

@@ -7,13 +7,15 @@
  * answer sends the next batch. One thread serves them all, so that the clients take as little of
  * the machine as they can: node and clients share it. What one producer alone can reach at best is
  * measured before: a durable write of the device and a round trip to the node, one after the other.
- * bench/nodes.py starts the node or the cluster, and names it in the environment:
+ * Batches are held against the device alone, which has to take each twice for each node: journal
+ * and segment. bench/nodes.py starts the node or the cluster, and names it in the environment:
  *
  *      PYRALOG_NODE=127.0.0.1:9192    the leader
  *      PYRALOG_LOG=<32 hex digits>    the log id
  *      PYRALOG_SYNC=always            the topic's policy, as it is printed
  *      PYRALOG_ACKS=all               or leader: an append is acknowledged once that has it in
  *                                     memory
+ *      PYRALOG_COPIES=3               how many nodes write the log to this device
  *
  * What would make it a lie: acknowledgements that rest on less than they say (the answers' copies
  * on stable storage are checked), a first second in which files are made (it is not counted).
@@ -32,6 +34,7 @@
 #include "bare.h"
 #include "base/assert.h"
 #include "base/limits.h"
+#include "base/prng.h"
 #include "bench.h"
 #include "device.h"
 #include "record/builder.h"
@@ -39,12 +42,16 @@
 
 enum {
     CLIENTS_MAX = 64,
-    WINDOW_MAX = 8,
+    WINDOW = 8,
+    WINDOW_MAX = 16,
     VALUE_BYTES = 100,
     BATCH_ROOM = 160 * KIB,
-    ANSWER_ROOM = 4 * KIB,
+    ANSWER_ROOM = 8 * KIB,
     ACKS_LEADER = 1,
     ACKS_ALL = 2,
+    LEVEL_LEADER = 1,
+    READ_RECORDS = 20000, /* The newest ones are asked for. */
+    LARGE_WRITES = 100,
     TIMEOUT_MS = 30000,
     HEX = 16,
     PINGS = 2000,
@@ -55,6 +62,7 @@ enum {
 #define NS_A_MS     UINT64_C(1000000)
 #define NS_A_SECOND UINT64_C(1000000000)
 #define WARM_NS     NS_A_SECOND
+#define BURST_NS    (100 * NS_A_MS) /* At 5 million records/s a fifth of the cache. */
 
 /* What a case does. */
 struct load {
@@ -64,6 +72,8 @@ struct load {
     uint64_t
         pace_ns;   /* From one batch of a connection to its next; 0: as soon as one is answered. */
     bool is_early; /* Take the leader's word, before anything is synced. */
+    bool is_burst; /* A moment only, after a rest. */
+    bool is_reading; /* Ask for one of the records that the load before has appended. */
 };
 
 /* One connection. The correlation of a request is its place in sent_ns. */
@@ -73,7 +83,9 @@ struct client {
     uint64_t sent_ns[WINDOW_MAX];
     uint64_t due_ns; /* With a pace: when the next batch is, */
     bool is_idle;    /* and whether it may be sent then. */
+    size_t said;     /* Bytes of `requests`. */
     uint8_t answers[ANSWER_ROOM];
+    uint8_t requests[BATCH_ROOM + KIB];
 };
 
 struct run {
@@ -85,6 +97,9 @@ struct run {
     uint64_t counted_from_ns;
     uint64_t answered; /* Since then. */
     uint64_t pongs;
+    bool is_reading;
+    int64_t offset_last; /* That an append was given. */
+    struct prng prng;
     struct client clients[CLIENTS_MAX];
 };
 
@@ -131,43 +146,83 @@ static int connect_to(const char *address)
     return fd;
 }
 
-/* Send @message, whose payload is at most BATCH_ROOM, in one piece. */
-static void say(int fd, const struct wire_message *message)
+/* Write @message, whose payload is at most BATCH_ROOM, behind what @client has not sent yet. */
+static void say(struct client *client, const struct wire_message *message)
 {
-    static uint8_t frame[BATCH_ROOM + KIB];
     struct pyr_error error;
     size_t bytes = 0;
-    bench_must(wire_encode(message, (struct bytes_mut){frame, KIB}, &bytes, &error), &error,
-               "encode");
+    ASSERT(client->said + KIB + message->payload.count <= sizeof client->requests);
+    bench_must(wire_encode(message, (struct bytes_mut){client->requests + client->said, KIB},
+                           &bytes, &error),
+               &error, "encode");
     if (message->payload.count > 0) {
-        memcpy(frame + bytes, message->payload.data, message->payload.count);
+        memcpy(client->requests + client->said + bytes, message->payload.data,
+               message->payload.count);
     }
-    bytes += message->payload.count;
-    for (size_t sent = 0; sent < bytes;) {
-        ssize_t count = send(fd, frame + sent, bytes - sent, MSG_NOSIGNAL);
+    client->said += bytes + message->payload.count;
+}
+
+static void send_all(struct client *client)
+{
+    for (size_t sent = 0; sent < client->said;) {
+        ssize_t count =
+            send(client->fd, client->requests + sent, client->said - sent, MSG_NOSIGNAL);
         if (count < 0) {
             bench_fail("send: %s", strerror(errno));
         }
         sent += (size_t)count;
     }
+    client->said = 0;
 }
 
-static void produce(struct run *run, struct client *client, uint64_t place)
+/* Make the next request of @client. An append leaves at once; reads leave together, as their
+ * answers came. */
+static void ask(struct run *run, struct client *client, uint64_t place)
 {
+    struct wire_message message = {.version = WIRE_VERSION_LEAST, .correlation = place};
     client->sent_ns[place] = bench_now_ns();
-    say(client->fd,
-        &(struct wire_message){.kind = WIRE_PRODUCE,
-                               .version = WIRE_VERSION_LEAST,
-                               .correlation = place,
-                               .payload = run->batch,
-                               .as.produce = {.log = run->log,
-                                              .acks = run->is_synced ? ACKS_ALL : ACKS_LEADER,
-                                              .timeout_ms = TIMEOUT_MS,
-                                              .token = -1,
-                                              .expected_end = -1}});
+    if (run->is_reading) {
+        int64_t first = run->offset_last > READ_RECORDS ? run->offset_last - READ_RECORDS : 0;
+        message.kind = WIRE_FETCH;
+        message.as.fetch =
+            (struct wire_fetch){.log = run->log,
+                                .offset = prng_between(&run->prng, first, run->offset_last),
+                                .bytes_max = 1,
+                                .level = LEVEL_LEADER};
+        say(client, &message);
+        return;
+    }
+    message.kind = WIRE_PRODUCE;
+    message.payload = run->batch;
+    message.as.produce = (struct wire_produce){.log = run->log,
+                                               .acks = run->is_synced ? ACKS_ALL : ACKS_LEADER,
+                                               .timeout_ms = TIMEOUT_MS,
+                                               .token = -1,
+                                               .expected_end = -1};
+    say(client, &message);
+    send_all(client);
 }
 
-/* Take the answer in @frame: count it, and send the next batch. */
+/* Return whether @message answers an append or a read, which it has to do as it was asked. */
+static bool is_answer(struct run *run, const struct wire_message *message)
+{
+    const struct wire_produce_answer *answer = &message->as.produce_answer;
+    if (message->kind == WIRE_FETCH_ANSWER && message->payload.count == 0) {
+        bench_fail("read: nothing came, error %d", (int)message->as.fetch_answer.error);
+    }
+    if (message->kind != WIRE_PRODUCE_ANSWER) {
+        return message->kind == WIRE_FETCH_ANSWER;
+    }
+    if (answer->error != PYR_OK || (run->is_synced && answer->copies_durable == 0)) {
+        bench_fail("produce: error %d, %u durable copies: %.*s", (int)answer->error,
+                   answer->copies_durable, (int)answer->message.count,
+                   (const char *)answer->message.data);
+    }
+    run->offset_last = answer->offset;
+    return true;
+}
+
+/* Take the answer in @frame: count it, and ask again. */
 static void take(struct run *run, struct client *client, struct bytes frame)
 {
     struct wire_room room = {0};
@@ -175,14 +230,8 @@ static void take(struct run *run, struct client *client, struct bytes frame)
     struct pyr_error error;
     bench_must(wire_decode(frame, &room, &message, &error), &error, "decode");
     run->pongs += message.kind == WIRE_PONG;
-    if (message.kind != WIRE_PRODUCE_ANSWER) {
+    if (!is_answer(run, &message)) {
         return; /* To the hello, or a ping. */
-    }
-    const struct wire_produce_answer *answer = &message.as.produce_answer;
-    if (answer->error != PYR_OK || (run->is_synced && answer->copies_durable == 0)) {
-        bench_fail("produce: error %d, %u durable copies: %.*s", (int)answer->error,
-                   answer->copies_durable, (int)answer->message.count,
-                   (const char *)answer->message.data);
     }
     ASSERT(message.correlation < WINDOW_MAX);
     client->is_idle = true;
@@ -192,7 +241,7 @@ static void take(struct run *run, struct client *client, struct bytes frame)
         run->answered++;
     }
     if (run->pace_ns == 0) {
-        produce(run, client, message.correlation);
+        ask(run, client, message.correlation);
     }
 }
 
@@ -220,6 +269,7 @@ static void hear(struct run *run, struct client *client)
     }
     memmove(client->answers, client->answers + at, client->heard - at);
     client->heard -= at;
+    send_all(client);
 }
 
 /* A batch of @records records, in memory that stays. */
@@ -252,7 +302,7 @@ static uint64_t clients_pace(struct run *run, uint32_t count)
         struct client *client = &run->clients[index];
         if (client->is_idle && client->due_ns <= now_ns) {
             client->is_idle = false;
-            produce(run, client, 0);
+            ask(run, client, 0);
             client->sent_ns[0] = client->due_ns;
             client->due_ns += run->pace_ns;
         }
@@ -296,10 +346,11 @@ static void clients_serve(struct run *run, const struct load *load, uint64_t end
 static void client_open(struct run *run, uint32_t index)
 {
     run->clients[index].fd = connect_to(setting("PYRALOG_NODE"));
-    say(run->clients[index].fd,
+    say(&run->clients[index],
         &(struct wire_message){.kind = WIRE_CLIENT_HELLO,
                                .version = WIRE_VERSION_LEAST,
                                .as.client_hello = {.version_least = 1, .version_most = 1}});
+    send_all(&run->clients[index]);
 }
 
 /* Let @load run, and return how many records a second were acknowledged. What each batch took is
@@ -309,7 +360,11 @@ static double load_run(const struct bench_options *options,
                        struct histogram *latency)
 {
     static struct run run;
-    run = (struct run){.log = log_of(setting("PYRALOG_LOG")),
+    int64_t offset_last = run.offset_last;
+    run = (struct run){.is_reading = load.is_reading,
+                       .offset_last = offset_last,
+                       .prng = prng_of(1, 1),
+                       .log = log_of(setting("PYRALOG_LOG")),
                        .batch = batch_of(load.records),
                        .is_synced = strcmp(setting("PYRALOG_ACKS"), "all") == 0 && !load.is_early,
                        .pace_ns = load.pace_ns,
@@ -320,11 +375,12 @@ static double load_run(const struct bench_options *options,
         run.clients[index].due_ns = bench_now_ns() + load.pace_ns * index / load.clients;
         run.clients[index].is_idle = true;
         for (uint32_t place = 0; place < load.window && load.pace_ns == 0; place++) {
-            produce(&run, &run.clients[index], place);
+            ask(&run, &run.clients[index], place);
         }
+        send_all(&run.clients[index]);
     }
-    uint64_t span_ns = (uint64_t)(options->seconds * 1e9);
-    clients_serve(&run, &load, bench_now_ns() + WARM_NS);
+    uint64_t span_ns = load.is_burst ? BURST_NS : (uint64_t)(options->seconds * 1e9);
+    clients_serve(&run, &load, bench_now_ns() + (load.is_burst ? BURST_NS / 10 : WARM_NS));
     run.counted_from_ns = bench_begin();
     clients_serve(&run, &load, run.counted_from_ns + span_ns);
     span_ns = bench_end(run.counted_from_ns);
@@ -346,7 +402,7 @@ static void measure(const char *name,
                                        .unit = "records/s",
                                        .sync = setting("PYRALOG_SYNC"),
                                        .latency = latency,
-                                       .against = best > 0 ? "device write + round trip" : NULL,
+                                       .against = best > 0 ? "the device, for all copies" : NULL,
                                        .against_value = best});
     free(latency);
 }
@@ -362,7 +418,8 @@ static uint64_t ping_ns(void)
     client_open(&run, 0);
     for (int count = 0; count < PINGS; count++) {
         uint64_t begin_ns = bench_now_ns();
-        say(client->fd, &(struct wire_message){.kind = WIRE_PING, .version = WIRE_VERSION_LEAST});
+        say(client, &(struct wire_message){.kind = WIRE_PING, .version = WIRE_VERSION_LEAST});
+        send_all(client);
         run.pongs = 0;
         while (run.pongs == 0) {
             hear(&run, client);
@@ -390,10 +447,40 @@ static uint64_t write_ns(const struct bench_options *options, double percent)
     return found_ns;
 }
 
+/* Return how many records a second the device could take in its largest writes, if each node wrote
+ * them @times. */
+static double device_rate(const struct bench_options *options, int times)
+{
+    struct device device;
+    uint64_t spent_ns = 0;
+    device_open(&device, options);
+    for (int count = 0; count < LARGE_WRITES; count++) {
+        spent_ns += device_write(&device, DEVICE_WRITE_BYTES_MAX);
+    }
+    device_close(&device, options);
+    double record_bytes = (double)batch_of(1000).count / 1000;
+    return bench_rate(LARGE_WRITES * DEVICE_WRITE_BYTES_MAX, spent_ns) /
+           (record_bytes * times * strtod(setting("PYRALOG_COPIES"), NULL));
+}
+
 static void one(const char *name, const struct bench_options *options)
 {
-    double best = 1e9 / (double)(write_ns(options, 50) + ping_ns());
-    measure(name, options, (struct load){.clients = 1, .records = 1, .window = 1}, best);
+    struct histogram *latency = bench_histogram();
+    uint64_t best_ns = write_ns(options, 50) + ping_ns();
+    struct bench_figure figure = {.name = name,
+                                  .unit = "records/s",
+                                  .sync = setting("PYRALOG_SYNC"),
+                                  .latency = latency};
+    figure.value =
+        load_run(options, (struct load){.clients = 1, .records = 1, .window = 1}, latency);
+    bench_print(&figure);
+    figure.name = "1 producer, p50";
+    figure.value = (double)histogram_percentile(latency, 50) / 1e3;
+    figure.unit = "us";
+    figure.against = "device write + round trip";
+    figure.against_value = (double)best_ns / 1e3;
+    bench_print(&figure);
+    free(latency);
 }
 
 static void many(const char *name, const struct bench_options *options)
@@ -418,7 +505,8 @@ static void many_bare(const char *name, const struct bench_options *options)
 
 static void batches(const char *name, const struct bench_options *options)
 {
-    measure(name, options, (struct load){.clients = 1, .records = 100, .window = WINDOW_MAX}, 0);
+    measure(name, options, (struct load){.clients = 1, .records = 100, .window = WINDOW},
+            device_rate(options, 2));
 }
 
 /* A rate that is given, by as many connections as there are batches in eight milliseconds. */
@@ -430,7 +518,37 @@ static void paced_batches(const char *name, const struct bench_options *options)
 
 static void large_batches(const char *name, const struct bench_options *options)
 {
-    measure(name, options, (struct load){.clients = 1, .records = 1000, .window = WINDOW_MAX}, 0);
+    measure(name, options, (struct load){.clients = 1, .records = 1000, .window = WINDOW},
+            device_rate(options, 2));
+}
+
+/* Within the cache, segments can wait. */
+static void burst(const char *name, const struct bench_options *options)
+{
+    const struct load load = {.clients = 1, .records = 1000, .window = WINDOW, .is_burst = true};
+    measure(name, options, load, device_rate(options, 1));
+}
+
+/* Append records one by one, and let @load read them. */
+static void reads(const char *name, const struct bench_options *options, struct load load)
+{
+    struct histogram *latency = bench_histogram();
+    (void)load_run(&(struct bench_options){0},
+                   (struct load){.clients = CLIENTS_MAX, .records = 1, .window = 1}, latency);
+    free(latency);
+    load.records = 1;
+    load.is_reading = true;
+    measure(name, options, load, 0);
+}
+
+static void deep_reads(const char *name, const struct bench_options *options)
+{
+    reads(name, options, (struct load){.clients = 1, .window = WINDOW_MAX});
+}
+
+static void many_reads(const char *name, const struct bench_options *options)
+{
+    reads(name, options, (struct load){.clients = CLIENTS_MAX, .window = 1});
 }
 
 /* What sync costs at half of what the node can take: the same load, answered before and after. */
@@ -466,6 +584,9 @@ int main(int argument_count, char **arguments)
         {"batches of 100, 8 in flight", batches},
         {"batches of 1000, 8 in flight", large_batches},
         {"100,000 records/s by batches of 100", paced_batches},
+        {"a burst of batches of 1000", burst},
+        {"single reads, 16 in flight", deep_reads},
+        {"single reads, 64 connections", many_reads},
         {"half load, p99", half},
     };
     return bench_main(argument_count, arguments, cases, sizeof cases / sizeof cases[0]);

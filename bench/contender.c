@@ -5,6 +5,7 @@
 #include "contender.h"
 
 #include <inttypes.h>
+#include <math.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,8 +14,13 @@
 
 #include "base/checksum.h"
 #include "base/codec.h"
+#include "team.h"
 
-enum { THREADS = 2, SLICE = 100000, MIXED = 5 };
+enum { THREADS = 2, CROWD = 64, SLICE = 12800, MIXED = 5 };
+
+#define ZIPF    0.99
+#define SCATTER UINT64_C(2654435761) /* A prime: the most wanted keys were not put side by side. \
+                                      */
 
 /* The mix of values of many sizes: 250 MB; and large values, as many. */
 enum { SIZE_MIN = 100, SIZE_MAX_MIXED = 10000, MIXED_KEYS = 50000, SCANNED_MAX = 100 };
@@ -63,89 +69,143 @@ static void print(const char *name, double rate, double single, const char *sync
                                        .against_value = single});
 }
 
-/* -- Reads -- */
+/* -- Draws -- */
 
-/* One thread that reads. */
-struct looker {
-    void *store;
-    uint64_t keys;
-    double seconds;
-    uint64_t seed;
-    bool by_batches;
-    double rate; /* Result: keys a second of processor time. */
+/* Numbers of keys, in the order in which they are asked for; round and round. */
+struct draws {
+    uint32_t *numbers;
+    uint64_t count; /* A multiple of THREADS slices. */
 };
 
-static uint64_t look_singly(void *reader, uint64_t *state, uint64_t keys)
+/* Return draws in which the n-th of @keys comes 1/n^@skew times as often as the first. Gives: free.
+ */
+static struct draws draws_make(uint64_t keys, double skew)
 {
-    uint64_t sum = 0;
-    for (int look = 0; look < SLICE; look++) {
-        uint8_t key[CONTENDER_KEY_BYTES];
-        key_of(draw(state, keys), key);
-        const uint8_t *found = contender->get(reader, key);
-        if (!found) {
-            bench_fail("a key that was put is not there");
+    struct draws draws = {.count = (keys / SLICE + 1) * SLICE * THREADS};
+    draws.numbers = (void *)bench_memory(draws.count * sizeof *draws.numbers);
+    double whole = 0;
+    for (uint64_t rank = 1; rank <= keys; rank++) {
+        whole += pow((double)rank, -skew);
+    }
+    uint64_t state = SPREAD;
+    uint64_t rank = 0;
+    double below = 0;
+    for (uint64_t index = 0; index < draws.count; index++) {
+        while (rank < keys && below <= whole * (double)index / (double)draws.count) {
+            below += pow((double)++rank, -skew);
         }
-        sum += *found;
+        uint64_t place = draw(&state, index + 1);
+        draws.numbers[index] = draws.numbers[place];
+        draws.numbers[place] = (uint32_t)(rank * SCATTER % keys);
+    }
+    return draws;
+}
+
+/* -- Threads that ask -- */
+
+/* Do something with each of a SLICE of @numbers, and return with how many. */
+typedef uint64_t (*slice_fn)(void *store, void *reader, const uint32_t *numbers);
+
+struct asker {
+    void *store;
+    struct draws draws;
+    double seconds;
+    slice_fn slice;
+    uint64_t (*now_ns)(void);
+    uint64_t first; /* Of its draws. */
+    double rate;    /* Result: keys a second. */
+};
+
+/* Return the first byte of the value of the key @number, which is 1. */
+static inline uint64_t get_one(void *reader, uint64_t number)
+{
+    uint8_t key[CONTENDER_KEY_BYTES];
+    key_of(number, key);
+    const uint8_t *found = contender->get(reader, key);
+    if (!found) {
+        bench_fail("a key that was put is not there");
+    }
+    return *found;
+}
+
+static uint64_t get_singly(void *store, void *reader, const uint32_t *numbers)
+{
+    (void)store;
+    uint64_t sum = 0;
+    for (int at = 0; at < SLICE; at++) {
+        sum += get_one(reader, numbers[at]);
     }
     return sum;
 }
 
-static uint64_t look_by_batches(void *reader, uint64_t *state, uint64_t keys)
+static uint64_t get_by_batches(void *store, void *reader, const uint32_t *numbers)
 {
+    (void)store;
     uint64_t sum = 0;
-    for (int look = 0; look < SLICE / CONTENDER_BATCH; look++) {
+    for (int at = 0; at < SLICE; at += CONTENDER_BATCH) {
         uint8_t batch[CONTENDER_BATCH][CONTENDER_KEY_BYTES];
         for (int index = 0; index < CONTENDER_BATCH; index++) {
-            key_of(draw(state, keys), batch[index]);
+            key_of(numbers[at + index], batch[index]);
         }
         sum += contender->get_batch(reader, (const uint8_t(*)[CONTENDER_KEY_BYTES])batch);
     }
     return sum;
 }
 
-static void *look(void *ctx)
+/* Put one key anew, by itself, and get four from what is there then. */
+static uint64_t mix(void *store, void *reader, const uint32_t *numbers)
 {
-    struct looker *looker = ctx;
-    void *reader = contender->reader_open(looker->store);
-    uint64_t state = looker->seed;
-    uint64_t limit_ns = (uint64_t)(looker->seconds * 1e9);
-    uint64_t begin_ns = processor_ns();
-    uint64_t spent_ns = 0;
-    uint64_t seen = 0; /* The first byte of every value is 1. */
-    while (spent_ns < limit_ns) {
-        seen += looker->by_batches ? look_by_batches(reader, &state, looker->keys)
-                                   : look_singly(reader, &state, looker->keys);
-        spent_ns = processor_ns() - begin_ns;
+    for (int at = 0; at < SLICE; at += MIXED) {
+        uint8_t key[CONTENDER_KEY_BYTES];
+        key_of(numbers[at], key);
+        contender->put_alone(store, key, value, sizeof value);
+        if (contender->refresh) {
+            contender->refresh(reader);
+        }
+        for (int get = 1; get < MIXED; get++) {
+            bench_use(get_one(reader, numbers[at + get]));
+        }
     }
-    looker->rate = bench_rate(seen, spent_ns);
+    return SLICE;
+}
+
+static void *ask(void *ctx)
+{
+    struct asker *asker = ctx;
+    void *reader = contender->reader_open(asker->store);
+    uint64_t begin_ns = asker->now_ns();
+    uint64_t spent_ns = 0;
+    uint64_t seen = 0;
+    for (uint64_t at = asker->first; (double)spent_ns < asker->seconds * 1e9; at += SLICE) {
+        seen += asker->slice(asker->store, reader, asker->draws.numbers + at % asker->draws.count);
+        spent_ns = asker->now_ns() - begin_ns;
+    }
+    asker->rate = bench_rate(seen, spent_ns);
     contender->reader_close(reader);
     return NULL;
 }
 
-/* Return the rate of @threads that read at once, together. */
-static double rate_of(void *store,
-                      const struct bench_options *options,
-                      uint64_t keys,
-                      int threads,
-                      bool batches)
+/* Return the rate of @threads like @asker that do @slice at once, together. */
+static double rate_of(struct asker asker, slice_fn slice, uint64_t threads)
 {
-    struct looker lookers[THREADS];
+    struct asker askers[THREADS];
     pthread_t running[THREADS];
     double rate = 0;
-    for (int index = 0; index < threads; index++) {
-        lookers[index] = (struct looker){.store = store,
-                                         .keys = keys,
-                                         .seconds = options->seconds,
-                                         .seed = SPREAD + (uint64_t)index,
-                                         .by_batches = batches};
-        if (pthread_create(&running[index], NULL, look, &lookers[index]) != 0) {
+    asker.slice = slice;
+    asker.now_ns = slice == mix ? bench_now_ns : processor_ns;
+    uint64_t begin_ns = bench_begin();
+    for (uint64_t index = 0; index < threads; index++) {
+        askers[index] = asker;
+        askers[index].first = index * asker.draws.count / THREADS;
+        if (pthread_create(&running[index], NULL, ask, &askers[index]) != 0) {
             bench_fail("no thread");
         }
     }
-    for (int index = 0; index < threads; index++) {
+    for (uint64_t index = 0; index < threads; index++) {
         (void)pthread_join(running[index], NULL);
-        rate += lookers[index].rate;
+        rate += askers[index].rate;
     }
+    (void)bench_end(begin_ns);
     return rate;
 }
 
@@ -179,60 +239,106 @@ static double fill(void *store, uint64_t keys)
     return rate;
 }
 
-/* Put one key anew, and get four. */
-static void mix_once(void *store, void *reader, uint64_t *state, uint64_t keys)
+/* Put one of a million keys, by itself. */
+static void put_step(void *store, uint64_t member, uint64_t round)
 {
     uint8_t key[CONTENDER_KEY_BYTES];
-    key_of(draw(state, keys), key);
-    contender->put(store, key, value);
-    for (int get = 1; get < MIXED; get++) {
-        key_of(draw(state, keys), key);
-        bench_use(*contender->get(reader, key));
-    }
-}
-
-/* Mix puts and gets on one thread, and return how many a second of the clock. */
-static double mix(void *store, const struct bench_options *options, uint64_t keys)
-{
-    void *reader = contender->reader_open(store);
-    uint64_t state = SPREAD;
-    uint64_t limit_ns = (uint64_t)(options->seconds * 1e9);
-    uint64_t begin_ns = bench_begin();
-    uint64_t count = 0;
-    for (; count % SLICE != 0 || bench_now_ns() - begin_ns < limit_ns; count += MIXED) {
-        mix_once(store, reader, &state, keys);
-    }
-    double rate = bench_rate(count, bench_end(begin_ns));
-    contender->reader_close(reader);
-    contender->settle(store);
-    return rate;
+    key_of((round * CROWD + member) % (MILLION + 1), key);
+    contender->put_alone(store, key, value, sizeof value);
 }
 
 /* -- Cases -- */
 
-/* Close the store, open it again, and return how many keys a second the opening brings back. */
-static double reopen_rate(void *store, const struct bench_options *options, uint64_t keys)
+static void policies(const char *name, const struct bench_options *options)
 {
-    contender->shut(store);
-    uint64_t begin_ns = bench_begin();
-    contender->reopen(store, options);
-    return bench_rate(keys, bench_end(begin_ns));
+    static const struct {
+        const char *name;
+        const char *policy;
+        enum pyr_sync sync;
+        uint64_t threads;
+    } rows[] = {
+        {"put, always", "always", PYR_SYNC_ALWAYS, 1},
+        {"put, always, 2 threads", "always", PYR_SYNC_ALWAYS, THREADS},
+        {"put, always, 64 threads", "always", PYR_SYNC_ALWAYS, CROWD},
+        {"put, batch", "batch", PYR_SYNC_BATCH, 1},
+        {"put, batch, 2 threads", "batch", PYR_SYNC_BATCH, THREADS},
+        {"put, os", "os", PYR_SYNC_OS, 1},
+        {"put, os, 2 threads", "os", PYR_SYNC_OS, THREADS},
+    };
+
+    (void)name;
+    struct histogram *latency = bench_histogram();
+    for (size_t row = 0; row < sizeof rows / sizeof rows[0]; row++) {
+        void *store = contender->open(
+            options, (struct contender_plan){.keys = MILLION, .sync = rows[row].sync});
+        const struct team_options team = {.members = rows[row].threads,
+                                          .seconds = options->seconds / 2,
+                                          .step = put_step,
+                                          .ctx = store};
+        histogram_clear(latency);
+        uint64_t spent_ns = team_run(&team, latency);
+        print(rows[row].name, bench_rate(latency->count, spent_ns), 0, rows[row].policy);
+        contender->close(store, options);
+    }
+    free(latency);
+}
+
+static void *open_unsynced(const struct bench_options *options, uint64_t keys, bool is_ordered)
+{
+    return contender->open(
+        options,
+        (struct contender_plan){.keys = keys, .is_ordered = is_ordered, .sync = PYR_SYNC_OS});
+}
+
+/* Say how long opening @store again takes, and how much memory it has then. */
+static void weigh(void *store, const struct bench_options *options, uint64_t keys)
+{
+    if (contender->reopen) {
+        contender->shut(store);
+        uint64_t begin_ns = bench_begin();
+        contender->reopen(store, options);
+        bench_print(&(struct bench_figure){.name = "open again",
+                                           .value = (double)bench_end(begin_ns) / 1e9,
+                                           .unit = "s"});
+    }
+    if (contender->bytes) {
+        uint64_t bytes =
+            contender->bytes(store) - keys * (CONTENDER_KEY_BYTES + CONTENDER_VALUE_BYTES);
+        bench_print(&(struct bench_figure){.name = "memory beside key and value",
+                                           .value = (double)bytes / (double)keys,
+                                           .unit = "bytes a key"});
+    }
 }
 
 static void run(const struct bench_options *options, uint64_t keys)
 {
-    void *store = contender->open(options, keys, false);
+    void *store = open_unsynced(options, keys, false);
     print("put", fill(store, keys), 0, "os");
-    if (contender->reopen) {
-        print("open again", reopen_rate(store, options, keys), 0, NULL);
-    }
-    double single = rate_of(store, options, keys, 1, false);
+    weigh(store, options, keys);
+    struct asker even = {.store = store,
+                         .draws = draws_make(keys, 0),
+                         .seconds = options->seconds / 2};
+    struct asker zipf = even;
+    zipf.draws = draws_make(keys, ZIPF);
+
+    (void)rate_of(even, get_singly, THREADS); /* Who has a cache fills it. */
+    double single = rate_of(even, get_singly, 1);
     print("get", single, 0, NULL);
-    print("get, 2 threads", rate_of(store, options, keys, THREADS, false), single, NULL);
+    print("get, 2 threads", rate_of(even, get_singly, THREADS), single, NULL);
+    single = rate_of(zipf, get_singly, 1);
+    print("get, zipf", single, 0, NULL);
+    print("get, zipf, 2 threads", rate_of(zipf, get_singly, THREADS), single, NULL);
     if (contender->get_batch) {
-        print("get by 64", rate_of(store, options, keys, 1, true), 0, NULL);
+        print("get by 64", rate_of(even, get_by_batches, 1), 0, NULL);
     }
-    print("80 % get, 20 % put", mix(store, options, keys), 0, "os");
+    if (contender->put_alone) {
+        print("80 % get, 20 % put", rate_of(even, mix, 1), 0, "os");
+        print("80 % get, 20 % put, 2 threads", rate_of(even, mix, THREADS), 0, "os");
+        print("80 % get, 20 % put, zipf", rate_of(zipf, mix, 1), 0, "os");
+        print("80 % get, 20 % put, zipf, 2 threads", rate_of(zipf, mix, THREADS), 0, "os");
+    }
+    free(even.draws.numbers);
+    free(zipf.draws.numbers);
     contender->close(store, options);
 }
 
@@ -241,7 +347,7 @@ static void run_in_order(const struct bench_options *options, uint64_t keys)
     if (!contender->scan) {
         return;
     }
-    void *store = contender->open(options, keys, true);
+    void *store = open_unsynced(options, keys, true);
     print("put in order", fill(store, keys), 0, "os");
     print("scan", scan_rate(store, keys, false), 0, NULL);
     print("scan backwards", scan_rate(store, keys, true), 0, NULL);
@@ -293,7 +399,7 @@ static void *mix_all(void *ctx)
 
 static void mix_sizes(const char *name, const struct bench_options *options)
 {
-    void *store = contender->open(
+    void *store = open_unsynced(
         options, (uint64_t)MIXED_KEYS * SIZE_MAX_MIXED / CONTENDER_VALUE_BYTES / 2, true);
     uint8_t *values = bench_memory(SIZE_MAX_MIXED);
     uint64_t state = SPREAD;
@@ -331,7 +437,7 @@ static void mix_sizes(const char *name, const struct bench_options *options)
 static void large_values(const char *name, const struct bench_options *options)
 {
     void *store =
-        contender->open(options, (uint64_t)LARGE_KEYS * LARGE_BYTES / CONTENDER_VALUE_BYTES, true);
+        open_unsynced(options, (uint64_t)LARGE_KEYS * LARGE_BYTES / CONTENDER_VALUE_BYTES, true);
     uint8_t *values = bench_memory(LARGE_BYTES);
     uint8_t key[CONTENDER_KEY_BYTES];
     for (uint64_t number = 0; number < LARGE_KEYS; number++) {
@@ -388,9 +494,10 @@ int contender_main(int argument_count, char **arguments, const struct contender 
     };
     static const struct bench_case others[] = {
         {"mix of 100 B to 10 KB, 2 threads", mix_sizes},
+        {"each put by itself", policies},
         {"read of values of 1 MiB", large_values},
     };
-    struct bench_case all[6];
+    struct bench_case all[7];
     size_t count = sizeof cases / sizeof cases[0];
     memcpy(all, cases, sizeof cases);
     if (chosen->put_alone) {

@@ -7,6 +7,9 @@
  * programs in turns. The case "mix" has values of 100 B to 10 KB and two threads that get, put and
  * scan, "large values" some of 1 MiB whose bytes are all read.
  *
+ * Keys are asked for all alike, or by "zipf": the n-th most wanted one 1/n^0.99 times as often as
+ * the first. The draws are made before the clock runs.
+ *
  * Reads are counted by the processor time of the reading thread, so that others on the machine are
  * not measured with it; writes by the clock, since other threads and the disk work for them.
  *
@@ -25,14 +28,22 @@
 #define CONTENDER_VALUE_BYTES ((size_t)100)
 #define CONTENDER_BATCH       64 /* Keys that are asked for at once. */
 
+/* What a store is opened for. */
+struct contender_plan {
+    uint64_t keys;
+    bool is_ordered;
+    enum pyr_sync sync; /* Rivals know no `batch`: they sync under `always` alone. */
+};
+
 /* A store of keys and values. What it has not is NULL. */
 struct contender {
-    void *(*open)(const struct bench_options *options, uint64_t keys, bool is_ordered);
+    void *(*open)(const struct bench_options *options, struct contender_plan plan);
     void (*close)(void *store, const struct bench_options *options);
     void (*put)(void *store, const uint8_t *key, const uint8_t *value);
     void (*settle)(void *store); /* After the last put: wait for what still works on them. */
     void (*shut)(void *store);   /* Stop, and */
     void (*reopen)(void *store, const struct bench_options *options); /* start again. */
+    uint64_t (*bytes)(void *store);                                   /* Of memory. */
     void *(*reader_open)(void *store);
     void (*reader_close)(void *reader);
     const uint8_t *(*get)(void *reader, const uint8_t *key); /* NULL: it is not there. */

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # One program a question (bench/README.md). They are started by bench/run, which takes the medians.
-dep_rocksdb = cc.find_library('rocksdb', has_headers: 'rocksdb/c.h', required: get_option('rocksdb'))
+dep_rocksdb = dependency('rocksdb', required: get_option('rocksdb'))
 
 bench_lib = static_library('bench', 'bench.c', 'budget.c', 'device.c', 'team.c',
   dependencies: [base_dep, dep_threads])
@@ -16,10 +16,10 @@ executable('bench_fetch', 'bench_fetch.c', dependencies: [bench_dep, client_dep,
 executable('bench_replica', 'bench_replica.c', dependencies: [bench_dep, replication_dep])
 executable('peer_stream', 'peers/nats.c', 'peers/rabbit.c', 'peers/redis.c', 'peers/stream.c', dependencies: bench_dep,
   include_directories: include_directories('.'))
-contender_lib = static_library('bench_contender', 'contender.c', dependencies: [bench_dep, dep_threads])
-contender_dep = declare_dependency(link_with: contender_lib, dependencies: [bench_dep, dep_threads])
+contender_lib = static_library('bench_contender', 'contender.c', dependencies: [bench_dep, dep_math])
+contender_dep = declare_dependency(link_with: contender_lib, dependencies: [bench_dep, dep_math])
 executable('peer_hash', 'peer_hash.c', dependencies: contender_dep)
-dep_lmdb = cc.find_library('lmdb', has_headers: 'lmdb.h', required: get_option('lmdb'))
+dep_lmdb = dependency('lmdb', required: get_option('lmdb'))
 if dep_lmdb.found()
   executable('peer_lmdb', 'peer_lmdb.c', dependencies: [contender_dep, dep_lmdb])
 endif

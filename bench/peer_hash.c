@@ -32,22 +32,21 @@ struct hash {
     uint64_t count;
 };
 
-static void *hash_open(const struct bench_options *options, uint64_t keys, bool is_ordered)
+static void *hash_open(const struct bench_options *options, struct contender_plan plan)
 {
     (void)options;
-    (void)is_ordered;
     struct hash *hash = calloc(1, sizeof *hash);
     if (!hash) {
         bench_fail("no memory");
     }
     uint64_t slots = 1;
-    while (slots < 2 * keys) {
+    while (slots < 2 * plan.keys) {
         slots *= 2;
     }
     hash->mask = slots - 1;
     hash->slots = (void *)bench_memory(slots * sizeof *hash->slots);
     memset(hash->slots, 0, slots * sizeof *hash->slots);
-    hash->pairs = (void *)bench_memory(keys * sizeof *hash->pairs);
+    hash->pairs = (void *)bench_memory(plan.keys * sizeof *hash->pairs);
     return hash;
 }
 
@@ -87,6 +86,12 @@ static void hash_settle(void *store)
     (void)store;
 }
 
+static uint64_t hash_bytes(void *store)
+{
+    const struct hash *hash = store;
+    return (hash->mask + 1) * sizeof *hash->slots + hash->count * sizeof *hash->pairs;
+}
+
 static void *hash_reader_open(void *store)
 {
     return store;
@@ -111,6 +116,7 @@ int main(int argument_count, char **arguments)
         .close = hash_close,
         .put = hash_put,
         .settle = hash_settle,
+        .bytes = hash_bytes,
         .reader_open = hash_reader_open,
         .reader_close = hash_reader_close,
         .get = hash_get,

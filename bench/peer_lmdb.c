@@ -6,7 +6,7 @@
  *
  * Method: as bench/contender.h has it. Puts go in transactions of 1000 that are not synced
  * (MDB_NOSYNC, and a writable mapping), which is LMDB at its fastest; a reader keeps one
- * transaction.
+ * transaction. With several threads, and where policies are compared, each put is a transaction.
  */
 #include <lmdb.h>
 #include <stdlib.h>
@@ -51,9 +51,8 @@ static void commit(struct lmdb *lmdb)
     lmdb->puts = 0;
 }
 
-static void *lmdb_open(const struct bench_options *options, uint64_t keys, bool is_ordered)
+static void *lmdb_open(const struct bench_options *options, struct contender_plan plan)
 {
-    (void)is_ordered;
     struct lmdb *lmdb = calloc(1, sizeof *lmdb);
     if (!lmdb) {
         bench_fail("no memory");
@@ -62,8 +61,9 @@ static void *lmdb_open(const struct bench_options *options, uint64_t keys, bool 
     bench_remove(options, FOLDER_NAME);
     bench_path(options, FOLDER_NAME, path, sizeof path);
     must(mdb_env_create(&lmdb->env));
-    must(mdb_env_set_mapsize(lmdb->env, keys * MAP_BYTES_A_KEY + MAP_BYTES_MIN));
-    must(mdb_env_open(lmdb->env, path, MDB_NOSUBDIR | MDB_NOSYNC | MDB_WRITEMAP | MDB_NOTLS, 0600));
+    must(mdb_env_set_mapsize(lmdb->env, plan.keys * MAP_BYTES_A_KEY + MAP_BYTES_MIN));
+    unsigned unsynced = plan.sync == PYR_SYNC_ALWAYS ? 0 : MDB_NOSYNC | MDB_WRITEMAP;
+    must(mdb_env_open(lmdb->env, path, MDB_NOSUBDIR | unsynced | MDB_NOTLS, 0600));
     MDB_txn *txn = NULL;
     must(mdb_txn_begin(lmdb->env, NULL, 0, &txn));
     must(mdb_dbi_open(txn, NULL, MDB_CREATE, &lmdb->table));

@@ -4,7 +4,7 @@
  *
  * Method: as bench/contender.h has it. No compression, a filter of 10 bits a key, and a cache that
  * holds everything; after the puts all is flushed and compacted before it is read. Its log is
- * written and not synced.
+ * written, and synced under `always` alone.
  */
 #include <rocksdb/c.h>
 #include <stdlib.h>
@@ -37,9 +37,8 @@ static void must(const char *message)
     }
 }
 
-static void *rocks_open(const struct bench_options *options, uint64_t keys, bool is_ordered)
+static void *rocks_open(const struct bench_options *options, struct contender_plan plan)
 {
-    (void)is_ordered;
     struct rocks *rocks = calloc(1, sizeof *rocks);
     if (!rocks) {
         bench_fail("no memory");
@@ -49,7 +48,7 @@ static void *rocks_open(const struct bench_options *options, uint64_t keys, bool
     bench_path(options, FOLDER_NAME, path, sizeof path);
     rocksdb_block_based_table_options_t *table = rocksdb_block_based_options_create();
     rocksdb_block_based_options_set_block_cache(
-        table, rocksdb_cache_create_lru(keys * CACHE_BYTES_A_KEY + MEMTABLE_BYTES));
+        table, rocksdb_cache_create_lru(plan.keys * CACHE_BYTES_A_KEY + MEMTABLE_BYTES));
     rocksdb_block_based_options_set_filter_policy(table,
                                                   rocksdb_filterpolicy_create_bloom(FILTER_BITS));
     rocks->options = rocksdb_options_create();
@@ -62,6 +61,7 @@ static void *rocks_open(const struct bench_options *options, uint64_t keys, bool
     rocks->db = rocksdb_open(rocks->options, path, &message);
     must(message);
     rocks->writing = rocksdb_writeoptions_create();
+    rocksdb_writeoptions_set_sync(rocks->writing, plan.sync == PYR_SYNC_ALWAYS);
     rocks->reading = rocksdb_readoptions_create();
     return rocks;
 }

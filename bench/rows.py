@@ -13,6 +13,10 @@ A row is one promise of docs/promises.md; an entry is one figure of it. Fields o
               word names the figure, if the case prints several
     nodes     how many real nodes the program measures; they are started for each run (nodes.py)
     config    the preset of configs/ that they have
+    settings  what else they are configured with; then the peer gets nodes without that
+    is_run_in their journals have all their files, as after the first minutes of a node's life; they stay for all runs
+    seconds   how long it measures, whatever the command line says
+    peer_field  the number of the peer's line to compare with, if not its value
     against   what to call that; the program itself may also name something it measured in turns
     aim       the promise's words as conditions; empty where there is only something to know
 
@@ -26,6 +30,13 @@ def entry(row, case, program, aim="", **more):
     return {"row": row, "case": case, "program": program, "aim": aim, **more}
 
 
+def served(row, count, name, case, aim="", **more):
+    """A figure of @count real nodes."""
+    nodes = "one node" if count == 1 else "three nodes, W = 2"
+    return entry(row, f"{nodes}, {name or case}", "bench_node", aim, **{"program_case": case, "nodes": count, "is_run_in": True, **more})
+
+
+HUNDREDS, THOUSANDS = "batches of 100, 8 in flight", "batches of 1000, 8 in flight"
 DEVICE_CASE = "durable 4 KiB, 1 outstanding"
 
 ROCKSDB_1 = ("peer_rocksdb", "always, 1 thread, 100 B")
@@ -156,26 +167,25 @@ ROWS = [
     entry("transport", "throughput, 4 KiB", "bench_transport"),
     entry("transport", "throughput, 64 KiB", "bench_transport", "ratio>=0.8"),
     entry("transport", "throughput, 1 MiB", "bench_transport", "ratio>=0.8"),
-    entry("P1", "one node, 1 producer, 100 B", "bench_node", "<=1.15", program_case="1 producer", nodes=1),
-    entry("P1", "one node, 64 producers, 100 B", "bench_node", "value>100000 and p99<=800",
-          program_case="64 producers", nodes=1, peer=("bench_node", "64 producers, a bare server"),
-          against="a bare server that writes once for all who ask"),
-    entry("P1", "three nodes, W = 2, 1 producer, 100 B", "bench_node", "p50<350", program_case="1 producer", nodes=3),
-    entry("P1", "three nodes, W = 2, 64 producers, 100 B", "bench_node", "value>60000",
-          program_case="64 producers", nodes=3),
-    entry("P2", "one node, batches of 100, 8 in flight", "bench_node", "value>1000000 and p50<=800 and p99<=1200",
-          program_case="batches of 100, 8 in flight", nodes=1),
-    entry("P2", "three nodes, W = 2, batches of 100, 8 in flight", "bench_node", "value>500000",
-          program_case="batches of 100, 8 in flight", nodes=3),
-    entry("P3", "one node, batches of 1000, 8 in flight", "bench_node", "value>3000000 and p50<=2000 and p99<=5000",
-          program_case="batches of 1000, 8 in flight", nodes=1),
-    entry("P3", "three nodes, W = 2, batches of 1000, 8 in flight", "bench_node", "value>1000000",
-          program_case="batches of 1000, 8 in flight", nodes=3),
+    served("P1", 1, "1 producer, p50", "1 producer", "<=1.15", figure="1 producer, p50"),
+    served("P1", 1, "", "64 producers", "value>100000 and p99<=800", peer=("bench_node", "64 producers, a bare server"),
+           against="a bare server"),
+    served("P1", 3, "1 producer, p50", "1 producer", "p50<350", figure="1 producer, p50"),
+    served("P1", 3, "", "64 producers", "value>60000"),
+    served("P2", 1, "", HUNDREDS, "value>1000000 and p50<=800 and p99<=1200"),
+    served("P2", 1, f"{HUNDREDS}, new journal", HUNDREDS, is_run_in=False),
+    served("P2", 3, "", HUNDREDS, "value>500000"),
+    served("P2", 3, f"{HUNDREDS}, new journals", HUNDREDS, is_run_in=False),
+    served("P3", 1, "", "a burst of batches of 1000", "value>5000000"),
+    served("P3", 1, f"{THOUSANDS}, for 60 s", THOUSANDS, "value>3000000 and p50<=2000 and p99<=5000", seconds=60, is_run_in=False),
+    served("P3", 3, "", THOUSANDS, "value>1000000"),
     entry("P4", "one node, one record at a random place", "bench_fetch", "<=1.15", program_case="single read", nodes=1),
+    served("P4", 1, "", "single reads, 16 in flight", "value>200000 and p50<=100"),
+    served("P4", 1, "", "single reads, 64 connections", "value>100000"),
     entry("P5", "one node, sequential read, each record", "bench_fetch", "value>10000000",
           program_case="sequential read", nodes=1),
-    entry("P5", "one node, sequential read, whole batches", "bench_fetch", program_case="sequential read, whole batches",
-          nodes=1),
+    entry("P5", "one node, sequential read, whole batches", "bench_fetch", "ratio>=0.9", program_case="sequential read, whole batches",
+          nodes=1, peer=("bench_transport", "throughput, 1 MiB"), peer_field="against_value", against="plain TCP"),
     entry("P6", "latency.json, three nodes, 100,000 records/s by batches of 100", "bench_node", "p99<1000",
           program_case="100,000 records/s by batches of 100", nodes=3, config="latency"),
     entry("P6", "throughput.json, three nodes, batches of 1000, 8 in flight", "bench_node", "value>1000000 and p99<=5000",
@@ -184,40 +194,62 @@ ROWS = [
           program_case="64 producers", nodes=5, config="durability"),
     entry("P12", "always, 1000 partitions, 64 appenders, 100 B", "bench_partitions", "<=1.2"),
     entry("P12", "always, 1000 partitions, 40000 records/s, p50", "bench_partitions", "<=1.2"),
-    entry("P14", "one node, 64 producers at half load, p99", "bench_node", "ratio<=1", program_case="half load, p99", nodes=1),
+    served("P14", 1, "64 producers at half load, p99", "half load, p99", "ratio<=1"),
 ]
 ROWS += [entry("P7", case, "bench_keys") for case in KEYS]
 
 
-def table(row, case, figure, aim="", rival="peer_hash", against="a bare hash table", theirs=None):
-    """A figure of an embedded table, beside a rival's."""
-    name = f"{figure}, {case.removesuffix(' in order')}" + (f", beside {against}" if aim == "ratio>1" else "")
-    return entry(row, name, "bench_kv", aim, program_case=case, figure=figure,
-                 peer=(rival, case, theirs or figure), against=against)
+def setting(name, default, count, case, settings):
+    """What a key of a node does, beside nodes that have its @default."""
+    figure = "1 producer, p50" if case == "1 producer" else case
+    return entry("P7", f"{name}: {count} node{'s' * (count > 1)}, {figure}", "bench_node", program_case=case, figure=figure, nodes=count,
+                 settings=settings, peer=("bench_node", case, figure), against=default)
 
 
-LMDB = {"rival": "peer_lmdb", "against": "LMDB"}
-ROCKSDB = {"rival": "peer_rocksdb_kv", "against": "RocksDB"}
+def quorum(copies, write):
+    return {"replication.quorum.replication_factor": copies, "replication.quorum.write_quorum": write,
+            "replication.quorum.read_quorum": copies - write + 1}
+
+
 ROWS += [
-    table("L1", "1 M keys", "get", "value>10000000"),
-    table("L1", "1 M keys", "get by 64", "value>20400000", theirs="get"),
-    table("L1", "10 M keys", "get", "value>7000000"),
-    table("L1", "10 M keys", "get by 64", "value>15000000", theirs="get"),
-    table("L1", "1 M keys", "get", "ratio>1", **LMDB),
-    table("L1", "1 M keys", "get", "ratio>1", **ROCKSDB),
-    table("L2", "1 M keys", "put", "value>1140000", **LMDB),
-    table("L2", "1 M keys", "put", "ratio>1", **ROCKSDB),
-    table("L3", "1 M keys", "80 % get, 20 % put", "value>885000", **LMDB),
-    entry("L4", "get, 2 threads, 1 M keys", "bench_kv", "ratio>=1.9", program_case="1 M keys",
-          figure="get, 2 threads"),
-    table("L7", "1 M keys in order", "scan", "value>10000000", **LMDB),
-    table("L7", "1 M keys in order", "scan backwards", "value>10000000", **LMDB),
-    entry("L6", "read of values of 1 MiB", "bench_kv", "value>5000000000",
-          peer=("peer_lmdb", "read of values of 1 MiB"), against="LMDB"),
-    entry("L14", "mix of 100 B to 10 KB, 2 threads", "bench_kv", "ratio>1",
-          peer=("peer_lmdb", "mix of 100 B to 10 KB, 2 threads"), against="LMDB"),
-    entry("L14", "mix of 100 B to 10 KB, 2 threads, beside RocksDB", "bench_kv", "ratio>1",
-          program_case="mix of 100 B to 10 KB, 2 threads",
-          peer=("peer_rocksdb_kv", "mix of 100 B to 10 KB, 2 threads"), against="RocksDB"),
-    entry("L12", "open again, 10 M keys", "bench_kv", program_case="10 M keys", figure="open again"),
+    setting("write_quorum = 1", "2", 3, "1 producer", quorum(3, 1)),
+    setting("write_quorum = 3", "2", 3, "1 producer", quorum(3, 3)),
+    setting("replication_factor = 1", "3", 3, "64 producers", quorum(1, 1)),
+    setting("carrier = socket", "auto", 3, "1 producer", {"network.carrier": "socket"}),
+    setting("carrier = nng", "auto", 1, "64 producers", {"network.carrier": "nng"}),
+    setting("shards = 2", "1", 1, "64 producers", {"storage.shards": 2}),
 ]
+
+HASH = {"peer_hash": "a bare hash table"}
+STORES = {"peer_lmdb": "LMDB", "peer_rocksdb_kv": "RocksDB"}
+MIX = "80 % get, 20 % put"
+
+
+def table(row, case, figure, rivals, aim="", theirs=None):
+    """A figure of an embedded table: by itself where it has an @aim, and beside each of the @rivals."""
+    name = figure if figure == case else f"{figure}, {case.removesuffix(' in order')}"
+    ours = {"program_case": case, "figure": figure}
+    return [entry(row, name, "bench_kv", aim, **ours)] * bool(aim) + [
+        entry(row, f"{name}: beside {against}", "bench_kv", **ours, peer=(rival, case, theirs or figure), against=against)
+        for rival, against in rivals.items()]
+
+
+for keys, singly, by_batches in (("1 M keys", 10_000_000, 20_400_000), ("10 M keys", 7_000_000, 15_000_000)):
+    ROWS += table("L1", keys, "get", HASH | STORES, f"value>{singly}")
+    ROWS += table("L1", keys, "get, zipf", HASH | STORES)
+    ROWS += table("L1", keys, "get by 64", HASH | STORES, f"value>{by_batches}", theirs="get")
+    ROWS += table("L2", keys, "put", HASH | STORES, "value>1140000")
+    ROWS += table("L3", keys, MIX, STORES, "value>885000")
+    ROWS += table("L3", keys, f"{MIX}, zipf", STORES)
+    ROWS += table("L4", keys, "get, 2 threads", HASH | STORES, "ratio>=1.9")
+    ROWS += table("L4", keys, "get, zipf, 2 threads", HASH | STORES)
+    ROWS += table("L4", keys, f"{MIX}, 2 threads", STORES, "value>1400000")
+    ROWS += table("L4", keys, f"{MIX}, zipf, 2 threads", STORES)
+    ROWS += table("L13", keys, "memory beside key and value", HASH, "value<64")
+ROWS += table("L12", "10 M keys", "open again", {}, "value<5")
+for policy in ("always", "always, 2 threads", "always, 64 threads", "batch", "batch, 2 threads", "os", "os, 2 threads"):
+    ROWS += table("L2", "each put by itself", f"put, {policy}", STORES)
+ROWS += table("L6", "read of values of 1 MiB", "read of values of 1 MiB", STORES, "value>5000000000")
+ROWS += table("L7", "1 M keys in order", "scan", STORES, "value>10000000")
+ROWS += table("L7", "1 M keys in order", "scan backwards", STORES, "value>10000000")
+ROWS += table("L14", "mix of 100 B to 10 KB, 2 threads", "mix of 100 B to 10 KB, 2 threads", STORES)

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""test/cluster/measure.py - how fast real nodes are, how long they pause without a leader, what they cost when idle.
+"""test/cluster/measure.py - how long real nodes pause without a leader, how fast one catches up, what they cost when idle.
 
     measure.py                             everything, a row each; some minutes
     measure.py kill pause --rounds 20      these rows only
@@ -13,14 +13,14 @@ acknowledgement of a later epoch. What would make it a lie: probers that sleep (
 load on the machine, which the page names.
 """
 import argparse
+import concurrent.futures
 import contextlib
 import json
-import math
 import os
+import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from pathlib import Path
@@ -42,6 +42,8 @@ IDLE_SECONDS = 20
 CALM_SECONDS = 600
 MANY_PARTITIONS = 1000
 SECONDS_MAX = 60
+GIB, RECORD_BYTES = 1 << 30, 110
+SETTINGS = {}  # Of all nodes, by --set.
 
 
 class Prober(threading.Thread):
@@ -75,7 +77,7 @@ class Stage:
     """Three nodes, a topic of one partition, and a prober for each node."""
 
     def __init__(self, with_proxy=False):
-        self.cluster = harness.Cluster(3, with_proxy=with_proxy)
+        self.cluster = harness.Cluster(3, SETTINGS, with_proxy=with_proxy)
 
     def __enter__(self):
         try:
@@ -219,25 +221,49 @@ def calm(_):
     return f"{epochs}, with {len(acknowledged)} appends; the longest pause between two was {1000 * longest:.0f} ms"
 
 
-def produce(count):
-    """Return what the leader of @count nodes takes from bench/bench_node.c."""
+def paced(build, environment, folder, seconds):
+    """Return the figure of 100,000 records/s for so long."""
+    done = subprocess.run([build / "bench" / "bench_node", "--case=100,000 records/s by batches of 100", f"--seconds={seconds}",
+                           f"--folder={folder}"], env={**os.environ, **environment}, stdout=subprocess.PIPE, text=True, check=True)
+    return json.loads(done.stdout)
+
+
+def end_at(cluster, number, log):
+    """Return where @log ends at node @number; 0 while it does not say."""
+    with contextlib.suppress(OSError, wire.WireError), cluster.connect(number, CONNECT_TIMEOUT_S) as client:
+        return client.ask("FETCH", log=log, offset=0, bytes_max=1, level=clients.LEVELS["local"])[0]["offset_end"]
+    return 0
+
+
+def catch_up(_):
+    """a follower that is 1 GiB behind, while 100,000 records/s go on | half the speed of a copy, p99 up by a quarter at most"""
     build = harness.program().parent.parent.parent
-    with tempfile.TemporaryDirectory(prefix="pyralog-measure-") as folder, nodes.up(count, build, folder) as environment:
-        done = subprocess.run([build / "bench" / "bench_node", "--seconds=5", f"--folder={folder}"],
-                              env={**os.environ, **environment}, stdout=subprocess.PIPE, text=True, check=True)
-    figures = [json.loads(line) for line in done.stdout.splitlines()]
-    return "; ".join(f"{figure['case']}: {figure['value']:.0f} records/s, p50 {figure.get('p50', math.nan) / 1000:.2f} ms, "
-                     f"p99 {figure.get('p99', math.nan) / 1000:.2f} ms" for figure in figures)
+    with harness.Cluster(3, SETTINGS, with_proxy=False) as cluster, concurrent.futures.ThreadPoolExecutor() as pool:
+        cluster.start()
+        clients.create_topic(cluster, nodes.TOPIC, 1)
+        row = clients.find_partition(cluster, nodes.TOPIC, 0)
+        leader, away = cluster.nodes[row["leader"]], row["leader"] % 3 + 1
+        environment = nodes.environment_of(cluster, row)
+        nodes.run_in(build, environment)
+        before = paced(build, environment, cluster.folder, 4)
+        cluster.stop(away)
+        nodes.append(build, leader.client, GIB // RECORD_BYTES)
+        end = end_at(cluster, leader.number, row["log"])
+        os.sync()
 
+        begun = time.monotonic()
+        with open(shutil.copy(min(leader.data.glob(f"{nodes.TOPIC}-0/*.log")), cluster.folder), "rb") as copy:
+            os.fsync(copy.fileno())
+            copied = os.fstat(copy.fileno()).st_size / (time.monotonic() - begun)
 
-def produce_one(_):
-    """records of 100 bytes into one node | 64 producers over 100,000/s; batches over 1,000,000/s, p50 0.8 ms"""
-    return produce(1)
-
-
-def produce_three(_):
-    """likewise into three nodes, W = 2 | 1 producer p50 0.35 ms; 64 over 60,000/s; batches over 500,000/s"""
-    return produce(3)
+        cluster.launch(away)
+        cluster.wait_ready(away)
+        begun, first = time.monotonic(), harness.wait_for("it has its log", lambda: end_at(cluster, away, row["log"]))
+        during = pool.submit(paced, build, environment, cluster.folder, 4)
+        harness.wait_for("it has caught up", lambda: time.sleep(0.1) or end_at(cluster, away, row["log"]) >= end)
+        speed = (end - first) * RECORD_BYTES / (time.monotonic() - begun)
+        return (f"{speed / 1e6:.0f} MB/s, {speed / copied:.2f} of a synced copy's {copied / 1e6:.0f}; "
+                + ", ".join(f"{key} {before[key] / 1000:.1f} ms before and {during.result()[key] / 1000:.1f} meanwhile" for key in ("p50", "p99")))
 
 
 def cpu_seconds(process):
@@ -256,7 +282,7 @@ def resident_mb(process):
 
 def idle_cost(count, partitions):
     """Return what each of @count nodes costs while nobody asks for anything."""
-    with harness.Cluster(count, with_proxy=False) as cluster:
+    with harness.Cluster(count, SETTINGS, with_proxy=False) as cluster:
         cluster.start()
         if partitions:
             clients.create_topic(cluster, TOPIC, partitions)
@@ -284,8 +310,7 @@ def idle_many(_):
     return idle_cost(3, MANY_PARTITIONS)
 
 
-ROWS = {function.__name__: function for function in (kill, pause, cut, move, stop, calm, produce_one, produce_three, idle,
-                                                idle_three, idle_many)}
+ROWS = {function.__name__: function for function in (kill, pause, cut, move, stop, calm, catch_up, idle, idle_three, idle_many)}
 
 
 def page(rows, command):
@@ -308,7 +333,9 @@ def main(arguments):
     parser.add_argument("rows", nargs="*", metavar="ROW", help=f"of {', '.join(ROWS)}; default: all")
     parser.add_argument("--rounds", type=int, default=100, help="blows a row (100)")
     parser.add_argument("--results", type=Path, help="write a page")
+    parser.add_argument("--set", action="append", default=[], metavar="KEY=JSON", help="a setting of all nodes")
     options = parser.parse_args(arguments)
+    SETTINGS.update((key, json.loads(value)) for key, value in (pair.split("=", 1) for pair in options.set))
     if unknown := set(options.rows) - set(ROWS):
         parser.error(f"no such row: {', '.join(sorted(unknown))}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))

@@ -130,8 +130,21 @@ class TestBench(unittest.TestCase):
 
     def test_group(self):
         """figures of one case are measured by one series of runs"""
-        rows = [{**ENTRY, "figure": "a"}, {**ENTRY, "figure": "b"}, {**ENTRY, "peer": ("q", "c")}]
-        self.assertEqual([len(group) for group in bench.group_entries(rows)], [2, 1])
+        rows = [{**ENTRY, "figure": "a"}, {**ENTRY, "figure": "b"}, {**ENTRY, "peer": ("q", "c")}, {**ENTRY, "nodes": 3}]
+        self.assertEqual([len(group) for group in bench.group_entries(rows)], [3, 1])
+
+    def test_merged(self):
+        """what is measured again replaces what was kept of it, and a case that is no more goes"""
+        first, second = bench.ROWS[:2]
+        lines = bench.merged([{**second, "value": 1}, {**first, "value": 2}, {**ENTRY, "value": 3}], [{**second, "value": 4}])
+        self.assertEqual([line["value"] for line in lines], [2, 4])
+        self.assertEqual(len({(entry["row"], entry["case"]) for entry in bench.ROWS}), len(bench.ROWS))
+
+    def test_ratios(self):
+        """rivals of one figure stand side by side"""
+        lines = [bench.median_line({**ENTRY, "aim": "", "case": f"get: beside {name}"}, [(figure(6), figure(theirs))])
+                 for name, theirs in (("A", 3), ("B", 12))]
+        self.assertEqual(bench.ratios(lines)[3:], ["| N2 | get | 6 records/s | **2** (3) | **0.5** (12) | 1 |"])
 
     def test_usage(self):
         """a row that does not exist is a usage error that names those that do"""
