@@ -121,6 +121,7 @@ static void log_drop_first(struct cache_log *log)
     }
     log_let_go(log, chunk);
     if (log->first) {
+        log->first->prev = NULL;
         evictable_update(log->first);
     }
 }
@@ -237,6 +238,7 @@ static enum pyr_err log_extend(struct cache *cache, struct cache_log *log, size_
     chunk->offset_end = -1;
     chunk->mark_count = 0;
     chunk->log = log;
+    chunk->prev = log->last;
     if (log->last) {
         log->last->next = chunk;
     } else {
@@ -383,12 +385,9 @@ static void log_drop_last(struct cache_log *log)
         log_drop_first(log);
         return;
     }
-    struct cache_chunk *before = log->first;
-    while (before->next != chunk) {
-        before = before->next;
-    }
-    before->next = NULL;
-    log->last = before;
+    ASSERT(chunk->prev->next == chunk);
+    log->last = chunk->prev;
+    log->last->next = NULL;
     log_let_go(log, chunk);
 }
 
@@ -479,10 +478,10 @@ struct cache_chunk *cache_acquire(struct cache_log *log, int64_t offset)
 {
     ASSERT(log->bytes_unwritten <= log->bytes);
 
-    struct cache_chunk *chunk =
-        log->last && chunk_holds(log->last, offset) ? log->last : log->first;
+    /* Most readers are near the end, or before all that is cached. */
+    struct cache_chunk *chunk = log->first && offset >= log->first->offset_first ? log->last : NULL;
     while (chunk && !chunk_holds(chunk, offset)) {
-        chunk = chunk->next;
+        chunk = chunk->prev;
     }
     if (chunk) {
         cache_chunk_acquire(chunk);

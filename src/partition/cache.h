@@ -76,6 +76,7 @@ struct cache_chunk {
     uint64_t serial;                /* Another one after a cut: what places go by. */
     atomic_uint references;         /* The list holds one while the chunk is in it. */
     struct cache_chunk *next;       /* Next of the same partition, or of the spare ones. */
+    struct cache_chunk *prev;       /* Of the same partition. */
     struct arena_block *block;      /* Its memory; NULL: from the heap. */
     struct cache_chunk *evict_prev; /* Neighbours in the list of evictable chunks. */
     struct cache_chunk *evict_next;
