@@ -162,24 +162,34 @@ static void run_drop(struct client_reader *reader)
     reader->is_walking = false;
 }
 
-/* Return the offset behind the last batch of @run in *@ret_offset. */
-static enum pyr_err run_end(struct bytes run, int64_t *ret_offset, struct pyr_error *reterr)
+/* Move *@offset, which @run was asked from, behind its last batch. No checksum covers the offset of
+ * a batch, but a replicated log has no holes: the first holds what was asked for, and each other
+ * begins where the one before has ended. RDR-1 */
+static enum pyr_err run_end(struct bytes run, int64_t *offset, struct pyr_error *reterr)
 {
-    struct batch_header header = {0};
+    int64_t next = *offset;
     ASSERT(run.count > 0);
 
     while (run.count > 0) {
+        struct batch_header header = {0};
         enum pyr_err err = batch_header_read(run, &header, reterr);
         if (err != PYR_OK) {
             return err == PYR_ERR_OUT_OF_RANGE ? err_recode(reterr, PYR_ERR_CORRUPT) : err;
         }
+        if (header.last_offset_delta < 0 || header.base_offset < 0 ||
+            header.base_offset >= INT64_MAX - header.last_offset_delta) {
+            return err_set(reterr, PYR_ERR_CORRUPT, "a batch that ends nowhere");
+        }
+        bool begins = next == *offset ? header.base_offset <= next : header.base_offset == next;
+        if (!begins || batch_offset_end(&header) <= next) {
+            return err_set(reterr, PYR_ERR_CORRUPT,
+                           "offset %" PRId64 " was due, and a batch from %" PRId64 " came", next,
+                           header.base_offset);
+        }
+        next = batch_offset_end(&header);
         run = (struct bytes){run.data + header.bytes, run.count - header.bytes};
     }
-    if (header.last_offset_delta < 0 || header.base_offset < 0 ||
-        header.base_offset >= INT64_MAX - header.last_offset_delta) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "a batch that ends nowhere");
-    }
-    *ret_offset = batch_offset_end(&header);
+    *offset = next;
     return PYR_OK;
 }
 

@@ -557,3 +557,28 @@ TEST(reader, refuses_damage)
     client_producer_close(producer);
     desk_close(&desk);
 }
+
+/* One flipped bit in the offset of a batch, which its checksum leaves out, would let a reader skip
+ * records (RDR-1). */
+TEST(reader, refuses_a_batch_at_another_offset)
+{
+    struct desk desk = desk_open();
+    struct client_producer *producer = producer_open(&desk, false);
+    const struct client_reader_options options = {.partition = desk.partition};
+    struct client_reader *reader = NULL;
+    struct record_view record;
+    struct pyr_error error;
+    CHECK_INT(produce(&desk, producer, 0), PYR_OK);
+    (void)pthread_mutex_lock(&desk.town->lock);
+    desk.town->log[7] ^= 4;
+    (void)pthread_mutex_unlock(&desk.town->lock);
+
+    CHECK_INT(client_reader_open(desk.client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, &error), PYR_ERR_CORRUPT);
+    CHECK(strstr(error.message, "offset 0 was due, and a batch from 4 came"));
+    CHECK_INT(client_reader_offset(reader), 0);
+
+    client_reader_close(reader);
+    client_producer_close(producer);
+    desk_close(&desk);
+}
