@@ -19,11 +19,13 @@ enum {
 };
 
 /* A producer's number: node (10 bits), start of it (25), count (28). No node gives one twice but
- * after 33 million starts, or 268 million numbers in one. */
+ * after 33 million starts, or 268 million numbers in one. A disk that was lost or put back may
+ * count a start again, so the count begins at a place that each start draws. */
 #define PRODUCER_NODE_SHIFT  53
 #define PRODUCER_START_SHIFT 28
 #define PRODUCER_START_MASK  UINT64_C(0x1ffffff)
 #define PRODUCER_NUMBER_MASK UINT64_C(0xfffffff)
+#define PRODUCER_FIRSTS      (PRODUCER_NUMBER_MASK / 2)
 
 /* -- Reading -- */
 
@@ -485,7 +487,8 @@ static void producer_answer(struct office *office,
         uint64_t start =
             ((uint64_t)station->node->self.node.value << PRODUCER_NODE_SHIFT) |
             ((station->node->identity->incarnation & PRODUCER_START_MASK) << PRODUCER_START_SHIFT);
-        body->producer = (int64_t)(start | (office->producers++ & PRODUCER_NUMBER_MASK));
+        uint64_t first = MUTANT(producers_from_zero) ? 0 : station->node->run % PRODUCER_FIRSTS;
+        body->producer = (int64_t)(start | ((first + office->producers++) & PRODUCER_NUMBER_MASK));
     }
     request_answer(station, request, &answer);
 }

@@ -291,6 +291,22 @@ static int64_t producer_number(struct town *town, int32_t number)
     return answer.as.producer_id_answer.producer;
 }
 
+/* A disk that was put back counts a start again. With the same number, what a new producer appends
+ * would be acknowledged as a repeat of an old one's, and be nowhere. */
+TEST(town, gives_other_numbers_where_a_start_is_counted_again)
+{
+    struct town *town = town_of(1, 22);
+    int64_t producer = producer_number(town, 0);
+
+    town_crash(town, 0);
+    town_start(town, 0);
+    town_station(town, 0, 0)->node->identity->incarnation--;
+
+    CHECK(producer_number(town, 0) >> 28 == producer >> 28);
+    CHECK(producer_number(town, 0) != producer + 1);
+    town_destroy(town);
+}
+
 /* A node whose disk was lost is started with an empty folder, and the cluster takes it back: it
  * votes in all logs again, so that another may fall, and nothing is lost. Each node in turn, the
  * one that formed the cluster first. */
