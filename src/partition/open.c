@@ -316,6 +316,20 @@ static enum pyr_err log_make_folder(const struct shard *shard,
     return PYR_OK;
 }
 
+/* Have the folder that was made for @name, and could not be opened, be none of a log's: it may be
+ * tried again. */
+static void log_unmake(struct shard *shard, const char *name)
+{
+    char folder[PATH_BYTES_MAX];
+    char path[PATH_BYTES_MAX];
+    ASSERT(name[0] != 0);
+
+    folder_path(shard->folder, name, folder);
+    if (segment_path_join(path, folder, SEGMENT_METADATA_FILE_NAME)) {
+        (void)!io_remove(shard->io, path); /* Else the next try says that it is there. */
+    }
+}
+
 /* Make the folder of a new log and add it to the shard. */
 static enum pyr_err log_make(struct shard *shard,
                              const char *name,
@@ -328,11 +342,15 @@ static enum pyr_err log_make(struct shard *shard,
 
     const struct log_state state = log_state_of(shard, name, options);
     enum pyr_err err = log_make_folder(shard, &state, reterr);
-    if (err != PYR_OK) {
-        return err;
+    bool is_own = err != PYR_ERR_EXISTS;
+    if (err == PYR_OK) {
+        struct shard_report report = {0};
+        err = opening_add(shard, &state, &report, ret_partition, reterr);
     }
-    struct shard_report report = {0};
-    return opening_add(shard, &state, &report, ret_partition, reterr);
+    if (err != PYR_OK && is_own && !logs_named(shard, name)) {
+        log_unmake(shard, name);
+    }
+    return err;
 }
 
 /* As struct opening has it: on the pool. */
@@ -344,21 +362,6 @@ static bool making_look(struct opening *opening)
     opening->err = log_make_folder(opening->shard, &opening->state, &opening->error);
     opening->ctx = opening->err == PYR_ERR_EXISTS ? NULL : opening; /* The folder is its own. */
     return opening->err == PYR_OK;
-}
-
-/* Have the folder that @making made, and could not open, be none of a log's: it may be tried again.
- */
-static void making_undo(const struct opening *making)
-{
-    struct io *io = making->shard->io;
-    char folder[PATH_BYTES_MAX];
-    char path[PATH_BYTES_MAX];
-    ASSERT(making->err != PYR_OK);
-
-    folder_path(making->shard->folder, making->state.name, folder);
-    if (segment_path_join(path, folder, SEGMENT_METADATA_FILE_NAME)) {
-        (void)!io_remove(io, path); /* Else the next try says that it is there. */
-    }
 }
 
 enum pyr_err shard_making_begin(struct shard *shard,
@@ -411,7 +414,7 @@ enum pyr_err shard_making_end(struct opening *making, struct pyr_error *reterr)
         *reterr = making->error;
     }
     if (making->err != PYR_OK && making->ctx) {
-        making_undo(making);
+        log_unmake(shard, making->state.name);
     }
     opening_deinit(making);
     io_free(shard->io, making);

@@ -50,6 +50,7 @@ TEST(storm, keeps_what_was_mended)
         {50247, "a node that started made logs anew of topics that were long gone"},
         {11095, "a log that was led was not asked about, though its topic was gone"},
         {4151, "a clock was held back, and the older of two deleted topics was restored"},
+        {8623, "a disk was full while the log of the metadata was made, which never was then"},
         {5254, "a replica that all it knew had left helped nobody into the lead"},
     };
 

@@ -502,8 +502,62 @@ TEST(kv_model, transactions_are_as_if_alone)
 TEST(kv_model, transactions_survive_allocations_that_fail)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
-    for (uint64_t nth = 1; nth <= 100; nth += case_step()) {
+    uint64_t before = io_testing_allocations(store->io);
+    check_life(store, 5, 0);
+    uint64_t allocations = io_testing_allocations(store->io) - before;
+    for (uint64_t nth = 1; nth <= allocations; nth += case_step()) {
         check_life(store, 5, nth);
     }
+    pyr_store_close(store);
+}
+
+/* Open the table @name, count one up in it, save it and look at its past. *@sum is what was
+ * acknowledged. */
+static enum pyr_err visit(struct pyr_store *store, const char *name, int64_t *sum)
+{
+    const struct pyr_kv_index index = {.name = "first", .kind = PYR_KV_INDEX_BYTES, .bytes = 8};
+    struct pyr_kv_options options;
+    struct pyr_kv *kv = NULL;
+    struct pyr_kv *past = NULL;
+    int64_t before = *sum;
+    pyr_kv_options_init(&options);
+    options.is_ordered = true;
+    options.indexes = &index;
+    options.index_count = 1;
+
+    enum pyr_err err = pyr_kv_open(store, name, &options, &kv, NULL);
+    err = err == PYR_OK ? pyr_kv_add(kv, "sum", 3, 1, sum, NULL) : err;
+    CHECK_INT(*sum, before + (err == PYR_OK));
+    err = err == PYR_OK ? pyr_kv_save(kv, NULL) : err;
+    err = err == PYR_OK ? pyr_kv_open_past(kv, *sum, &options, &past, NULL) : err;
+    pyr_kv_close(past);
+    pyr_kv_close(kv);
+    return err;
+}
+
+/* Whichever allocation fails while a table is made, saved, or opened from what was saved: the next
+ * try works, and has all. */
+TEST(kv_model, opening_and_saving_survive_allocations_that_fail)
+{
+    struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
+    uint64_t allocations = 1;
+    uint64_t failures = 0;
+    for (uint64_t nth = 1; nth <= allocations; nth += case_step()) {
+        char name[32];
+        int64_t sum = 0;
+        (void)snprintf(name, sizeof name, "t%" PRIu64, nth);
+        uint64_t before = io_testing_allocations(store->io);
+
+        io_testing_fail_allocation(store->io, nth);
+        for (int turn = 0; turn < 2; turn++) {
+            enum pyr_err err = visit(store, name, &sum);
+            failures += err != PYR_OK;
+            CHECK_INT(err == PYR_ERR_NO_MEMORY ? visit(store, name, &sum) : err, PYR_OK);
+        }
+        io_testing_fail_allocation(store->io, 0);
+
+        allocations = io_testing_allocations(store->io) - before;
+    }
+    CHECK(failures > 0);
     pyr_store_close(store);
 }
