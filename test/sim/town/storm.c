@@ -63,6 +63,18 @@ static void metadata_draw(struct storm_options *options)
     options->grace_ns = (1 + prng_below(&prng, 5)) * NS_PER_S;
 }
 
+/* In a tenth of the seeds the cluster is in the midst of an upgrade. */
+static void versions_draw(struct storm_options *options)
+{
+    struct prng prng = prng_of(options->seed, 11);
+    bool is_mixed = is_chosen(&prng, 1);
+    for (int32_t node = 0; is_mixed && node < options->nodes; node++) {
+        bool is_old = node == 0 || is_chosen(&prng, 5);
+        options->versions[node] =
+            is_old ? (uint8_t)prng_between(&prng, WIRE_VERSION_LEAST, WIRE_VERSION - 1) : 0;
+    }
+}
+
 void storm_options_draw(uint64_t seed, struct storm_options *ret_options)
 {
     static const int32_t sizes[] = {1, 2, 3, 3, 3, 3, 3, 4, 5, 5};
@@ -99,6 +111,7 @@ void storm_options_draw(uint64_t seed, struct storm_options *ret_options)
         is_chosen(&late, 2) ? 1 + (uint32_t)prng_below(&late, 10) : 0;
     moves_draw(&options);
     metadata_draw(&options);
+    versions_draw(&options);
     *ret_options = options;
 }
 
@@ -309,10 +322,23 @@ static void faults_step(struct storm *storm)
     fault_begin(storm, fault, number, end_ns);
 }
 
+/* Give node @number, which is about to start, the newest program: now and then, and in the end. */
+static void node_upgrade(struct storm *storm, int32_t number)
+{
+    if (storm->is_old[number] && (storm->is_calm || is_chosen(&storm->prng, 2))) {
+        storm->is_old[number] = false;
+        town_set_version(storm->town, number, WIRE_VERSION);
+        storm_count(storm, STORM_COUNT_upgrades);
+        storm_tell(storm, "node %d is upgraded from version %d", number + 1,
+                   storm->options->versions[number]);
+    }
+}
+
 /* End what was to last until @now_ns for node @number. */
 static void node_mend(struct storm *storm, int32_t number, uint64_t now_ns)
 {
     if (!town_is_up(storm->town, number) && storm->down_ns[number] <= now_ns) {
+        node_upgrade(storm, number);
         storm_tell(storm, "node %d starts", number + 1);
         town_fill_disk(storm->town, number, UINT64_MAX); /* A start may need room, and says so. */
         town_start(storm->town, number);
@@ -403,6 +429,9 @@ static void storm_begin(struct storm *storm)
     storm->controller = NOBODY;
     for (int32_t number = 0; number < options->nodes; number++) {
         storm->down_ns[number] = NS_PER_S + prng_below(&storm->prng, NS_PER_S);
+        storm->is_old[number] = options->versions[number] > 0;
+        town_set_version(storm->town, number,
+                         storm->is_old[number] ? options->versions[number] : WIRE_VERSION);
     }
     storm->fault_ns = options->is_early ? 0 : 10 * NS_PER_S;
     admins_init(storm);
@@ -426,6 +455,12 @@ void storm_run(const struct storm_options *options, struct storm_result *ret_res
     storm->is_calm = true;
     uint64_t calm_ns = town_now_ns(storm->town);
     storm_tell(storm, "the end of all trouble");
+    for (int32_t number = 0; number < options->nodes; number++) {
+        if (storm->is_old[number] && town_is_up(storm->town, number)) {
+            town_crash(storm->town,
+                       number); /* Moves, and who is left behind, need newer versions. */
+        }
+    }
     storm_rest(storm, false, ANSWERS_NS);
     if (options->is_long) {
         storm_rest(storm, true, REST_NS);

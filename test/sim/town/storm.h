@@ -58,6 +58,7 @@ enum storm_fault {
     X(created)                                                                   \
     X(altered)                                                                   \
     X(deleted)                                                                   \
+    X(upgrades) /* Of nodes that spoke an older version. */                      \
     X(restored)                                                                  \
     X(declined)    /* Changes of topics that could not be made. */               \
     X(forgotten)   /* Names given up, as nobody knows what became of them. */    \
@@ -99,8 +100,9 @@ struct storm_options {
     uint64_t move_ns;    /* From one partition given to other nodes to the next; 0: none is. */
     uint64_t metadata_segment_bytes; /* As in struct station_node, likewise the next one. */
     uint32_t requests_max;
-    bool is_early; /* It begins before the cluster is formed. */
-    bool is_long;  /* It ends when each partition is led by the node that should. */
+    uint8_t versions[TOWN_NODES_MAX]; /* That nodes speak until they are upgraded; 0: the newest. */
+    bool is_early;                    /* It begins before the cluster is formed. */
+    bool is_long; /* It ends when each partition is led by the node that should. */
     uint32_t weights[STORM_FAULT_END];
 
     FILE *history; /* Not NULL: a line for all that happens goes there. Borrowed. */

@@ -163,6 +163,7 @@ struct storm {
     uint32_t names_made;
 
     /* Faults: when each ends; 0: it is none. */
+    bool is_old[TOWN_NODES_MAX]; /* It speaks an older version. */
     uint64_t down_ns[TOWN_NODES_MAX];
     uint64_t slow_ns[TOWN_NODES_MAX];
     uint64_t disk_ns[TOWN_NODES_MAX];

@@ -94,6 +94,10 @@ void town_fill_disk(struct town *town, int32_t number, uint64_t blocks);
 /** Step the wall clock of node @number by @ms, forwards or backwards, for good. */
 void town_step_clock(struct town *town, int32_t number, int64_t ms);
 
+/** Let node @number, which is down, speak no version of the protocol above @version with other
+ * nodes. */
+void town_set_version(struct town *town, int32_t number, uint8_t version);
+
 /** Return the virtual time. */
 uint64_t town_now_ns(const struct town *town);
 

@@ -134,6 +134,28 @@ void links_send(struct town *town, int32_t from, int32_t to, uint8_t *data, size
     frames_push(town, frame);
 }
 
+void town_set_version(struct town *town, int32_t number, uint8_t version)
+{
+    ASSERT(!town->nodes[number].is_up);
+    town->nodes[number].versions_behind = WIRE_VERSION - version;
+}
+
+/* Let @greeting offer so many versions fewer. Who hears it speaks as to an older program, and where
+ * both do, so do both. */
+static void greeting_age(struct bytes_mut greeting, uint8_t versions)
+{
+    uint8_t copy[BLOCK_BYTES];
+    struct wire_message message;
+    size_t count = 0;
+    memcpy(copy, greeting.data, greeting.count);
+    enum pyr_err err =
+        wire_decode((struct bytes){copy, greeting.count}, &(struct wire_room){0}, &message, NULL);
+    ASSERT(err == PYR_OK);
+    message.as.hello.version_most = WIRE_VERSION - versions;
+    err = wire_encode(&message, greeting, &count, NULL);
+    ASSERT(err == PYR_OK && count == greeting.count);
+}
+
 void links_greet(struct town *town, int32_t from, int32_t to)
 {
     if (from == to || !town->nodes[from].is_up || !town->nodes[to].is_up) {
@@ -142,6 +164,9 @@ void links_greet(struct town *town, int32_t from, int32_t to)
     uint8_t *data = malloc(BLOCK_BYTES);
     size_t count = station_greeting(&town->nodes[from].node, (struct bytes_mut){data, BLOCK_BYTES});
     ASSERT(count > 0);
+    uint8_t one = town->nodes[from].versions_behind;
+    uint8_t other = town->nodes[to].versions_behind;
+    greeting_age((struct bytes_mut){data, count}, one > other ? one : other);
     links_send(town, from, to, data, count);
 }
 

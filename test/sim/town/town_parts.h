@@ -48,7 +48,8 @@ struct town_node {
     bool is_paused; /* It is not run, and what is sent to it waits. */
     struct sim_disk *disk;
     struct sim *sim;
-    int64_t wall_ms; /* By so much its wall clock is wrong. */
+    uint8_t versions_behind; /* Of the protocol between nodes. */
+    int64_t wall_ms;         /* By so much its wall clock is wrong. */
     struct folder folder;
     struct identity identity;
     struct station_node node;
