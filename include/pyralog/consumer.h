@@ -52,7 +52,8 @@ enum pyr_level {
 /* Why offsets have no records. */
 enum pyr_gap {
     PYR_GAP_NONE = 0,
-    PYR_GAP_DELETED = 1, /* The log begins behind them now: retention, or somebody deleted them. */
+    PYR_GAP_DELETED = 1, /* The log begins behind them now: retention, somebody deleted them, or
+                            compaction, which has carried what still counts to the end. */
     PYR_GAP_LOST = 2, /* The log ends before them: it never had them, or lost them with a quorum. */
 };
 

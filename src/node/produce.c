@@ -81,7 +81,7 @@ static void produce_answer(struct resident *resident, struct request *request)
     struct member_receipt reached = {0};
     if (proposal->offset >= 0 &&
         member_receipt(resident->member, proposal, &reached, NULL) == PYR_OK) {
-        receipt->copies_memory = reached.copies;
+        receipt->copies_memory = reached.copies > 0 ? reached.copies : 1; /* Its own. */
         receipt->copies_durable = reached.copies_durable;
     } else if (request->as.produce.asked.acks == ACKS_ALL) {
         /* Another leads by now, and knows of each copy; that it is committed is known here. */

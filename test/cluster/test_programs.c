@@ -14,6 +14,7 @@
 
 #include "client/consumer_inner.h"
 #include "lib/case.h"
+#include "record/partitioner.h"
 #include "server/ensemble.h"
 
 enum { PARTITIONS = 4, RECORDS = 200, POLLS_MAX = 3000, POLL_MS = 50, SESSION_MS = 3000 };
@@ -653,5 +654,95 @@ TEST(condition, old_token_is_refused)
 
     pyr_producer_close(writers[0]);
     pyr_producer_close(writers[1]);
+    place_close(&place);
+}
+
+/* Append one record for each of the @count @receipts with a producer of @options. */
+static void append_with(struct site *place,
+                        const struct pyr_producer_options *options,
+                        struct pyr_receipt *receipts,
+                        size_t count)
+{
+    struct pyr_producer *producer = NULL;
+    CHECK_INT(pyr_producer_open(place->client, "orders", options, &producer, NULL), PYR_OK);
+    for (size_t index = 0; index < count; index++) {
+        const struct pyr_record record = {.timestamp_ms = 1000 * (1 + (int64_t)index),
+                                          .key = "key",
+                                          .key_bytes = 3,
+                                          .value = "",
+                                          .value_bytes = 0};
+        CHECK_INT(pyr_producer_append(producer, PYR_PARTITION_ANY, &record, &receipts[index], NULL),
+                  PYR_OK);
+    }
+    pyr_producer_close(producer);
+}
+
+static uint32_t last_partition(void *ctx, const struct pyr_record *record, uint32_t count)
+{
+    (void)ctx;
+    (void)record;
+    return count - 1;
+}
+
+/* Records of one key stay together, unless the program wants them elsewhere. */
+TEST(producer, chooses_partitions_as_it_is_told)
+{
+    struct site place;
+    struct pyr_producer_options options;
+    struct pyr_receipt by_key[PARTITIONS];
+    struct pyr_receipt in_turn[PARTITIONS];
+    struct pyr_receipt own[PARTITIONS];
+    place_open(&place, 1);
+    pyr_producer_options_init(&options);
+
+    append_with(&place, &options, by_key, PARTITIONS);
+    options.partitioner = PYR_PARTITIONER_TURN;
+    append_with(&place, &options, in_turn, PARTITIONS);
+    options.partition_of = last_partition;
+    append_with(&place, &options, own, PARTITIONS);
+
+    for (uint32_t index = 0; index < PARTITIONS; index++) {
+        CHECK_INT(by_key[index].partition, partitioner_partition(bytes_of_text("key"), PARTITIONS));
+        CHECK_INT(in_turn[index].partition, (in_turn[0].partition + index) % PARTITIONS);
+        CHECK_INT(own[index].partition, PARTITIONS - 1);
+    }
+    place_close(&place);
+}
+
+/* A receipt claims no more than its producer has waited for; the records are read at each level,
+ * from their time on. */
+TEST(producer, waits_for_what_its_acks_say)
+{
+    struct site place;
+    struct pyr_producer_options options;
+    struct pyr_receipt receipts[PYR_ACKS_NONE + 1][2];
+    place_open(&place, 3);
+    pyr_producer_options_init(&options);
+    options.partition_of = last_partition;
+
+    for (int acks = PYR_ACKS_ALL; acks <= PYR_ACKS_NONE; acks++) {
+        options.acks = (enum pyr_acks)acks;
+        options.is_idempotent = acks == PYR_ACKS_ALL;
+        append_with(&place, &options, receipts[acks], 2);
+    }
+
+    CHECK(receipts[PYR_ACKS_ALL][1].copies_durable >= 2);
+    CHECK_INT(receipts[PYR_ACKS_LEADER][1].copies_memory, 1);
+    CHECK_INT(receipts[PYR_ACKS_LEADER][1].copies_durable, 0);
+    CHECK_INT(receipts[PYR_ACKS_NONE][1].copies_memory, 0);
+    for (int level = PYR_LEVEL_LEADER; level <= PYR_LEVEL_QUORUM; level++) {
+        struct pyr_consumer_options wanted;
+        struct pyr_consumer *consumer = NULL;
+        struct pyr_batch batch = {0};
+        pyr_consumer_options_init(&wanted);
+        wanted.level = (enum pyr_level)level;
+        CHECK_INT(pyr_consumer_open(place.client, &wanted, &consumer, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_assign_time(consumer, "orders", PARTITIONS - 1, 1500, NULL), PYR_OK);
+        for (size_t count = 0; count < 5; count += batch.record_count) {
+            CHECK_INT(pyr_consumer_poll(consumer, 30000, &batch, NULL), PYR_OK);
+            CHECK(count > 0 || batch.records[0].offset == receipts[PYR_ACKS_ALL][1].offset);
+        }
+        pyr_consumer_close(consumer);
+    }
     place_close(&place);
 }
