@@ -262,6 +262,18 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_append_batch(struct pyr_log *log,
                                                          struct pyr_error *reterr);
 
 /**
+ * As pyr_log_append_batch, but only if no record stands at @expected_end or behind it: the
+ * offset_end of the last receipt, or one more than the offset of the last record read. Else
+ * PYR_ERR_CONDITION: read what is new, which may still be on its way to the disk, and decide again.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_append_if(struct pyr_log *log,
+                                                      int64_t expected_end,
+                                                      const struct pyr_record *records,
+                                                      size_t count,
+                                                      struct pyr_receipt *ret_receipt,
+                                                      struct pyr_error *reterr);
+
+/**
  * Start appending @count records as one batch and return without waiting for the policy; the
  * records are copied. pyr_log_wait with the receipt's offset_end waits for them. As pyr_log_append
  * otherwise; it waits only while the log's bounded memory is full.

@@ -76,6 +76,7 @@ enum pyr_err log_seal(struct pyr_log *log, struct pyr_error *reterr)
         return err;
     }
     ASSERT(offset == promised); /* EMB-4 */
+    log->record_end = offset + log->builder.record_count;
     log->is_sealed = false;
     log->has_room = false;
     gathering_remove(log);
@@ -204,7 +205,8 @@ static enum pyr_err log_begin(struct pyr_log *log, size_t bytes, struct pyr_erro
 struct appended {
     const struct pyr_record *records;
     size_t count;
-    size_t bytes_max; /* What they take at most. */
+    size_t bytes_max;            /* What they take at most. */
+    const int64_t *expected_end; /* NULL: wherever the log ends. */
 };
 
 /* Add one record to the batch that gathers. */
@@ -294,6 +296,22 @@ static enum pyr_err records_check(const struct pyr_log *log,
     return PYR_OK;
 }
 
+/* Return where the last record ends that was appended since @log was opened, or 0. */
+static int64_t log_record_end(const struct pyr_log *log)
+{
+    ASSERT(log->record_end <= log->partition->offset_end);
+
+    return log->has_room ? log_offset_next(log) : log->record_end;
+}
+
+static enum pyr_err condition_refuse(int64_t expected_end, struct pyr_error *reterr)
+{
+    ASSERT(expected_end >= 0);
+
+    return err_set(reterr, PYR_ERR_CONDITION, "the log's records do not end at offset %" PRId64,
+                   expected_end);
+}
+
 /* Gather, waiting for room as long as the queues are full. With the lock, before and after. */
 static enum pyr_err log_gather(struct pyr_log *log,
                                const struct appended *appended,
@@ -305,6 +323,10 @@ static enum pyr_err log_gather(struct pyr_log *log,
     struct pyr_store *store = log->store;
     enum pyr_err err = PYR_ERR_BUSY;
     while (err == PYR_ERR_BUSY) {
+        const int64_t *end = appended->expected_end; /* Each time: others go on while this waits. */
+        if (end && (*end < log_record_end(log) || *end > log_offset_next(log))) {
+            return condition_refuse(*end, reterr);
+        }
         err = appended->count == 1 ? log_gather_one(log, appended, reterr)
                                    : log_gather_batch(log, appended, reterr);
         if (err == PYR_ERR_BUSY && shard_space(log->partition->shard, reterr) != PYR_OK) {
@@ -397,16 +419,15 @@ enum pyr_err pyr_log_append_start(struct pyr_log *log,
     return err;
 }
 
-enum pyr_err pyr_log_append_batch(struct pyr_log *log,
-                                  const struct pyr_record *records,
-                                  size_t count,
-                                  struct pyr_receipt *ret_receipt,
-                                  struct pyr_error *reterr)
+/* Append, and wait for what the policy promises. */
+static enum pyr_err log_append(struct pyr_log *log,
+                               struct appended appended,
+                               struct pyr_receipt *ret_receipt,
+                               struct pyr_error *reterr)
 {
     ASSERT(log->store->loop);
 
     struct pyr_receipt receipt;
-    struct appended appended = {.records = records, .count = count};
     enum pyr_err err = records_check(log, &appended, reterr);
     if (err != PYR_OK) {
         return err;
@@ -417,7 +438,7 @@ enum pyr_err pyr_log_append_batch(struct pyr_log *log,
     if (err == PYR_OK) {
         err = log_push(log, SEAL_ROUND_WAITED, reterr);
     }
-    receipt_fill(log, offset_end, count, &receipt);
+    receipt_fill(log, offset_end, appended.count, &receipt);
     if (err != PYR_OK) {
         store_tend(log->store);
         store_unlock(log->store);
@@ -430,6 +451,66 @@ enum pyr_err pyr_log_append_batch(struct pyr_log *log,
         *ret_receipt = receipt;
     }
     return err;
+}
+
+enum pyr_err pyr_log_append_batch(struct pyr_log *log,
+                                  const struct pyr_record *records,
+                                  size_t count,
+                                  struct pyr_receipt *ret_receipt,
+                                  struct pyr_error *reterr)
+{
+    ASSERT(log->store->loop);
+
+    return log_append(log, (struct appended){.records = records, .count = count}, ret_receipt,
+                      reterr);
+}
+
+/* Refuse @expected_end if a record can be read from there on. Only a read tells, of what was
+ * appended before the log was opened: its own batches, such as stamps of the clock, take offsets
+ * too. */
+static enum pyr_err condition_read(struct pyr_log *log,
+                                   int64_t expected_end,
+                                   struct pyr_error *reterr)
+{
+    struct pyr_reader *reader = NULL;
+    struct pyr_record record;
+    ASSERT(expected_end >= 0);
+
+    enum pyr_err err = pyr_reader_open(log, expected_end, &reader, reterr);
+    if (err == PYR_OK) {
+        err = pyr_reader_next(reader, 0, &record, reterr);
+    }
+    pyr_reader_close(reader);
+    if (err == PYR_OK || err == PYR_ERR_OUT_OF_RANGE) {
+        return condition_refuse(expected_end, reterr);
+    }
+    return err == PYR_ERR_TIMEOUT ? PYR_OK : err;
+}
+
+enum pyr_err pyr_log_append_if(struct pyr_log *log,
+                               int64_t expected_end,
+                               const struct pyr_record *records,
+                               size_t count,
+                               struct pyr_receipt *ret_receipt,
+                               struct pyr_error *reterr)
+{
+    ASSERT(log->store->loop);
+
+    if (expected_end < 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "no log ends at offset %" PRId64, expected_end);
+    }
+    enum pyr_err err = store_check_fork(log->store, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    store_lock(log->store);
+    bool is_known = log->record_end > 0 || expected_end >= log->partition->offset_end;
+    store_unlock(log->store);
+    err = is_known ? PYR_OK : condition_read(log, expected_end, reterr);
+    const struct appended appended = {.records = records,
+                                      .count = count,
+                                      .expected_end = &expected_end};
+    return err == PYR_OK ? log_append(log, appended, ret_receipt, reterr) : err;
 }
 
 enum pyr_err pyr_log_append(struct pyr_log *log,

@@ -678,3 +678,69 @@ TEST(threads, append_side_by_side_under_each_policy)
         pyr_log_close(log);
     }
 }
+
+/* -- Conditions -- */
+
+/* Only records count, also those that still gather and those of an earlier life; the stamps of a
+ * log's clock do not. */
+TEST(append_if, takes_only_the_end_of_the_records)
+{
+    const char *folder = embed_path(case_folder(), "data");
+    const struct pyr_record record = embed_record("x");
+    struct pyr_log_options options;
+    struct pyr_receipt first;
+    struct pyr_receipt second;
+    struct pyr_error error;
+    embed_log_options(&options, PYR_SYNC_BATCH);
+    options.retention_ms = 3600000;
+    struct pyr_log *log = embed_open(folder, &options);
+
+    CHECK_ERR(pyr_log_append_if(log, -1, &record, 1, NULL, &error), PYR_ERR_INVALID, error);
+    CHECK_ERR(pyr_log_append_if(log, 9, &record, 1, NULL, &error), PYR_ERR_CONDITION, error);
+    CHECK_OK(pyr_log_append_if(log, 0, &record, 1, &first, &error), error);
+    CHECK(first.offset > 0); /* Behind a stamp. */
+    CHECK_ERR(pyr_log_append_if(log, first.offset, &record, 1, NULL, &error), PYR_ERR_CONDITION,
+              error);
+    CHECK_OK(pyr_log_append_if(log, first.offset_end, &record, 1, &second, &error), error);
+    pyr_log_close(log);
+    log = embed_open(folder, &options);
+
+    CHECK_ERR(pyr_log_append_if(log, first.offset_end, &record, 1, NULL, &error), PYR_ERR_CONDITION,
+              error);
+    CHECK_OK(pyr_log_append_if(log, second.offset_end, &record, 1, NULL, &error), error);
+    pyr_log_close(log);
+}
+
+enum { RACERS = 4, RACES = 200 };
+
+/* Try to be who appends at each offset. */
+static void *race(void *log)
+{
+    for (int64_t end = 0; end < RACES; end++) {
+        char text[32];
+        (void)snprintf(text, sizeof text, "record %" PRId64, end);
+        const struct pyr_record record = embed_record(text);
+        enum pyr_err err = pyr_log_append_if(log, end, &record, 1, NULL, NULL);
+        if (err != PYR_OK && err != PYR_ERR_CONDITION) {
+            break;
+        }
+    }
+    return NULL;
+}
+
+/* Of all who expect the same end, one appends. */
+TEST(append_if, lets_one_of_many_win)
+{
+    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    pthread_t threads[RACERS];
+
+    for (int index = 0; index < RACERS; index++) {
+        CHECK_INT(pthread_create(&threads[index], NULL, race, log), 0);
+    }
+    for (int index = 0; index < RACERS; index++) {
+        CHECK_INT(pthread_join(threads[index], NULL), 0);
+    }
+
+    embed_expect_numbered(log, 0, RACES);
+    pyr_log_close(log);
+}
