@@ -72,6 +72,7 @@ struct pyr_kv_options {
     uint32_t sync_interval_ms; /* PYR_SYNC_BATCH: the bound. */
     bool is_ordered;           /* Keep the keys in order, for pyr_kv_scan: 12 bytes more a key. */
     bool is_cache;             /* A full table deletes what nobody asks for, instead of refusing. */
+    uint8_t cache_hit_percent; /* A cache takes only what so many hits need; 0: all it may. */
     uint64_t memory_max_size;  /* Bytes of keys, values and all that finds them. */
     uint64_t memory_warm_bytes; /* So many are made ready when it is opened, for faster writes. */
     uint64_t segment_max_size;  /* Bytes of a segment file; at most 2 GiB - 1. */
@@ -140,6 +141,11 @@ struct pyr_kv_stat {
     uint64_t misses;       /* and those that they did not. */
     uint64_t keys_evicted; /* Deleted to make room, since nobody had asked for them. */
     uint64_t keys_spared;  /* Old ones that stayed since somebody had; each time counts. */
+    uint64_t bytes_wanted; /* What it keeps below: bytes_max, or less by cache_hit_percent. */
+    /* Of any table, since it was opened: changes that it has taken, and those that it had no room
+     * for. */
+    uint64_t changes_admitted;
+    uint64_t changes_refused;
 };
 
 struct pyr_kv;

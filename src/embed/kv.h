@@ -32,11 +32,13 @@ struct pyr_kv {
     struct pyr_log *log;
     struct kv_table *table;
     bool is_cache;
-    uint64_t memory_max;  /* What the table may take. */
-    bool is_past;         /* It is as it once was, and shares its log with the one of today. */
-    int64_t opened_at;    /* Where the log ended when it was opened. */
-    bool has_to_wait;     /* For the disk, before a change is shown. */
-    int64_t offset_end;   /* Where the last write ends. By the lock. */
+    uint64_t memory_max; /* What the table may take. */
+    bool is_past;        /* It is as it once was, and shares its log with the one of today. */
+    int64_t opened_at;   /* Where the log ended when it was opened. */
+    bool has_to_wait;    /* For the disk, before a change is shown. */
+    int64_t offset_end;  /* Where the last write ends. By the lock. */
+    uint64_t admitted;   /* Changes, and those that found no room. By the lock. */
+    uint64_t refused;
     pthread_mutex_t lock; /* Guards the writer's side of the table, and the seats. */
 
     /* Indexes by a field, see kv_indexes.c. */

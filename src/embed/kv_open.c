@@ -129,6 +129,10 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     if (given->is_cache && given->index_count > 0) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "table '%s': a cache has no indexes", name);
     }
+    if (given->cache_hit_percent > (given->is_cache ? 100 : 0)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "table '%s': cache_hit_percent is for a cache, and at most 100", name);
+    }
     struct pyr_kv *kv = io_alloc(store->io, sizeof *kv, _Alignof(struct pyr_kv));
     if (!kv) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "open table '%s'", name);
@@ -151,6 +155,9 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     }
     if (given->memory_warm_bytes > 0) {
         kv_table_warm(kv->table, given->memory_warm_bytes);
+    }
+    if (given->cache_hit_percent > 0) {
+        kv_table_aim(kv->table, given->cache_hit_percent);
     }
     kv->has_to_wait = has_to_wait(kv->log);
     kv->opened_at = kv->offset_end;
@@ -201,18 +208,20 @@ void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat)
     kv_lock(kv);
     kv_settle(kv);
     kv_table_stat(kv->table, &stat);
-    int64_t version_saved = kv->version_saved;
-    kv_unlock(kv);
     *ret_stat = (struct pyr_kv_stat){
         .keys = stat.keys,
         .bytes = stat.bytes,
         .bytes_max = stat.bytes_max,
         .pieces_held = stat.retired,
         .version_end = stat.shown,
-        .version_saved = version_saved,
+        .version_saved = kv->version_saved,
         .hits = stat.hits,
         .misses = stat.misses,
         .keys_evicted = stat.evicted,
         .keys_spared = stat.spared,
+        .bytes_wanted = stat.bytes_wanted,
+        .changes_admitted = kv->admitted,
+        .changes_refused = kv->refused,
     };
+    kv_unlock(kv);
 }

@@ -276,6 +276,7 @@ static enum pyr_err start(struct pyr_kv *kv,
     }
     ASSERT(version == ret_receipt->offset_end);
     if (changes->record_count > 0) {
+        kv->admitted += changes->record_count;
         kv_note_append(kv, ret_receipt, changes->bytes);
     }
     return PYR_OK;
@@ -447,9 +448,6 @@ enum pyr_err kv_write_after(struct pyr_kv *kv,
     for (size_t index = 0; err == PYR_OK && index < count; index++) {
         err = write_check(&writes[index], reterr);
     }
-    if (err == PYR_OK && kv->is_cache) {
-        err = cache_check(kv, writes, count, reterr);
-    }
     if (err != PYR_OK) {
         return err;
     }
@@ -457,8 +455,17 @@ enum pyr_err kv_write_after(struct pyr_kv *kv,
     struct pyr_record record;
     struct kv_second_marks marks[KV_FIELDS_MAX];
     struct changes changes = {.reads = reads, .rows = &row, .records = &record, .marks = marks};
-    return count == 1 ? write_with(kv, &changes, writes, count, ret_receipt, reterr)
-                      : write_many(kv, &changes, writes, count, ret_receipt, reterr);
+    err = kv->is_cache ? cache_check(kv, writes, count, reterr) : PYR_OK;
+    if (err == PYR_OK) {
+        err = count == 1 ? write_with(kv, &changes, writes, count, ret_receipt, reterr)
+                         : write_many(kv, &changes, writes, count, ret_receipt, reterr);
+    }
+    if (err == PYR_ERR_NO_MEMORY || err == PYR_ERR_TOO_LARGE) {
+        kv_lock(kv);
+        kv->refused += count;
+        kv_unlock(kv);
+    }
+    return err;
 }
 
 enum pyr_err pyr_kv_write(struct pyr_kv *kv,

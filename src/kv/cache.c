@@ -13,11 +13,22 @@
  * that found more than letting go of the least recently used: 59.3 % against 57.3 % with room for a
  * hundredth of them, 82.7 % against 81.4 % with room for a sixth.
  *
+ * A cache with an aim decides about its size while it is short of room, whenever readers have asked
+ * often enough to tell: a step more if they found less than the aim, a step less if they missed no
+ * more than half of what it allows.
+ *
  * Threads: the writer's; kv_table_count_use is for readers.
  */
 #include "base/mutant.h"
 #include "kv/hash.h"
 #include "kv/table_inner.h"
+
+enum {
+    AIM_LEAST_SHARE = 4,
+    AIM_LOOKS = 64,  /* Between two sums over the seats, which their readers write. */
+    AIM_ASKS = 4096, /* Tell a share to within a hundredth. */
+    PERCENT = 100,
+};
 
 void kv_table_count_use(struct kv_seat *seat, const struct kv_entry *entry)
 {
@@ -86,6 +97,53 @@ static const struct kv_entry *look(struct kv_table *table, bool keeps_all, bool 
     return NULL; /* What could not be moved is met again. */
 }
 
+/* Let @table want @bytes, as far as it may. */
+static void want(struct kv_table *table, uint64_t bytes)
+{
+    uint64_t most = table->pool.bytes_max;
+    uint64_t least = most / AIM_LEAST_SHARE;
+    ASSERT(table->aim.percent > 0);
+    table->pages.bytes_wanted = bytes < least ? least : bytes < most ? bytes : most;
+}
+
+void kv_table_aim(struct kv_table *table, uint32_t percent)
+{
+    ASSERT(table->pages.pool);
+    ASSERT(percent <= PERCENT);
+    table->aim.percent = percent;
+    want(table, table->pool.bytes + table->pool.bytes_max / AIM_LEAST_SHARE);
+}
+
+/* Take a step toward the size that the aim of @table needs, if it is time to. */
+static void adapt(struct kv_table *table)
+{
+    struct kv_aim *aim = &table->aim;
+    ASSERT(aim->looked <= table->evicted + table->spared);
+    if (aim->percent == 0 || table->evicted + table->spared < aim->looked + AIM_LOOKS) {
+        return;
+    }
+    aim->looked = table->evicted + table->spared;
+    struct kv_table_stat stat;
+    kv_table_stat(table, &stat);
+    uint64_t missed = stat.misses - aim->misses;
+    uint64_t asked = stat.hits - aim->hits + missed;
+    if (asked < AIM_ASKS) {
+        return;
+    }
+    aim->hits = stat.hits;
+    aim->misses = stat.misses;
+    uint64_t allowed = asked * (PERCENT - aim->percent) / PERCENT;
+    uint64_t step = stat.bytes_max / KV_PAGES_SHARE;
+    if (missed > allowed) {
+        want(table, stat.bytes_wanted + step);
+    } else if (missed <= allowed / 2) {
+        want(table, stat.bytes_wanted - step);
+    }
+    if (stat.bytes > table->pages.bytes_wanted) {
+        kv_pages_trim(&table->pages);
+    }
+}
+
 size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_entries)
 {
     ASSERT(table->staged == 0);
@@ -100,6 +158,7 @@ size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_en
         }
     }
     table->evicted += found;
+    adapt(table);
     return found;
 }
 

@@ -21,7 +21,9 @@ ASSERT_STATIC(sizeof(struct kv_page) <= PAGE_HEAD_BYTES, "the head fits in front
 void kv_pages_init(struct kv_pages *pages, struct kv_pool *pool)
 {
     ASSERT(pool);
-    *pages = (struct kv_pages){.pool = pool, .page_bytes = KV_UNIT_BYTES};
+    *pages = (struct kv_pages){.pool = pool,
+                               .page_bytes = KV_UNIT_BYTES,
+                               .bytes_wanted = pool->bytes_max};
     while (pages->page_bytes < IO_LARGE_PAGE_BYTES &&
            pages->page_bytes < pool->bytes_max / KV_PAGES_SHARE) {
         pages->page_bytes *= 2;
@@ -210,7 +212,7 @@ bool kv_pages_are_short(const struct kv_pages *pages)
     ASSERT(pool->bytes >= pages->spare_bytes);
     uint64_t held = pool->bytes - pages->spare_bytes;
     uint64_t margin = pool->bytes_max / KV_PAGES_SHARE + 2 * pages->page_bytes;
-    return held + margin > pool->bytes_max;
+    return held + margin > pages->bytes_wanted;
 }
 
 struct kv_entry *kv_pages_step(struct kv_pages *pages)

@@ -41,8 +41,9 @@ struct kv_pages {
     struct kv_page *newest;  /* up to here. */
     struct kv_page *spare;
     uint64_t spare_bytes;
-    uint64_t count; /* Of full ones. */
-    size_t cleared; /* How far the oldest was gone through; 0: not yet. */
+    uint64_t bytes_wanted; /* Room is made to stay below: the limit of the pool, or less. */
+    uint64_t count;        /* Of full ones. */
+    size_t cleared;        /* How far the oldest was gone through; 0: not yet. */
 };
 
 /** Set up @pages, empty, with memory that @pool, which they keep, counts. Allocates nothing. */

@@ -99,6 +99,7 @@ bool kv_pool_borrow(struct kv_pool *pool, uint64_t bytes, bool is_urgent)
     ASSERT(pool->io);
     bool may = has_room(pool, bytes, is_urgent); /* KV-5 */
     if (may) {
+        pool->bytes_borrowed += bytes;
         account(pool, (int64_t)bytes);
     }
     return may;
@@ -106,7 +107,8 @@ bool kv_pool_borrow(struct kv_pool *pool, uint64_t bytes, bool is_urgent)
 
 void kv_pool_return(struct kv_pool *pool, uint64_t bytes)
 {
-    ASSERT(pool->bytes >= bytes);
+    ASSERT(pool->bytes_borrowed >= bytes);
+    pool->bytes_borrowed -= bytes;
     account(pool, -(int64_t)bytes);
 }
 
@@ -147,10 +149,11 @@ static void give_unit(struct kv_pool *pool, void *unit)
 /* Return how large the next chunk is: a large table takes more at a time, in whole large pages. */
 static size_t chunk_bytes(const struct kv_pool *pool)
 {
-    if (pool->bytes < IO_LARGE_PAGE_BYTES) {
+    uint64_t own = pool->bytes - pool->bytes_borrowed;
+    if (own < IO_LARGE_PAGE_BYTES) {
         return KV_UNIT_BYTES;
     }
-    uint64_t share = align_up(pool->bytes / CHUNK_SHARE, IO_LARGE_PAGE_BYTES);
+    uint64_t share = align_up(own / CHUNK_SHARE, IO_LARGE_PAGE_BYTES);
     return share < CHUNK_BYTES_MAX ? (size_t)share : CHUNK_BYTES_MAX;
 }
 

@@ -40,9 +40,10 @@ struct kv_free;
 struct kv_pool {
     struct io *io;
     uint64_t bytes_max;
-    uint64_t bytes;       /* Held of io. */
-    uint64_t bytes_led;   /* By the pools that it leads. */
-    struct kv_pool *lead; /* The one whose limit is for both, or NULL. */
+    uint64_t bytes;          /* Held of io. */
+    uint64_t bytes_borrowed; /* Of those, by others: the pages of a cache. */
+    uint64_t bytes_led;      /* By the pools that it leads. */
+    struct kv_pool *lead;    /* The one whose limit is for both, or NULL. */
     struct kv_chunk *chunks;
     struct kv_free *units; /* Units that were given back. */
     uint8_t *fresh;        /* The newest chunk's units that were never used. */

@@ -405,6 +405,7 @@ void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
         .shown = atomic_load_explicit(&table->shown, memory_order_relaxed),
         .evicted = table->evicted,
         .spared = table->spared,
+        .bytes_wanted = table->pages.bytes_wanted,
     };
     for (uint32_t index = 0; index < table->epochs.seats_used; index++) {
         const struct kv_seat *seat = &table->epochs.seats[index];

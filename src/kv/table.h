@@ -73,6 +73,7 @@ struct kv_table_stat {
     uint64_t misses;
     uint64_t evicted;
     uint64_t spared;
+    uint64_t bytes_wanted; /* What it makes room to stay below. */
 };
 
 /** Create an empty table. Gives: kv_table_destroy. PYR_ERR_NO_MEMORY. */
@@ -94,6 +95,10 @@ const struct kv_entry *kv_table_newest(const struct kv_table *table, struct byte
 /** Have @bytes of memory ready for what will be put into @table, or as many as it may still take.
  */
 void kv_table_warm(struct kv_table *table, uint64_t bytes);
+
+/** Let @table, a cache, take only so much of its limit that readers find @percent of what they ask
+ * for; a quarter at least. */
+void kv_table_aim(struct kv_table *table, uint32_t percent);
 
 /** Begin to fetch from memory what a change of @key looks at first. */
 void kv_table_expect(const struct kv_table *table, struct bytes key);

@@ -11,6 +11,14 @@
 /* The limit of a seat that sees all that is shown. */
 #define KV_NOT_PINNED INT64_MAX
 
+/* What a cache whose size follows its hits has seen: see cache.c. */
+struct kv_aim {
+    uint32_t percent; /* 0: it takes all that it may. */
+    uint64_t looked;  /* Entries that were evicted or spared, when it counted last, */
+    uint64_t hits;    /* and what readers had found and missed when it decided last. */
+    uint64_t misses;
+};
+
 struct kv_table {
     /* Read by all readers, written by the writer for each change. */
     _Alignas(KV_CACHE_LINE) _Atomic int64_t shown; /* Versions below it are seen. */
@@ -32,6 +40,7 @@ struct kv_table {
     struct kv_walk sweep; /* Where they are looked for. */
     uint64_t evicted;     /* Of a cache: keys that were found cold, */
     uint64_t spared;      /* and that stayed since somebody had asked for them. */
+    struct kv_aim aim;
 
     struct kv_epochs epochs;
 };

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <pyralog/kv.h>
 
+#include "base/prng.h"
 #include "embed_case.h"
 
 enum { KEY_BYTES = 16, VALUE_BYTES = 400, HOT = 50, COLD = 12000, ASKED_EVERY = 1000 };
@@ -16,6 +17,7 @@ enum { KEY_BYTES = 16, VALUE_BYTES = 400, HOT = 50, COLD = 12000, ASKED_EVERY = 
 
 struct fixture {
     const char *folder;
+    uint8_t hit_percent;
     struct pyr_store *store;
     struct pyr_kv *kv;
     struct pyr_kv_reader *reader;
@@ -29,6 +31,7 @@ static void open_cache(struct fixture *fixture, uint64_t bytes)
     options.sync = PYR_SYNC_OS;
     options.is_cache = true;
     options.memory_max_size = bytes;
+    options.cache_hit_percent = fixture->hit_percent;
     fixture->store = embed_open_store(fixture->folder);
     CHECK_OK(pyr_kv_open(fixture->store, "cache", &options, &fixture->kv, &fixture->error),
              fixture->error);
@@ -112,10 +115,13 @@ TEST(kv_cache, says_what_it_cannot_take)
     static const char large[CACHE_BYTES / 8 + 1];
     CHECK_ERR(pyr_kv_put(fixture.kv, "large", 5, large, sizeof large, &fixture.error),
               PYR_ERR_TOO_LARGE, fixture.error);
+    struct pyr_kv_stat stat;
+    pyr_kv_stat(fixture.kv, &stat);
+    CHECK_INT(stat.changes_admitted, COLD);
+    CHECK_INT(stat.changes_refused, 1);
     close_cache(&fixture);
 
     open_cache(&fixture, CACHE_BYTES);
-    struct pyr_kv_stat stat;
     pyr_kv_stat(fixture.kv, &stat);
     CHECK_INT(stat.keys, 0);
     put(&fixture, 1);
@@ -133,5 +139,43 @@ TEST(kv_cache, says_what_it_cannot_take)
     struct pyr_kv *other = NULL;
     CHECK_ERR(pyr_kv_open(fixture.store, "other", &options, &other, &fixture.error),
               PYR_ERR_UNSUPPORTED, fixture.error);
+    close_cache(&fixture);
+}
+
+/* Ask @count times for one of @keys, and put what is missing, and now and then a key that nobody
+ * wants. Return how many were there. */
+static int use(struct fixture *fixture, struct prng *prng, uint64_t keys, int count)
+{
+    int found = 0;
+    for (int turn = 0; turn < count; turn++) {
+        int number = (int)prng_below(prng, keys);
+        bool is_hit = is_there(fixture, number);
+        found += is_hit;
+        if (!is_hit || turn % 16 == 0) {
+            put(fixture, is_hit ? COLD + (int)prng_below(prng, 1 << 30) : number);
+        }
+    }
+    return found;
+}
+
+/* A cache with an aim takes what its readers need, and gives it back when they need less. */
+TEST(kv_cache, follows_its_hits)
+{
+    const uint64_t limit = 4 * CACHE_BYTES;
+    struct fixture fixture = {.folder = embed_path(case_folder(), "data"), .hit_percent = 90};
+    struct prng prng = prng_of(1, 0);
+    struct pyr_kv_stat grown;
+    struct pyr_kv_stat shrunk;
+    open_cache(&fixture, limit);
+
+    (void)use(&fixture, &prng, 8000, 100000);
+    CHECK(use(&fixture, &prng, 8000, 10000) > 8700);
+    pyr_kv_stat(fixture.kv, &grown);
+    (void)use(&fixture, &prng, HOT, 200000);
+    pyr_kv_stat(fixture.kv, &shrunk);
+
+    CHECK(grown.bytes > limit / 2 && grown.bytes_wanted < limit);
+    CHECK_INT(shrunk.bytes_wanted, limit / 4);
+    CHECK(shrunk.bytes <= limit / 4);
     close_cache(&fixture);
 }
