@@ -108,8 +108,9 @@ TEST(load, loads_tables)
  * is named. */
 TEST(load, takes_presets)
 {
-    static const char *const names[] = {"cache", "small", "time-series", "transactions",
-                                        "write-heavy"};
+    static const char *const names[] = {"cache",       "analytics",    "mixed",
+                                        "nvme",        "read-heavy",   "small",
+                                        "time-series", "transactions", "write-heavy"};
 
     (void)enter();
     const char *root = getenv("PYRALOG_SOURCE");
