@@ -86,6 +86,35 @@ static void listener_check(const struct config_target *target,
     }
 }
 
+/* Refuse what only a store inside a program does: docs/decisions/0014. */
+static void embedded_check(const struct config_target *target, struct config_problems *problems)
+{
+    const struct config *config = target->values;
+
+    const struct {
+        bool is_set;
+        const char *path;
+        const char *allowed;
+    } keys[] = {
+        {config->topic.use_mmap, "storage.segment_config.use_mmap",
+         "false: a node mends what it cannot read, and a mapping would end it instead"},
+        {config->topic.sync_on_write, "storage.segment_config.sync_on_write",
+         "false: a node syncs its journal before it acknowledges, and writes segments after"},
+        {config->topic.hand_over_at_once, "topics.defaults.hand_over_at_once",
+         "false: a node acknowledges what is on stable storage"},
+        {config->topic.compression != PYR_COMPRESSION_NONE, "topics.defaults.compression",
+         "\"none\": a node keeps batches as their producers have packed them"},
+    };
+
+    ASSERT(problems);
+
+    for (size_t index = 0; index < sizeof keys / sizeof *keys; index++) {
+        if (keys[index].is_set) {
+            config_refuse(target, keys[index].path, keys[index].allowed, problems);
+        }
+    }
+}
+
 void config_settle_node(struct config_target *target, struct config_problems *problems)
 {
     struct config *config = target->values;
@@ -103,6 +132,7 @@ void config_settle_node(struct config_target *target, struct config_problems *pr
         text_format(&what, "at most the nodes of node.cluster_nodes, which are %zu", nodes->count);
         config_refuse(target, "replication.quorum.replication_factor", what.data, problems);
     }
+    embedded_check(target, problems);
     listener_check(target, "network.peer_address", config->node.peer_address, problems);
     listener_check(target, "network.client_address", config->node.client_address, problems);
     listener_check(target, "network.http_address", config->node.http_address, problems);

@@ -187,7 +187,7 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
     return (struct shard_options){
         .folder = &server->folder,
         .cache_bytes_max = cache_bytes > CACHE_BYTES_MIN ? cache_bytes : CACHE_BYTES_MIN,
-        .buffer_time_ns = (uint64_t)node->max_buffer_time_ms * NS_PER_MS,
+        .buffer_time_ns = node->cache_enabled ? (uint64_t)node->max_buffer_time_ms * NS_PER_MS : 0,
         .wal_file_bytes = (uint64_t)config->shard.wal_file_bytes,
         .wal_files_max = (uint32_t)config->shard.wal_files_max,
         .scrub_bytes_per_s = scrub_bytes > shards ? scrub_bytes / shards : scrub_bytes,
@@ -246,15 +246,9 @@ static enum pyr_err start_folder(struct server *server, struct pyr_error *reterr
     return err;
 }
 
-/* Name settings that do nothing here, print the memory plan, and refuse one that is too large. */
+/* Print the memory plan, and refuse one that is too large. */
 static enum pyr_err start_plan(const struct server *server, struct pyr_error *reterr)
 {
-    size_t place = 0;
-    const char *idle = settings_idle(server->options.config, &place);
-    for (; idle; idle = settings_idle(server->options.config, &place)) {
-        LOG(server->options.logger, LOGGER_WARNING, "setting_idle", LOGGER_WORDS("key", idle),
-            LOGGER_WORDS("why", "it is for stores inside of programs"));
-    }
     struct memory_plan plan = memory_plan(server->options.config, server->folder.shards);
     char words[PYR_ERROR_MESSAGE_MAX];
     struct text text = text_of(words, sizeof words);

@@ -100,25 +100,3 @@ void settings_free(struct settings *settings)
     ASSERT(!settings || settings->target.table == config_table());
     free(settings);
 }
-
-const char *settings_idle(const struct config *config, size_t *place)
-{
-    const struct {
-        bool is_set;
-        const char *name;
-    } keys[] = {
-        {!config->node.cache_enabled, "storage.cache_config.enabled"},
-        {config->topic.use_mmap, "storage.segment_config.use_mmap"},
-        {config->topic.sync_on_write, "storage.segment_config.sync_on_write"},
-        {config->topic.hand_over_at_once, "topics.defaults.hand_over_at_once"},
-        {config->topic.compression != PYR_COMPRESSION_NONE, "topics.defaults.compression"},
-    };
-
-    size_t count = sizeof keys / sizeof *keys;
-    ASSERT(*place <= count);
-
-    while (*place < count && !keys[*place].is_set) {
-        ++*place;
-    }
-    return *place < count ? keys[(*place)++].name : NULL;
-}

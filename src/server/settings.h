@@ -42,8 +42,4 @@ MUST_CHECK enum pyr_err settings_load(const struct settings_sources *sources,
 /** Free @settings. NULL does nothing. */
 void settings_free(struct settings *settings);
 
-/** Return the name of the next key after *@place (0 to begin with) that @config sets, though it has
- * no effect on a node, only on a store inside a program; NULL: there is no more. */
-const char *settings_idle(const struct config *config, size_t *place);
-
 #endif /* SERVER_SETTINGS_H */
