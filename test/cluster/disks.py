@@ -16,7 +16,6 @@ Files are judged by segments.py, which has nothing in common with the server.
 """
 import json
 import shutil
-import subprocess
 import time
 
 import harness
@@ -32,9 +31,7 @@ WANTS_EMPTY = "start this node with an empty one"
 
 def pyralog(cluster, *words):
     """Run a command of pyralog as an operator does; return (status, what it printed)."""
-    servers = ",".join(str(node.client) for node in cluster.nodes.values())
-    done = subprocess.run([harness.program(), *words, f"--server={servers}", f"--timeout={COMMAND_SECONDS}s"],
-                          capture_output=True, text=True, timeout=harness.READY_SECONDS_MAX, check=False)
+    done = cluster.type(*words, f"--timeout={COMMAND_SECONDS}s")
     return done.returncode, done.stdout + done.stderr
 
 

@@ -121,10 +121,12 @@ class Node:
         self.number, self.folder = number, folder
         self.data, self.log, self.config = folder / "data", folder / "log", folder / "node.json"
         self.peer, self.client, self.http = Port(), Port(), Port()
+        self.environment = dict(os.environ)
         self.process, self.begun_at = None, 0  # Where its part of the log begins.
 
     def configure(self, peers, settings):
-        """Write the configuration; @peers are {number: address} as this node is to see them."""
+        """Write the configuration; @peers are {number: address} as this node is to see them. A setting may be a
+        function of the node."""
         config = {
             "node": {"node_id": self.number, "data_dir": str(self.data),
                      "cluster_nodes": [{"id": number, "address": str(address)} for number, address in peers.items()]},
@@ -135,7 +137,7 @@ class Node:
             place = config
             for section in sections:
                 place = place.setdefault(section, {})
-            place[last] = value
+            place[last] = value(self) if callable(value) else value
         self.config.write_text(json.dumps(config, indent=4))
 
     def said(self):
@@ -151,7 +153,8 @@ class Node:
             log.write(f"-- launched at {time.monotonic():.3f}\n".encode())
             log.flush()
             self.begun_at = log.tell()
-            self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder)
+            self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder,
+                                            env=self.environment)
 
     def is_running(self):
         return self.process is not None and self.process.poll() is None
@@ -169,6 +172,11 @@ class Node:
                 return answer.status == 200
         except (OSError, urllib.error.URLError, ValueError):
             return False
+
+    def status(self):
+        """Return the node's page /status."""
+        with urllib.request.urlopen(f"http://{self.http}/status", timeout=READY_SECONDS_MAX) as answer:
+            return json.load(answer)
 
     def signal(self, number):
         self.process.send_signal(number)
@@ -283,6 +291,14 @@ class Cluster:
         """Stop these nodes, or all, one after the other, as an operator does."""
         for number in numbers or self.nodes:
             self.nodes[number].stop()
+
+    def command(self, *words):
+        """Return the words of a command of pyralog that speaks with this cluster."""
+        return [program(), *words, "--server=" + ",".join(str(node.client) for node in self.nodes.values())]
+
+    def type(self, *words, lines=""):
+        """Run such a command with @lines as its input; return how it has ended."""
+        return subprocess.run(self.command(*words), input=lines, capture_output=True, text=True, timeout=READY_SECONDS_MAX, check=False)
 
     def connect(self, number, timeout_s=10):
         """Return a client of node @number."""

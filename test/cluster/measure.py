@@ -43,7 +43,6 @@ CALM_SECONDS = 600
 MANY_PARTITIONS = 1000
 SECONDS_MAX = 60
 GIB, RECORD_BYTES = 1 << 30, 110
-SETTINGS = {}  # Of all nodes, by --set.
 
 
 class Prober(threading.Thread):
@@ -76,8 +75,8 @@ class Prober(threading.Thread):
 class Stage:
     """Three nodes, a topic of one partition, and a prober for each node."""
 
-    def __init__(self, with_proxy=False):
-        self.cluster = harness.Cluster(3, SETTINGS, with_proxy=with_proxy)
+    def __init__(self, options, with_proxy=False):
+        self.cluster = harness.Cluster(3, options.settings, with_proxy=with_proxy)
 
     def __enter__(self):
         try:
@@ -153,34 +152,34 @@ def told(found):
             f"longest {1000 * max(found):.0f} ms, of {len(found)}")
 
 
-def pauses(strike, mend, rounds, with_proxy=False):
-    """Strike @rounds leaders, one after the other; return the figures."""
-    with Stage(with_proxy) as stage:
+def pauses(strike, mend, options, with_proxy=False):
+    """Strike leaders, one after the other; return the figures."""
+    with Stage(options, with_proxy) as stage:
         return told([stage.pause(lambda leader: strike(stage.cluster, leader), lambda leader: mend(stage.cluster, leader))
-                     for _ in range(rounds)])
+                     for _ in range(options.rounds)])
 
 
-def kill(rounds):
+def kill(options):
     """kill -9 of the leader to the next acknowledged write | p50 < 300 ms, p99 < 650 ms"""
-    return pauses(lambda cluster, leader: cluster.kill(leader), lambda cluster, leader: cluster.launch(leader), rounds)
+    return pauses(lambda cluster, leader: cluster.kill(leader), lambda cluster, leader: cluster.launch(leader), options)
 
 
-def pause(rounds):
+def pause(options):
     """SIGSTOP of the leader to the next acknowledged write | p99 < 1500 ms"""
-    return pauses(lambda cluster, leader: cluster.pause(leader), lambda cluster, leader: cluster.resume(leader), rounds)
+    return pauses(lambda cluster, leader: cluster.pause(leader), lambda cluster, leader: cluster.resume(leader), options)
 
 
-def cut(rounds):
+def cut(options):
     """the leader's links swallow everything, to the next acknowledged write | p99 < 1500 ms"""
     return pauses(lambda cluster, leader: cluster.network.between([leader], cluster.nodes, "swallow"),
-                  lambda cluster, leader: cluster.network.heal(), rounds, with_proxy=True)
+                  lambda cluster, leader: cluster.network.heal(), options, with_proxy=True)
 
 
-def move(rounds):
+def move(options):
     """pause of writes when the leader hands over | < 50 ms"""
     found = []
-    with Stage() as stage:
-        for _ in range(rounds):
+    with Stage(options) as stage:
+        for _ in range(options.rounds):
             begun = time.monotonic()
             harness.wait_for("writes go on", lambda: stage.newest()[1] > begun, SECONDS_MAX)
             epoch, _, leader = stage.newest()
@@ -191,11 +190,11 @@ def move(rounds):
     return told(found)
 
 
-def stop(rounds):
+def stop(options):
     """pause of writes when the leader is stopped in order | < 50 ms"""
     found = []
-    with Stage() as stage:
-        for _ in range(rounds):
+    with Stage(options) as stage:
+        for _ in range(options.rounds):
             begun = time.monotonic()
             harness.wait_for("writes go on", lambda: stage.newest()[1] > begun, SECONDS_MAX)
             epoch, _, leader = stage.newest()
@@ -207,18 +206,27 @@ def stop(rounds):
     return told(found)
 
 
-def calm(_):
+def ticks():
+    """Return how long all processors have been idle, and there."""
+    fields = list(map(int, Path("/proc/stat").read_text().split()[1:9]))
+    return fields[3] + fields[4], sum(fields)
+
+
+def calm(options):
     """failovers in ten minutes with both cores burning, and synced appends | 0"""
-    with Stage() as stage, contextlib.ExitStack() as burning:
-        for _ in range(os.cpu_count()):
+    with Stage(options) as stage, contextlib.ExitStack() as burning:
+        for _ in range(options.burners):
             burner = subprocess.Popen([sys.executable, "-c", "while True: pass"])
             burning.callback(burner.wait)
             burning.callback(burner.kill)
+        first = ticks()
         time.sleep(CALM_SECONDS)
+        idled, whole = (now - then for now, then in zip(ticks(), first))
         acknowledged = sorted(row for prober in stage.probers for row in prober.acknowledged)
     epochs = len({epoch for _, epoch in acknowledged}) - 1
     longest = max(after[0] - before[0] for before, after in zip(acknowledged, acknowledged[1:]))
-    return f"{epochs}, with {len(acknowledged)} appends; the longest pause between two was {1000 * longest:.0f} ms"
+    return (f"{epochs}, with {len(acknowledged)} appends and processors {100 - 100 * idled / whole:.1f} % busy; "
+            f"the longest pause between two was {1000 * longest:.0f} ms")
 
 
 def paced(build, environment, folder, seconds):
@@ -235,10 +243,10 @@ def end_at(cluster, number, log):
     return 0
 
 
-def catch_up(_):
+def catch_up(options):
     """a follower that is 1 GiB behind, while 100,000 records/s go on | half the speed of a copy, p99 up by a quarter at most"""
     build = harness.program().parent.parent.parent
-    with harness.Cluster(3, SETTINGS, with_proxy=False) as cluster, concurrent.futures.ThreadPoolExecutor() as pool:
+    with harness.Cluster(3, options.settings, with_proxy=False) as cluster, concurrent.futures.ThreadPoolExecutor() as pool:
         cluster.start()
         clients.create_topic(cluster, nodes.TOPIC, 1)
         row = clients.find_partition(cluster, nodes.TOPIC, 0)
@@ -280,9 +288,9 @@ def resident_mb(process):
     return 0
 
 
-def idle_cost(count, partitions):
+def idle_cost(options, count, partitions):
     """Return what each of @count nodes costs while nobody asks for anything."""
-    with harness.Cluster(count, SETTINGS, with_proxy=False) as cluster:
+    with harness.Cluster(count, options.settings, with_proxy=False) as cluster:
         cluster.start()
         if partitions:
             clients.create_topic(cluster, TOPIC, partitions)
@@ -295,19 +303,19 @@ def idle_cost(count, partitions):
                 f"(the most of {count} nodes)")
 
 
-def idle(_):
+def idle(options):
     """an idle node, alone | < 30 MB"""
-    return idle_cost(1, 0)
+    return idle_cost(options, 1, 0)
 
 
-def idle_three(_):
+def idle_three(options):
     """an idle node of three | < 30 MB"""
-    return idle_cost(3, 0)
+    return idle_cost(options, 3, 0)
 
 
-def idle_many(_):
+def idle_many(options):
     """a node of three with 1,000 idle partitions | < 1 % of a core"""
-    return idle_cost(3, MANY_PARTITIONS)
+    return idle_cost(options, 3, MANY_PARTITIONS)
 
 
 ROWS = {function.__name__: function for function in (kill, pause, cut, move, stop, calm, catch_up, idle, idle_three, idle_many)}
@@ -334,14 +342,15 @@ def main(arguments):
     parser.add_argument("--rounds", type=int, default=100, help="blows a row (100)")
     parser.add_argument("--results", type=Path, help="write a page")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=JSON", help="a setting of all nodes")
+    parser.add_argument("--burners", type=int, default=os.cpu_count(), help="of calm; 0 where other work fills the machine")
     options = parser.parse_args(arguments)
-    SETTINGS.update((key, json.loads(value)) for key, value in (pair.split("=", 1) for pair in options.set))
+    options.settings = {key: json.loads(value) for key, value in (pair.split("=", 1) for pair in options.set)}
     if unknown := set(options.rows) - set(ROWS):
         parser.error(f"no such row: {', '.join(sorted(unknown))}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     found = {}
     for name in options.rows or ROWS:
-        found[name] = ROWS[name](options.rounds)
+        found[name] = ROWS[name](options)
         print(f"{name}: {found[name]}", flush=True)
     if options.results:
         options.results.write_text(page(found, " ".join(["measure.py", *arguments])))

@@ -16,7 +16,7 @@ test('kill', executable('test_kill', 'test_kill.c', link_with: program_lib,
   dependencies: [base_dep, case_dep, dep_cmocka]), env: programs_env, depends: programs,
   protocol: 'tap', suite: 'cluster', timeout: 120)
 test('members', executable('test_members', 'test_programs.c', 'test_members.c',
-  dependencies: [server_dep, client_dep, case_dep]), env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
+  dependencies: [server_dep, client_dep, case_dep]), env: in_memory, protocol: 'tap', suite: ['cluster', 'threads'], timeout: 300)
 # Many seeds of the simulator: a part of the suite of its own, in the release build and under the sanitizers.
 test('seeds', executable('test_seeds', 'test_seeds.c', link_with: program_lib,
   dependencies: [base_dep, case_dep, dep_cmocka]), env: programs_env, depends: [program_sim],
@@ -35,6 +35,10 @@ test('disk', python, args: [cluster_runner, 'disk', meson.project_build_root()],
   protocol: 'tap', suite: 'cluster', timeout: 300)
 test('care', python, args: [cluster_runner, 'care', meson.project_build_root()], depends: programs,
   env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
+foreach name : ['keys', 'mishaps']
+  test(name, python, args: [cluster_runner, name, meson.project_build_root()], depends: programs,
+    env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
+endforeach
 test('nodes', python, args: [cluster_runner, 'nodes', meson.project_build_root()], depends: programs,
   protocol: 'tap', suite: 'cluster', timeout: 300)
 test('load', python, args: [cluster_runner, 'load', meson.project_build_root()], depends: programs,

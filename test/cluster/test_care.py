@@ -17,24 +17,12 @@ import tempfile
 import termios
 import time
 import unittest
-import unittest.mock
 
 import harness
+import shims
 
 SECONDS_MAX = 120
 WRONG = 4  # The exit status where something is.
-# A wall clock that is a year ahead, for LD_PRELOAD.
-CLOCK = """#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <time.h>
-int clock_gettime(clockid_t clock, struct timespec *time)
-{
-    int (*real)(clockid_t, struct timespec *) = dlsym(RTLD_NEXT, "clock_gettime");
-    int result = real(clock, time);
-    time->tv_sec += clock == CLOCK_REALTIME ? 365 * 86400 : 0;
-    return result;
-}
-"""
 
 
 class Screen:
@@ -165,13 +153,9 @@ class Care(unittest.TestCase):
 
     def test_clock_is_off(self):
         """care: a node whose clock is a year ahead is named, and nothing is lost by it"""
-        shim = self.cluster.folder / "clock.so"
-        subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", shim, "-ldl"], input=CLOCK, text=True, check=True)
-        linked = subprocess.run(["ldd", harness.program()], capture_output=True, text=True, check=True).stdout
-        first = re.findall(r"=> (\S*lib[at]san\S*)", linked)  # A sanitizer wants to be the first.
         self.cluster.kill(3)
-        with unittest.mock.patch.dict(os.environ, {"LD_PRELOAD": ":".join([*first, str(shim)])}):
-            self.cluster.launch(3)
+        shims.give(self.cluster.nodes[3], shims.CLOCK)
+        self.cluster.launch(3)
         self.cluster.wait_ready(3)
         self.assertIn("The clock of node 3 is 365 days ahead of those of the others.", self.findings()[1])
         self.run_one("cluster", "transfer", "--to=3", "orders-0")

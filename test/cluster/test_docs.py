@@ -139,6 +139,16 @@ class Docs(unittest.TestCase):
                 status, said = page.type(command)
                 self.assertEqual(status, 0, f"$ {command}\n{said}")
 
+    def test_first_steps(self):
+        """docs: the commands of the README and of the page on tables do their work"""
+        text = (harness.ROOT / "README.md").read_text() + (harness.ROOT / "docs" / "tables.md").read_text()
+        named = re.findall(r"^    ((?:echo .*)?pyralog.*)$", text, re.M) + re.findall(r"`(pyralog-sim -[^`]*)`", text)
+        self.assertGreater(len(named), 5)
+        with tempfile.TemporaryDirectory() as folder, contextlib.closing(Page(Path(folder))) as page:
+            for command in ("pyralog dev", *named):
+                status, said = page.type(command)
+                self.assertEqual(status, 0, f"$ {command}\n{said}")
+
     def test_a_wrong_page(self):
         """docs: what a page says wrongly is found"""
         lines = ["topic orders", "…", "  copies …"]
