@@ -25,7 +25,13 @@ static bool identity_keep(struct station *station, const struct identity *identi
         station_tell(station, "formation_failed", "%s", error.message);
         return false;
     }
-    *station->node->identity = *identity;
+    struct identity *kept = station->node->identity;
+    kept->cluster = identity->cluster;
+    kept->proposer = identity->proposer;
+    kept->seat_count = identity->seat_count;
+    memcpy(kept->seats, identity->seats, sizeof kept->seats);
+    kept->incarnation = identity->incarnation;
+    kept->state = identity->state; /* Last: other threads go by it. */
     return true;
 }
 

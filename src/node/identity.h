@@ -18,7 +18,8 @@
  *   NID-1  a node that belongs to a formed cluster never belongs to another one
  *   NID-2  no two starts of one storage have the same incarnation
  *
- * Threads: one at a time.   Reference: docs/formats/node.md.
+ * Threads: one changes it. Others may read state and incarnation, and all once it is formed.
+ * Reference: docs/formats/node.md.
  */
 #ifndef NODE_IDENTITY_H
 #define NODE_IDENTITY_H
@@ -33,8 +34,8 @@ enum identity_state {
 };
 
 struct identity {
-    enum identity_state state;
-    uint64_t incarnation;
+    _Atomic enum identity_state state;
+    _Atomic uint64_t incarnation;
     struct cluster_id cluster;
     struct storage_id proposer; /* Whose proposal it is. */
     uint32_t seat_count;

@@ -16,7 +16,8 @@ test('kill', executable('test_kill', 'test_kill.c', link_with: program_lib,
   dependencies: [base_dep, case_dep, dep_cmocka]), env: programs_env, depends: programs,
   protocol: 'tap', suite: 'cluster', timeout: 120)
 test('members', executable('test_members', 'test_programs.c', 'test_members.c',
-  dependencies: [server_dep, client_dep, case_dep]), env: in_memory, protocol: 'tap', suite: ['cluster', 'threads'], timeout: 300)
+  dependencies: [server_dep, client_dep, case_dep]), env: in_memory, protocol: 'tap', suite: ['cluster', 'threads'], timeout: 300,
+  priority: 1)
 # Many seeds of the simulator: a part of the suite of its own, in the release build and under the sanitizers.
 test('seeds', executable('test_seeds', 'test_seeds.c', link_with: program_lib,
   dependencies: [base_dep, case_dep, dep_cmocka]), env: programs_env, depends: [program_sim],

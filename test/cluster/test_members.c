@@ -59,12 +59,12 @@ static void topic_create(struct client *client, const char *name)
 
 static void place_open(struct place *place)
 {
-    static const char *const assignments[] = {"storage.wal.file_bytes=1MiB",
+    static const char *const assignments[] = {"storage.shards=2", "storage.wal.file_bytes=1MiB",
                                               "storage.wal.files_max=2", "log.file=/dev/null"};
     const struct ensemble_options options = {.folder = case_folder(),
                                              .nodes = 3,
                                              .assignments = assignments,
-                                             .assignment_count = 3,
+                                             .assignment_count = 4,
                                              .failed = failed};
     struct pyr_error error = {0};
     struct io_options io = {.backend = IO_BACKEND_POSIX, .seed = 1};
