@@ -7,6 +7,7 @@ calls_of_pages = {
     'pyr_err_text',
     'pyr_log_append',
     'pyr_log_append_batch',
+    'pyr_log_append_if',
     'pyr_log_append_start',
     'pyr_log_close',
     'pyr_log_delete_before',
