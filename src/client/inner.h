@@ -23,9 +23,6 @@
 
 #define NS_PER_MS UINT64_C(1000000)
 
-/* How new what is read has to be, as FETCH has it. */
-enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
-
 enum call_state {
     CALL_ENDED,   /* Or not started. */
     CALL_WAITING, /* For its time, or for a connection. In the list. */

@@ -16,8 +16,6 @@
 #include "node/reading.h"
 #include "record/batch.h"
 
-enum { LEVEL_LOCAL = 0, LEVEL_LEADER = 1, LEVEL_QUORUM = 2 };
-
 /* So long a fetch that met damage waits for other replicas to mend it, looking so often. */
 #define MENDED_NS UINT64_C(2000000000)
 
@@ -81,7 +79,7 @@ static enum pyr_err question_ask(struct resident *resident,
                                  struct request *request,
                                  struct pyr_error *reterr)
 {
-    ASSERT(request->as.fetch.asked.level == LEVEL_QUORUM);
+    ASSERT(request->as.fetch.asked.level == WIRE_LEVEL_QUORUM);
 
     struct io *io = resident->station->io;
     struct member_read *read = request->as.fetch.read;
@@ -114,9 +112,9 @@ static enum pyr_err level_check(struct resident *resident,
     }
     int32_t epoch = 0;
     switch (request->as.fetch.asked.level) {
-    case LEVEL_LOCAL:
+    case WIRE_LEVEL_LOCAL:
         return PYR_OK;
-    case LEVEL_LEADER:
+    case WIRE_LEVEL_LEADER:
         if (!member_leads(resident->member, &epoch)) {
             return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s' is not led from here",
                            resident->partition->name);
@@ -125,7 +123,7 @@ static enum pyr_err level_check(struct resident *resident,
                        member_barrier_holds(resident->member, request->since_ns)
                    ? PYR_OK
                    : PYR_ERR_BUSY;
-    case LEVEL_QUORUM:
+    case WIRE_LEVEL_QUORUM:
         return question_ask(resident, request, reterr);
     default:
         return err_set(reterr, PYR_ERR_INVALID,

@@ -237,11 +237,34 @@ static const struct log_id *request_log(const struct wire_message *message)
     }
 }
 
+/* Refuse @request if @resident has stopped for good, and return whether it was. Its trouble is not
+ * the client's, who is served by the other replicas; only what it has may still be read. */
+static bool stopped_refuse(struct resident *resident,
+                           struct request *request,
+                           const struct wire_message *message)
+{
+    struct pyr_error error;
+    ASSERT(request->kind == message->kind);
+
+    bool is_its_own = request->kind == WIRE_VOTERS_BURY ||
+                      (request->kind == WIRE_FETCH && message->as.fetch.level == WIRE_LEVEL_LOCAL);
+    if (member_replica(resident->member)->role != REPLICA_STOPPED || is_its_own ||
+        member_health(resident->member, &error) == PYR_OK) {
+        return false;
+    }
+    (void)err_recode(&error, PYR_ERR_NOT_LEADER);
+    request_refuse(resident->station, request, &error, (struct node_id){0});
+    return true;
+}
+
 /* Begin @request about the log of @resident. */
 static void resident_begin(struct resident *resident,
                            struct request *request,
                            const struct wire_message *message)
 {
+    if (stopped_refuse(resident, request, message)) {
+        return;
+    }
     switch ((uint32_t)request->kind) {
     case WIRE_PRODUCE:
         request->as.produce.asked = message->as.produce;

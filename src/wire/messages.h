@@ -49,6 +49,9 @@
 #include "base/text.h"
 #include "wire/frame.h"
 
+/* How new what is read has to be, as FETCH has it. */
+enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
+
 /* The versions that this program speaks. */
 #define WIRE_VERSION_LEAST  1
 #define WIRE_VERSION        8

@@ -7,7 +7,9 @@ import subprocess
 import unittest
 from pathlib import Path
 
+import clients
 import harness
+import wire
 
 SECONDS_MAX = 120
 PARTITIONS = 6
@@ -76,7 +78,12 @@ class Disk(unittest.TestCase):
 
         harness.wait_for("node 3 says that its disk has forgotten something",
                          lambda: "has forgotten something" in self.run_one("why", "--json").stdout, SECONDS_MAX)
-        self.produce(2 * RECORDS)  # The others go on.
+        self.produce(2 * RECORDS)  # The others go on, and who comes to this one is sent to them.
+        with self.cluster.connect(3) as client:
+            asked = {"log": clients.find_partition(self.cluster, "orders", 0)["log"], "acks": clients.ACKS_ALL, "token": -1, "expected_end": -1}
+            fields, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), timeout_ms=1000, **asked)
+        self.assertEqual(wire.TABLES.errors[fields["error"]], "PYR_ERR_NOT_LEADER")
+        harness.wait_for("its status says so", lambda: any(row["is_suspect"] for row in self.cluster.nodes[3].status()["partitions"]))
 
     def test_folders_agree(self):
         """disk: the folders of a cluster that was killed under load agree, and one flipped bit shows"""
