@@ -106,9 +106,10 @@ class Disk:
         """Let every write wait for so long."""
         if not self.place.is_mount():  # It would be the machine's own disk that stands still.
             raise Trouble(f"{self.place} is no file system of its own")
-        # One process for both, which thaws it even if this one is killed.
-        subprocess.run(["sh", "-c", 'fsfreeze --freeze "$0" && sleep "$1"; fsfreeze --unfreeze "$0"', self.place, f"{seconds:.3f}"],
-                       check=True, start_new_session=True)
+        # One process for both, which thaws it even if this one is ended. subprocess.run() would kill it then.
+        script = 'fsfreeze --freeze "$0" && sleep "$1"; fsfreeze --unfreeze "$0"'
+        if subprocess.Popen(["sh", "-c", script, self.place, f"{seconds:.3f}"], start_new_session=True).wait() != 0:
+            raise Trouble(f"{self.place} could not be frozen and thawed")
 
     def close(self):
         subprocess.run(["umount", "--lazy", self.place], check=False)
