@@ -54,8 +54,15 @@ def up(count, build, folder, sync="always", config=None, more=None):
         cluster = closing.enter_context(harness.Cluster(count, settings, with_proxy=False, keep=place))
         cluster.start()
         clients.create_topic(cluster, TOPIC, 1, {"sync": SYNCS.index("as configured" if config else sync)})
-        row = clients.find_partition(cluster, TOPIC, 0)
+        row = harness.wait_for("the topic is led", lambda: led(cluster))
         yield environment_of(cluster, row, settings.get("topics.defaults.sync", sync), "all" if config or sync == "always" else "leader")
+
+
+def led(cluster):
+    """Return the partition's row if the node that it names does lead: bench_node asks no other, and not twice."""
+    row = clients.find_partition(cluster, TOPIC, 0)
+    own = cluster.nodes[row["leader"]].status()["partitions"]
+    return row if any(one["topic"] == TOPIC and one["role"] == "leader" for one in own) else None
 
 
 def environment_of(cluster, row, sync="always", acks="all"):
