@@ -166,6 +166,21 @@ static struct waiter *waiters_take_ready(struct pyr_store *store)
     return taken;
 }
 
+/* A sync covers what the journal has when it begins. Begin another for each who waits for records
+ * that the journal had no room for then: under the policy os nobody else would. */
+static void waiters_ask(struct pyr_store *store)
+{
+    ASSERT(store->is_driven);
+
+    for (struct waiter *waiter = store->waiters_first; waiter; waiter = waiter->next) {
+        if (waiter->kind == WAITER_DURABLE && !waiter->is_asked &&
+            waiter->log->partition->offset_end >= waiter->offset_end) {
+            waiter->is_asked = true;
+            shard_sync_begin(waiter->shard);
+        }
+    }
+}
+
 /* Wake those that waiters_take_ready returned (EMB-3). Without the lock: a woken thread goes
  * straight on. */
 static void waiters_post(struct waiter *taken)
@@ -234,6 +249,7 @@ bool store_drive(struct pyr_store *store, uint64_t deadline_ns)
     store_step(store);
     log_seal_ready(store, SEAL_ROUND_DUE);
     log_refuse_full(store);
+    waiters_ask(store);
     io_loop_flush(store->loop);
     struct waiter *taken = waiters_take_ready(store);
     if (taken) {

@@ -59,6 +59,7 @@ struct waiter {
     struct shard *shard; /* The log's; or, without a log, the one that should make progress. */
     int64_t offset_end;
     uint64_t progress; /* Of the shard when it began to wait. */
+    bool is_asked;     /* WAITER_DURABLE: a sync was begun when the journal had all its records. */
     bool is_listed;    /* It stands in the store's list. */
     bool is_posted;    /* Its semaphore was posted, or it drives: nobody posts it again (EMB-3). */
     atomic_bool is_done; /* What it waited for has come, or never will. */

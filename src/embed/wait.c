@@ -45,6 +45,7 @@ static enum pyr_err log_wait_unlock(struct pyr_log *log,
         store_unlock(log->store);
         return err;
     }
+    waiter.is_asked = log->partition->offset_end >= offset_end;
     err = store_wait_unlock(log->store, &waiter, deadline_ns);
     if (err == PYR_ERR_TIMEOUT) {
         return err_set(reterr, err, "log '%s': not there yet", log->partition->name);

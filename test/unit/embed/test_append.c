@@ -377,6 +377,49 @@ TEST(append_start, wait_refuses_offsets_not_handed_out)
     pyr_log_close(log);
 }
 
+enum { FLOOD_RECORDS = 70, FLOOD_BYTES = 1 << 20 };
+
+/* Append faster than the journal gets its files. */
+static void *flood(void *log)
+{
+    static const char data[FLOOD_BYTES];
+    const struct pyr_record record = {.value = data, .value_bytes = sizeof data};
+    for (int index = 0; index < FLOOD_RECORDS; index++) {
+        CHECK_INT(pyr_log_append(log, &record, NULL, NULL), PYR_OK);
+    }
+    return NULL;
+}
+
+/* A sync meets a batch that the journal has no file for yet. Under os nobody else would have that
+ * made durable: this hangs if the sync does not ask again. */
+TEST(append_sync, covers_what_still_waited_for_the_journal)
+{
+    struct pyr_store_options store;
+    embed_store_options(&store);
+    store.wal_file_bytes = 64 << 20; /* Smaller ones are ready too soon. */
+    store.cache_max_size = 256 << 20;
+    store.wal_files_max = 256; /* No checkpoint comes to the rescue. */
+    struct pyr_log_options options;
+    embed_log_options(&options, PYR_SYNC_OS);
+    options.store = &store;
+    struct pyr_error error;
+    struct pyr_log *log;
+    CHECK_OK(pyr_log_open(embed_path(case_folder(), "data"), &options, &log, &error), error);
+    pthread_t thread;
+    CHECK_INT(pthread_create(&thread, NULL, flood, log), 0);
+
+    struct pyr_log_stat stat = {0};
+    while (stat.offset_durable < FLOOD_RECORDS) {
+        int64_t before = stat.offset_end;
+        CHECK_OK(pyr_log_sync(log, &error), error);
+        pyr_log_stat(log, &stat);
+        CHECK(stat.offset_durable >= before);
+    }
+
+    CHECK_INT(pthread_join(thread, NULL), 0);
+    pyr_log_close(log);
+}
+
 /* More than the cache holds: appends wait for room instead of failing or growing. */
 TEST(append_start, waits_for_room_and_loses_nothing)
 {
