@@ -19,9 +19,9 @@
 enum { THREADS = 2, CROWD = 64, SLICE = 12800, MIXED = 5 };
 
 #define ZIPF 0.99
-#define SCATTER                                                                      \
-    UINT64_C(2654435761) /* A prime: the most wanted keys were not put side by side. \
-                          */
+
+/* A prime: the most wanted keys were not put side by side. */
+#define SCATTER UINT64_C(2654435761)
 
 /* The mix of values of many sizes: 250 MB; and large values, as many. */
 enum { SIZE_MIN = 100, SIZE_MAX_MIXED = 10000, MIXED_KEYS = 50000, SCANNED_MAX = 100 };

@@ -10,8 +10,7 @@
  * but in step with the file that it will follow, half as fast again:
  *
  *      active   |#########.....................|      written
- *      spare    |0000000000000.................|      owed; full when a third of the active one is
- * left
+ *      spare    |0000000000000.................|      owed
  *
  * While nothing is owed, one piece is written after each rest. Files of the reserve (WAL-8), and
  * one that somebody waits for, are filled at once.
