@@ -64,6 +64,7 @@ class Disk(unittest.TestCase):
         """disk: a node that comes back with an older copy of its folder takes no part, and says why"""
         self.assertEqual(self.run_one("topic", "create", "orders").returncode, 0)
         self.produce(0)
+        harness.wait_for("node 3 has a copy to grow old", self.is_whole, SECONDS_MAX)
         self.cluster.kill(3)
         data = Path(self.cluster.nodes[3].data)
         older = data.with_name("older")
