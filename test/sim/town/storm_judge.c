@@ -241,16 +241,20 @@ static void resident_tell(struct storm *storm, const struct resident *resident)
     storm_tell(storm, "log '%s' at%s", log->name, line);
 }
 
+static void residents_tell(struct storm *storm, const struct station *station)
+{
+    for (const struct resident *one = station->all; one; one = one->all_next) {
+        resident_tell(storm, one);
+    }
+}
+
 void judge_tell(struct storm *storm)
 {
     for (int32_t number = 0; number < storm->options->nodes; number++) {
         uint32_t stations =
             town_is_up(storm->town, number) ? town_stations(storm->town, number) : 0;
         for (uint32_t index = 0; index < stations; index++) {
-            const struct station *station = town_station(storm->town, number, index);
-            for (const struct resident *one = station->all; one; one = one->all_next) {
-                resident_tell(storm, one);
-            }
+            residents_tell(storm, town_station(storm->town, number, index));
         }
     }
 }
