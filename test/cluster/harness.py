@@ -61,12 +61,12 @@ def wait_for(what, condition, seconds_max=READY_SECONDS_MAX):
 
 
 class Port:
-    """A port of this machine that no other cluster takes."""
+    """A port of this machine that no other cluster takes: any, or @number, or else OSError."""
 
-    def __init__(self):
+    def __init__(self, number=None):
         draw = random.SystemRandom()
         while True:
-            self.number, self.holder = draw.choice(PORTS), socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+            self.number, self.holder = number or draw.choice(PORTS), socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
             try:
                 self.holder.bind((HOST, self.number))
                 with socket.socket() as probe:
@@ -75,6 +75,8 @@ class Port:
                 return
             except OSError:
                 self.holder.close()
+                if number:
+                    raise
 
     def __str__(self):
         return f"{HOST}:{self.number}"

@@ -15,7 +15,6 @@ docs/operations.md has no such story: there each command that is named anywhere 
 import contextlib
 import os
 import re
-import socket
 import subprocess
 import tempfile
 import unittest
@@ -28,7 +27,7 @@ JSON = re.compile(r"^```json\n(.*?)^```$", re.S | re.M)
 BLOCK = re.compile(r"^```console\n(.*?)^```$", re.S | re.M)
 SECONDS_MAX = 120
 FIRST_PORT = 9192  # As the pages have it.
-PORTS = 30         # Of a cluster for trying out.
+PORTS = 40         # Of a cluster for trying out, with four nodes.
 
 
 def steps(page):
@@ -55,17 +54,11 @@ def pattern(lines):
 
 
 def free_ports():
-    """Return the first of PORTS ports in a row that nobody has."""
+    """Return PORTS ports in a row, which no other test takes while they are kept."""
     while True:
         first = harness.Port()
-        try:
-            for number in range(first.number, first.number + PORTS):
-                with socket.socket() as probe:
-                    probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                    probe.bind((harness.HOST, number))
-            return first.number
-        except OSError:
-            pass
+        with contextlib.suppress(OSError):
+            return [first] + [harness.Port(first.number + step) for step in range(1, PORTS)]
 
 
 class Page:
@@ -73,11 +66,14 @@ class Page:
 
     def __init__(self, folder):
         self.folder, self.dev = folder, None
-        self.port = free_ports()
+        self.ports = free_ports()
+        self.port = self.ports[0].number
         self.environment = {**os.environ, "PYRALOG_SERVER": f"{harness.HOST}:{self.port}",
                             "PATH": f"{harness.program().parent}:{os.environ['PATH']}"}
 
     def close(self):
+        for port in self.ports:
+            port.holder.close()
         if self.dev:
             self.dev.kill()
             self.dev.wait()
