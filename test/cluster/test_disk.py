@@ -83,7 +83,8 @@ class Disk(unittest.TestCase):
         with self.cluster.connect(3) as client:
             asked = {"log": clients.find_partition(self.cluster, "orders", 0)["log"], "acks": clients.ACKS_ALL, "token": -1, "expected_end": -1}
             fields, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), timeout_ms=1000, **asked)
-        self.assertEqual(wire.TABLES.errors[fields["error"]], "PYR_ERR_NOT_LEADER")
+        # A node whose metadata has stopped may never open the replica. At either answer a client asks another.
+        self.assertIn(wire.TABLES.errors[fields["error"]], ("PYR_ERR_NOT_LEADER", "PYR_ERR_NOT_FOUND"))
         harness.wait_for("its status says so", lambda: any(row["is_suspect"] for row in self.cluster.nodes[3].status()["partitions"]))
 
     def test_folders_agree(self):
