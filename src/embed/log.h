@@ -34,8 +34,7 @@ struct pyr_log {
     uint32_t number; /* Of the partition, for receipts. */
     struct pyr_log_options options;
     bool owns_store;
-    int64_t
-        record_end; /* Behind the last record that the journal got through this handle; 0: none. */
+    int64_t record_end; /* Of the last record sealed through this handle; 0: none. */
 
     /* The batch that gathers. */
     struct builder builder;
