@@ -67,6 +67,37 @@ TEST(world, has_tables_that_say_what_clients_wrote)
     CHECK(tables > loaded);
 }
 
+/* Disks that err, disks in the wrong machine and ends beyond what is promised do come about. */
+TEST(world, meets_the_worst_of_disks)
+{
+    uint64_t wrong = 0;
+    uint64_t ruins = 0;
+    for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
+        struct world_options options;
+        world_options_draw(seed, &options);
+        options.weights[WORLD_FAULT_lost_write] = 20;
+        options.weights[WORLD_FAULT_stray_write] = 20;
+        options.weights[WORLD_FAULT_exchange] = 2;
+        options.ruin = 1;
+        struct world_result result = run_result(&options);
+        wrong += result.counts[WORLD_COUNT_writes_wrong];
+        ruins += result.counts[WORLD_COUNT_ruins];
+    }
+    CHECK(wrong > 0);
+    CHECK(ruins > 0);
+}
+
+/* Draw @seed as it was before writes erred and disks were exchanged. */
+static struct world_options options_of_old(uint64_t seed)
+{
+    struct world_options options;
+    world_options_draw(seed, &options);
+    for (int fault = WORLD_FAULT_lost_write; fault < WORLD_FAULT_END; fault++) {
+        options.weights[fault] = 0;
+    }
+    return options;
+}
+
 /* Seeds that were bad once, and why. */
 TEST(world, keeps_what_was_mended)
 {
@@ -84,8 +115,7 @@ TEST(world, keeps_what_was_mended)
     };
 
     for (size_t row = 0; row < sizeof rows / sizeof rows[0]; row++) {
-        struct world_options options;
-        world_options_draw(rows[row].seed, &options);
+        struct world_options options = options_of_old(rows[row].seed);
         for (int fault = WORLD_FAULT_members; rows[row].keeps_disks && fault < WORLD_FAULT_END;
              fault++) {
             options.weights[fault] = 0;
@@ -109,8 +139,7 @@ TEST(world, keeps_its_promises_where_it_did_not)
     };
 
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
-        struct world_options options;
-        world_options_draw(rows[index].seed, &options);
+        struct world_options options = options_of_old(rows[index].seed);
         options.weights[WORLD_FAULT_roll_back] = rows[index].roll_back;
         options.weights[WORLD_FAULT_lost_disk] += rows[index].lost_disk;
         (void)run(&options);

@@ -3,6 +3,7 @@
  * cluster/world - one run: what happens next, phases, verdict.
  *
  *      TROUBLE --enough acknowledged, enough faults--> CORE --it agrees--> ALL --all agree--> REST
+ *                                                                          in some: RUIN <--+
  *
  * The nodes, the network, the clients and the faults each say when they next do something. The
  * earliest does it, and the time is then.
@@ -16,6 +17,8 @@
 #include "sim/cluster/world_table.h"
 
 enum { SETTLE_TIMEOUTS = 400, SETTLE_LOOK_EVENTS = 16, MORE_WANTED = 1, AROUND_TENTHS = 20 };
+
+enum { RUIN_TIMEOUTS = 24 }; /* More than anybody waits for others after a start. */
 
 /* Longer than the longest time that a node lets an append wait for its segment. */
 #define REST_NS_MAX (10 * NS_PER_S)
@@ -163,6 +166,29 @@ static void walk_core(struct world *world)
     }
 }
 
+/* Beyond what is promised: all fall, one disk too many for an election is lost, and the others are
+ * damaged. Nobody may lead any more (world_promises.c), and what can be read is what was written.
+ */
+static void ruin_begin(struct world *world)
+{
+    int32_t nodes = world->options->nodes;
+    int32_t left = quorum_election(&world->config.rules) - 1;
+    int32_t first = (int32_t)prng_below(&world->fault_prng, (uint64_t)nodes);
+    HISTORY(world, NOBODY, 0, "all but %d disks are lost", left);
+    for (int32_t count = 0; count < nodes; count++) {
+        struct world_node *node = &world->nodes[(first + count) % nodes];
+        node_crash(world, node, world->now_ns + world->options->timeout_ns);
+        node->is_rolled_back = count < left;
+        if (count < left) {
+            rollback_damage(world, node);
+        } else {
+            members_lose(world, node);
+        }
+    }
+    world_count(world, WORLD_COUNT_ruins);
+    phase_begin(world, PHASE_RUIN);
+}
+
 /* Clients are silent: in a while nothing is left that anybody holds on to. */
 static void rest_look(struct world *world)
 {
@@ -170,6 +196,11 @@ static void rest_look(struct world *world)
     int32_t number = 0;
     for (; number < world->options->nodes && !missing; number++) {
         missing = rest_missing(world, &world->nodes[number]);
+    }
+    bool goes_on = world->options->ruin > 0 && world->lost_count + WORLD_NODES_MAX <= LOST_MAX;
+    if (!missing && goes_on) {
+        ruin_begin(world);
+        return;
     }
     world->is_over = !missing;
     if (missing && world->now_ns > world->phase_ns + world->options->buffer_time_ns + REST_NS_MAX) {
@@ -326,6 +357,8 @@ void world_run(const struct world_options *options, struct world_result *ret_res
             trouble_look(world);
         } else if (ret_result->counts[WORLD_COUNT_events] % SETTLE_LOOK_EVENTS != 0) {
             continue;
+        } else if (world->phase == PHASE_RUIN) {
+            world->is_over = world->now_ns > world->phase_ns + RUIN_TIMEOUTS * options->timeout_ns;
         } else if (world->phase == PHASE_REST) {
             rest_look(world);
         } else {

@@ -17,7 +17,7 @@
  * cut, disks are slow, clocks drift and jump. Then all of it ends, for a random core of nodes that
  * can elect and commit: it must come to agree, hold everything that was acknowledged, and commit
  * more. Then for the rest; and when clients are silent, queues and caches go back to their idle
- * size.
+ * size. Some runs go on beyond what is promised: too many disks are lost, and nobody may lead.
  *
  * The judge looks after every step of every node; see world_judge.c for what it holds to be true.
  *
@@ -48,8 +48,7 @@ enum {
 #define WORLD_S    UINT64_C(1000000000)
 #define WORLD_HOUR UINT64_C(3600000000000)
 
-/* What can be made to happen, X(name, what it is). Those below the line go beyond what the nodes
- * promise to survive so far: their weights are 0 unless somebody sets them. */
+/* What can be made to happen, X(name, what it is). */
 #define WORLD_FAULTS(X)                                                                \
     X(crash, "a node falls")                                                           \
     X(crash_leader, "the node that leads some log falls")                              \
@@ -78,9 +77,12 @@ enum {
     X(members, "a log is to have other members, or another W")                         \
     X(lost_disk, "a node's disk is lost: it joins anew, with an empty one")            \
     X(roll_back, "a node comes back with the disk of an earlier moment")               \
-    /* -- */                                                                           \
     X(damage, "a bit of a node's disk flips while it is down")                         \
-    X(empty_disk, "a node comes back with an empty disk")
+    X(empty_disk, "a node comes back with an empty disk")                              \
+    X(lost_write, "a disk calls a write done and does not store it")                   \
+    X(stray_write, "a write lands on another block of its file")                       \
+    X(exchange, "two nodes run with each other's disks for a while")                   \
+    X(wall_years, "a wall clock jumps by ten years")
 
 enum world_fault {
 
@@ -121,6 +123,8 @@ enum world_fault {
     X(rollbacks)      /* Disks that were put back, */                                            \
     X(power_cuts)     /* while all others fell, too, */                                          \
     X(forgotten)      /* and of those, that lacked what others had heard of. */                  \
+    X(writes_wrong)   /* That were lost, or went astray. */                                      \
+    X(ruins)          /* Ends with more disks gone than the quorums survive. */                  \
     X(letters)        /* Sent. */                                                                \
     X(letters_lost)                                                                              \
     X(letters_cut)                                                                               \

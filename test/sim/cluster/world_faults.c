@@ -20,9 +20,11 @@ enum {
     BLINK_PARTS = 40,
     LULL_TIMEOUTS = 3,
     STALL_TIMEOUTS = 4,
+    EXCHANGE_TIMEOUTS = 16,
 };
 
-#define HOUR_MS INT64_C(3600000)
+#define HOUR_MS      INT64_C(3600000)
+#define TEN_YEARS_MS (HOUR_MS * 24 * 3652)
 
 static int32_t draw_node(struct world *world)
 {
@@ -114,6 +116,17 @@ static void space_set(struct world_node *node, bool is_full)
     sim_disk_set_space(node->disk, is_full ? 0 : UINT64_MAX);
 }
 
+/* Take the disk of node @number out of its machine, and put it into @machine. Nobody there notices:
+ * that is how it is for nodes that came after their cluster was formed (node/identity.h). */
+static void disk_move(struct world *world, int32_t number, int32_t machine)
+{
+    struct world_node *node = &world->nodes[number];
+    if (node->state != NODE_DOWN) {
+        node_crash(world, node, world->now_ns + world->options->timeout_ns / BLINK_PARTS);
+    }
+    node->machine = machine;
+}
+
 static void lasting(struct world *world, const struct world_active *active, bool is_begin)
 {
     struct world_node *node = &world->nodes[active->node];
@@ -135,6 +148,10 @@ static void lasting(struct world *world, const struct world_active *active, bool
         return;
     case WORLD_FAULT_stall:
         stall(world, active, is_begin);
+        return;
+    case WORLD_FAULT_exchange:
+        disk_move(world, active->node, is_begin ? active->other : active->node);
+        disk_move(world, active->other, is_begin ? active->node : active->other);
         return;
     case WORLD_FAULT_storm:
         count = &world->network.storms;
@@ -165,6 +182,9 @@ static uint64_t end_draw(struct world *world, enum world_fault fault)
     if (fault == WORLD_FAULT_siege) { /* About when who is deaf stands. */
         return world->now_ns + timeout_ns + prng_below(&world->fault_prng, timeout_ns);
     }
+    if (fault == WORLD_FAULT_exchange) { /* Also longer than they wait for answers after a start. */
+        return world->now_ns + prng_below(&world->fault_prng, EXCHANGE_TIMEOUTS * timeout_ns);
+    }
     if (fault == WORLD_FAULT_stall) { /* When others lead. */
         return world->now_ns + STALL_TIMEOUTS * timeout_ns;
     }
@@ -187,6 +207,11 @@ static bool lasting_begin(struct world *world, enum world_fault fault, int32_t n
     bool is_link = fault == WORLD_FAULT_cut_link || fault == WORLD_FAULT_cut_leader ||
                    fault == WORLD_FAULT_siege || fault == WORLD_FAULT_stall;
     if (is_link && active.other == node) {
+        return false;
+    }
+    bool are_at_home =
+        world->nodes[node].machine == node && world->nodes[active.other].machine == active.other;
+    if (fault == WORLD_FAULT_exchange && (active.other == node || !are_at_home)) {
         return false;
     }
     if (fault == WORLD_FAULT_siege) { /* Who is deaf must not fall behind. */
@@ -290,9 +315,12 @@ static bool sync_fail(struct world *world, struct world_node *node)
     return true;
 }
 
-static bool wall_jump(struct world *world, struct world_node *node)
+static bool wall_jump(struct world *world, struct world_node *node, enum world_fault fault)
 {
     int64_t step_ms = prng_between(&world->fault_prng, -JUMP_HOURS_MAX, JUMP_HOURS_MAX) * HOUR_MS;
+    if (fault == WORLD_FAULT_wall_years) { /* Either way, or back to the present. */
+        step_ms = step_ms > node->wall_ms ? TEN_YEARS_MS : -TEN_YEARS_MS;
+    }
     node->wall_ms += step_ms;
     if (node->state != NODE_DOWN) {
         sim_step_wall(node->sim, step_ms);
@@ -359,13 +387,15 @@ static bool begin(struct world *world, enum world_fault fault)
     case WORLD_FAULT_slow_link:
     case WORLD_FAULT_slow_disk:
     case WORLD_FAULT_disk_full:
+    case WORLD_FAULT_exchange:
         return lasting_begin(world, fault, number);
     case WORLD_FAULT_pause:
         return pause_node(world, node);
     case WORLD_FAULT_sync_error:
         return sync_fail(world, node);
     case WORLD_FAULT_wall_jump:
-        return wall_jump(world, node);
+    case WORLD_FAULT_wall_years:
+        return wall_jump(world, node, fault);
     case WORLD_FAULT_hand_over:
         return hand_over(world);
     case WORLD_FAULT_members:
@@ -375,6 +405,8 @@ static bool begin(struct world *world, enum world_fault fault)
     case WORLD_FAULT_roll_back:
     case WORLD_FAULT_damage:
     case WORLD_FAULT_empty_disk:
+    case WORLD_FAULT_lost_write:
+    case WORLD_FAULT_stray_write:
         return rollback_begin(world, node, fault);
     case WORLD_FAULT_END:
         return false;

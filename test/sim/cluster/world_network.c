@@ -225,7 +225,7 @@ static bool beat_take(struct world *world,
 {
     const struct quorum_member *from = &letter->self;
     uint64_t now_ns = sim_now_ns(world->nodes[replica->node].sim);
-    beat_note(&replica->heard[letter->from], letter, now_ns);
+    beat_note(&replica->heard[from->node.value - 1], letter, now_ns);
     bool is_known = network_asks(world, replica->node) &&
                     letter->committed <= replica->partition->offset_committed &&
                     member_follows(replica->member, from, letter->epoch);
@@ -238,7 +238,7 @@ static void live_take(struct world *world,
 {
     struct world_replica *replica = &node->replicas[letter->log];
     if (letter->kind == LETTER_CONFIRM) {
-        beat_note(&replica->confirmed[letter->from], letter, letter->sent_ns);
+        beat_note(&replica->confirmed[letter->self.node.value - 1], letter, letter->sent_ns);
         if (!network_asks(world, node->number)) {
             member_confirmed(replica->member, &letter->self, letter->epoch, letter->sent_ns);
         }
@@ -247,7 +247,7 @@ static void live_take(struct world *world,
     if (beat_take(world, replica, letter)) {
         const struct world_letter answer = {.kind = LETTER_CONFIRM,
                                             .from = letter->to,
-                                            .self = node->self,
+                                            .self = node_name(node),
                                             .to = letter->from,
                                             .log = letter->log,
                                             .epoch = letter->epoch,

@@ -63,6 +63,11 @@ void node_latency_set(const struct world *world, const struct world_node *node)
 
 /* -- Start -- */
 
+struct quorum_member node_name(const struct world_node *node)
+{
+    return (struct quorum_member){.node = {node->machine + 1}, .storage = node->self.storage};
+}
+
 static void letter_send(void *ctx,
                         const struct quorum_member *to,
                         const struct member_letter *inner)
@@ -70,12 +75,14 @@ static void letter_send(void *ctx,
     struct world_replica *replica = ctx;
     struct world *world = replica->world;
     struct world_node *node = &world->nodes[replica->node];
-    if (node->state != NODE_UP) {
-        return; /* It is being left. */
+    int32_t receiver =
+        world->nodes[to->node.value - 1].machine; /* An exchange is its own inverse. */
+    if (node->state != NODE_UP || receiver == node->number) {
+        return; /* It is being left, or writes to the disk that its machine should have. */
     }
     struct world_letter letter = {.kind = LETTER_MESSAGE,
                                   .from = replica->node,
-                                  .to = to->node.value - 1,
+                                  .to = receiver,
                                   .log = replica->log,
                                   .inner = *inner};
     judge_send(world, replica, &letter);
@@ -110,7 +117,7 @@ static bool members_open(struct world *world, struct world_node *node, struct py
         memset(replica->heard, 0, sizeof replica->heard);
         memset(replica->confirmed, 0, sizeof replica->confirmed);
         const struct member_options options = {.config = &world->config,
-                                               .self = node->self,
+                                               .self = node_name(node),
                                                .incarnation = node->incarnation,
                                                .run = run,
                                                .timeout_ns = world->options->timeout_ns,
@@ -233,6 +240,7 @@ void node_init(struct world *world, int32_t number, struct sim_disk *disk)
 {
     struct world_node *node = &world->nodes[number];
     node->number = number;
+    node->machine = number;
     node->disk = disk;
     node->self = world->config.voters[number];
     for (uint32_t log = 0; log < WORLD_LOGS_MAX; log++) {
@@ -309,7 +317,7 @@ static void beats_send(struct world *world, struct world_node *node)
     for (uint32_t log = 0; log < world->options->logs; log++) {
         struct world_letter letter = {.kind = LETTER_LIVE,
                                       .from = node->number,
-                                      .self = node->self,
+                                      .self = node_name(node),
                                       .log = log,
                                       .sent_ns = now_ns,
                                       .committed = node->replicas[log].partition->offset_committed};

@@ -139,7 +139,7 @@ static void trouble_draw(struct prng *prng, struct world_options *options)
     options->fault_life_ns = options->timeout_ns / 2 + prng_below(prng, options->timeout_ns * 3);
     options->slow_ns_max = is_chosen(prng, 5) ? 100 * options->disk_ns_max
                                               : 1 + prng_below(prng, 2 * options->timeout_ns);
-    for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
+    for (int fault = 0; fault < WORLD_FAULT_lost_write; fault++) {
         if (fault == WORLD_FAULT_members || fault == WORLD_FAULT_lost_disk) {
             continue;
         }
@@ -177,6 +177,19 @@ static void rollbacks_draw(uint64_t seed, struct world_options *options)
     options->weights[WORLD_FAULT_roll_back] = is_in ? 1 + (uint32_t)prng_below(&prng, 8) : 0;
     options->weights[WORLD_FAULT_damage] = is_in ? (uint32_t)prng_below(&prng, 8) : 0;
     options->weights[WORLD_FAULT_empty_disk] = is_in ? (uint32_t)prng_below(&prng, 4) : 0;
+    options->weights[WORLD_FAULT_lost_write] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
+    options->weights[WORLD_FAULT_stray_write] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
+}
+
+/* What people do to machines. */
+static void mishaps_draw(uint64_t seed, struct world_options *options)
+{
+    struct prng prng = prng_of(seed, 10);
+    options->weights[WORLD_FAULT_exchange] =
+        is_chosen(&prng, 3) ? 1 + (uint32_t)prng_below(&prng, 6) : 0;
+    options->weights[WORLD_FAULT_wall_years] =
+        is_chosen(&prng, 3) ? 1 + (uint32_t)prng_below(&prng, 8) : 0;
+    options->ruin = is_chosen(&prng, 2);
 }
 
 void world_options_draw(uint64_t seed, struct world_options *ret_options)
@@ -192,6 +205,7 @@ void world_options_draw(uint64_t seed, struct world_options *ret_options)
     starts_draw(seed, ret_options);
     rollbacks_draw(seed, ret_options);
     keys_draw(seed, ret_options);
+    mishaps_draw(seed, ret_options);
 }
 
 const char *world_fault_name(enum world_fault fault)

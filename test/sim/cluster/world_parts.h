@@ -269,7 +269,8 @@ enum world_node_state {
 };
 
 struct world_node {
-    int32_t number; /* From 0; its node id is one more. */
+    int32_t number;  /* From 0; its node id is one more. */
+    int32_t machine; /* In which its disk is: that of its own number, unless two are exchanged. */
     enum world_node_state state;
     struct quorum_member self;
     uint64_t incarnation;
@@ -362,17 +363,25 @@ struct world_active {
     uint32_t group; /* Of a split: a bit per node. */
 };
 
-enum world_rollback_state { ROLLBACK_NONE, ROLLBACK_WANTED, ROLLBACK_AWAY, ROLLBACK_BACK };
+enum world_rollback_state {
+    ROLLBACK_NONE,
+    ROLLBACK_WANTED,
+    ROLLBACK_ERRING,
+    ROLLBACK_AWAY,
+    ROLLBACK_BACK
+};
 
 /* What a disk comes back with: what it had at the node's last start, when this was thought of, or
  * a moment ago, as one does that calls durable what it still has in its memory; nothing, though the
- * node has its name; or all, with bits that have flipped. */
+ * node has its name; or all, with bits that have flipped, or but for a write. */
 enum world_rollback_depth {
     ROLLBACK_TO_START,
     ROLLBACK_TO_LATELY,
     ROLLBACK_TO_NOW,
     ROLLBACK_TO_NOTHING,
     ROLLBACK_DAMAGED,
+    ROLLBACK_WRITE_LOST,
+    ROLLBACK_WRITE_ASTRAY,
 };
 
 struct world_rollback {
@@ -383,10 +392,12 @@ struct world_rollback {
     bool is_struck;    /* which it was told to. */
     int32_t node;
     uint64_t since_ns;
+    uint64_t erring_ns;                   /* So long it goes on after it began to err. */
+    uint64_t faults;                      /* That its disk had had by then. */
     int64_t acknowledged[WORLD_LOGS_MAX]; /* When the disk was put back. */
 };
 
-enum world_phase { PHASE_TROUBLE, PHASE_CORE, PHASE_ALL, PHASE_REST };
+enum world_phase { PHASE_TROUBLE, PHASE_CORE, PHASE_ALL, PHASE_REST, PHASE_RUIN };
 
 struct world {
     const struct world_options *options;
@@ -473,6 +484,9 @@ void node_clock_set(struct world *world, struct world_node *node);
 
 /** Let the disk of @node, if it is up, be as slow as its faults say. */
 void node_latency_set(const struct world *world, const struct world_node *node);
+
+/** Return who @node takes itself for: the node of its machine, with the storage of its disk. */
+struct quorum_member node_name(const struct world_node *node);
 
 /** Set up @node with a disk, down, to start at once. */
 void node_init(struct world *world, int32_t number, struct sim_disk *disk);
@@ -712,6 +726,9 @@ bool rollback_begin(struct world *world, struct world_node *node, enum world_fau
 /** Give @node, which does not start with the disk that it has now, because of @error, an empty one.
  */
 void rollback_refused(struct world *world, struct world_node *node, const struct pyr_error *error);
+
+/** Let some bits of the disk of @node, which is down, flip. */
+void rollback_damage(struct world *world, struct world_node *node);
 
 /** Return whether one is wanted, or was and its node was not told yet: nothing else goes wrong. */
 bool rollback_is_on(const struct world *world);

@@ -62,10 +62,11 @@ struct world_holders judge_holders(struct world *world,
         const struct world_node *node = &world->nodes[number];
         const struct world_replica *replica = &node->replicas[index];
         bool has_it = false;
-        if (node->state != NODE_UP || node->is_rolled_back) {
+        bool is_there = node->state == NODE_UP && node->machine == number;
+        if (!is_there || node->is_rolled_back) {
             has_it = has_kept(&replica->kept, epoch, offset_end);
         }
-        if (node->state == NODE_UP && !has_it) {
+        if (is_there && !has_it) {
             const struct replica *core = member_replica(replica->member);
             has_it = partition_durable_end(replica->partition) >= offset_end &&
                      table_end(replica->member) >= offset_end &&
@@ -114,6 +115,11 @@ static void opening_note(struct world *world, struct world_replica *replica, int
             world_violate(world, "log %u: epoch %d is opened by node %d and was by node %d",
                           replica->log, epoch, replica->node + 1, log->openings[index].node + 1);
         }
+    }
+    if (node->machine != node->number || world->phase == PHASE_RUIN) {
+        world_violate(world, "node %d log %u: leads %s", replica->node + 1, replica->log,
+                      world->phase == PHASE_RUIN ? "though too few disks are left to elect"
+                                                 : "in another node's machine");
     }
     if (log->opening_count == log->opening_room) {
         log->opening_room *= 2;

@@ -2,11 +2,9 @@
 /*
  * cluster/world_rollback - a node comes back with less on its disk than it had, or with damage.
  *
- *      WANTED --all is calm--> AWAY --start--> BACK --others say what it had--> lost, and joins
- * anew
- *                                               |
- *                                               +--- nothing that anybody heard is missing: it goes
- * on
+ *      WANTED --calm--> AWAY --start--> BACK --others say what it had--> lost, and joins anew
+ *         |              ^                |
+ *         +--> ERRING ---+                +-- nothing that anybody heard is missing: it goes on
  *
  * What it has forgotten is known to others or to nobody. The bound is therefore that who heard the
  * newest of it is there when the node asks: nothing else goes wrong from the moment that the disk
@@ -23,7 +21,8 @@
  * lost.
  *
  * A disk with flipped bits is read whole until other nodes have mended it. If the node does not
- * start with it, and says so, it gets an empty one, too.
+ * start with it, and says so, it gets an empty one, too. So with a disk that errs: one write, to
+ * whichever file, is lost or goes astray, the node goes on for a while knowing nothing, and falls.
  *
  * What was heard is noted here from the letters that arrived, and not asked of the nodes.
  */
@@ -39,7 +38,9 @@ enum {
     LOOKS_PER_TIMEOUT = 8,
     LOOKS_AT_FAREWELL = 64, /* A leader that is leaving does so within a quarter of a timeout. */
     FLIPS_MAX = 4,
-    FAREWELLS = 4, /* One in so many. */
+    WRITES_MAX = 8,      /* One of the next so many errs, */
+    ERRING_TIMEOUTS = 6, /* and the node falls within so long. */
+    FAREWELLS = 4,       /* One in so many. */
 };
 
 /* What nobody could give back is asked for again after ten seconds. */
@@ -97,6 +98,13 @@ static void disk_keep(struct world_node *node)
 
 bool rollback_begin(struct world *world, struct world_node *node, enum world_fault fault)
 {
+    static const enum world_rollback_depth depths[WORLD_FAULT_END] = {
+        [WORLD_FAULT_damage] = ROLLBACK_DAMAGED,
+        [WORLD_FAULT_empty_disk] = ROLLBACK_TO_NOTHING,
+        [WORLD_FAULT_lost_write] = ROLLBACK_WRITE_LOST,
+        [WORLD_FAULT_stray_write] = ROLLBACK_WRITE_ASTRAY,
+    };
+
     if (rollback_is_on(world) || !members_may_lose(world) || node->state != NODE_UP) {
         return false;
     }
@@ -106,12 +114,12 @@ bool rollback_begin(struct world *world, struct world_node *node, enum world_fau
     world->rollback.depth =
         (enum world_rollback_depth)prng_below(&world->fault_prng, ROLLBACK_TO_NOW + 1);
     if (fault != WORLD_FAULT_roll_back) {
-        world->rollback.depth =
-            fault == WORLD_FAULT_damage ? ROLLBACK_DAMAGED : ROLLBACK_TO_NOTHING;
+        world->rollback.depth = depths[fault];
     }
     world->rollback.is_power_cut = prng_below(&world->fault_prng, 2) == 0;
     struct prng prng = prng_of(world->options->seed + world->now_ns, 9);
-    world->rollback.at_farewell = world->options->weights[WORLD_FAULT_members] > 0 &&
+    world->rollback.at_farewell = world->rollback.depth < ROLLBACK_WRITE_LOST &&
+                                  world->options->weights[WORLD_FAULT_members] > 0 &&
                                   world->options->nodes > 3 && prng_below(&prng, FAREWELLS) == 0;
     if (world->rollback.depth != ROLLBACK_TO_START || !node->disk_before) {
         disk_keep(node);
@@ -164,8 +172,7 @@ static bool is_leaving(struct world *world)
     return core->number == QUORUM_NO_MEMBER && core->set.half_count == 1;
 }
 
-/* Let some bits of the disk of @node flip. */
-static void disk_damage(struct world *world, struct world_node *node)
+void rollback_damage(struct world *world, struct world_node *node)
 {
     uint64_t flips = 1 + prng_below(&world->fault_prng, FLIPS_MAX);
     for (uint64_t flip = 0; flip < flips; flip++) {
@@ -186,7 +193,9 @@ static void disk_damage(struct world *world, struct world_node *node)
 static void disk_change(struct world *world, struct world_node *node)
 {
     if (world->rollback.depth == ROLLBACK_DAMAGED) {
-        disk_damage(world, node);
+        rollback_damage(world, node);
+    }
+    if (world->rollback.depth >= ROLLBACK_DAMAGED) {
         return;
     }
     sim_disk_destroy(node->disk);
@@ -198,7 +207,8 @@ static void put_back(struct world *world, struct world_node *node)
 {
     struct world_rollback *rollback = &world->rollback;
     for (int32_t number = 0; number < world->options->nodes; number++) {
-        if (rollback->is_power_cut || number == node->number) {
+        bool falls = rollback->is_power_cut || number == node->number;
+        if (falls && world->nodes[number].state != NODE_DOWN) {
             uint64_t down_ns = world->options->timeout_ns / 4;
             down_ns += rollback->is_power_cut ? prng_below(&world->fault_prng, down_ns) : 0;
             node_crash(world, &world->nodes[number], world->now_ns + down_ns);
@@ -219,6 +229,42 @@ static void put_back(struct world *world, struct world_node *node)
         world_count(world, WORLD_COUNT_power_cuts);
     }
     HISTORY(world, node->number, WORLD_LOGS_MAX, "has its disk of an earlier moment");
+}
+
+/* -- Writes that err -- */
+
+static void erring_begin(struct world *world, struct world_node *node)
+{
+    /* Most writes are the journal's: the others would hardly be met by chance. */
+    static const char *const names[] = {NULL, "/wal/", "/log-", ".log", "checkpoint"};
+    struct world_rollback *rollback = &world->rollback;
+    struct prng *prng = &world->fault_prng;
+    struct sim_fault fault = {.kind = SIM_WRITE};
+    fault.effect = rollback->depth == ROLLBACK_WRITE_LOST ? SIM_LOST : SIM_MISDIRECTED;
+    fault.name = names[prng_below(prng, sizeof names / sizeof names[0])];
+    fault.nth = 1 + prng_below(prng, 1 + prng_below(prng, WRITES_MAX));
+    sim_fault_add(node->sim, &fault);
+    node->is_damaged = true;
+    node->is_rolled_back = true;
+    rollback->state = ROLLBACK_ERRING;
+    rollback->since_ns = world->now_ns;
+    rollback->erring_ns = prng_below(prng, ERRING_TIMEOUTS * world->options->timeout_ns);
+    rollback->faults = sim_fault_count(node->sim);
+    HISTORY(world, node->number, WORLD_LOGS_MAX, "its write %" PRIu64 " to %s will err", fault.nth,
+            fault.name ? fault.name : "any file");
+}
+
+static void erring_look(struct world *world, struct world_node *node)
+{
+    const struct world_rollback *rollback = &world->rollback;
+    bool is_up = node->state == NODE_UP;
+    if (is_up && world->now_ns < rollback->since_ns + rollback->erring_ns) {
+        return;
+    }
+    if (is_up && sim_fault_count(node->sim) > rollback->faults) {
+        world_count(world, WORLD_COUNT_writes_wrong);
+    }
+    put_back(world, node);
 }
 
 /* -- After -- */
@@ -275,7 +321,7 @@ static bool is_told(struct world *world, struct world_replica *replica)
         return false;
     }
     bool takes_part = member_health(replica->member, NULL) == PYR_OK;
-    bool may_not_know = rollback->is_power_cut || rollback->depth == ROLLBACK_DAMAGED ||
+    bool may_not_know = rollback->is_power_cut || rollback->depth >= ROLLBACK_DAMAGED ||
                         has_lost_sight(world, replica);
     bool is_voter = counts(world, replica->log, replica->node);
     if (takes_part && may_not_know && is_voter) {
@@ -353,6 +399,8 @@ void rollback_look(struct world *world)
     }
     if (rollback->state == ROLLBACK_BACK) {
         back_look(world, node);
+    } else if (rollback->state == ROLLBACK_ERRING) {
+        erring_look(world, node);
     } else if (rollback->state == ROLLBACK_WANTED) {
         bool may_be = is_calm(world) && members_may_lose(world);
         for (uint32_t index = 0; may_be && index < world->options->logs; index++) {
@@ -361,7 +409,9 @@ void rollback_look(struct world *world)
         if (may_be && rollback->at_farewell) {
             may_be = is_leaving(world);
         }
-        if (may_be) {
+        if (may_be && rollback->depth >= ROLLBACK_WRITE_LOST) {
+            erring_begin(world, node);
+        } else if (may_be) {
             put_back(world, node);
         } else if (waited > CALM_TIMEOUTS) {
             rollback_end(world);

@@ -64,9 +64,11 @@ static struct wire_message beat_of(const struct world_letter *letter, struct wir
 
 bool network_can_say(const struct world *world, const struct world_letter *letter)
 {
-    bool is_head = letter->kind == LETTER_MESSAGE && letter->inner.message.kind == REPLICA_HEAD;
-    return !is_head || (version_of(world, letter->from) == WIRE_VERSION &&
-                        version_of(world, letter->to) == WIRE_VERSION);
+    int kind =
+        letter->kind == LETTER_MESSAGE ? (int)letter->inner.message.kind : REPLICA_MESSAGE_NONE;
+    bool is_new = kind == REPLICA_HEAD || kind == REPLICA_MEND || kind == REPLICA_MEND_ANSWER;
+    return !is_new || (version_of(world, letter->from) == WIRE_VERSION &&
+                       version_of(world, letter->to) == WIRE_VERSION);
 }
 
 void network_write(struct world *world,
