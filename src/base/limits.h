@@ -60,7 +60,11 @@
 #define SEGMENT_DIRECT_BATCH_BYTES  (64 * KIB)
 #define SEGMENT_DIRECT_BUFFER_BYTES (1 * MIB)
 
-/* Buffers for that, kept for reuse. */
+/* What goes through the page cache is given to the device in pieces of this size, each as soon as
+ * it is whole: a journal write that comes meanwhile waits for one of them at most. */
+#define SEGMENT_WRITE_BACK_BYTES (256 * KIB)
+
+/* Buffers for direct writes, kept for reuse. */
 #define SEGMENT_DIRECT_BUFFERS_MAX 2
 
 /* Points and index entries that an append holds before it writes them. */

@@ -273,36 +273,31 @@ int file_posix_write_at(struct io *io,
     return 0;
 }
 
-/* Write @fd's dirty pages piece by piece, each awaited. A device that is given hundreds of MiB at
- * once does nothing else until it is through, and the journal's next write waits behind them all.
- * An error found here is not told again by the sync that follows: it is the sync's (IO-4). */
-static int write_back(int fd)
+int file_posix_write_back(struct io *io, struct io_file *file, int64_t position, int64_t bytes)
 {
-    ASSERT(fd >= 0);
-
     const unsigned int flags =
         SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
-    struct stat info;
-    if (fstat(fd, &info) != 0) {
-        return errno;
+    ASSERT(file->io == io);
+
+    if (sync_file_range(file_posix_fd(file), position, bytes, flags) == 0) {
+        return 0;
     }
-    int64_t pieces_end = info.st_size - SYNC_PIECE_BYTES; /* The last one is the sync's. */
-    for (int64_t position = 0; position < pieces_end; position += SYNC_PIECE_BYTES) {
-        if (sync_file_range(fd, position, SYNC_PIECE_BYTES, flags) != 0 && errno != EINTR) {
-            bool is_missing = errno == ENOSYS || errno == EINVAL || errno == ESPIPE;
-            return is_missing ? 0 : errno;
-        }
-    }
-    return 0;
+    bool is_harmless = errno == EINTR || errno == ENOSYS || errno == EINVAL || errno == ESPIPE;
+    return is_harmless ? 0 : errno;
 }
 
+/* Dirty pages go piece by piece, each awaited. A device that is given hundreds of MiB at once does
+ * nothing else until it is through, and the journal's next write waits behind them all. */
 int file_posix_sync(struct io *io, struct io_file *file)
 {
-    (void)io;
+    int64_t bytes = 0;
+    int error = file_posix_bytes(io, file, &bytes);
 
-    int fd = file_posix_fd(file);
-    int error = write_back(fd);
-    return error != 0 ? error : sync_once(fd);
+    int64_t pieces_end = bytes - SYNC_PIECE_BYTES; /* The last one is the sync's. */
+    for (int64_t position = 0; error == 0 && position < pieces_end; position += SYNC_PIECE_BYTES) {
+        error = file_posix_write_back(io, file, position, SYNC_PIECE_BYTES);
+    }
+    return error != 0 ? error : sync_once(file_posix_fd(file));
 }
 
 /* -- Shape -- */

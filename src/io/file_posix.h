@@ -72,6 +72,9 @@ int file_posix_write_at(struct io *io,
 /** Sync @file with fdatasync: slot `sync`. IO-4 */
 int file_posix_sync(struct io *io, struct io_file *file);
 
+/** Write a range back with sync_file_range, where there is that call: slot `write_back`. IO-4 */
+int file_posix_write_back(struct io *io, struct io_file *file, int64_t position, int64_t bytes);
+
 /** Reserve space with fallocate: slot `allocate`. */
 int file_posix_allocate(struct io *io, struct io_file *file, int64_t bytes);
 
@@ -118,14 +121,15 @@ int file_posix_lock(struct io *io,
                     struct io_file **ret_file);
 
 /* The file slots of a table, for the initialisers of both backends. */
-#define FILE_POSIX_SLOTS                                                                       \
-    .open = file_posix_open, .close = file_posix_close, .read_at = file_posix_read_at,         \
-    .read_resident = file_posix_read_resident, .write_at = file_posix_write_at,                \
-    .sync = file_posix_sync, .allocate = file_posix_allocate, .truncate = file_posix_truncate, \
-    .bytes = file_posix_bytes, .map = file_posix_map, .unmap = file_posix_unmap,               \
-    .map_is_resident = file_posix_map_is_resident, .rename = file_posix_rename,                \
-    .remove = file_posix_remove, .make_folder = file_posix_make_folder,                        \
-    .sync_folder = file_posix_sync_folder, .list = file_posix_list, .stat = file_posix_stat,   \
-    .space = file_posix_space, .lock = file_posix_lock
+#define FILE_POSIX_SLOTS                                                                           \
+    .open = file_posix_open, .close = file_posix_close, .read_at = file_posix_read_at,             \
+    .read_resident = file_posix_read_resident, .write_at = file_posix_write_at,                    \
+    .sync = file_posix_sync, .write_back = file_posix_write_back, .allocate = file_posix_allocate, \
+    .truncate = file_posix_truncate, .bytes = file_posix_bytes, .map = file_posix_map,             \
+    .unmap = file_posix_unmap, .map_is_resident = file_posix_map_is_resident,                      \
+    .rename = file_posix_rename, .remove = file_posix_remove,                                      \
+    .make_folder = file_posix_make_folder, .sync_folder = file_posix_sync_folder,                  \
+    .list = file_posix_list, .stat = file_posix_stat, .space = file_posix_space,                   \
+    .lock = file_posix_lock
 
 #endif /* IO_FILE_POSIX_H */

@@ -292,6 +292,15 @@ int io_sync(struct io *io, struct io_file *file)
     return io->ops->sync(io, file);
 }
 
+int io_write_back(struct io *io, struct io_file *file, int64_t position, int64_t bytes)
+{
+    ASSERT(file->io == io);
+    ASSERT(position >= 0);
+    ASSERT(bytes > 0);
+
+    return io->ops->write_back(io, file, position, bytes);
+}
+
 int io_allocate(struct io *io, struct io_file *file, int64_t bytes)
 {
     ASSERT(file->io == io);

@@ -190,6 +190,11 @@ MUST_CHECK int io_write_at(struct io *io,
 /** Put all of @file's written bytes, and its length, on stable storage. Never retried (IO-4). */
 MUST_CHECK int io_sync(struct io *io, struct io_file *file);
 
+/** Give the device what was written to @bytes of @file from @position on, and wait until it has
+ * taken it. That promises nothing about a crash. An error is that of a sync, which may not tell it
+ * again (IO-4). */
+MUST_CHECK int io_write_back(struct io *io, struct io_file *file, int64_t position, int64_t bytes);
+
 /** Reserve space for @file up to @bytes, so that writes below it cannot meet a full disk; its
  * length becomes at least @bytes. EOPNOTSUPP where the file system cannot. */
 MUST_CHECK int io_allocate(struct io *io, struct io_file *file, int64_t bytes);

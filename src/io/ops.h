@@ -73,6 +73,9 @@ struct io_ops {
     /* blocking. Idempotent until an error; an error is final (IO-4). EIO, ENOSPC. */
     int (*sync)(struct io *io, struct io_file *file);
 
+    /* blocking. Idempotent until an error; an error is final (IO-4). EIO, ENOSPC. */
+    int (*write_back)(struct io *io, struct io_file *file, int64_t position, int64_t bytes);
+
     /* blocking. Idempotent. ENOSPC, EDQUOT, EFBIG, EOPNOTSUPP. */
     int (*allocate)(struct io *io, struct io_file *file, int64_t bytes);
 

@@ -42,6 +42,23 @@ void segment_stream_lend(struct segment_stream *stream,
     stream->lead = (size_t)(stream->position % BLOCK_BYTES);
 }
 
+/* Move on by @count bytes that are written, and give the device the pieces that they complete. */
+static int advance(struct segment_stream *stream, size_t count)
+{
+    ASSERT(count > 0);
+    ASSERT(stream->position >= 0);
+
+    const int64_t bytes = SEGMENT_WRITE_BACK_BYTES;
+    int64_t piece = stream->position / bytes * bytes;
+    stream->position += (int64_t)count;
+    for (; !stream->direct && piece + bytes <= stream->position; piece += bytes) { /* SEG-16 */
+        if (io_write_back(stream->io, stream->file, piece, bytes) != 0) {
+            return EIO; /* Whatever it was: bytes of before are lost, and no retry brings them. */
+        }
+    }
+    return 0;
+}
+
 /* Write the bytes of the buffer in [@first, @end) with @file. */
 static int write_range(struct segment_stream *stream,
                        struct io_file *file,
@@ -100,7 +117,7 @@ int segment_stream_flush(struct segment_stream *stream)
                                 : write_range(stream, stream->file, stream->lead,
                                               stream->lead + stream->count);
     if (number == 0) {
-        stream->position += (int64_t)stream->count;
+        number = advance(stream, stream->count);
         stream->count = 0;
         stream->lead = stream->direct ? (size_t)(stream->position % BLOCK_BYTES) : 0;
     }
@@ -154,8 +171,7 @@ int segment_stream_put(struct segment_stream *stream, struct bytes data)
     if (data.count >= stream->buffer_bytes) {
         ASSERT(stream->count == 0);
         number = io_write_whole(stream->io, stream->file, data, stream->position, false);
-        stream->position += number == 0 ? (int64_t)data.count : 0;
-        return number;
+        return number == 0 ? advance(stream, data.count) : number;
     }
     if (!stream->buffer) {
         stream->buffer = io_alloc_raw(stream->io, stream->buffer_bytes, BLOCK_BYTES);

@@ -20,10 +20,16 @@
  * covers a byte that an earlier call wrote, and no block is written both ways at a time. The file
  * must not be mapped meanwhile.
  *
+ * Nor is what goes through the page cache left to the kernel. It would let half a minute's worth
+ * gather and give the device all of it at once, and no append is acknowledged for a second. So each
+ * piece is written back as soon as it is whole, and awaited; it stays in memory for readers.
+ *
  * Failure modes: a write fails -> its errno; what of the call's bytes is in the file is not known
+ *                writing back fails -> EIO, final like a sync that failed
  *
  * Invariants:
  *   SEG-12  A direct write covers whole blocks, and none that holds bytes of before the stream.
+ *   SEG-16  A stream leaves less than SEGMENT_WRITE_BACK_BYTES that the device was not given.
  *
  * Threads: one.   Memory: a buffer from io_alloc unless one is lent.
  */

@@ -46,8 +46,8 @@ struct tally {
 };
 
 static const char *const kind_names[SIM_KIND_END] = {
-    "open",   "read",   "write",       "sync",        "allocate", "truncate", "map",
-    "rename", "remove", "make folder", "sync folder", "list",     "stat",     "lock"};
+    "open",   "read",        "write",       "sync", "allocate", "truncate", "map",       "rename",
+    "remove", "make folder", "sync folder", "list", "stat",     "lock",     "write back"};
 
 /* One run: what is armed in it. */
 struct trial {

@@ -316,6 +316,21 @@ int sim_file_sync(struct io *io, struct io_file *base)
     return error;
 }
 
+/* It fails as a sync does, and else leaves all as unsafe as it was. */
+int sim_file_write_back(struct io *io, struct io_file *base, int64_t position, int64_t bytes)
+{
+    struct sim *sim = sim_of(io);
+    struct sim_file *file = sim_file_of(base);
+    int error = decide_path(sim, SIM_WRITE_BACK, file->path);
+    (void)position;
+    (void)bytes;
+
+    if (error != 0) {
+        disk_sync_end(sim->disk, file->number, disk_sync_begin(sim->disk, file->number), true);
+    }
+    return error;
+}
+
 /* -- Shape -- */
 
 int sim_file_allocate(struct io *io, struct io_file *base, int64_t bytes)

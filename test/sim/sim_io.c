@@ -268,6 +268,7 @@ static const struct io_ops sim_ops = {
     .read_resident = sim_file_read_resident,
     .write_at = sim_file_write_at,
     .sync = sim_file_sync,
+    .write_back = sim_file_write_back,
     .allocate = sim_file_allocate,
     .truncate = sim_file_truncate,
     .bytes = sim_file_bytes,

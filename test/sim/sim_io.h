@@ -49,6 +49,7 @@ enum sim_kind {
     SIM_LIST,
     SIM_STAT,
     SIM_LOCK,
+    SIM_WRITE_BACK,
     SIM_KIND_END,
 };
 

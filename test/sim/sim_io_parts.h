@@ -143,6 +143,7 @@ int sim_file_write_at(struct io *io,
                       bool is_durable,
                       size_t *ret_count);
 int sim_file_sync(struct io *io, struct io_file *base);
+int sim_file_write_back(struct io *io, struct io_file *base, int64_t position, int64_t bytes);
 int sim_file_allocate(struct io *io, struct io_file *base, int64_t bytes);
 int sim_file_truncate(struct io *io, struct io_file *base, int64_t bytes);
 int sim_file_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes);

@@ -2,11 +2,14 @@
 /*
  * segment/stream on each implementation of the seam: whatever the way, the file holds what was put.
  */
+#include <errno.h>
+
 #include "base/limits.h"
 #include "io/transfer.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "segment/stream.h"
+#include "sim/sim_io.h"
 #include "unit/io/seam.h"
 
 enum { BUFFER_BYTES = 3 * BLOCK_BYTES, FILE_BYTES = 16 * BLOCK_BYTES, BEFORE = 'b' };
@@ -114,6 +117,31 @@ TEST(segment_stream, goes_on_behind_a_flush)
         CHECK_INT(there[index], index < 10 ? BEFORE : 'x');
     }
     free(there);
+    end(&fixture);
+}
+
+/* Left to the kernel, half a minute of appends would reach the device at once, and stop the journal
+ * (SEG-16). A piece that it refuses is lost whatever the reason: that is no full disk to wait out.
+ */
+TEST(segment_stream, gives_the_device_each_whole_piece)
+{
+    static uint8_t data[SEGMENT_WRITE_BACK_BYTES];
+    struct fixture fixture;
+    begin(&fixture, 10);
+    segment_stream_init(&fixture.stream, fixture.io, fixture.file, 10);
+
+    CHECK_INT(segment_stream_put(&fixture.stream, (struct bytes){data, sizeof data}), 0);
+    for (int round = 0; round < 5; round++) {
+        CHECK_INT(segment_stream_put(&fixture.stream, (struct bytes){data, sizeof data / 2}), 0);
+        CHECK_INT(segment_stream_flush(&fixture.stream), 0);
+    }
+
+    if (!seam_is_real()) {
+        struct sim *sim = sim_of(fixture.io);
+        CHECK_INT(sim_count(sim, SIM_WRITE_BACK), 3);
+        sim_fault_add(sim, &(struct sim_fault){.kind = SIM_WRITE_BACK, .error = ENOSPC});
+        CHECK_INT(segment_stream_put(&fixture.stream, (struct bytes){data, sizeof data}), EIO);
+    }
     end(&fixture);
 }
 
