@@ -217,6 +217,10 @@
 #define FLUSH_QUIET_NS        UINT64_C(5000000)
 #define FLUSH_GIVES_WAY_SHARE 4
 
+/* But what comes more slowly than this, a tenth of a fast disk, is no burst: nothing is won by
+ * letting it gather, and appends would wait behind all of it at once. */
+#define FLUSH_BURST_BYTES_PER_US 64
+
 /* Pieces of background work of one shard at a time. */
 #define SHARD_WORKS_MAX 8
 

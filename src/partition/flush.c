@@ -4,9 +4,9 @@
  *
  * A log with unwritten bytes stands in the shard's dirty list, oldest first. It is written when the
  * oldest byte has been there for the buffer time, when enough has gathered for a good write, when
- * someone waits for room, or when a checkpoint wants it. A good write waits while appends go on and
- * the cache has room: nobody waits for it, but for the journal, and the two share one device. What
- * is written stays in the cache for readers until its memory is needed.
+ * someone waits for room, or when a checkpoint wants it. A good write waits while a burst goes on
+ * and the cache has room: nobody waits for it, but for the journal, and the two share one device.
+ * What is written stays in the cache for readers until its memory is needed.
  *
  *      dirty list:   [oldest] [..] [..]        (dirty.c)
  *                       |
@@ -22,6 +22,8 @@
 #include "base/assert.h"
 #include "partition/shard_inner.h"
 #include "record/batch.h"
+
+#define NS_PER_US UINT64_C(1000)
 
 void shard_flush_urge(struct shard *shard)
 {
@@ -327,12 +329,15 @@ static void flush_watch_appends(struct shard *shard, uint64_t now_ns)
 }
 
 /* Return whether what is worth a write should leave the device to the journal for now. */
-static bool flush_gives_way(const struct shard *shard, uint64_t now_ns)
+static bool flush_gives_way(const struct partition *partition, uint64_t now_ns)
 {
+    const struct shard *shard = partition->shard;
     ASSERT(shard->appended_ns <= now_ns);
     ASSERT(shard->cache.bytes_unwritten <= shard->cache.bytes);
 
+    uint64_t burst_ns = shard->cache.bytes_unwritten / FLUSH_BURST_BYTES_PER_US * NS_PER_US;
     return now_ns < shard->appended_ns + FLUSH_QUIET_NS &&
+           now_ns < partition->dirty_since_ns + burst_ns &&
            shard->cache.bytes_unwritten <= shard->cache.bytes_max / FLUSH_GIVES_WAY_SHARE;
 }
 
@@ -346,7 +351,7 @@ static bool flush_is_due(struct shard *shard, const struct partition *partition,
         return now_ns >= shard->disk_retry_ns;
     }
     bool is_pressed = shard->cache.bytes_unwritten > shard->cache.bytes_max / 2;
-    bool is_worth = partition->is_large && !flush_gives_way(shard, now_ns);
+    bool is_worth = partition->is_large && !flush_gives_way(partition, now_ns);
     bool goes_on = partition->goes_on && !partition->is_large;
     return is_worth || goes_on || is_pressed || shard->is_flush_urged || shard->is_stopping ||
            !partition->options.is_cached ||

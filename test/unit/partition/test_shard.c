@@ -140,44 +140,58 @@ TEST(partition_flush, writes_within_the_buffer_time)
     sim_disk_destroy(disk);
 }
 
-/* A write that nobody waits for leaves the device to the journal while appends go on and the cache
- * has room, and not for longer. */
-TEST(partition_flush, gives_way_while_appends_go_on)
+enum { BURST_BYTES = 900 << 10 };
+
+/* Return how long a burst waits for its write, in a cache of @cache_bytes, while a few
+ * more records come for @going_ns. */
+static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_life life;
+    shard_case_init(&life, disk, 5);
+    life.mask = 1U;
+    life.cache_bytes_max = cache_bytes;
+    life.wal_files_max = 128;
+    life.buffer_time_ns = UINT64_C(10000000000);
+    CHECK_INT(shard_case_open(&life), PYR_OK);
     struct partition *log = life.logs[0];
-    turn_many(&life, 40); /* The journal makes its files. */
-    life.shard->cache.bytes_max = UINT64_C(4) << 20;
-    life.shard->options.buffer_time_ns = UINT64_C(1000000000);
-    CHECK_INT(shard_case_append(&life, 0, 9), PYR_OK);
-    log->is_large = true; /* As if that were enough for a good write. */
+    while (log->cached.bytes_unwritten < BURST_BYTES) {
+        CHECK_INT(shard_case_append(&life, 0, 10), PYR_OK);
+        turn_many(&life, 2);
+    }
+    int64_t written = log->offset_written;
+    log->is_large = true; /* As if that were enough for a good write, and had come just now. */
+    log->dirty_since_ns = io_now_mono_ns(life.io);
 
     uint64_t begin_ns = io_now_mono_ns(life.io);
-    while (io_now_mono_ns(life.io) - begin_ns < 4 * FLUSH_QUIET_NS) {
-        CHECK_INT(shard_case_append(&life, 2, 1), PYR_OK);
-        shard_case_turn(&life);
-        CHECK_INT(log->offset_written, 0);
-        sim_advance(life.sim, FLUSH_QUIET_NS / 3);
-    }
-    uint64_t quiet_ns = io_now_mono_ns(life.io);
-    while (log->offset_written == 0 && io_now_mono_ns(life.io) - quiet_ns < 4 * FLUSH_QUIET_NS) {
+    while (log->offset_written == written && !log->works[WORK_APPEND]) {
+        if (io_now_mono_ns(life.io) - begin_ns < going_ns) {
+            CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
+            sim_advance(life.sim, FLUSH_QUIET_NS / 3);
+        }
         shard_case_turn(&life);
     }
-    CHECK_INT(log->offset_written, 9);
-
-    /* A cache that fills up does not wait for quiet. */
-    uint64_t full_ns = io_now_mono_ns(life.io);
-    CHECK_INT(shard_case_append(&life, 0, 9), PYR_OK);
-    log->is_large = true;
-    life.logs[2]->is_large = true; /* It stands before, and would hold up the other. */
-    life.shard->cache.bytes_max = (FLUSH_GIVES_WAY_SHARE - 1) * life.shard->cache.bytes_unwritten;
-    shard_case_turn(&life);
-    CHECK(io_now_mono_ns(life.io) - full_ns < FLUSH_QUIET_NS);
-    CHECK(log->works[WORK_APPEND] || log->offset_written == 18);
-
+    uint64_t waited_ns = io_now_mono_ns(life.io) - begin_ns;
     shard_case_end(&life);
     sim_disk_destroy(disk);
+    return waited_ns;
+}
+
+/* A write that nobody waits for leaves the device to the journal while a burst goes on and the
+ * cache has room, and not for longer: what only trickles must not pile up in front of the journal.
+ */
+TEST(partition_flush, gives_way_while_a_burst_goes_on)
+{
+    const uint64_t burst_ns = (uint64_t)BURST_BYTES / FLUSH_BURST_BYTES_PER_US * 1000;
+
+    uint64_t until_quiet_ns = burst_wait_ns(16 << 20, FLUSH_QUIET_NS);
+    uint64_t until_slow_ns = burst_wait_ns(16 << 20, UINT64_MAX);
+    uint64_t until_full_ns =
+        burst_wait_ns((uint64_t)(FLUSH_GIVES_WAY_SHARE - 1) * BURST_BYTES, UINT64_MAX);
+
+    CHECK(until_quiet_ns > FLUSH_QUIET_NS && until_quiet_ns < burst_ns);
+    CHECK(until_slow_ns >= burst_ns && until_slow_ns < burst_ns + FLUSH_QUIET_NS);
+    CHECK(until_full_ns < FLUSH_QUIET_NS);
 }
 
 /* One write takes no more than it may, however large the chunks are: on a full disk what is worth a
