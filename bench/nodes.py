@@ -69,7 +69,7 @@ def environment_of(cluster, row, sync="always", acks="all"):
     """Return what tells bench_node of the partition of @row."""
     return {"PYRALOG_NODE": str(cluster.nodes[row["leader"]].client), "PYRALOG_LOG": row["log"].hex(), "PYRALOG_SYNC": sync,
             "PYRALOG_ACKS": acks, "PYRALOG_COPIES": str(len(cluster.nodes)),
-            "PYRALOG_PROCESSES": ",".join(str(node.process.pid) for node in cluster.nodes.values())}
+            "PYRALOG_PROCESSES": ",".join(str(node.process.pid) for node in cluster.nodes.values() if node.process)}
 
 
 def run_in(build, environment):

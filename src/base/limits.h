@@ -255,6 +255,13 @@
 #define REPLICA_FLIGHTS_MAX  16
 #define REPLICA_WINDOW_BYTES ((uint64_t)(8 * MIB))
 
+/* Who is behind is fed in pieces that hold up a disk for less than a millisecond. While appends
+ * suffer, a shard rests after each, but no longer than leaves 32 MB/s; and however many share that,
+ * each has its turn within a second. */
+#define PACE_PIECE_BYTES ((size_t)(256 * KIB))
+#define PACE_REST_NS_MAX UINT64_C(8000000)
+#define PACE_WAIT_NS_MAX UINT64_C(1000000000)
+
 /* What is not committed can only be in memory and in the journal, and a checkpoint carries it on:
  * so much of all, as a share of the cache and at most, and of one log, as a share of that; a
  * follower's log so many times as much, or it could not take what its leader has. */

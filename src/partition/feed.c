@@ -12,6 +12,9 @@
  *          in the cache?  yes: send, SENT
  *                         no:  view of the segment, job --> send, SENT
  *
+ * Who is still below the commit point after a letter adds nothing to any commit. It gets the next
+ * one when pace.h says so; unless commits stand still, which may be for want of this very follower.
+ *
  * What cannot be read is not sent. The core is told so, and tries again when there is more to send:
  * another leader may have it whole.
  *
@@ -22,10 +25,7 @@
 #include "partition/shard_inner.h"
 #include "segment/read.h"
 
-enum {
-    FEED_BYTES_MAX = 1 << 20,     /* Of one letter, but for one batch that is larger. */
-    FEED_READ_BYTES = 256 * 1024, /* Of one read. */
-};
+enum { FEED_BYTES_MAX = 1 << 20 }; /* Of one letter, but for one batch that is larger. */
 
 /* A read of a segment for one follower. */
 struct feed_read {
@@ -39,6 +39,90 @@ struct feed_read {
     enum pyr_err err;
     bool is_done;
 };
+
+/* -- The pace -- */
+
+static uint64_t now_ns_of(const struct member *member)
+{
+    ASSERT(member->partition);
+
+    return io_now_mono_ns(member->partition->shard->io);
+}
+
+void feed_time(struct member *member)
+{
+    const struct partition *partition = member->partition;
+    ASSERT(partition->offset_committed <= partition->offset_end);
+    ASSERT(member->timed_end >= 0);
+
+    if (member->replica.role != REPLICA_LEADER) {
+        member->timed_end = 0;
+        return;
+    }
+    if (member->timed_end > 0 && partition->offset_committed >= member->timed_end) {
+        uint64_t now_ns = now_ns_of(member);
+        pace_commit(&partition->shard->pace, now_ns - member->timed_ns, now_ns);
+        member->timed_end = 0;
+    }
+    if (member->timed_end == 0 && partition->offset_committed < partition->offset_end) {
+        member->timed_end = partition->offset_end;
+        member->timed_ns = now_ns_of(member);
+    }
+}
+
+/* Return whether a commit has waited for a timeout, and not for the own disk. */
+static bool is_stalled(const struct member *member, uint64_t now_ns)
+{
+    ASSERT(member->timed_ns <= now_ns);
+
+    return member->timed_end > 0 && member->replica.durable >= member->timed_end &&
+           now_ns - member->timed_ns > member->replica.timeout_ns;
+}
+
+/* Note that @feed was sent @bytes, which are what @sent says. */
+static void feed_pace(struct member *member,
+                      struct member_feed *feed,
+                      const struct replica_batches *sent,
+                      size_t bytes)
+{
+    const struct partition *partition = member->partition;
+    ASSERT(sent->offset_end <= partition->offset_end);
+    ASSERT(bytes > 0);
+
+    feed->rests_ns = 0;
+    if (sent->offset_end >= partition->offset_committed) {
+        feed->debt = (struct pace_debt){0};
+        return;
+    }
+    uint64_t now_ns = now_ns_of(member);
+    pace_debt_pay(&feed->debt, sent->offset_end - sent->before.end, partition->offset_end);
+    if (!pace_debt_is_due(&feed->debt, partition->offset_end) && !is_stalled(member, now_ns)) {
+        feed->rests_ns = pace_book(&partition->shard->pace, bytes, now_ns);
+        member->counts.rests += feed->rests_ns > now_ns;
+    }
+}
+
+/* Return whether @feed has to wait with what is wanted of it. */
+static bool feed_rests(const struct member *member, const struct member_feed *feed)
+{
+    ASSERT(feed->next.kind == REPLICA_APPEND);
+
+    return feed->rests_ns > 0 && feed->rests_ns > now_ns_of(member) &&
+           !pace_debt_is_due(&feed->debt, member->partition->offset_end);
+}
+
+uint64_t feed_due_ns(const struct member *member)
+{
+    uint64_t due_ns = UINT64_MAX;
+    ASSERT(member->feeds_busy >> REPLICA_PEERS_MAX == 0);
+
+    for (int32_t number = 0; member->feeds_busy >> number > 0; number++) {
+        const struct member_feed *feed = &member->feeds[number];
+        bool is_resting = feed->next.kind == REPLICA_APPEND && !feed->read && feed->rests_ns > 0;
+        due_ns = is_resting && feed->rests_ns < due_ns ? feed->rests_ns : due_ns;
+    }
+    return due_ns;
+}
 
 /* -- Sending -- */
 
@@ -75,11 +159,12 @@ static void feed_send(struct member *member,
     message.as.batches.committed = member->replica.committed;
     member_send(member, number, &message, batches);
     member->counts.letters_fed++;
+    feed_pace(member, &member->feeds[number], &message.as.batches, batches.count);
     feed_sent(member, number, &message, offset_end, batches.count);
 }
 
-/* Cut @batches, of whole ones, to FEED_BYTES_MAX; return where they end. */
-static int64_t batches_limit(struct bytes *batches)
+/* Cut @batches, of whole ones, to @bytes_max; return where they end. */
+static int64_t batches_limit(struct bytes *batches, size_t bytes_max)
 {
     ASSERT(batches->count > 0);
 
@@ -90,7 +175,7 @@ static int64_t batches_limit(struct bytes *batches)
         struct bytes rest = {batches->data + bytes, batches->count - bytes};
         enum pyr_err err = batch_header_read(rest, &header, NULL);
         ASSERT(err == PYR_OK);
-        if (bytes > 0 && bytes + header.bytes > FEED_BYTES_MAX) {
+        if (bytes > 0 && bytes + header.bytes > bytes_max) {
             break;
         }
         bytes += header.bytes;
@@ -119,8 +204,9 @@ static bool feed_cached(struct member *member,
     struct bytes batches =
         cache_chunk_part(chunk, wanted->before.end, wanted->offset_end, &feed->place);
     int64_t offset_end = feed->place.offset;
-    if (batches.count > FEED_BYTES_MAX) {
-        offset_end = batches_limit(&batches);
+    size_t bytes_max = feed->rests_ns > 0 ? PACE_PIECE_BYTES : FEED_BYTES_MAX;
+    if (batches.count > bytes_max) {
+        offset_end = batches_limit(&batches, bytes_max);
         feed->place = (struct cache_place){0};
     }
     feed_send(member, number, message, batches, offset_end);
@@ -224,7 +310,7 @@ static void feed_go(struct member *member, int32_t number)
     if (feed_cached(member, number, &message)) {
         return;
     }
-    if (read_begin(member, number, &message, FEED_READ_BYTES) != PYR_OK) {
+    if (read_begin(member, number, &message, PACE_PIECE_BYTES) != PYR_OK) {
         member->counts.segment_read_errors++;
         feed_sent(member, number, &message, message.as.batches.before.end, 0);
     }
@@ -373,6 +459,9 @@ static bool feed_look(struct member *member, int32_t number)
         read_end(member, number);
     }
     if (!feed->read && !feed->is_sent && feed->next.kind == REPLICA_APPEND) {
+        if (feed_rests(member, feed)) {
+            return false;
+        }
         feed_go(member, number);
     }
     if (!feed->read && !feed->is_sent) {

@@ -90,13 +90,16 @@ static void timer_set(struct member *member)
     ASSERT(member->timer.fire == timer_fire);
     ASSERT(loop);
 
+    if (deadline_ns != UINT64_MAX) { /* Thousands of members shall not wake the shard one by one. */
+        uint64_t tick_ns = member->replica.timeout_ns / TIMER_TICKS + 1;
+        deadline_ns = (deadline_ns + tick_ns - 1) / tick_ns * tick_ns;
+    }
+    uint64_t feed_ns = member_listens(member) ? feed_due_ns(member) : UINT64_MAX;
+    deadline_ns = deadline_ns < feed_ns ? deadline_ns : feed_ns;
     if (deadline_ns == UINT64_MAX) {
         io_timer_stop(loop, &member->timer);
         return;
     }
-    /* Thousands of members shall not wake the shard one by one. */
-    uint64_t tick_ns = member->replica.timeout_ns / TIMER_TICKS + 1;
-    deadline_ns = (deadline_ns + tick_ns - 1) / tick_ns * tick_ns;
     /* A later deadline is seen when the earlier one has come. */
     if (!member->timer.is_started || deadline_ns < member->timer.deadline_ns) {
         io_timer_start(loop, &member->timer, deadline_ns);
@@ -464,6 +467,7 @@ static void member_go_on(struct member *member)
     }
     feed_strays_free(member);
     if (!member->is_stopping && member->failure.code == PYR_OK) {
+        feed_time(member);
         timer_set(member);
         if (member_waits(member)) {
             member_note(member);

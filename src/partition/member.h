@@ -111,6 +111,7 @@ struct member_counts {
     uint64_t appends;   /* Letters whose batches were taken, whole or in part. */
     uint64_t openings;
     uint64_t letters_fed; /* Sent with batches in them. */
+    uint64_t rests;       /* Times that a follower which is behind gave way to appends. */
     uint64_t letters_bad; /* Refused because their batches are. */
     uint64_t letters_busy;
     uint64_t waits;     /* Steps whose effects had to wait, */

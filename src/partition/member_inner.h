@@ -13,6 +13,7 @@
 #include "io/io.h"
 #include "partition/fold.h"
 #include "partition/member.h"
+#include "partition/pace.h"
 #include "record/control.h"
 
 /* The most that can follow in one step on an effect for which the log has no room. */
@@ -28,6 +29,8 @@ struct member_feed {
     uint64_t bytes;
     struct feed_read *read;      /* From a segment, under way or done; else NULL. */
     struct replica_message next; /* Wanted at the end of the turn, or behind the read; or NONE. */
+    uint64_t rests_ns;           /* It is behind, and gets nothing before; 0: it is not. */
+    struct pace_debt debt;
 };
 
 /* What can be seen of a member from outside. */
@@ -73,6 +76,8 @@ struct member {
 
     uint32_t reads;                      /* Of segments, under way. */
     uint32_t feeds_busy;                 /* A bit for each feed that has something to do. */
+    int64_t timed_end;                   /* Leader: the commit up to here is timed, 0: none is, */
+    uint64_t timed_ns;                   /* since then. */
     struct member_read *asking;          /* Quorum reads under way. */
     struct member_waiter *waiters_first; /* In the order of their appends. */
     struct member_waiter *waiters_last;
@@ -233,6 +238,12 @@ void feed_begin(struct member *member, const struct replica_effect *effect);
 
 /** Send what is due to a follower and tell the core; false if nothing is. */
 bool feed_tell(struct member *member);
+
+/** Time the commits of a leader, one at a time: by them its shard paces who is behind. */
+void feed_time(struct member *member);
+
+/** Return when a follower that is behind has rested enough; UINT64_MAX: none rests. */
+uint64_t feed_due_ns(const struct member *member);
 
 /** Put the feeds into the order of the core's new numbers. */
 void feed_renumber(struct member *member);

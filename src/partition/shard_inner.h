@@ -9,6 +9,7 @@
 
 #include "base/list.h"
 #include "partition/notes.h"
+#include "partition/pace.h"
 #include "partition/shard.h"
 #include "partition/warm.h"
 #include "partition/work.h"
@@ -102,6 +103,7 @@ struct shard {
 
     struct replica_effect *effects; /* Of the step of one of its members; NULL: it has had none. */
     struct list news;               /* Members that want a step, see members.c. */
+    struct pace pace;               /* Of feeding those who are behind. */
 
     struct deleted *deleted; /* Logs whose folders wait for their grace to end; see deleted.h. */
     uint32_t deleted_count;

@@ -43,6 +43,8 @@ CALM_SECONDS = 600
 MANY_PARTITIONS = 1000
 SECONDS_MAX = 60
 GIB, RECORD_BYTES = 1 << 30, 110
+LOADED_SECONDS = 10
+BUILD = harness.program().parent.parent.parent
 
 
 class Prober(threading.Thread):
@@ -229,9 +231,9 @@ def calm(options):
             f"the longest pause between two was {1000 * longest:.0f} ms")
 
 
-def paced(build, environment, folder, seconds):
+def paced(environment, folder, seconds):
     """Return the figure of 100,000 records/s for so long."""
-    done = subprocess.run([build / "bench" / "bench_node", "--case=100,000 records/s by batches of 100", f"--seconds={seconds}",
+    done = subprocess.run([BUILD / "bench" / "bench_node", "--case=100,000 records/s by batches of 100", f"--seconds={seconds}",
                            f"--folder={folder}"], env={**os.environ, **environment}, stdout=subprocess.PIPE, text=True, check=True)
     return json.loads(done.stdout)
 
@@ -243,35 +245,64 @@ def end_at(cluster, number, log):
     return 0
 
 
-def catch_up(options):
-    """a follower that is 1 GiB behind, while 100,000 records/s go on | half the speed of a copy, p99 up by a quarter at most"""
-    build = harness.program().parent.parent.parent
-    with harness.Cluster(3, options.settings, with_proxy=False) as cluster, concurrent.futures.ThreadPoolExecutor() as pool:
+def preferred(cluster, topic):
+    """Have the first partition of @topic led by its first replica, where balance leaves it; return its row."""
+    row = clients.find_partition(cluster, topic, 0)
+    first = row["replicas"][0]["node"]
+    with cluster.connect(row["leader"]) as client:
+        client.ask("LEADER_MOVE", log=row["log"], node=first)
+    harness.wait_for("the first replica leads", lambda: (nodes.led(cluster) or {}).get("leader") == first)
+    return {**row, "leader": first}
+
+
+@contextlib.contextmanager
+def behind(options):
+    """Yield (cluster, the partition's row, a node that is stopped and lacks 1 GiB of it, the speed of a synced copy)."""
+    with harness.Cluster(3, options.settings, with_proxy=False) as cluster:
         cluster.start()
         clients.create_topic(cluster, nodes.TOPIC, 1)
-        row = clients.find_partition(cluster, nodes.TOPIC, 0)
+        row = preferred(cluster, nodes.TOPIC)
         leader, away = cluster.nodes[row["leader"]], row["leader"] % 3 + 1
-        environment = nodes.environment_of(cluster, row)
-        nodes.run_in(build, environment)
-        before = paced(build, environment, cluster.folder, 4)
+        nodes.run_in(BUILD, nodes.environment_of(cluster, row))
         cluster.stop(away)
-        nodes.append(build, leader.client, GIB // RECORD_BYTES)
-        end = end_at(cluster, leader.number, row["log"])
+        nodes.append(BUILD, leader.client, GIB // RECORD_BYTES)
         os.sync()
-
         begun = time.monotonic()
         with open(shutil.copy(min(leader.data.glob(f"{nodes.TOPIC}-0/*.log")), cluster.folder), "rb") as copy:
             os.fsync(copy.fileno())
             copied = os.fstat(copy.fileno()).st_size / (time.monotonic() - begun)
+        yield cluster, row, away, copied
 
-        cluster.launch(away)
-        cluster.wait_ready(away)
-        begun, first = time.monotonic(), harness.wait_for("it has its log", lambda: end_at(cluster, away, row["log"]))
-        during = pool.submit(paced, build, environment, cluster.folder, 4)
-        harness.wait_for("it has caught up", lambda: time.sleep(0.1) or end_at(cluster, away, row["log"]) >= end)
-        speed = (end - first) * RECORD_BYTES / (time.monotonic() - begun)
-        return (f"{speed / 1e6:.0f} MB/s, {speed / copied:.2f} of a synced copy's {copied / 1e6:.0f}; "
-                + ", ".join(f"{key} {before[key] / 1000:.1f} ms before and {during.result()[key] / 1000:.1f} meanwhile" for key in ("p50", "p99")))
+
+def fed(cluster, row, away, copied, goes_on=lambda: True):
+    """Start node @away; return how fast it is fed until it has what there is now, or as long as @goes_on says."""
+    end = end_at(cluster, row["leader"], row["log"])
+    cluster.launch(away)
+    first = harness.wait_for("it has its log", lambda: end_at(cluster, away, row["log"]))
+    begun, reached = time.monotonic(), first
+    while reached < end and goes_on():
+        time.sleep(0.2)
+        reached = end_at(cluster, away, row["log"])
+    speed = (reached - first) * RECORD_BYTES / (time.monotonic() - begun)
+    return f"{speed / 1e6:.0f} MB/s, {speed / copied:.2f} of a synced copy's {copied / 1e6:.0f}"
+
+
+def catch_up(options):
+    """a follower that is 1 GiB behind, while nobody appends | half the speed of a copy"""
+    with behind(options) as stage:
+        return fed(*stage)
+
+
+def catch_up_loaded(options):
+    """the same, while 100,000 records/s go on | half the speed of a copy, p99 up by a quarter at most"""
+    with behind(options) as (cluster, row, away, copied), concurrent.futures.ThreadPoolExecutor() as pool:
+        load = (nodes.environment_of(cluster, row), cluster.folder, LOADED_SECONDS)
+        before = paced(*load)
+        during = pool.submit(paced, *load)
+        time.sleep(1.5)  # Until the load has warmed its memory, and begins.
+        speed = fed(cluster, row, away, copied, during.running)
+        return f"{speed}; " + ", ".join(f"{key} {before[key] / 1000:.1f} ms before and {during.result()[key] / 1000:.1f} meanwhile"
+                                        for key in ("p50", "p99"))
 
 
 def cpu_seconds(process):
@@ -318,7 +349,8 @@ def idle_many(options):
     return idle_cost(options, 3, MANY_PARTITIONS)
 
 
-ROWS = {function.__name__: function for function in (kill, pause, cut, move, stop, calm, catch_up, idle, idle_three, idle_many)}
+ROWS = {function.__name__: function
+        for function in (kill, pause, cut, move, stop, calm, catch_up, catch_up_loaded, idle, idle_three, idle_many)}
 
 
 def page(rows, command):

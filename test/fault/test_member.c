@@ -344,6 +344,48 @@ TEST(member, feeds_a_late_follower_from_segments)
     members_end();
 }
 
+/* Let a follower that lacks much come back; return the rests until it is level. With @is_loaded the
+ * leader appends meanwhile. */
+static uint64_t rests_of_return(bool is_loaded)
+{
+    enum { MISSED = 3000 };
+
+    members_begin(2, 128 << 10);
+    int lead = members_lead_wait();
+    int late = (lead + 1) % MEMBERS;
+    struct member_proposal proposal = {0};
+    members_stop(late, false);
+    for (uint64_t value = 0; value < MISSED; value++) {
+        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
+    }
+    members_level_wait();
+    const struct shard_life *life = &members.nodes[lead].life;
+    for (uint64_t end_ns = io_now_mono_ns(life->io) + UINT64_C(1000000000);
+         !is_loaded && io_now_mono_ns(life->io) < end_ns;) {
+        members_turn();
+    }
+
+    members_start(late);
+    for (int round = 0; members.nodes[late].log->offset_end < MISSED; round++) {
+        assert_true(round < MEMBERS_ROUNDS_MAX);
+        if (is_loaded && member_fate(members.nodes[lead].member, &proposal) != MEMBER_FATE_OPEN) {
+            assert_int_equal(members_append(lead, 0, &proposal), PYR_OK);
+        }
+        members_turn();
+    }
+    members_level_wait();
+    uint64_t rests = member_counts(members.nodes[lead].member)->rests;
+    members_end();
+    return rests;
+}
+
+/* Who is behind gives way to appends, and to nothing else (PAC-1). */
+TEST(member, paces_a_late_follower_only_while_others_append)
+{
+    CHECK(rests_of_return(true) > 0);
+    CHECK_INT(rests_of_return(false), 0);
+}
+
 /* A follower whose cache is smaller than what comes makes room by the commit that came with it. */
 TEST(member, waits_for_room_and_goes_on)
 {

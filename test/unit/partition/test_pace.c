@@ -1,0 +1,101 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * partition/pace against a disk on paper, whose commits are late more often the faster it is fed.
+ */
+#include "base/limits.h"
+#include "base/prng.h"
+#include "lib/case.h"
+#include "partition/pace.h"
+
+#define MS UINT64_C(1000000)
+
+struct paper {
+    struct pace pace;
+    struct prng prng;
+    uint64_t now_ns;
+    uint64_t due_ns; /* Of the next piece. */
+    uint64_t pieces;
+    uint64_t late;
+};
+
+/* Go on for @count commits, one a millisecond. Each takes up to 1 ms; or 5 ms, if it comes with one
+ * of the @harm pieces in a thousand that are in its way. @harm below 0: nobody is fed. */
+static void paper_run(struct paper *paper, int count, int harm)
+{
+    paper->pieces = 0;
+    paper->late = 0;
+    for (int commit = 0; commit < count; commit++) {
+        bool is_late = false;
+        uint64_t end_ns = paper->now_ns + MS;
+        while (harm >= 0 && paper->due_ns < end_ns) {
+            paper->now_ns = paper->due_ns > paper->now_ns ? paper->due_ns : paper->now_ns;
+            paper->due_ns = pace_book(&paper->pace, PACE_PIECE_BYTES, paper->now_ns);
+            paper->pieces++;
+            is_late |= prng_below(&paper->prng, 1000) < (uint64_t)harm;
+        }
+        paper->now_ns = end_ns;
+        paper->late += is_late;
+        pace_commit(&paper->pace, is_late ? 5 * MS : prng_below(&paper->prng, MS), paper->now_ns);
+    }
+}
+
+static struct paper paper_of(int harm)
+{
+    struct paper paper = {.prng = prng_of(1, 0), .now_ns = 1000 * MS};
+    paper_run(&paper, 10000, -1);
+    paper_run(&paper, 5000, harm);
+    paper_run(&paper, 20000, harm);
+    return paper;
+}
+
+/* It goes as fast as leaves the 99th percentile where it was: here that is a piece in 2 ms. */
+TEST(pace, settles_where_one_commit_in_a_hundred_is_late)
+{
+    struct paper paper = paper_of(20);
+
+    CHECK(paper.pace.usual_ns > MS * 9 / 10 && paper.pace.usual_ns < MS * 11 / 10);
+    CHECK(paper.late > 150 && paper.late < 250);
+    CHECK(paper.pieces > 7000 && paper.pieces < 14000);
+}
+
+/* Where feeding hurts nobody it is hardly held up; where all of it hurts, it goes on all the same.
+ */
+TEST(pace, keeps_between_its_limits)
+{
+    CHECK(paper_of(0).pieces > 100000);
+    CHECK(paper_of(1000).pieces >= 20000 * MS / PACE_REST_NS_MAX);
+}
+
+/* Thousands of logs share one pace: none may be put off for long, or without a reason (PAC-1). */
+TEST(pace, lets_nobody_wait_long_or_in_vain)
+{
+    struct paper paper = paper_of(1000);
+    uint64_t due_ns = 0;
+
+    for (int log = 0; log < 1000; log++) {
+        due_ns = pace_book(&paper.pace, PACE_PIECE_BYTES, paper.now_ns);
+    }
+
+    CHECK_INT(due_ns, paper.now_ns + PACE_WAIT_NS_MAX);
+    uint64_t later_ns = paper.now_ns + 500 * MS;
+    CHECK_INT(pace_book(&paper.pace, PACE_PIECE_BYTES, later_ns), later_ns);
+}
+
+/* If only what is owed is sent, however fast the log grows, the follower comes level (PAC-2). */
+TEST(pace_debt, lets_a_follower_gain)
+{
+    static const int64_t rates[] = {1, 70, 1000, 5000};
+    for (size_t index = 0; index < sizeof rates / sizeof rates[0]; index++) {
+        struct pace_debt debt = {0};
+        int64_t end = 1000000;
+        int64_t sent = 0;
+
+        for (; sent + 10000 < end && end < 3000000; end += rates[index]) {
+            for (; sent < end && pace_debt_is_due(&debt, end); sent += 1000) {
+                pace_debt_pay(&debt, 1000, end);
+            }
+        }
+
+        CHECK(end > 1900000 && end < 2100000);
+    }
+}
