@@ -12,6 +12,10 @@ enum { ROWS_MAX = STATION_ROWS_BYTES / 2 / sizeof(struct wire_led) };
 /* Members rest after so many time-outs in which nobody was late. */
 enum { STEADY_TIMEOUTS = 4 };
 
+/* Answers wait only where a time-out has room for so many beats; and never that to each so many-th
+ * beat, by which the round trip is timed. */
+enum { SPARE_BEATS = 5, TIMED_TURNS = 16 };
+
 /* Return whether all neighbours have beaten in time for a while. */
 static bool is_steady(const struct station *station)
 {
@@ -283,6 +287,49 @@ static void beat_send(struct station *station,
     station_send(station, neighbour->member.node, STATION_PRIORITY_LIVE, &message);
 }
 
+/* Send station @index of @node the answer that @pair owes it, with what is excepted now. */
+static void answer_send(struct station *station,
+                        struct node_id node,
+                        struct beat_pair *pair,
+                        uint32_t index)
+{
+    struct wire_exception *exceptions = (struct wire_exception *)(void *)station->rows;
+    const struct beat beat = {.turn = pair->owed_turn, .sent_ns = pair->owed_ns};
+    struct beat_answer answer;
+    ASSERT(node.value > 0);
+
+    if (pair->owed_turn == 0) {
+        return;
+    }
+    pair->owed_turn = 0;
+    beats_in_answer(&pair->in, &beat, (struct beat_exception *)(void *)exceptions, ROWS_MAX,
+                    &answer);
+    struct wire_message reply = {.kind = WIRE_BEAT_ANSWER,
+                                 .shard = index,
+                                 .correlation = station->index,
+                                 .as.beat_answer = {.list_version = answer.list_version,
+                                                    .turn = answer.turn,
+                                                    .sent_ns = answer.sent_ns,
+                                                    .exceptions = exceptions,
+                                                    .exception_count = answer.exception_count}};
+    station_send(station, node, STATION_PRIORITY_LIVE, &reply);
+}
+
+/* Return whether the answer to @beat, which @pair has taken, may wait for the next own beat. */
+static bool answer_may_wait(const struct station *station,
+                            const struct beat_pair *pair,
+                            const struct beat *beat)
+{
+    const struct station_node *node = station->node;
+    ASSERT(node->beat_ns > 0);
+
+    bool is_news = beat->is_full || beat->list_before != beat->list_version ||
+                   beat->list_version != pair->in.version || pair->in.exception_count > 0;
+    bool is_idle = is_steady(station) && shard_progress(station->shard) == station->beat_progress;
+    return !is_news && is_idle && beat->turn % TIMED_TURNS != 0 &&
+           node->timeout_ns >= SPARE_BEATS * node->beat_ns;
+}
+
 void beats_step(struct station *station)
 {
     ASSERT(station->neighbour_count <= CLUSTER_SEATS_MAX);
@@ -291,6 +338,7 @@ void beats_step(struct station *station)
         return;
     }
     station->beat_ns = station->now_ns + station->node->beat_ns;
+    station->beat_progress = shard_progress(station->shard);
     uint64_t borne_ns = station->node->timeout_ns - station->node->beat_ns;
     bool is_late = false;
     for (uint32_t number = 0; number < station->neighbour_count; number++) {
@@ -300,6 +348,7 @@ void beats_step(struct station *station)
             struct beat_pair *pair = &neighbour->pairs[index];
             neighbour->is_silent |= suspicion_look(&pair->suspicion, station->now_ns);
             is_late |= station->now_ns > pair->heard_ns + borne_ns;
+            answer_send(station, neighbour->member.node, pair, index);
             beat_send(station, neighbour, pair, index);
         }
     }
@@ -344,28 +393,6 @@ static struct beat_pair *pair_named(struct station *station, const struct wire_m
     bool is_there = neighbour && neighbour->run == message->sender.run &&
                     message->correlation < neighbour->stations;
     return is_there ? &neighbour->pairs[message->correlation] : NULL;
-}
-
-/* Answer @beat of @message with what is excepted. */
-static void beat_answer(struct station *station,
-                        const struct beats_in *in,
-                        const struct beat *beat,
-                        const struct wire_message *message)
-{
-    struct wire_exception *exceptions = (struct wire_exception *)(void *)station->rows;
-    struct beat_answer answer;
-    ASSERT(message->kind == WIRE_BEAT);
-
-    beats_in_answer(in, beat, (struct beat_exception *)(void *)exceptions, ROWS_MAX, &answer);
-    struct wire_message reply = {.kind = WIRE_BEAT_ANSWER,
-                                 .shard = (uint32_t)message->correlation,
-                                 .correlation = station->index,
-                                 .as.beat_answer = {.list_version = answer.list_version,
-                                                    .turn = answer.turn,
-                                                    .sent_ns = answer.sent_ns,
-                                                    .exceptions = exceptions,
-                                                    .exception_count = answer.exception_count}};
-    station_send(station, message->sender.node, STATION_PRIORITY_LIVE, &reply);
 }
 
 /* Step the members whose leader says in @beat that it leads them no more: they may be resting. */
@@ -421,7 +448,13 @@ void beat_take(struct station *station, const struct wire_message *message)
         const struct beat_led led = beats_in_exception(&pair->in, row - 1);
         led_tell(station, &pair->in, &from, &led);
     }
-    beat_answer(station, &pair->in, &beat, message);
+    pair->owed_turn = beat.turn;
+    pair->owed_ns = beat.sent_ns;
+    if (!answer_may_wait(station, pair, &beat)) {
+        answer_send(station, from.node, pair, (uint32_t)message->correlation);
+    } else if (station->beat_ns < station->now_ns + station->node->beat_ns / 2) {
+        station->beat_ns = station->now_ns; /* It is awake anyway. */
+    }
 }
 
 void beat_answer_take(struct station *station, const struct wire_message *message)
@@ -441,7 +474,9 @@ void beat_answer_take(struct station *station, const struct wire_message *messag
     }
     struct neighbour *neighbour = station_neighbour(station, message->sender.node);
     neighbour->heard_ns = station->now_ns;
-    neighbour->round_trip_ns = station->now_ns - answer.sent_ns;
+    if (answer.turn % TIMED_TURNS == 0) {
+        neighbour->round_trip_ns = station->now_ns - answer.sent_ns;
+    }
     for (uint32_t row = 0; row < answer.exception_count; row++) {
         struct resident *resident = resident_find(station, &answer.exceptions[row].log);
         if (resident) { /* It may have to step down: it asks who confirms it. */

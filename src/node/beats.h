@@ -20,6 +20,11 @@
  * does. So while every station beats in time they look seldom, and are woken when one does not, or
  * when a leader leaves: before their own time-out is over.
  *
+ * What is left then is being woken: by the own beat, by that of each neighbour, and by each answer.
+ * So where nothing happens, a beat without news is answered together with the next one that goes
+ * the other way. An answer confirms as of when its beat was sent, so a late one is safe: it only
+ * leaves less of the lease.
+ *
  * Threads: the station's owner.   Memory: a row for each log in each direction.
  */
 #ifndef NODE_BEATS_H
@@ -34,7 +39,9 @@ struct beat_pair {
     struct beats_out out;
     struct beats_in in;
     struct suspicion suspicion;
-    uint64_t heard_ns; /* The last beat of that station. */
+    uint64_t heard_ns;  /* The last beat of that station. */
+    uint64_t owed_turn; /* Its beat that is answered with our next, 0: none, */
+    uint64_t owed_ns;   /* and when that was sent. */
 };
 
 /** Begin anew with @neighbour, which has greeted from another start or for the first time. False:

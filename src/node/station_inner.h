@@ -190,9 +190,10 @@ struct station {
     uint32_t request_count; /* Of all queues, under REQUESTS_MAX. */
     struct request *free_requests;
 
-    uint64_t beat_ns; /* When the next beat is due. */
-    uint64_t late_ns; /* When a neighbour was last found late with its beats, or came anew. */
-    uint64_t lead_ns; /* When to look who should lead. */
+    uint64_t beat_ns;       /* When the next beat is due, */
+    uint64_t beat_progress; /* and how far the shard had come at the last. */
+    uint64_t late_ns;       /* When a neighbour was last found late with its beats, or came anew. */
+    uint64_t lead_ns;       /* When to look who should lead. */
     struct balance *balance;
     struct groups *groups;         /* Of all its partitions of `__offsets`, */
     uint64_t groups_ns;            /* and when one of them wants a look. */

@@ -108,6 +108,32 @@ TEST(town, rests_where_nothing_happens)
     town_destroy(town);
 }
 
+/* What an idle node costs is being woken, so most answers go with its next beat. That wait is not
+ * the link's, and must not be shown as if it were. */
+TEST(town, answers_with_its_next_beat_where_nothing_happens)
+{
+    struct town *town = town_create(&(struct town_options){.nodes = 3, .seed = 1, .link_ns = MS});
+    for (int32_t number = 0; number < 3; number++) {
+        town_start(town, number);
+        town_run(town, 33 * MS); /* So that they do not beat together. */
+    }
+    town_run(town, 30 * S);
+    const struct station *station = town_station(town, 0, 0);
+    const struct beat_pair *pair = &station->neighbours[0].pairs[0];
+    uint32_t waited = 0;
+    uint64_t turn = 0;
+
+    for (uint64_t ns = 0; ns < 100 * station->node->beat_ns; ns += MS) {
+        town_run(town, MS);
+        waited += pair->owed_turn > turn;
+        turn = pair->owed_turn > turn ? pair->owed_turn : turn;
+        CHECK(station->neighbours[0].round_trip_ns <= 4 * MS);
+    }
+
+    CHECK(waited > 80 && waited < 100);
+    town_destroy(town);
+}
+
 /* Who asks for what is not there yet must not wait for an answer that never comes. */
 TEST(town, answers_what_it_cannot_do)
 {
