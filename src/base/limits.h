@@ -376,6 +376,11 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define RETENTION_LOOK_NS     UINT64_C(1000000000)
 #define RETENTION_LOOK_MAX_NS UINT64_C(60000000000)
 
+/* A look takes a microsecond a log, which would be most of what thousands of idle ones cost: with
+ * each so many logs of a shard it comes one interval later, up to so many intervals. */
+#define RETENTION_LOGS_A_LOOK    256U
+#define RETENTION_LOOKS_LEFT_MAX 3U
+
 /* How soon a write that met a full disk is tried again. */
 #define DISK_FULL_RETRY_NS UINT64_C(100000000)
 
@@ -696,7 +701,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* How often a shard shows its numbers: often enough for a page that moves, a thousandth of its
  * time. With each so many partitions, whose rows are copied, it takes one such interval longer. */
 #define BOARD_INTERVAL_MS            UINT64_C(200)
-#define BOARD_PARTITIONS_AN_INTERVAL 256U
+#define BOARD_PARTITIONS_AN_INTERVAL 128U
 
 /* One sentence on what a node waits for. */
 #define BOARD_WAITING_BYTES_MAX 128

@@ -21,8 +21,9 @@
 #include "record/batch.h"
 
 enum {
-    TIMER_TICKS = 32,   /* A timeout. */
-    REST_TIMEOUTS = 32, /* So much later a member looks around that rests and is watched. */
+    TIMER_TICKS = 32,       /* A timeout. */
+    REST_TIMEOUTS = 64,     /* So much later a member looks around that rests and is watched, */
+    REST_TICK_TIMEOUTS = 2, /* at a multiple of so many. */
 };
 
 /* -- Opening and closing -- */
@@ -74,7 +75,10 @@ static uint64_t deadline_of(const struct member *member)
     uint64_t core_ns = replica_deadline_ns(&member->replica);
     bool may_rest = core_ns != UINT64_MAX && member->options.is_watched && is_resting(member) &&
                     member->options.is_watched(member->options.ctx);
-    core_ns += may_rest ? REST_TIMEOUTS * member->replica.timeout_ns : 0;
+    if (may_rest) { /* And then together with many others. */
+        uint64_t tick_ns = REST_TICK_TIMEOUTS * member->replica.timeout_ns;
+        core_ns = (core_ns + REST_TIMEOUTS * member->replica.timeout_ns) / tick_ns * tick_ns;
+    }
     uint64_t fold_ns = member_fold_due_ns(member);
     uint64_t start_ns = member_start_due_ns(member);
     fold_ns = fold_ns < start_ns ? fold_ns : start_ns;

@@ -210,7 +210,9 @@ void shard_retention_step(struct shard *shard)
     uint64_t now_ns = io_now_mono_ns(shard->io);
     bool is_due = now_ns >= shard->retention_due_ns;
     if (is_due) {
-        shard->retention_due_ns = now_ns + RETENTION_LOOK_NS;
+        uint64_t left = shard->partition_count / RETENTION_LOGS_A_LOOK;
+        left = left < RETENTION_LOOKS_LEFT_MAX ? left : RETENTION_LOOKS_LEFT_MAX;
+        shard->retention_due_ns = now_ns + (1 + left) * RETENTION_LOOK_NS;
     }
     shard_compaction_step(shard, is_due);
     if (!is_due && !shard->has_removals) {
