@@ -172,6 +172,8 @@ def copy(torture):
     """a node is killed, and somebody copies its folder"""
     victim = torture.cluster.nodes[some(torture)[0]]
     victim.kill()
+    if not victim.data.exists():  # Its disk was lost a moment ago.
+        return []
     torture.disks.keep_copy(victim.number)
     return [victim.number]
 
