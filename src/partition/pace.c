@@ -84,15 +84,15 @@ void pace_debt_pay(struct pace_debt *debt, int64_t records, int64_t offset_end)
     ASSERT(records > 0);
     ASSERT(records <= offset_end);
 
-    int64_t paid = records / GAIN;
-    int64_t least = offset_end - DEBT_PIECES * paid;
-    int64_t from = debt->offset_end < offset_end ? debt->offset_end : offset_end;
-    debt->offset_end = (from > least ? from : least) + paid; /* PAC-2 */
+    int64_t owed = GAIN * offset_end;
+    int64_t least = owed - DEBT_PIECES * records;
+    int64_t paid = debt->paid < owed ? debt->paid : owed;
+    debt->paid = (paid > least ? paid : least) + records; /* PAC-2 */
 }
 
 bool pace_debt_is_due(const struct pace_debt *debt, int64_t offset_end)
 {
     ASSERT(offset_end >= 0);
 
-    return offset_end > debt->offset_end;
+    return GAIN * offset_end > debt->paid;
 }

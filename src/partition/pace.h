@@ -41,9 +41,9 @@ struct pace {
     uint64_t booked_ns; /* When the last piece that was booked may go. */
 };
 
-/* Of a follower: the end that its leader's log may reach before the next piece goes in any case. */
+/* Of a follower: what it was fed, against twice the end of its leader's log. */
 struct pace_debt {
-    int64_t offset_end;
+    int64_t paid;
 };
 
 /** Note that a commit has taken @spent_ns, until @now_ns. */

@@ -84,15 +84,19 @@ TEST(pace, lets_nobody_wait_long_or_in_vain)
 /* If only what is owed is sent, however fast the log grows, the follower comes level (PAC-2). */
 TEST(pace_debt, lets_a_follower_gain)
 {
-    static const int64_t rates[] = {1, 70, 1000, 5000};
-    for (size_t index = 0; index < sizeof rates / sizeof rates[0]; index++) {
+    static const struct {
+        int64_t appended; /* Records at a time, */
+        int64_t piece;    /* and in a piece. */
+    } rows[] = {{1, 1000}, {70, 1000}, {5000, 1000}, {1, 1}, {5, 1}};
+
+    for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
         struct pace_debt debt = {0};
         int64_t end = 1000000;
         int64_t sent = 0;
 
-        for (; sent + 10000 < end && end < 3000000; end += rates[index]) {
-            for (; sent < end && pace_debt_is_due(&debt, end); sent += 1000) {
-                pace_debt_pay(&debt, 1000, end);
+        for (; sent + 10000 < end && end < 3000000; end += rows[index].appended) {
+            for (; sent < end && pace_debt_is_due(&debt, end); sent += rows[index].piece) {
+                pace_debt_pay(&debt, rows[index].piece, end);
             }
         }
 
