@@ -218,6 +218,9 @@ ROWS += [
     setting("carrier = socket", "auto", 3, "1 producer", {"network.carrier": "socket"}),
     setting("carrier = nng", "auto", 1, "64 producers", {"network.carrier": "nng"}),
     setting("shards = 2", "1", 1, "64 producers", {"storage.shards": 2}),
+    setting("heartbeat_ms = 5", "50", 3, "64 producers", {"replication.heartbeat_ms": 5}),
+    setting("network_bytes = 96 MiB", "256 MiB", 1, THOUSANDS, {"limits.network_bytes": 96 << 20}),
+    setting("level = debug", "info", 1, "64 producers", {"log.level": "debug"}),
 ]
 
 HASH = {"peer_hash": "a bare hash table"}
