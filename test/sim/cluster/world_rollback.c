@@ -389,6 +389,16 @@ void rollback_refused(struct world *world, struct world_node *node, const struct
     }
 }
 
+/* Return whether what is wanted for the disk of @node is within the bound now. */
+static bool may_begin(struct world *world, struct world_node *node)
+{
+    bool may_be = is_calm(world) && members_may_lose(world);
+    for (uint32_t index = 0; may_be && index < world->options->logs; index++) {
+        may_be = is_known(world, node, index);
+    }
+    return may_be && (!world->rollback.at_farewell || is_leaving(world));
+}
+
 void rollback_look(struct world *world)
 {
     struct world_rollback *rollback = &world->rollback;
@@ -402,13 +412,7 @@ void rollback_look(struct world *world)
     } else if (rollback->state == ROLLBACK_ERRING) {
         erring_look(world, node);
     } else if (rollback->state == ROLLBACK_WANTED) {
-        bool may_be = is_calm(world) && members_may_lose(world);
-        for (uint32_t index = 0; may_be && index < world->options->logs; index++) {
-            may_be = is_known(world, node, index);
-        }
-        if (may_be && rollback->at_farewell) {
-            may_be = is_leaving(world);
-        }
+        bool may_be = may_begin(world, node);
         if (may_be && rollback->depth >= ROLLBACK_WRITE_LOST) {
             erring_begin(world, node);
         } else if (may_be) {

@@ -81,25 +81,27 @@ TEST(pace, lets_nobody_wait_long_or_in_vain)
     CHECK_INT(pace_book(&paper.pace, PACE_PIECE_BYTES, later_ns), later_ns);
 }
 
-/* If only what is owed is sent, however fast the log grows, the follower comes level (PAC-2). */
+/* Return whether a follower that lacks a million records, and is sent only what is owed in pieces
+ * of
+ * @piece, is level when as many again were appended, @appended at a time. */
+static bool comes_level(int64_t appended, int64_t piece)
+{
+    struct pace_debt debt = {0};
+    int64_t end = 1000000;
+    for (int64_t sent = 0; sent + 10000 < end && end < 3000000; end += appended) {
+        for (; sent < end && pace_debt_is_due(&debt, end); sent += piece) {
+            pace_debt_pay(&debt, piece, end);
+        }
+    }
+    return end > 1900000 && end < 2100000;
+}
+
+/* However fast the log grows, giving way must come to an end (PAC-2). */
 TEST(pace_debt, lets_a_follower_gain)
 {
-    static const struct {
-        int64_t appended; /* Records at a time, */
-        int64_t piece;    /* and in a piece. */
-    } rows[] = {{1, 1000}, {70, 1000}, {5000, 1000}, {1, 1}, {5, 1}};
-
-    for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
-        struct pace_debt debt = {0};
-        int64_t end = 1000000;
-        int64_t sent = 0;
-
-        for (; sent + 10000 < end && end < 3000000; end += rows[index].appended) {
-            for (; sent < end && pace_debt_is_due(&debt, end); sent += rows[index].piece) {
-                pace_debt_pay(&debt, rows[index].piece, end);
-            }
-        }
-
-        CHECK(end > 1900000 && end < 2100000);
-    }
+    CHECK(comes_level(1, 1000));
+    CHECK(comes_level(70, 1000));
+    CHECK(comes_level(5000, 1000));
+    CHECK(comes_level(1, 1));
+    CHECK(comes_level(5, 1));
 }
