@@ -75,7 +75,9 @@ int64_t retention_age_ms(const struct partition *partition)
     ASSERT(partition->segments);
     ASSERT(partition->offset_written <= partition->offset_end);
 
-    return retention_limit(partition->options.retention_ms);
+    /* A record passes for as old as the stamp before it, and may be younger by so much. */
+    int64_t age_ms = retention_limit(partition->options.retention_ms);
+    return age_ms > 0 && age_ms < INT64_MAX - CLOCK_STAMP_MS ? age_ms + CLOCK_STAMP_MS : age_ms;
 }
 
 /* Append a stamp if by what it says something expires or rolls, and what is there does not say so

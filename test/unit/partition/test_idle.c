@@ -97,6 +97,34 @@ TEST(idle, lets_records_expire)
     sim_disk_destroy(disk);
 }
 
+/* Stamps are a second apart, and a record is younger than the one before it: that must not come off
+ * the time for which it was promised to stay. */
+TEST(idle, lets_no_record_expire_early)
+{
+    enum { ROUNDS = 300, KEEP_MS = 3000 };
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_life life;
+    int64_t ends[ROUNDS];
+    int64_t times_ms[ROUNDS];
+    int gone = 0;
+    life_begin(&life, disk, 1U << ORDERS);
+    struct partition *log = limit(&life, ORDERS, KEEP_MS, 0);
+
+    for (int round = 0; round < ROUNDS; round++) {
+        times_ms[round] = io_now_wall_ms(life.io);
+        fill(&life, ORDERS, 1, 0);
+        ends[round] = log->offset_end;
+        for (; gone < round && ends[gone] <= log->offset_start; gone++) {
+            CHECK(io_now_wall_ms(life.io) - times_ms[gone] >= KEEP_MS);
+        }
+        sim_advance(life.sim, SECOND_NS / 8);
+    }
+
+    CHECK(gone > ROUNDS / 2);
+    shard_case_end(&life);
+    sim_disk_destroy(disk);
+}
+
 /* Where nothing can expire yet no stamp is written, however busy the shard is with other logs: a
  * stamp a second would make a quiet log grow by itself. */
 TEST(idle, writes_no_stamp_that_lets_nothing_expire)
