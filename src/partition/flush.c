@@ -422,7 +422,9 @@ static void flush_finish(struct shard *shard, struct work *work)
     }
 }
 
-void shard_flush_step(struct shard *shard)
+/* Apply the works that have finished; syncs last, and none beside an append of its log. The kernel
+ * tells only once that it could not write something back, and may have told the append. */
+static void flush_finish_all(struct shard *shard)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
@@ -432,10 +434,24 @@ void shard_flush_step(struct shard *shard)
             deleted_clear_apply(shard, work);
         } else if (work->state == WORK_STATE_FINISHED && work->kind == WORK_NOTES) {
             notes_apply(shard, work);
-        } else if (work->state == WORK_STATE_FINISHED) {
+        } else if (work->state == WORK_STATE_FINISHED && work->kind != WORK_SYNC) {
             flush_finish(shard, work);
         }
     }
+    for (size_t index = 0; index < SHARD_WORKS_MAX; index++) {
+        struct work *work = &shard->works[index];
+        if (work->state == WORK_STATE_FINISHED && work->kind == WORK_SYNC &&
+            !work->partition->works[WORK_APPEND]) {
+            flush_finish(shard, work);
+        }
+    }
+}
+
+void shard_flush_step(struct shard *shard)
+{
+    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
+
+    flush_finish_all(shard);
     if (shard->failure.code != PYR_OK || !shard->dirty_first) {
         shard->is_flush_urged = false;
         return;

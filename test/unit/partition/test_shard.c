@@ -194,6 +194,33 @@ TEST(partition_flush, gives_way_while_a_burst_goes_on)
     CHECK(until_full_ns < FLUSH_QUIET_NS);
 }
 
+/* An append that writes back can be given the error that was the sync's: until it is over, a sync
+ * that went well proves nothing, and no checkpoint may count on it. */
+TEST(partition_flush, believes_no_sync_beside_an_append)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_life life = life_begin(disk);
+    struct partition *log = life.logs[0];
+    struct work *sync = &life.shard->works[0];
+    struct work *append = &life.shard->works[1];
+    turn_many(&life, 40);
+    CHECK_INT(shard_case_append(&life, 0, 9), PYR_OK);
+    CHECK_INT(flush_now(life.shard, log, NULL), PYR_OK);
+    CHECK_INT(shard_case_append(&life, 0, 9), PYR_OK);
+    CHECK(flush_plan_sync(log, sync));
+    CHECK(flush_plan_append(log, append));
+
+    work_run_now(sync);
+    shard_flush_step(life.shard);
+    CHECK_INT(log->offset_synced, 0);
+    work_run_now(append);
+    shard_flush_step(life.shard);
+
+    CHECK_INT(log->offset_synced, 9);
+    shard_case_end(&life);
+    sim_disk_destroy(disk);
+}
+
 /* One write takes no more than it may, however large the chunks are: on a full disk what is worth a
  * write, so that a little room is enough to go on. It ends with a batch. */
 TEST(partition_flush, writes_no_more_at_once_than_it_may)
