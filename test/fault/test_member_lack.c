@@ -27,6 +27,9 @@ static void append(int lead, uint64_t first, uint64_t count)
 static void checkpoint(int number)
 {
     struct shard *shard = members.nodes[number].life.shard;
+    while (shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) { /* That one says less. */
+        members_turn();
+    }
     uint64_t before = shard->checkpoints;
     shard_checkpoint_request(shard);
     for (int round = 0; round < MEMBERS_ROUNDS_MAX && shard->checkpoints == before; round++) {
@@ -105,10 +108,10 @@ TEST(member_lack, elects_nobody_who_has_less_than_it_had)
     int one = (lead + 1) % MEMBERS;
     int behind = (lead + 2) % MEMBERS;
     members.nodes[behind].is_cut = true;
-    append(lead, RECORDS, 10);
+    append(lead, RECORDS, 11); /* The newest segment has two: a checkpoint has a copy of one. */
     struct member_proposal proposal;
-    assert_int_equal(members_append(lead, RECORDS + 10, &proposal), PYR_OK);
-    while (member_fate(members.nodes[lead].member, &proposal) != MEMBER_FATE_COMMITTED) {
+    assert_int_equal(members_append(lead, RECORDS + 11, &proposal), PYR_OK);
+    while (members.nodes[one].log->offset_committed < proposal.offset_end) {
         members_turn();
     }
     checkpoint(one);
@@ -121,6 +124,7 @@ TEST(member_lack, elects_nobody_who_has_less_than_it_had)
     for (int life = 0; life < 2; life++) { /* The second one knows it from the checkpoint. */
         members_start(one);
         members_start(behind);
+        CHECK_INT(members.nodes[one].log->offset_end, base);
         for (int turn = 0; turn < LONG_TURNS; turn++) {
             members_turn();
             CHECK_INT(members_lead(), -1);

@@ -390,6 +390,9 @@ TEST(member_start, keeps_the_end_of_a_log_whose_begin_cannot_be_read)
     int lead = begin(RECORDS);
     int one = (lead + 1) % MEMBERS;
     int behind = (lead + 2) % MEMBERS;
+    while (node_of(one)->life.shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
+        members_turn();
+    }
     node_of(one)->life.shard->checkpoint_retry_ns = UINT64_MAX; /* None is made. */
     delete_before(lead, node_of(lead)->log->offset_committed / 2);
     node_of(behind)->is_cut = true;
