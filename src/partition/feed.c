@@ -73,6 +73,7 @@ void feed_time(struct member *member)
 /* Return whether a commit has waited for a timeout, and not for the own disk. */
 static bool is_stalled(const struct member *member, uint64_t now_ns)
 {
+    ASSERT(member->replica.role == REPLICA_LEADER);
     ASSERT(member->timed_ns <= now_ns);
 
     return member->timed_end > 0 && member->replica.durable >= member->timed_end &&
@@ -106,6 +107,7 @@ static void feed_pace(struct member *member,
 static bool feed_rests(const struct member *member, const struct member_feed *feed)
 {
     ASSERT(feed->next.kind == REPLICA_APPEND);
+    ASSERT(!feed->read);
 
     return feed->rests_ns > 0 && feed->rests_ns > now_ns_of(member) &&
            !pace_debt_is_due(&feed->debt, member->partition->offset_end);
