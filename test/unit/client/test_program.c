@@ -13,6 +13,7 @@
 #include "pyralog.h"
 
 #include "lib/case.h"
+#include "record/batch.h"
 #include "unit/client/fake.h"
 
 enum {
@@ -177,15 +178,23 @@ TEST(producer, packs_with_lz4)
     struct pyr_producer_options options;
     pyr_producer_options_init(&options);
     options.compression = PYR_COMPRESSION_LZ4;
+    options.linger_ms = WAIT_MS; /* One batch, however slowly it is filled. */
     struct pyr_producer *producer = producer_open(&desk, &options);
+    struct batch_header header;
 
     for (int number = 0; number < RECORDS_EACH; number++) {
-        CHECK_INT(start(producer, 0, number, NULL, NULL), PYR_OK);
+        char text[RECORD_BYTES_MAX];
+        int bytes = snprintf(text, sizeof text, "0 %-28d", number); /* Blanks are worth packing. */
+        const struct pyr_record record = {.value = text, .value_bytes = (size_t)bytes};
+        CHECK_INT(pyr_producer_start(producer, 0, &record, NULL, NULL, NULL), PYR_OK);
     }
     CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
 
     check_log(&desk, 1, RECORDS_EACH);
-    CHECK(desk.town->log_bytes < (size_t)RECORDS_EACH * 10); /* Plain they take more. */
+    const struct bytes log = {desk.town->log, desk.town->log_bytes};
+    CHECK_INT(batch_header_read(log, &header, NULL), PYR_OK);
+    CHECK_INT(header.record_count, RECORDS_EACH);
+    CHECK_INT(batch_codec(&header), BATCH_CODEC_LZ4);
     pyr_producer_close(producer);
     desk_close(&desk);
 }
