@@ -24,18 +24,20 @@ enum {
     WAIT_NS = 20000000,
 };
 
-/* Wait until the first segment was compacted. */
-static void wait_compacted(void)
+static off_t first_segment_bytes(void)
 {
-    struct stat before;
-    struct stat now;
-    CHECK_INT(stat(SEGMENT_FIRST, &before), 0);
-    now = before;
-    for (int waits = 0; waits < WAITS_MAX && now.st_size == before.st_size; waits++) {
+    struct stat status;
+    CHECK_INT(stat(SEGMENT_FIRST, &status), 0);
+    return status.st_size;
+}
+
+/* Wait until the first segment has less than the @bytes that it had before it was compacted. */
+static void wait_compacted(off_t bytes)
+{
+    for (int waits = 0; waits < WAITS_MAX && first_segment_bytes() == bytes; waits++) {
         (void)nanosleep(&(struct timespec){.tv_nsec = WAIT_NS}, NULL);
-        CHECK_INT(stat(SEGMENT_FIRST, &now), 0);
     }
-    CHECK(now.st_size < before.st_size);
+    CHECK(first_segment_bytes() < bytes);
 }
 
 /* Append RECORDS records of few keys, each of which begins with @word, to the log in @folder, whose
@@ -45,6 +47,7 @@ static void log_fill(const char *folder, const char *word, bool is_compacted)
     struct pyr_store_options store;
     struct pyr_log_options options;
     struct pyr_log *log = NULL;
+    off_t first_bytes = is_compacted ? first_segment_bytes() : 0; /* It may shrink once open. */
     pyr_store_options_init(&store);
     store.wal_file_bytes = 1 << 20;
     pyr_log_options_init(&options);
@@ -65,7 +68,7 @@ static void log_fill(const char *folder, const char *word, bool is_compacted)
         CHECK_INT(pyr_log_append(log, &record, NULL, NULL), PYR_OK);
     }
     if (is_compacted) {
-        wait_compacted();
+        wait_compacted(first_bytes);
     }
     pyr_log_close(log);
 }
