@@ -384,7 +384,8 @@ static void tell_stopped(const struct view_partition *partition, struct findings
         (void)snprintf(finding->why, sizeof finding->why, "%s", replica->error);
         (void)snprintf(finding->next, sizeof finding->next,
                        "Start node %" PRId32 " again. If that does not help, start it with an "
-                       "empty data folder: it gets all it had from the others.",
+                       "empty data folder: it gets what the others have. Keep the old one, which "
+                       "may have more.",
                        replica->node.value);
     }
 }
