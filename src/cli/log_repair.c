@@ -10,8 +10,13 @@
  *     good flush <- good flush <- DAMAGED    good flush    good flush
  *                               ^ the cut    \______ listed, then lost ______/
  *
+ * A node of a cluster must not go on so. Others counted on what it loses, and with its vote one who
+ * lacks that, too, is elected: then records are gone although a disk has them. So its store is set
+ * aside as it is, and the node comes back as one with a new disk, which the others fill.
+ *
  * Invariants:
  *   FIX-1  Nothing is written without --yes.
+ *   FIX-2  No journal that other nodes counted on is cut without --accept-loss.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -22,11 +27,21 @@
 #include "cli/json.h"
 #include "cli/offline.h"
 #include "cli/show.h"
+#include "node/identity.h"
 
 struct repair_options {
     bool is_dry_run;
     bool is_agreed;
+    bool accepts_loss;
     bool is_json;
+};
+
+/* What was found, and done. */
+struct outcome {
+    uint32_t damaged; /* Journals. */
+    bool goes_aside;  /* The store does, instead of being cut, */
+    bool is_done;
+    char aside[PATH_BYTES_MAX]; /* to here. */
 };
 
 /* What one log loses. */
@@ -115,11 +130,6 @@ static void loss_print(const struct loss *loss)
                      show_count(loss->truncates).text,
                      loss->log->is_replicated ? ", until its leader cuts it again" : "");
     }
-    if (loss->log->is_replicated) {
-        (void)printf("    it is a replica, and may have been counted on for what it loses: go on "
-                     "with it only\n    if as many others as a commit takes still have their "
-                     "logs\n");
-    }
 }
 
 static void losses_print(const struct offline *offline,
@@ -180,14 +190,29 @@ static void losses_json(const struct offline *offline, uint32_t index, const str
 
 /* -- The command -- */
 
-/* Look at journal @index, tell, and cut it if that is agreed. */
-static enum pyr_err journal_repair(const struct repair_options *options,
-                                   struct offline *offline,
-                                   uint32_t index,
-                                   bool is_next,
-                                   struct pyr_error *reterr)
+/* Return whether other nodes may have counted on the store. It was formed with others, or has heard
+ * of some since; what cannot be read is taken for the worse. */
+static bool is_counted_on(const struct offline *offline)
 {
-    struct offline_journal *journal = &offline->journals[index];
+    struct identity identity = {0};
+    ASSERT(offline->folder.lock);
+
+    bool has_peers =
+        identity_load(&offline->folder, &identity, NULL) != PYR_OK || identity.seat_count > 1;
+    for (size_t log = 0; log < offline->log_count; log++) {
+        has_peers |= offline->logs[log].has_peers;
+    }
+    return has_peers;
+}
+
+/* Look at journal @index, and tell what a cut loses. */
+static enum pyr_err journal_tell(const struct repair_options *options,
+                                 const struct offline *offline,
+                                 uint32_t index,
+                                 bool is_next,
+                                 struct pyr_error *reterr)
+{
+    const struct offline_journal *journal = &offline->journals[index];
     struct loss *losses = calloc(offline->log_count + 1, sizeof *losses);
     uint64_t flushes = 0;
     if (!losses) {
@@ -204,11 +229,54 @@ static enum pyr_err journal_repair(const struct repair_options *options,
         losses_print(offline, index, losses, flushes);
     }
     free(losses);
-    if (err == PYR_OK && options->is_agreed) {
-        ASSERT(!options->is_dry_run); /* FIX-1 */
-        err = wal_inspect_repair(journal->inspect, reterr);
+    return err;
+}
+
+/* Cut the damaged journals, or set the store aside. */
+static enum pyr_err repair_do(const struct repair_options *options,
+                              struct offline *offline,
+                              struct outcome *outcome,
+                              struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    ASSERT(options->is_agreed); /* FIX-1 */
+    ASSERT(!options->is_dry_run);
+
+    if (outcome->goes_aside) { /* FIX-2 */
+        return folder_set_aside(&offline->folder, outcome->aside, reterr);
+    }
+    for (uint32_t index = 0; index < offline->journal_count && err == PYR_OK; index++) {
+        if (offline->journals[index].end.is_corrupt) {
+            err = wal_inspect_repair(offline->journals[index].inspect, reterr);
+        }
     }
     return err;
+}
+
+static void outcome_print(const struct outcome *outcome)
+{
+    ASSERT(outcome->damaged > 0 || !outcome->is_done);
+
+    if (outcome->damaged == 0) {
+        (void)printf("Nothing to repair: a start would accept the journals.\n");
+    } else if (outcome->goes_aside && outcome->is_done) {
+        (void)printf("Other nodes counted on this one, so nothing was cut: its store is in\n  %s\n"
+                     "Start the node: it is filled by the others. Remove that folder once "
+                     "'pyralog\ncluster check' passes.\n",
+                     outcome->aside);
+    } else if (outcome->goes_aside) {
+        (void)printf(
+            "Nothing was changed. Other nodes counted on this one: with a cut journal its vote\n"
+            "could lose records that one of them still has. Set its store aside, and let them\n"
+            "fill it anew:\n  pyralog log repair --yes DIR\n"
+            "Only if it has what no other node has, as of a topic with one copy, cut it:\n"
+            "  pyralog log repair --yes --accept-loss DIR\n");
+    } else if (outcome->is_done) {
+        (void)printf("Repaired: a start will accept the journals.\n");
+    } else {
+        (void)printf("Nothing was changed. Copy the folder away, then repair with: pyralog log "
+                     "repair --yes DIR\n");
+    }
 }
 
 static enum pyr_err repair_all(const struct repair_options *options,
@@ -216,7 +284,7 @@ static enum pyr_err repair_all(const struct repair_options *options,
                                uint32_t *ret_damaged,
                                struct pyr_error *reterr)
 {
-    uint32_t damaged = 0;
+    struct outcome outcome = {.goes_aside = !options->accepts_loss && is_counted_on(offline)};
     enum pyr_err err = PYR_OK;
     ASSERT(offline->io != NULL);
     if (options->is_json) {
@@ -224,20 +292,24 @@ static enum pyr_err repair_all(const struct repair_options *options,
     }
     for (uint32_t index = 0; index < offline->journal_count && err == PYR_OK; index++) {
         if (offline->journals[index].end.is_corrupt) {
-            err = journal_repair(options, offline, index, damaged > 0, reterr);
-            damaged++;
+            err = journal_tell(options, offline, index, outcome.damaged > 0, reterr);
+            outcome.damaged++;
         }
     }
-    bool is_done = err == PYR_OK && damaged > 0 && options->is_agreed;
-    if (options->is_json) {
-        (void)printf("],\"is_repaired\":%s}\n", is_done ? "true" : "false");
-    } else if (err == PYR_OK) {
-        (void)printf("%s\n", damaged == 0 ? "Nothing to repair: a start would accept the journals."
-                             : is_done    ? "Repaired: a start will accept the journals."
-                                       : "Nothing was changed. Copy the folder away, then repair "
-                                         "with: pyralog log repair --yes DIR");
+    if (err == PYR_OK && outcome.damaged > 0 && options->is_agreed) {
+        err = repair_do(options, offline, &outcome, reterr);
+        outcome.is_done = err == PYR_OK;
     }
-    *ret_damaged = damaged;
+    if (options->is_json) {
+        (void)printf("]");
+        if (outcome.is_done && outcome.goes_aside) {
+            json_field(true, "set_aside", outcome.aside);
+        }
+        (void)printf(",\"is_repaired\":%s}\n", outcome.is_done ? "true" : "false");
+    } else if (err == PYR_OK) {
+        outcome_print(&outcome);
+    }
+    *ret_damaged = outcome.damaged;
     return err;
 }
 
@@ -277,19 +349,25 @@ static const struct args_option repair_table[] = {
      .kind = ARGS_FLAG,
      .field = offsetof(struct repair_options, is_agreed),
      .help = "say it, and do it"},
+    {.name = "accept-loss",
+     .kind = ARGS_FLAG,
+     .field = offsetof(struct repair_options, accepts_loss),
+     .help = "cut the journal of a cluster's node, too; others may lose records by its vote"},
     {.name = "json",
      .kind = ARGS_FLAG,
      .field = offsetof(struct repair_options, is_json),
      .help = "print one JSON object"},
 };
 
-static const char *const repair_usage[] = {"pyralog log repair [--dry-run|--yes] [--json] DIR",
-                                           NULL};
+static const char *const repair_usage[] = {
+    "pyralog log repair [--dry-run|--yes] [--accept-loss] [--json] DIR", NULL};
 static const char *const repair_about[] = {
     "For a store that refuses to start because its journal is damaged where it was durable: says",
-    "exactly which records are lost if the journal is cut there, and cuts it with --yes. Exit",
+    "exactly which records are lost if the journal is cut there, and cuts it with --yes. The",
+    "store of a cluster's node is set aside instead, and the others fill it anew. Exit",
     "status 3 means that there is damage, and it was left. Damage in segments is not repaired",
-    "here: pyralog log verify finds it.", NULL};
+    "here: pyralog log verify finds it.",
+    NULL};
 static const char *const repair_examples[] = {"pyralog log repair ./data",
                                               "pyralog log repair --yes ./data", NULL};
 

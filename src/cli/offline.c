@@ -161,14 +161,14 @@ static enum pyr_err folders_take(struct offline *offline, struct pyr_error *rete
     for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
         const struct io_entry *entry = &entries.rows[index];
         bool is_log = entry->kind == IO_KIND_FOLDER && strcmp(entry->name, "wal") != 0 &&
-                      strcmp(entry->name, "quarantine") != 0;
+                      strcmp(entry->name, FOLDER_QUARANTINE_NAME) != 0;
         if (is_log) {
             err = folder_take(offline, entry->name, reterr);
         }
     }
     io_entries_free(offline->io, &entries);
     char path[PATH_BYTES_MAX];
-    folder_path(&offline->folder, "quarantine", path);
+    folder_path(&offline->folder, FOLDER_QUARANTINE_NAME, path);
     if (err == PYR_OK && io_list(offline->io, path, &entries) == 0) {
         offline->quarantined = entries.count;
         io_entries_free(offline->io, &entries);

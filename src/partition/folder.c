@@ -22,16 +22,13 @@
 #include "base/assert.h"
 #include "base/checksum.h"
 
-#define MARKER_NAME      "pyralog.store"
 #define MARKER_NEW_NAME  "pyralog.store.new"
-#define LOCK_NAME        "lock"
 #define FORMAT_VERSION   1
 #define STATE_NEW        "new"
 #define STATE_READY      "ready"
 #define MARKER_BYTES_MAX 1024
 #define LOCK_WAIT_NS     UINT64_C(1000000000)
 #define LOCK_RETRY_NS    UINT64_C(20000000)
-#define QUARANTINE_TRIES 10000
 
 void folder_path(const struct folder *folder, const char *name, char *ret_path)
 {
@@ -108,11 +105,11 @@ static enum pyr_err content_read(struct folder *folder,
     enum folder_content content = CONTENT_EMPTY;
     for (size_t index = 0; index < entries.count; index++) {
         const char *name = entries.rows[index].name;
-        if (strcmp(name, MARKER_NAME) == 0) {
+        if (strcmp(name, FOLDER_MARKER_NAME) == 0) {
             content = CONTENT_STORE;
             break;
         }
-        if (strcmp(name, LOCK_NAME) != 0 && strcmp(name, MARKER_NEW_NAME) != 0) {
+        if (strcmp(name, FOLDER_LOCK_NAME) != 0 && strcmp(name, MARKER_NEW_NAME) != 0) {
             content = CONTENT_FOREIGN;
         }
     }
@@ -183,7 +180,7 @@ static enum pyr_err lock_take(struct folder *folder, struct io_loop *loop, struc
     ASSERT(loop);
 
     char path[PATH_BYTES_MAX];
-    folder_path(folder, LOCK_NAME, path);
+    folder_path(folder, FOLDER_LOCK_NAME, path);
     uint64_t deadline_ns = io_now_mono_ns(folder->io) + LOCK_WAIT_NS;
     int64_t holder = 0;
     int error = io_lock(folder->io, path, &holder, &folder->lock);
@@ -229,7 +226,7 @@ static enum pyr_err marker_write(struct folder *folder, struct pyr_error *reterr
     char path[PATH_BYTES_MAX];
     char path_new[PATH_BYTES_MAX];
     char text[MARKER_BYTES_MAX];
-    folder_path(folder, MARKER_NAME, path);
+    folder_path(folder, FOLDER_MARKER_NAME, path);
     folder_path(folder, MARKER_NEW_NAME, path_new);
     size_t bytes = (size_t)marker_print(folder, text);
 
@@ -367,7 +364,7 @@ static enum pyr_err marker_parse(struct folder *folder,
     if (!is_good || shards == 0) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "marker '%s/%s' is damaged; restore it from a copy of this folder",
-                       folder->path, MARKER_NAME);
+                       folder->path, FOLDER_MARKER_NAME);
     }
     if (shards > FOLDER_SHARDS_MAX) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
@@ -383,7 +380,7 @@ static enum pyr_err marker_read(struct folder *folder, struct pyr_error *reterr)
     ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
 
     char path[PATH_BYTES_MAX];
-    folder_path(folder, MARKER_NAME, path);
+    folder_path(folder, FOLDER_MARKER_NAME, path);
     struct io_file *file = NULL;
     int error = io_open(folder->io, path, IO_OPEN_READ, &file);
     if (error != 0) {
@@ -409,8 +406,9 @@ static enum pyr_err marker_read(struct folder *folder, struct pyr_error *reterr)
     return marker_parse(folder, text, bytes, reterr);
 }
 
-static enum pyr_err folder_create(struct folder *folder, uint32_t shards, struct pyr_error *reterr)
+enum pyr_err folder_begin(struct folder *folder, uint32_t shards, struct pyr_error *reterr)
 {
+    ASSERT(folder->lock);
     ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
 
     uint64_t seeds[2] = {io_random_seed(folder->io), io_random_seed(folder->io)};
@@ -488,7 +486,7 @@ enum pyr_err folder_open(struct io_loop *loop,
     err = content_read(&folder, &content, reterr);
     if (err == PYR_OK) {
         err = content == CONTENT_STORE ? marker_read(&folder, reterr)
-                                       : folder_create(&folder, options->shards, reterr);
+                                       : folder_begin(&folder, options->shards, reterr);
     }
     if (err == PYR_OK && folder.is_new) {
         err = journals_make(&folder, reterr);
@@ -499,7 +497,7 @@ enum pyr_err folder_open(struct io_loop *loop,
     }
     char path[PATH_BYTES_MAX];
     struct io_entries entries;
-    folder_path(&folder, "quarantine", path);
+    folder_path(&folder, FOLDER_QUARANTINE_NAME, path);
     if (io_list(folder.io, path, &entries) == 0) {
         folder.aside = entries.count;
         io_entries_free(folder.io, &entries);
@@ -552,46 +550,5 @@ enum pyr_err folder_set_shards(struct folder *folder,
     }
     folder->shards = shards;
     folder->journals = journals;
-    return PYR_OK;
-}
-
-enum pyr_err folder_quarantine(struct folder *folder, const char *name, struct pyr_error *reterr)
-{
-    ASSERT(folder->lock);
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
-    ASSERT(name);
-
-    char from[PATH_BYTES_MAX];
-    char to[PATH_BYTES_MAX];
-    char kept[PATH_BYTES_MAX];
-    folder_path(folder, name, from);
-    folder_path(folder, "quarantine", to);
-    int error = io_make_folder(folder->io, to);
-    if (error != 0 && error != EEXIST) {
-        return err_set_errno(reterr, error, "make folder '%s'", to);
-    }
-
-    struct io_stat stat;
-    for (int number = 0; number < QUARANTINE_TRIES; number++) {
-        (void)snprintf(kept, sizeof kept, "%s/%s.%d", to, name, number);
-        error = io_stat(folder->io, kept, &stat);
-        if (error == ENOENT) {
-            break;
-        }
-    }
-    if (error != ENOENT) {
-        return err_set(reterr, PYR_ERR_IO, "no free name for '%s' in '%s'", name, to);
-    }
-    error = io_rename(folder->io, from, kept);
-    if (error == 0) {
-        error = io_sync_folder(folder->io, to);
-    }
-    if (error == 0) {
-        error = io_sync_folder(folder->io, folder->path);
-    }
-    if (error != 0) {
-        return err_set_errno(reterr, error, "move '%s' to '%s'", from, kept);
-    }
-    folder->quarantined++;
     return PYR_OK;
 }

@@ -22,6 +22,7 @@
  *   FLD-2  at most one holder of the lock in the system
  *   FLD-3  a file that nothing explains is moved to quarantine, never removed
  *   FLD-4  what the marker says is durable before anything is built on it
+ *   FLD-5  a store that is being set aside does not open: neither as it was, nor as a new one
  *
  * Threads: the one that opens.   Reference: docs/formats/folder.md.
  */
@@ -32,6 +33,9 @@
 #include "io/io.h"
 
 #define FOLDER_STORAGE_ID_BYTES 16
+#define FOLDER_MARKER_NAME      "pyralog.store"
+#define FOLDER_LOCK_NAME        "lock"
+#define FOLDER_QUARANTINE_NAME  "quarantine"
 
 /* An open data folder. */
 struct folder {
@@ -68,6 +72,12 @@ MUST_CHECK enum pyr_err folder_open(struct io_loop *loop,
 /** Give the lock back. A zeroed @folder is accepted. */
 void folder_close(struct folder *folder);
 
+/** Make @folder, which is locked and has no marker, a new store of @shards (0: one), with a storage
+ * identity that is drawn now. Blocks. */
+MUST_CHECK enum pyr_err folder_begin(struct folder *folder,
+                                     uint32_t shards,
+                                     struct pyr_error *reterr);
+
 /** Note durably that the journals of all shards are made; from now on a missing one is damage.
  * Blocks. */
 MUST_CHECK enum pyr_err folder_set_ready(struct folder *folder, struct pyr_error *reterr);
@@ -100,5 +110,16 @@ uint32_t folder_shard_of(const char *name, uint32_t shards);
 MUST_CHECK enum pyr_err folder_quarantine(struct folder *folder,
                                           const char *name,
                                           struct pyr_error *reterr);
+
+/**
+ * Move the store of @folder, whole, to a folder in quarantine/, whose path is written to @ret_path
+ * as by folder_path, and begin a new one with another storage identity (FLD-3, FLD-5).
+ *
+ * For a node that must not be counted on for what it had. None of its files may be written to any
+ * more. Blocks. PYR_ERR_IO: it may be moved in part.
+ */
+MUST_CHECK enum pyr_err folder_set_aside(struct folder *folder,
+                                         char *ret_path,
+                                         struct pyr_error *reterr);
 
 #endif /* PARTITION_FOLDER_H */

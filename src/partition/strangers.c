@@ -23,7 +23,7 @@ static bool name_is_reserved(const char *name)
 {
     ASSERT(name);
 
-    return strcmp(name, "wal") == 0 || strcmp(name, "quarantine") == 0;
+    return strcmp(name, "wal") == 0 || strcmp(name, FOLDER_QUARANTINE_NAME) == 0;
 }
 
 /* Return whether the entry @name of the data folder is this shard's to look after. */

@@ -87,6 +87,34 @@ class Disk(unittest.TestCase):
         self.assertIn(wire.TABLES.errors[fields["error"]], ("PYR_ERR_NOT_LEADER", "PYR_ERR_NOT_FOUND"))
         harness.wait_for("its status says so", lambda: any(row["is_suspect"] for row in self.cluster.nodes[3].status()["partitions"]))
 
+    def test_repaired_journal(self):
+        """disk: a node whose journal was repaired does not help one that lacks records into the lead"""
+        self.assertEqual(self.run_one("topic", "create", "orders").returncode, 0)
+        self.produce(0, width=20)
+        harness.wait_for("all nodes have all copies", self.is_whole, SECONDS_MAX)
+        self.cluster.kill(3)
+        for round_ in (1, 2):  # Only nodes 1 and 2 have these. The second says that the first was durable.
+            self.produce(round_ * RECORDS, width=20)
+        self.cluster.kill(1, 2)
+        data = Path(self.cluster.nodes[2].data)
+        damage(sorted(data.glob("wal/*/*.wal")), f"{RECORDS:020}".encode())
+
+        done = offline("repair", "--yes", data)
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        self.assertIn(str(data / "quarantine" / "store.0"), done.stdout)
+        self.cluster.launch(2, 3)
+        self.assertNotEqual(self.run_one("produce", "--timeout=5s", "orders", input="-1\n").returncode, 0)
+        self.cluster.launch(1)
+        harness.wait_for("node 2 has all copies again", self.is_whole, SECONDS_MAX)
+        self.cluster.kill(1)
+
+        read = self.run_one("consume", "orders")
+        self.assertEqual([int(line) for line in read.stdout.splitlines()], list(range(3 * RECORDS)), self.cluster.said())
+        aside = data / "quarantine" / "store.0"  # Is a store as it was, and can still be cut.
+        self.assertEqual(offline("verify", aside).returncode, 3)
+        self.assertEqual(offline("repair", "--yes", "--accept-loss", aside).returncode, 0)
+        self.assertIn(f"{RECORDS - 1:020}", offline("dump", "--wal", "--records", aside).stdout)
+
     def test_folders_agree(self):
         """disk: the folders of a cluster that was killed under load agree, and one flipped bit shows"""
         self.assertEqual(self.run_one("topic", "create", f"--partitions={PARTITIONS}", "orders").returncode, 0)
@@ -104,12 +132,8 @@ class Disk(unittest.TestCase):
                 producer.stdin.close()
         folders = [node.data for node in self.cluster.nodes.values()]
 
-        def compare(one, other):
-            return subprocess.run([harness.program(), "log", "verify", one, other], capture_output=True, text=True,
-                                  timeout=SECONDS_MAX, check=False)
-
         for one, other in ((0, 1), (1, 2), (2, 0)):
-            done = compare(folders[one], folders[other])
+            done = offline("verify", folders[one], folders[other])
             self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
             self.assertIn("they agree", done.stdout)
         path = min((Path(folders[1]) / "orders-0").glob("*.log"))
@@ -117,7 +141,7 @@ class Disk(unittest.TestCase):
         data[70] ^= 1  # In the log's first batch, which the last checkpoint of node 2 claims.
         path.write_bytes(data)
 
-        done = compare(folders[0], folders[1])
+        done = offline("verify", folders[0], folders[1])
 
         self.assertEqual(done.returncode, 3, done.stdout + done.stderr)
         self.assertIn(f"DIFFERENT  orders-0: '{path}' at position 0: ", done.stdout)
@@ -142,6 +166,11 @@ class Disk(unittest.TestCase):
 
         self.assertEqual(values, list(range((len(nodes) + 1) * RECORDS)), read.stderr + self.cluster.said())
         self.assertTrue(any("gave it back" in Path(node.log).read_text(encoding="utf-8") for node in nodes.values()))
+
+
+def offline(*words):
+    """Run `pyralog log` with @words."""
+    return subprocess.run([harness.program(), "log", *words], capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
 
 
 def damage(files, value):

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Opening a data folder: what is refused, by which sentence, and that nothing was changed.
+ *
+ * Covers partition/quarantine.c as well.
  */
 #include <stdio.h>
 #include <sys/stat.h>
@@ -9,6 +11,8 @@
 #include "base/checksum.h"
 #include "lib/case.h"
 #include "partition/folder.h"
+#include "segment/writer.h"
+#include "sim/sim_io.h"
 
 struct fixture {
     struct io *io;
@@ -203,6 +207,82 @@ TEST(folder_quarantine, moves_and_never_overwrites)
     CHECK_INT(access(path, F_OK), 0);
     folder_close(&folder);
     fixture_close(&fixture);
+}
+
+/* A data folder on a simulated disk. */
+struct simulated {
+    struct sim *sim;
+    struct io_loop *loop;
+    struct folder folder;
+    enum pyr_err err; /* Of opening it. */
+};
+
+static struct simulated simulated_open(struct sim_disk *disk, uint64_t seed)
+{
+    struct simulated one = {.sim = sim_create(&(struct sim_options){.disk = disk, .seed = seed})};
+    CHECK_INT(io_loop_create(sim_io(one.sim), &(struct io_loop_options){.ops_max = 8}, &one.loop),
+              0);
+    one.err = folder_open(one.loop, &(struct folder_options){.path = "/data"}, &one.folder, NULL);
+    return one;
+}
+
+static bool simulated_has(const struct simulated *one, const char *path)
+{
+    struct io_stat stat;
+    return io_stat(sim_io(one->sim), path, &stat) == 0;
+}
+
+static void simulated_close(struct simulated *one)
+{
+    folder_close(&one->folder);
+    io_loop_destroy(one->loop);
+    sim_destroy(one->sim);
+}
+
+enum left { LEFT_OLD, LEFT_REFUSED, LEFT_NEW, LEFT_END };
+
+/* Return what @image is, of a store with @storage_id that was being set aside. Takes: @image. */
+static enum left left_judge(struct sim_disk *image, const uint8_t *storage_id)
+{
+    struct simulated one = simulated_open(image, 2);
+    bool is_old = memcmp(one.folder.storage_id, storage_id, FOLDER_STORAGE_ID_BYTES) == 0;
+    enum left left = one.err != PYR_OK ? LEFT_REFUSED : is_old ? LEFT_OLD : LEFT_NEW;
+    bool is_here = simulated_has(&one, "/data/kept");
+    CHECK(is_here || simulated_has(&one, "/data/quarantine/store.0/kept")); /* FLD-3 */
+    CHECK(left == LEFT_REFUSED ? one.err == PYR_ERR_FOREIGN : is_here == is_old);
+    CHECK(left != LEFT_NEW || simulated_has(&one, "/data/quarantine/store.0/pyralog.store"));
+    simulated_close(&one);
+    sim_disk_destroy(image);
+    return left;
+}
+
+/* FLD-5: the old identity with a part of its files would vote as if it had them all; a new one with
+ * some of them would take them for its own. */
+TEST(folder_set_aside, leaves_no_half_store_that_opens)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct simulated one = simulated_open(disk, 1);
+    const struct folder before = one.folder;
+    char path[PATH_BYTES_MAX];
+    int seen[LEFT_END] = {0};
+    const struct bytes data = {(const uint8_t *)"x", 1};
+    CHECK_INT(segment_file_replace(sim_io(one.sim), "/data", "kept", data, NULL), PYR_OK);
+    sim_record_start(disk);
+
+    CHECK_INT(folder_set_aside(&one.folder, path, NULL), PYR_OK);
+
+    CHECK_TEXT(path, "/data/quarantine/store.0");
+    CHECK_INT(left_judge(sim_disk_crash(disk, SIM_CRASH_NONE, 0), before.storage_id), LEFT_NEW);
+    for (size_t event = 0; event < sim_record_count(disk); event++) {
+        for (uint64_t seed = 0; seed < 32; seed++) {
+            uint64_t mark = 0;
+            struct sim_disk *image = sim_record_image(disk, event, SIM_CRASH_RANDOM, seed, &mark);
+            seen[left_judge(image, before.storage_id)]++;
+        }
+    }
+    CHECK(seen[LEFT_OLD] > 0 && seen[LEFT_REFUSED] > 0 && seen[LEFT_NEW] > 0);
+    simulated_close(&one);
+    sim_disk_destroy(disk);
 }
 
 /* Clean-up code closes what it has, also what was never opened or is closed already. */
