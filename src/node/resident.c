@@ -174,7 +174,7 @@ static void mends_tell(struct resident *resident)
         resident->mends_vain = counts->mends_vain;
         station_tell(resident->station, "log_damaged",
                      "log '%s': a part of it is damaged on this disk, and no other replica that "
-                     "answers has it whole; it is asked for again",
+                     "answers has it whole, or the disk does not keep it; it is asked for again",
                      name);
     }
 }

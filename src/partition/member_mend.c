@@ -5,11 +5,14 @@
  *      scrub, a read, the feed: damage at 4711
  *          |
  *          v
- *      SEEKING (job)   a read is wrong as a whole: which batch is it? As the scrub looks, on the
- * disk FINDING (job)   the stored points around it: from 4700 to 4730 ASKING          MEND
- * 4700..4730 --> one replica after the other
- *                      <-- MEND_ANSWER, as often as it takes
- *      WRITING (job)   proven by the points' digests, written in its place (segment/mend.h)
+ *  +-> SEEKING (job)   a read is wrong as a whole: which batch is it? As the scrub looks
+ *  |   FINDING (job)   the stored points around it: from 4700 to 4730
+ *  |   ASKING          MEND 4700..4730 --> one replica after the other
+ *  |                   <-- MEND_ANSWER, as often as it takes
+ *  +-- WRITING (job)   proven by the points' digests, written in its place (segment/mend.h)
+ *
+ * Then it seeks again from 4700. That reads back what was written, and finds the next stretch at
+ * once: a write that was lost spoils dozens in a row.
  *
  * The log goes on all the while; readers of that stretch meet the damage until it is gone, and go
  * elsewhere. Only what is committed is in segments (PAR-9), so every replica has the same there,
@@ -48,6 +51,7 @@ struct member_mend {
     bool is_done;    /* The job is. */
     bool is_written; /* The segment may be written to. */
     int64_t offset;  /* Where the damage was met. */
+    int64_t wrote;   /* Where the stretch ends that was written last; 0: none was. */
     struct segment_scrub scrub;
     struct segment_view view;
     struct segment_mend place;
@@ -180,6 +184,22 @@ static void mend_forget(struct member *member)
     mend_free(member);
 }
 
+/* Look for damage from @offset on. */
+static void mend_seek(struct member *member, int64_t offset)
+{
+    struct member_mend *mend = member->mend;
+    struct segment_log *segments = member->partition->segments;
+    ASSERT(!mend->view.segment);
+    ASSERT(!mend->room.data);
+
+    segment_scrub_begin(&mend->scrub, segments, offset);
+    if (segment_scrub_plan(&mend->scrub, segments, SEEK_BYTES)) {
+        mend_job(mend, MEND_SEEKING);
+    } else {
+        mend_forget(member);
+    }
+}
+
 static void mend_begin(struct member *member)
 {
     struct partition *partition = member->partition;
@@ -195,12 +215,7 @@ static void mend_begin(struct member *member)
     }
     mend->member = member;
     member->mend = mend;
-    segment_scrub_begin(&mend->scrub, partition->segments, member->damage);
-    if (segment_scrub_plan(&mend->scrub, partition->segments, SEEK_BYTES)) {
-        mend_job(mend, MEND_SEEKING);
-    } else {
-        mend_forget(member);
-    }
+    mend_seek(member, member->damage);
 }
 
 /* Return whether nothing is written to the log until it is mended: who knows no members hears
@@ -215,6 +230,23 @@ static bool is_at_rest(const struct member *member)
            !partition->works[WORK_APPEND];
 }
 
+/* Note that a stretch is whole again. */
+static void mend_count(struct member *member)
+{
+    struct partition *partition = member->partition;
+    ASSERT(member->mend->wrote > 0);
+    ASSERT(member->damage >= 0);
+
+    member->counts.mends++;
+    member->mend_ns = 0;       /* Only what was in vain is waited with. */
+    member->fold_retry_ns = 0; /* It may have been what kept the log from being folded. */
+    partition->shard->scrub.report.mends++;
+    partition->scrub.damage_segment = -1;
+    if (member->options.changed) {
+        member->options.changed(member->options.ctx);
+    }
+}
+
 /* Go on behind the job that has sought the damage. */
 static void mend_sought(struct member *member)
 {
@@ -226,6 +258,13 @@ static void mend_sought(struct member *member)
     enum pyr_err err = segment_scrub_apply(&mend->scrub, segments, NULL);
     mend->offset = mend->scrub.damage;
     bool is_found = err == PYR_ERR_CORRUPT && mend->offset < mend->scrub.offset;
+    if (is_found && mend->offset < mend->wrote) { /* The disk has not kept it. */
+        mend_leave(member);
+        return;
+    }
+    if (mend->wrote > 0) {
+        mend_count(member);
+    }
     if (!is_found || /* Or only its index files are wrong, which the next open makes anew. */
         segment_log_view_kept(segments, mend->offset, &mend->view, NULL) != PYR_OK) {
         mend_forget(member);
@@ -321,15 +360,14 @@ static void mend_wrote(struct member *member)
         mend_leave(member);
         return;
     }
-    member->counts.mends++;
-    member->damage = -1;
-    member->fold_retry_ns = 0; /* It may have been what kept the log from being folded. */
-    partition->shard->scrub.report.mends++;
-    partition->scrub.damage_segment = -1;
-    mend_free(member);
-    if (member->options.changed) {
-        member->options.changed(member->options.ctx);
-    }
+    segment_log_view_release(partition->segments, &mend->view);
+    io_free(partition->shard->io, mend->room.data);
+    mend->view = (struct segment_view){0};
+    mend->room = (struct bytes_mut){0};
+    mend->count = 0;
+    mend->asks = 0;
+    mend->wrote = mend->place.behind.offset;
+    mend_seek(member, mend->place.before.offset);
 }
 
 void mend_answer(struct member *member, const struct member_letter *letter)

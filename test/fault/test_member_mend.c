@@ -12,10 +12,10 @@
 
 enum { RECORDS = 150, SEGMENT_BYTES = 8192, DAMAGE = 5000, READ_BYTES = 64 << 10 };
 
-/* Start three members with small segments and append to them. */
-static int begin(void)
+/* Start three members with segments of @segment_bytes and append to them. */
+static int begin_with(uint64_t segment_bytes)
 {
-    int lead = members_begin_small(SEGMENT_BYTES);
+    int lead = members_begin_small(segment_bytes);
     struct member_proposal proposal;
     for (uint64_t value = 0; value < RECORDS; value++) {
         assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
@@ -25,15 +25,21 @@ static int begin(void)
     return lead;
 }
 
-/* Flip a bit in the middle of the first segment of member @number, or cut the file there. */
-static void harm(int number, bool is_cut)
+static int begin(void)
+{
+    return begin_with(SEGMENT_BYTES);
+}
+
+/* Flip a bit at @position of the first segment of member @number, or cut the file there. */
+static void harm(int number, int64_t position, bool is_cut)
 {
     struct sim_disk *disk = members.nodes[number].disk;
     char path[PATH_BYTES_MAX];
     for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
         (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
         if (strstr(path, "replica-0/00000000000000000000.log")) {
-            CHECK(is_cut ? sim_disk_cut(disk, path, DAMAGE) : sim_disk_flip(disk, path, DAMAGE, 3));
+            CHECK(is_cut ? sim_disk_cut(disk, path, position)
+                         : sim_disk_flip(disk, path, position, 3));
             return;
         }
     }
@@ -42,7 +48,7 @@ static void harm(int number, bool is_cut)
 
 static void damage(int number)
 {
-    harm(number, false);
+    harm(number, DAMAGE, false);
 }
 
 /* Read the first segment of member @number from its disk; return where it went wrong, or -1. */
@@ -68,14 +74,18 @@ static int64_t damage_find(int number)
     return err == PYR_OK ? -1 : offset;
 }
 
-static void mended_wait(int number)
+/* Wait until @counter, of a member's, is @wanted. */
+static void counted_wait(const uint64_t *counter, uint64_t wanted)
 {
-    const struct member *member = members.nodes[number].member;
-    for (int round = 0; round < 4 * MEMBERS_ROUNDS_MAX && member_counts(member)->mends == 0;
-         round++) {
+    for (int round = 0; round < 4 * MEMBERS_ROUNDS_MAX && *counter < wanted; round++) {
         members_turn();
     }
-    CHECK_INT(member_counts(member)->mends, 1);
+    CHECK_INT(*counter, wanted);
+}
+
+static void mended_wait(int number)
+{
+    counted_wait(&member_counts(members.nodes[number].member)->mends, 1);
 }
 
 /* SEG-15: at the leader as at who follows, with the bytes that stood there. */
@@ -102,7 +112,7 @@ TEST(member_mend, gives_back_the_end_of_a_file)
 {
     int one = (begin() + 1) % MEMBERS;
     members_stop(one, false);
-    harm(one, true);
+    harm(one, DAMAGE, true);
 
     members_start(one);
     members_level_wait();
@@ -113,6 +123,43 @@ TEST(member_mend, gives_back_the_end_of_a_file)
 
     CHECK_INT(damage_find(one), -1);
     members_check();
+    members_end();
+}
+
+/* Who meets damage tells of its begin only: the scrub goes on with the next file, and a start that
+ * cannot read its members looks again much later. */
+TEST(member_mend, goes_on_with_the_next_stretch)
+{
+    int one = (begin_with(UINT64_C(4) * SEGMENT_BYTES) + 1) % MEMBERS;
+    for (int64_t stretch = 0; stretch < 3; stretch++) {
+        harm(one, 1 + stretch * SEGMENT_BYTES, false);
+    }
+
+    partition_damaged(members.nodes[one].log, 0);
+
+    counted_wait(&member_counts(members.nodes[one].member)->mends, 3);
+    CHECK_INT(damage_find(one), -1);
+    members_end();
+}
+
+/* A disk that loses what is mended, too, is not called mended, and not written without end. */
+TEST(member_mend, reads_back_what_it_wrote)
+{
+    int one = (begin() + 1) % MEMBERS;
+    const struct member_counts *counts = member_counts(members.nodes[one].member);
+    const struct sim_fault lost = {.kind = SIM_WRITE,
+                                   .name = "00000000000000000000.log",
+                                   .nth = 1,
+                                   .effect = SIM_LOST};
+    damage(one);
+    sim_fault_add(members.nodes[one].life.sim, &lost);
+
+    partition_damaged(members.nodes[one].log, damage_find(one));
+
+    counted_wait(&counts->mends_vain, 1);
+    CHECK_INT(counts->mends, 0);
+    mended_wait(one);
+    CHECK_INT(damage_find(one), -1);
     members_end();
 }
 
