@@ -87,6 +87,19 @@ TEST(world, meets_the_worst_of_disks)
     CHECK(ruins > 0);
 }
 
+/* No copy is whole, and all are again. */
+TEST(world, mends_logs_of_which_every_copy_is_damaged)
+{
+    uint64_t helices = 0;
+    for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
+        struct world_options options;
+        world_options_draw(seed, &options);
+        options.weights[WORLD_FAULT_helix] = 15;
+        helices += run_result(&options).counts[WORLD_COUNT_helices];
+    }
+    CHECK(helices > 0);
+}
+
 /* Draw @seed as it was before writes erred and disks were exchanged. */
 static struct world_options options_of_old(uint64_t seed)
 {

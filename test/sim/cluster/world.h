@@ -82,7 +82,8 @@ enum {
     X(lost_write, "a disk calls a write done and does not store it")                   \
     X(stray_write, "a write lands on another block of its file")                       \
     X(exchange, "two nodes run with each other's disks for a while")                   \
-    X(wall_years, "a wall clock jumps by ten years")
+    X(wall_years, "a wall clock jumps by ten years")                                   \
+    X(helix, "bits flip in all copies of a log, in each elsewhere")
 
 enum world_fault {
 
@@ -124,6 +125,7 @@ enum world_fault {
     X(power_cuts)     /* while all others fell, too, */                                          \
     X(forgotten)      /* and of those, that lacked what others had heard of. */                  \
     X(writes_wrong)   /* That were lost, or went astray. */                                      \
+    X(helices)        /* Logs of which no copy was whole. */                                     \
     X(ruins)          /* Ends with more disks gone than the quorums survive. */                  \
     X(letters)        /* Sent. */                                                                \
     X(letters_lost)                                                                              \

@@ -7,7 +7,7 @@
  * down_max at once, which is drawn: within what still elects and commits, so that there is progress
  * under way, or above it, so that nothing goes for a while. And faults that destroy what a node has
  * acknowledged hit one node at a time, where W and E can do without it, and nothing else goes wrong
- * before it has all of it again (world_rollback.c).
+ * before it has all of it again (world_rollback.c); or all nodes, each elsewhere (world_helix.c).
  */
 #include <string.h>
 
@@ -407,6 +407,7 @@ static bool begin(struct world *world, enum world_fault fault)
     case WORLD_FAULT_empty_disk:
     case WORLD_FAULT_lost_write:
     case WORLD_FAULT_stray_write:
+    case WORLD_FAULT_helix:
         return rollback_begin(world, node, fault);
     case WORLD_FAULT_END:
         return false;

@@ -153,6 +153,17 @@ static bool is_changing(const struct world *world, uint32_t index)
     return is_changing;
 }
 
+bool members_is_voter(const struct world *world, uint32_t index, int32_t node)
+{
+    const struct quorum_config *config = &world->logs[index].config.config;
+    bool is_there = false;
+    for (int32_t voter = 0; voter < config->rules.voter_count; voter++) {
+        is_there =
+            is_there || quorum_member_equal(&config->voters[voter], &world->nodes[node].self);
+    }
+    return is_there;
+}
+
 bool members_may_lose(const struct world *world)
 {
     bool may_lose = world->lost_count < LOST_MAX;

@@ -179,6 +179,7 @@ static void rollbacks_draw(uint64_t seed, struct world_options *options)
     options->weights[WORLD_FAULT_empty_disk] = is_in ? (uint32_t)prng_below(&prng, 4) : 0;
     options->weights[WORLD_FAULT_lost_write] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
     options->weights[WORLD_FAULT_stray_write] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
+    options->weights[WORLD_FAULT_helix] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
 }
 
 /* What people do to machines. */

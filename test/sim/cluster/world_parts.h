@@ -368,12 +368,14 @@ enum world_rollback_state {
     ROLLBACK_WANTED,
     ROLLBACK_ERRING,
     ROLLBACK_AWAY,
-    ROLLBACK_BACK
+    ROLLBACK_BACK,
+    ROLLBACK_MENDING, /* All are damaged. */
 };
 
 /* What a disk comes back with: what it had at the node's last start, when this was thought of, or
  * a moment ago, as one does that calls durable what it still has in its memory; nothing, though the
- * node has its name; or all, with bits that have flipped, or but for a write. */
+ * node has its name; or all, with bits that have flipped, or but for a write. Or all disks have
+ * such bits. */
 enum world_rollback_depth {
     ROLLBACK_TO_START,
     ROLLBACK_TO_LATELY,
@@ -382,6 +384,13 @@ enum world_rollback_depth {
     ROLLBACK_DAMAGED,
     ROLLBACK_WRITE_LOST,
     ROLLBACK_WRITE_ASTRAY,
+    ROLLBACK_HELIX,
+};
+
+/* Offsets of a log: from @first to before @end. */
+struct world_range {
+    int64_t first;
+    int64_t end;
 };
 
 struct world_rollback {
@@ -395,6 +404,7 @@ struct world_rollback {
     uint64_t erring_ns;                   /* So long it goes on after it began to err. */
     uint64_t faults;                      /* That its disk had had by then. */
     int64_t acknowledged[WORLD_LOGS_MAX]; /* When the disk was put back. */
+    struct world_range damaged[WORLD_LOGS_MAX][WORLD_NODES_MAX]; /* By a helix, and still so. */
 };
 
 enum world_phase { PHASE_TROUBLE, PHASE_CORE, PHASE_ALL, PHASE_REST, PHASE_RUIN };
@@ -703,6 +713,9 @@ int32_t members_missing(const struct world *world,
                         int64_t offset_end,
                         const struct world_holders *holders);
 
+/** Return whether @node is a voter of log @index by now: nobody remembers one that has left. */
+bool members_is_voter(const struct world *world, uint32_t index, int32_t node);
+
 /** Want other members for some log. */
 bool members_change(struct world *world);
 
@@ -741,6 +754,15 @@ uint64_t rollback_next_ns(const struct world *world);
 
 /** Note what @letter, which has arrived and was taken, says of its sender's disk. */
 void rollback_heard(struct world *world, const struct world_letter *letter);
+
+/* -- world_helix.c -- */
+
+/** Flip a bit in each voter's copy of each log, where it can be within the bound. All are up. */
+void helix_damage(struct world *world);
+
+/** Return whether the disk of @replica, which is up, has again what helix_damage has spoiled there;
+ * if not, tell it, as its scrub would. */
+bool helix_is_mended(struct world *world, struct world_replica *replica);
 
 /* -- world_image.c -- */
 

@@ -51,15 +51,19 @@ bool rollback_is_on(const struct world *world)
     return world->rollback.state != ROLLBACK_NONE;
 }
 
-static void rollback_end(struct world *world)
+static void node_trust(struct world_node *node)
 {
-    struct world_node *node = &world->nodes[world->rollback.node];
     if (node->is_damaged) { /* What it started with is damaged, too: it is not gone back to. */
         sim_disk_destroy(node->disk_before);
         node->disk_before = NULL;
     }
     node->is_rolled_back = false;
     node->is_damaged = false;
+}
+
+static void rollback_end(struct world *world)
+{
+    node_trust(&world->nodes[world->rollback.node]);
     world->rollback = (struct world_rollback){.node = NOBODY};
 }
 
@@ -103,6 +107,7 @@ bool rollback_begin(struct world *world, struct world_node *node, enum world_fau
         [WORLD_FAULT_empty_disk] = ROLLBACK_TO_NOTHING,
         [WORLD_FAULT_lost_write] = ROLLBACK_WRITE_LOST,
         [WORLD_FAULT_stray_write] = ROLLBACK_WRITE_ASTRAY,
+        [WORLD_FAULT_helix] = ROLLBACK_HELIX,
     };
 
     if (rollback_is_on(world) || !members_may_lose(world) || node->state != NODE_UP) {
@@ -203,11 +208,12 @@ static void disk_change(struct world *world, struct world_node *node)
     node->disk = is_empty ? world_disk_create(world->options) : sim_disk_copy(node->disk_before);
 }
 
-static void put_back(struct world *world, struct world_node *node)
+/* Let @node fall, which may be NOBODY, and all others if the power is cut. */
+static void nodes_fall(struct world *world, int32_t node)
 {
-    struct world_rollback *rollback = &world->rollback;
+    const struct world_rollback *rollback = &world->rollback;
     for (int32_t number = 0; number < world->options->nodes; number++) {
-        bool falls = rollback->is_power_cut || number == node->number;
+        bool falls = rollback->is_power_cut || number == node;
         if (falls && world->nodes[number].state != NODE_DOWN) {
             uint64_t down_ns = world->options->timeout_ns / 4;
             down_ns += rollback->is_power_cut ? prng_below(&world->fault_prng, down_ns) : 0;
@@ -215,6 +221,12 @@ static void put_back(struct world *world, struct world_node *node)
             network_forget(world, number);
         }
     }
+}
+
+static void put_back(struct world *world, struct world_node *node)
+{
+    struct world_rollback *rollback = &world->rollback;
+    nodes_fall(world, node->number);
     disk_change(world, node);
     sim_disk_set_space(node->disk, UINT64_MAX); /* It may have been full then, and is not now. */
     node->is_rolled_back = true;
@@ -275,23 +287,11 @@ static bool has_forgotten(const struct world_replica *replica)
            (replica->heard_before.epoch == replica->started.epoch && replica->has_other);
 }
 
-/* Return whether @node is a voter of log @index by now: nobody remembers one that has left. */
-static bool counts(const struct world *world, uint32_t index, int32_t node)
-{
-    const struct quorum_config *config = &world->logs[index].config.config;
-    bool is_there = false;
-    for (int32_t voter = 0; voter < config->rules.voter_count; voter++) {
-        is_there =
-            is_there || quorum_member_equal(&config->voters[voter], &world->nodes[node].self);
-    }
-    return is_there;
-}
-
 /* Return whether only a node has heard the newest of what @replica told that came to the log after
  * its disk was as it is, and has left it since. So it cannot be asked. */
 static bool has_lost_sight(const struct world *world, const struct world_replica *replica)
 {
-    return !replica->asks_hearer && !counts(world, replica->log, replica->hearer);
+    return !replica->asks_hearer && !members_is_voter(world, replica->log, replica->hearer);
 }
 
 static bool pass(void *ctx, const struct batch_header *header, struct bytes batch)
@@ -323,7 +323,7 @@ static bool is_told(struct world *world, struct world_replica *replica)
     bool takes_part = member_health(replica->member, NULL) == PYR_OK;
     bool may_not_know = rollback->is_power_cut || rollback->depth >= ROLLBACK_DAMAGED ||
                         has_lost_sight(world, replica);
-    bool is_voter = counts(world, replica->log, replica->node);
+    bool is_voter = members_is_voter(world, replica->log, replica->node);
     if (takes_part && may_not_know && is_voter) {
         return is_whole(world, replica);
     }
@@ -345,7 +345,7 @@ static bool stays_damaged(struct world *world, struct world_node *node)
     bool is_whole = true;
     for (uint32_t index = 0; node->is_damaged && index < world->options->logs; index++) {
         struct world_replica *replica = &node->replicas[index];
-        is_whole = is_whole && (counts(world, index, node->number) ||
+        is_whole = is_whole && (members_is_voter(world, index, node->number) ||
                                 read_walk(world, replica, replica->partition->offset_start,
                                           replica->partition->offset_committed, pass, NULL));
     }
@@ -376,6 +376,56 @@ static void back_look(struct world *world, struct world_node *node)
     node->is_damaged = is_damaged;
 }
 
+/* -- All at once -- */
+
+static void mending_begin(struct world *world)
+{
+    struct world_rollback *rollback = &world->rollback;
+    for (uint32_t index = 0; index < world->options->logs; index++) {
+        rollback->acknowledged[index] = world->logs[index].acknowledged_end;
+    }
+    helix_damage(world);
+    nodes_fall(world, NOBODY);
+    rollback->state = ROLLBACK_MENDING;
+    rollback->since_ns = world->now_ns;
+}
+
+/* Return whether @node can read all that was acknowledged of the logs that it votes in. */
+static bool is_mended(struct world *world, struct world_node *node)
+{
+    bool is_mended = node->state == NODE_UP;
+    for (uint32_t index = 0; node->state == NODE_UP && index < world->options->logs; index++) {
+        struct world_replica *replica = &node->replicas[index];
+        if (members_is_voter(world, index, node->number)) {
+            is_mended &= helix_is_mended(world, replica) && is_whole(world, replica) &&
+                         !replica->member->is_blind && !member_replica(replica->member)->is_asking;
+        }
+    }
+    return is_mended;
+}
+
+static void mending_look(struct world *world)
+{
+    bool are_mended = true;
+    for (int32_t number = 0; number < world->options->nodes; number++) {
+        are_mended &= is_mended(world, &world->nodes[number]);
+    }
+    if (are_mended) {
+        for (int32_t number = 0; number < world->options->nodes; number++) {
+            struct world_node *node = &world->nodes[number];
+            bool is_damaged = stays_damaged(world, node);
+            node_trust(node);
+            node->is_damaged = is_damaged;
+        }
+        world->rollback = (struct world_rollback){.node = NOBODY};
+    } else if (world->now_ns >
+               world->rollback.since_ns + MEND_NS + TOLD_TIMEOUTS * world->options->timeout_ns) {
+        world_violate(world, "copies that are damaged in different places do not mend each other");
+    }
+}
+
+/* -- The turn -- */
+
 void rollback_refused(struct world *world, struct world_node *node, const struct pyr_error *error)
 {
     HISTORY(world, node->number, WORLD_LOGS_MAX, "does not start: %.120s", error->message);
@@ -399,6 +449,24 @@ static bool may_begin(struct world *world, struct world_node *node)
     return may_be && (!world->rollback.at_farewell || is_leaving(world));
 }
 
+/* Begin with what has been wanted for @node for @waited timeouts, or give it up. */
+static void wanted_look(struct world *world, struct world_node *node, uint64_t waited)
+{
+    enum world_rollback_depth depth = world->rollback.depth;
+    bool may_be = may_begin(world, node);
+    if (may_be && depth == ROLLBACK_HELIX) {
+        mending_begin(world);
+    } else if (may_be && depth >= ROLLBACK_WRITE_LOST) {
+        erring_begin(world, node);
+    } else if (may_be) {
+        put_back(world, node);
+    } else if (waited > CALM_TIMEOUTS) {
+        rollback_end(world);
+    } else if (depth == ROLLBACK_TO_NOW && node->state == NODE_UP) {
+        disk_keep(node);
+    }
+}
+
 void rollback_look(struct world *world)
 {
     struct world_rollback *rollback = &world->rollback;
@@ -407,21 +475,16 @@ void rollback_look(struct world *world)
     if (rollback->state == ROLLBACK_AWAY && node->state == NODE_UP) {
         rollback->state = ROLLBACK_BACK;
     }
+    if (rollback->state == ROLLBACK_MENDING) {
+        mending_look(world);
+        return;
+    }
     if (rollback->state == ROLLBACK_BACK) {
         back_look(world, node);
     } else if (rollback->state == ROLLBACK_ERRING) {
         erring_look(world, node);
     } else if (rollback->state == ROLLBACK_WANTED) {
-        bool may_be = may_begin(world, node);
-        if (may_be && rollback->depth >= ROLLBACK_WRITE_LOST) {
-            erring_begin(world, node);
-        } else if (may_be) {
-            put_back(world, node);
-        } else if (waited > CALM_TIMEOUTS) {
-            rollback_end(world);
-        } else if (rollback->depth == ROLLBACK_TO_NOW && node->state == NODE_UP) {
-            disk_keep(node);
-        }
+        wanted_look(world, node, waited);
         return;
     }
     uint64_t patience =
