@@ -15,6 +15,9 @@
  * whoever that is and whoever leads. It is taken only if it reaches past the damage; then the
  * members in it are as new as any that this log has and cannot read, or newer (BLD-1).
  *
+ * So it is where the log is whole, but has lost its begin, and the snapshot that stands for that is
+ * damaged: x is then all that lies before the log's start.
+ *
  * Nothing is emptied here. Others may have counted on the end of this log, though its begin is
  * worth nothing: so it stays as it was, promise and end, and the replica asks what it had told
  * them, votes and is sent batches like any that was away. Whether its log has to begin anew is for

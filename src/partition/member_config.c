@@ -202,7 +202,11 @@ enum pyr_err config_open(struct member *member, struct pyr_error *reterr)
 
     bool is_awaited = member->fold_awaits.end > 0; /* Its snapshot says who they are. */
     member->is_blind = member->fold_failure == PYR_ERR_CORRUPT && !is_awaited &&
-                       member->damage >= 0 && member->config.rules.voter_count > 1;
+                       member->config.rules.voter_count > 1;
+    member->lacks_snapshot = member->is_blind && member->damage < 0;
+    if (member->lacks_snapshot) { /* Any that reaches into its log will do (BLD-1). */
+        member->damage = member->partition->offset_start;
+    }
     if (member->partition->is_had_unsaved) { /* See lack.c. */
         member->is_blind = true;
         member->fold_retry_ns =

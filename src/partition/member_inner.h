@@ -94,6 +94,7 @@ struct member {
     int64_t carry_due;   /* and with how many records the log is looked at for the next one. */
     bool is_blind;       /* Its log is damaged where it says who its members are: it takes no part
                             before that is mended. */
+    bool lacks_snapshot; /* Not its log is, but the snapshot of what its log has no more. */
     struct quorum_member caller; /* Who sends it batches meanwhile, and may lead. */
     int64_t damage;   /* An offset that cannot be read from the disk, -1: none is known, */
     uint64_t mend_ns; /* and when to begin to mend it, see member_mend.c. */

@@ -200,24 +200,6 @@ static void mend_seek(struct member *member, int64_t offset)
     }
 }
 
-static void mend_begin(struct member *member)
-{
-    struct partition *partition = member->partition;
-    struct io *io = partition->shard->io;
-    struct member_mend *mend = io_alloc(io, sizeof *mend, _Alignof(struct member_mend));
-    ASSERT(!member->mend);
-    ASSERT(member->damage >= 0);
-
-    member->mend_ns = now_of(member) + MEND_RETRY_NS;
-    if (!mend || segment_scrub_init(&mend->scrub, io, SCRUB_STEP_BYTES) != PYR_OK) {
-        io_free(io, mend);
-        return;
-    }
-    mend->member = member;
-    member->mend = mend;
-    mend_seek(member, member->damage);
-}
-
 /* Return whether nothing is written to the log until it is mended: who knows no members hears
  * nobody, and what was committed before is in segments. Then its last block can be mended, too. */
 static bool is_at_rest(const struct member *member)
@@ -316,6 +298,42 @@ static void mend_ask(struct member *member)
     }
 }
 
+/* Ask for no batches, since none at @offset would be of use, but for what the log says by now. */
+static void mend_ask_fold(struct member *member, int64_t offset)
+{
+    struct member_mend *mend = member->mend;
+    ASSERT(member->is_blind);
+    ASSERT(!mend->room.data);
+
+    mend->place.before.offset = offset;
+    mend->place.behind.offset = offset;
+    mend->next = offset;
+    mend->state = MEND_ASKING;
+    mend_ask(member);
+}
+
+static void mend_begin(struct member *member)
+{
+    struct partition *partition = member->partition;
+    struct io *io = partition->shard->io;
+    struct member_mend *mend = io_alloc(io, sizeof *mend, _Alignof(struct member_mend));
+    ASSERT(!member->mend);
+    ASSERT(member->damage >= 0);
+
+    member->mend_ns = now_of(member) + MEND_RETRY_NS;
+    if (!mend || segment_scrub_init(&mend->scrub, io, SCRUB_STEP_BYTES) != PYR_OK) {
+        io_free(io, mend);
+        return;
+    }
+    mend->member = member;
+    member->mend = mend;
+    if (member->lacks_snapshot) {
+        mend_ask_fold(member, member->damage);
+    } else {
+        mend_seek(member, member->damage);
+    }
+}
+
 /* Go on behind the job that has found where the damage is. */
 static void mend_found(struct member *member)
 {
@@ -332,9 +350,9 @@ static void mend_found(struct member *member)
         mend_leave(member);
         return;
     }
-    if (!mend->room.data) { /* No batches would be of use: but what the log says by now is. */
-        mend->place.before.offset = mend->offset;
-        mend->place.behind.offset = mend->offset;
+    if (!mend->room.data) {
+        mend_ask_fold(member, mend->offset);
+        return;
     }
     mend->next = mend->place.before.offset;
     mend->state = MEND_ASKING;

@@ -377,6 +377,32 @@ TEST(member_start, tells_the_members_to_who_cannot_read_them)
     members_end();
 }
 
+/* The same where only the snapshot knew them. One bit of that small file must not cost a node all
+ * of its disk. */
+TEST(member_start, replaces_a_snapshot_that_is_damaged)
+{
+    int lead = begin(RECORDS);
+    int one = (lead + 1) % MEMBERS;
+    members_change(lead);
+    delete_before(lead, node_of(lead)->log->offset_committed);
+    segments_wait();
+    members_stop(one, false);
+    flip(one, "replica-0/fold");
+
+    members_start(one);
+    CHECK(node_of(one)->log->offset_start > 0);
+    CHECK(is_blind(one));
+    told_wait(one);
+
+    members_level_wait();
+    struct member_config config;
+    member_config(node_of(one)->member, &config);
+    CHECK_INT(config.config.rules.read_quorum, MEMBERS);
+    CHECK_INT(member_counts(node_of(one)->member)->restarts, 0);
+    folds_check(lead);
+    members_end();
+}
+
 /* The same where the end of its log is needed: it has acknowledged what only the leader has, too.
  * Were it emptied, the next two to elect somebody would have lost that.
  *
