@@ -242,7 +242,8 @@ def possible(torture):
     found = {fault: weight for fault, weight in WEIGHTS.items()
              if (not names or fault.__name__ in names) and (fault not in LINKS or cluster.network)
              and (fault not in (full, crawl) or cluster.disks) and (fault is not put_back or torture.disks.copies())
-             and (fault not in (*DISKS, *ALONE, copy) or (len(cluster.nodes) >= QUORUM_NODES and not cluster.disks))
+             and (fault not in (*DISKS, *ALONE, copy) or len(cluster.nodes) >= QUORUM_NODES)
+             and (fault not in (*ALONE, copy) or not cluster.disks)  # Folders are not moved between file systems.
              and (fault not in MEMBERS or len(cluster.nodes) > members.SPREAD)}
     if any(fault in DISKS + ALONE for fault in found) and not torture.disks.may_be_touched():
         found = {fault: weight for fault, weight in found.items() if fault not in DISKS + ALONE}
@@ -254,8 +255,8 @@ def drawn(torture):
     weights = possible(torture)
     chosen = torture.draw.choices(list(weights), list(weights.values()), k=torture.draw.choice((1, 1, 2, 3)))
     alone = [fault for fault in chosen if fault in ALONE]
-    touching = [index for index, fault in enumerate(chosen) if fault in DISKS]
-    return alone[:1] or [fault for index, fault in enumerate(chosen) if index not in touching[1:]]
+    touching = [fault for fault in chosen if fault in DISKS]  # First: to damage a file takes room, too.
+    return alone[:1] or touching[:1] + [fault for fault in chosen if fault not in DISKS]
 
 
 def heal(cluster):
