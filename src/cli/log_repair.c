@@ -190,19 +190,13 @@ static void losses_json(const struct offline *offline, uint32_t index, const str
 
 /* -- The command -- */
 
-/* Return whether other nodes may have counted on the store. It was formed with others, or has heard
- * of some since; what cannot be read is taken for the worse. */
+/* Return whether other nodes may have counted on the store; also if that cannot be read. */
 static bool is_counted_on(const struct offline *offline)
 {
     struct identity identity = {0};
     ASSERT(offline->folder.lock);
 
-    bool has_peers =
-        identity_load(&offline->folder, &identity, NULL) != PYR_OK || identity.seat_count > 1;
-    for (size_t log = 0; log < offline->log_count; log++) {
-        has_peers |= offline->logs[log].has_peers;
-    }
-    return has_peers;
+    return identity_load(&offline->folder, &identity, NULL) != PYR_OK || identity.has_company;
 }
 
 /* Look at journal @index, and tell what a cut loses. */
@@ -261,8 +255,8 @@ static void outcome_print(const struct outcome *outcome)
         (void)printf("Nothing to repair: a start would accept the journals.\n");
     } else if (outcome->goes_aside && outcome->is_done) {
         (void)printf("Other nodes counted on this one, so nothing was cut: its store is in\n  %s\n"
-                     "Start the node: it is filled by the others. Remove that folder once "
-                     "'pyralog\ncluster check' passes.\n",
+                     "Start the node: it is filled by the others. Remove that folder once\n"
+                     "'pyralog cluster check' passes.\n",
                      outcome->aside);
     } else if (outcome->goes_aside) {
         (void)printf(

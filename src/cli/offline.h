@@ -51,7 +51,6 @@ struct offline_log {
     uint64_t entry_claimed; /* The row covers this one and all before. */
     bool has_hole;          /* The journal's next entry does not follow. */
     bool is_replicated;
-    bool has_peers;               /* It has heard of other replicas. */
     struct segment_epoch *epochs; /* Of a replica, from the last batch of its row on. */
     size_t epoch_count;
     size_t epoch_room;

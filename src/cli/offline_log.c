@@ -106,7 +106,6 @@ enum pyr_err offline_log_begin(struct offline_log *log,
     log->entry_number = state->entry_number;
     log->entry_claimed = state->entry_number;
     log->is_replicated = state->is_replicated;
-    log->has_peers = state->heard.count > STATE_HEARD_HEAD_BYTES;
     log->epoch_count = 0;
     enum pyr_err err = PYR_OK;
     if (log->is_replicated && log->offset_end > 0) { /* Nothing below its end is ever cut. */
@@ -191,9 +190,6 @@ enum pyr_err offline_log_take(struct offline_log *log,
         return PYR_OK;
     }
     commit_take(log, entry);
-    if (entry->kind == WAL_ENTRY_COMMIT) {
-        log->has_peers = entry->parts[0].count > STATE_HEARD_HEAD_BYTES;
-    }
     if (entry->kind == WAL_ENTRY_TRUNCATE) {
         if (log->is_replicated) {
             replica_cut(log, entry->offset);

@@ -22,6 +22,7 @@ static const uint8_t magic[4] = {'P', 'N', 'O', 'D'};
 enum {
     IDENTITY_VERSION = 1,
     STATE_POSITION = 6,
+    COMPANY_POSITION = 7, /* 1 only where the seats do not say so. */
     INCARNATION_POSITION = 8,
     CLUSTER_POSITION = 16,
     PROPOSER_POSITION = CLUSTER_POSITION + CLUSTER_ID_BYTES,
@@ -37,15 +38,17 @@ static bool identity_decode(struct bytes file, struct identity *ret_identity)
 {
     ASSERT(file.count >= HEAD_BYTES + CRC_BYTES);
 
-    uint32_t state = get_le16(file.data + STATE_POSITION);
+    uint32_t state = file.data[STATE_POSITION];
+    uint32_t company = file.data[COMPANY_POSITION];
     uint32_t seats = get_le32(file.data + COUNT_POSITION);
-    bool is_sound = state <= IDENTITY_FORMED && seats <= CLUSTER_SEATS_MAX &&
+    bool is_sound = state <= IDENTITY_FORMED && company <= 1 && seats <= CLUSTER_SEATS_MAX &&
                     file.count == HEAD_BYTES + ((size_t)seats * SEAT_BYTES) + CRC_BYTES;
     if (!is_sound) {
         return false;
     }
     struct identity identity = {.state = (enum identity_state)state,
                                 .incarnation = get_le64(file.data + INCARNATION_POSITION),
+                                .has_company = company == 1 || seats > 1,
                                 .seat_count = seats};
     memcpy(identity.cluster.value, file.data + CLUSTER_POSITION, CLUSTER_ID_BYTES);
     memcpy(identity.proposer.value, file.data + PROPOSER_POSITION, STORAGE_ID_BYTES);
@@ -65,7 +68,8 @@ static size_t identity_encode(const struct identity *identity, uint8_t *ret_file
 
     memcpy(ret_file, magic, sizeof magic);
     put_le16(ret_file + 4, IDENTITY_VERSION);
-    put_le16(ret_file + STATE_POSITION, (uint16_t)identity->state);
+    ret_file[STATE_POSITION] = (uint8_t)identity->state;
+    ret_file[COMPANY_POSITION] = identity->has_company && identity->seat_count <= 1;
     put_le64(ret_file + INCARNATION_POSITION, identity->incarnation);
     memcpy(ret_file + CLUSTER_POSITION, identity->cluster.value, CLUSTER_ID_BYTES);
     memcpy(ret_file + PROPOSER_POSITION, identity->proposer.value, STORAGE_ID_BYTES);
@@ -145,6 +149,7 @@ enum pyr_err identity_save(const struct folder *folder,
 }
 
 enum pyr_err identity_start(const struct folder *folder,
+                            uint32_t nodes,
                             struct identity *ret_identity,
                             struct pyr_error *reterr)
 {
@@ -154,6 +159,7 @@ enum pyr_err identity_start(const struct folder *folder,
     enum pyr_err err = identity_load(folder, &identity, reterr);
     if (err == PYR_OK) {
         identity.incarnation++; /* NID-2 */
+        identity.has_company |= nodes > 1;
         err = identity_save(folder, &identity, reterr);
     }
     if (err == PYR_OK) {

@@ -6,8 +6,8 @@
  *
  * The marker of the data folder has the storage identity. Beside it lies pyralog.node:
  *
- *      "PNOD"  version (2)  state (2)  incarnation (8)  cluster id (16)  proposer's storage (16)
- *      seats (4): node (4), storage (16) each                                   CRC32C (4)
+ *      "PNOD"  version (2)  state (1)  company (1)  incarnation (8)  cluster id (16)
+ *      proposer's storage (16)  seats (4): node (4), storage (16) each          CRC32C (4)
  *
  * Which cluster a node belongs to is decided once, see formation.h. The incarnation counts the
  * starts, and is durable before anybody hears of it: so that peers tell an old start from a new
@@ -36,6 +36,7 @@ enum identity_state {
 struct identity {
     _Atomic enum identity_state state;
     _Atomic uint64_t incarnation;
+    bool has_company; /* It has run with other nodes, whether those formed the cluster or not. */
     struct cluster_id cluster;
     struct storage_id proposer; /* Whose proposal it is. */
     uint32_t seat_count;
@@ -53,8 +54,9 @@ MUST_CHECK enum pyr_err identity_save(const struct folder *folder,
                                       const struct identity *identity,
                                       struct pyr_error *reterr);
 
-/** Load, count this start, save (NID-2). Errors of both. Blocks. */
+/** Load, count this start, as one of @nodes, and save (NID-2). Errors of both. Blocks. */
 MUST_CHECK enum pyr_err identity_start(const struct folder *folder,
+                                       uint32_t nodes,
                                        struct identity *ret_identity,
                                        struct pyr_error *reterr);
 

@@ -25,7 +25,7 @@
 #include "partition/shard_inner.h"
 
 enum {
-    HEAD_BYTES = STATE_HEARD_HEAD_BYTES,
+    HEAD_BYTES = 8,
     ROW_BYTES = 32,
     HEARD_BYTES_MAX = HEAD_BYTES + REPLICA_PEERS_MAX * ROW_BYTES,
 };

@@ -81,9 +81,6 @@ struct log_state {
     struct bytes cached; /* Decoding: those. Borrowed. */
 };
 
-/* What others were heard to have begins with so many bytes; a row for each of them follows. */
-enum { STATE_HEARD_HEAD_BYTES = 8 };
-
 /** Return the bytes that @state takes in a body. */
 size_t state_row_bytes(const struct log_state *state);
 

@@ -235,7 +235,8 @@ static enum pyr_err start_folder(struct server *server, struct pyr_error *reterr
     struct shard_options options = shard_options_of(server, server->folder.shards);
     err = reshard_run(server->loop, &options, (uint32_t)config->shards, &report, reterr);
     if (err == PYR_OK) {
-        err = identity_start(&server->folder, &server->identity, reterr);
+        err = identity_start(&server->folder, (uint32_t)config->cluster_nodes.count,
+                             &server->identity, reterr);
     }
     if (err == PYR_OK) {
         struct quorum_member self = {.node = {(int32_t)config->node_id}};

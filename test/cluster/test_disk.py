@@ -184,7 +184,7 @@ def damage(files, value):
 
 
 class Growth(unittest.TestCase):
-    """A cluster of three that becomes one of four."""
+    """Clusters that get one node more."""
 
     def test_fourth_node(self):
         """disk: a node that is added to cluster_nodes joins, and holds what is made from then on"""
@@ -208,3 +208,28 @@ class Growth(unittest.TestCase):
         words = [harness.program(), "topic", "create", "--replicas=4", "wide", f"--server={cluster.nodes[1].client}"]
         harness.wait_for("a topic on four nodes", lambda: subprocess.run(words, capture_output=True, check=False,
                                                                          timeout=SECONDS_MAX).returncode == 0, SECONDS_MAX)
+
+    def test_repair_of_who_was_alone(self):
+        """disk: a node that is alone has its journal repaired in place, and is set aside once others count on it"""
+        cluster = harness.Cluster(2, with_proxy=False)
+        self.addCleanup(cluster.close)
+        first = cluster.nodes[1]
+        seats = {number: str(node.peer) for number, node in cluster.nodes.items()}
+
+        def repair():
+            cluster.stop(1)
+            next(first.data.glob("wal/*/run")).unlink()
+            return json.loads(offline("repair", "--yes", "--json", first.data).stdout)
+
+        first.configure({1: seats[1]}, {})
+        cluster.launch(1)
+        cluster.wait_ready(1)
+        self.assertNotIn("set_aside", repair())
+
+        first.configure(seats, {})
+        cluster.launch(1, 2)
+        cluster.wait_ready(1, 2)
+        harness.wait_for("a topic on both", lambda: cluster.type("topic", "create", "--replicas=2", "both").returncode == 0,
+                         SECONDS_MAX)
+        self.assertEqual(cluster.type("produce", "both", lines="1\n").returncode, 0)
+        self.assertEqual(repair()["set_aside"], str(first.data / "quarantine" / "store.0"))

@@ -129,7 +129,7 @@ static enum pyr_err node_begin(struct town_node *node, struct pyr_error *reterr)
     const struct folder_options options = {.path = FOLDER, .shards = node->station_count};
     enum pyr_err err = folder_open(loop, &options, &node->folder, reterr);
     if (err == PYR_OK) {
-        err = identity_start(&node->folder, &node->identity, reterr);
+        err = identity_start(&node->folder, (uint32_t)town->options.nodes, &node->identity, reterr);
     }
     node->node =
         (struct station_node){.folder = &node->folder,

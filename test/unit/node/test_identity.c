@@ -40,11 +40,27 @@ TEST(identity, counts_starts)
     struct identity identity;
     fixture_open(&fixture);
 
-    CHECK_INT(identity_start(&fixture.folder, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.folder, 1, &identity, NULL), PYR_OK);
     CHECK_INT(identity.incarnation, 1);
     CHECK_INT(identity.state, IDENTITY_BLANK);
-    CHECK_INT(identity_start(&fixture.folder, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.folder, 1, &identity, NULL), PYR_OK);
     CHECK_INT(identity.incarnation, 2);
+
+    fixture_close(&fixture);
+}
+
+/* A node that has run with others may be counted on, whatever it is started with later. */
+TEST(identity, remembers_its_company)
+{
+    struct fixture fixture;
+    struct identity identity;
+    fixture_open(&fixture);
+
+    CHECK_INT(identity_start(&fixture.folder, 1, &identity, NULL), PYR_OK);
+    CHECK(!identity.has_company);
+    CHECK_INT(identity_start(&fixture.folder, 2, &identity, NULL), PYR_OK);
+    CHECK_INT(identity_start(&fixture.folder, 1, &identity, NULL), PYR_OK);
+    CHECK(identity.has_company);
 
     fixture_close(&fixture);
 }
@@ -60,7 +76,7 @@ TEST(identity, is_not_blank_beside_a_clusters_metadata)
     (void)snprintf(path, sizeof path, "%s/__meta-0", fixture.folder.path);
     CHECK_INT(io_make_folder(fixture.io, path), 0);
 
-    CHECK_INT(identity_start(&fixture.folder, &identity, &error), PYR_ERR_CORRUPT);
+    CHECK_INT(identity_start(&fixture.folder, 1, &identity, &error), PYR_ERR_CORRUPT);
 
     CHECK(strstr(error.message, "pyralog.node' is missing") != NULL);
     fixture_close(&fixture);
