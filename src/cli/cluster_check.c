@@ -3,7 +3,9 @@
  * cli/cluster_check - `pyralog cluster check`: can a node be taken away now, and if not, why not?
  *
  * Of each partition that the node has a copy of, the others are counted that are up, and that are
- * level: they have to elect leaders and to acknowledge appends without it.
+ * level: they have to elect leaders and to acknowledge appends without it. In the midst of a
+ * change of members the former ones have to as well, among whom may be a disk that is gone: so no
+ * node is let go then.
  */
 #include <inttypes.h>
 
@@ -18,9 +20,9 @@ enum { STATUS_UNSAFE = 4 };
 
 /* What becomes of the partitions of one node. */
 struct verdict {
-    uint32_t copies;                       /* That it has. */
-    uint32_t counts[PARTING_CATCH_UP + 1]; /* By enum parting. */
-    const struct view_partition *first[PARTING_CATCH_UP + 1];
+    uint32_t copies;              /* That it has. */
+    uint32_t counts[PARTING_END]; /* By enum parting. */
+    const struct view_partition *first[PARTING_END];
 };
 
 static struct verdict verdict_of(const struct diagnosis *diagnosis, struct node_id node)
@@ -44,7 +46,7 @@ static bool verdict_is_safe(const struct verdict *verdict)
 {
     ASSERT(verdict->counts[PARTING_SAFE] <= verdict->copies + 1);
     return verdict->counts[PARTING_LEADER] + verdict->counts[PARTING_APPENDS] +
-               verdict->counts[PARTING_CATCH_UP] ==
+               verdict->counts[PARTING_CATCH_UP] + verdict->counts[PARTING_CHANGE] ==
            0;
 }
 
@@ -83,6 +85,7 @@ static void verdict_print(const struct view_node *node, const struct verdict *ve
     reason_print(verdict, PARTING_APPENDS, "would take no appends: too few other copies are up");
     reason_print(verdict, PARTING_CATCH_UP,
                  "would take no appends until another copy has caught up");
+    reason_print(verdict, PARTING_CHANGE, "could lose its leader: its members are being changed");
 }
 
 /* -- JSON -- */
@@ -92,11 +95,11 @@ static void verdict_put(const struct view_node *node, const struct verdict *verd
     ASSERT(node->row != NULL);
     (void)printf("{\"node\":%" PRId32 ",\"is_up\":%s,\"is_safe\":%s,\"partitions\":%" PRIu32
                  ",\"without_leader\":%" PRIu32 ",\"without_appends\":%" PRIu32
-                 ",\"catching_up\":%" PRIu32 "}",
+                 ",\"catching_up\":%" PRIu32 ",\"changing\":%" PRIu32 "}",
                  node->row->node.value, node->is_up ? "true" : "false",
                  verdict_is_safe(verdict) ? "true" : "false", verdict->copies,
                  verdict->counts[PARTING_LEADER], verdict->counts[PARTING_APPENDS],
-                 verdict->counts[PARTING_CATCH_UP]);
+                 verdict->counts[PARTING_CATCH_UP], verdict->counts[PARTING_CHANGE]);
 }
 
 /* Print what becomes of the nodes of @diagnosis, or of @node alone, if it is one. Return the exit

@@ -74,9 +74,10 @@ enum view_role {
 struct view_replica {
     const struct view_partition *partition;
     struct node_id node;
-    bool is_up;      /* Its node answered, */
-    bool has_answer; /* and told of it: it may be in the making. */
-    bool is_joining; /* It is brought level, and does not count yet. */
+    bool is_up;       /* Its node answered, */
+    bool has_answer;  /* and told of it: it may be in the making. */
+    bool is_joining;  /* It is brought level, and does not count yet. */
+    bool is_changing; /* It goes by the old members and the new ones at once. */
     enum view_role role;
     struct node_id leader; /* Whom it follows; 0: nobody. */
     int32_t epoch;

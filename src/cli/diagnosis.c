@@ -107,11 +107,13 @@ enum parting parting_of(const struct diagnosis *diagnosis,
 {
     uint32_t serving = 0;
     uint32_t level = 0;
+    bool is_changing = false;
     ASSERT(partition->row->replica_count > 0);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         bool serves = !node_id_equal(replica->node, gone) && !replica->is_joining &&
                       replica_serves(diagnosis->now, replica);
+        is_changing |= serves && replica->is_changing;
         serving += serves;
         level += serves && replica_is_level(diagnosis, replica);
     }
@@ -121,7 +123,10 @@ enum parting parting_of(const struct diagnosis *diagnosis,
     if (serving < partition->topic->settings.write_quorum) {
         return PARTING_APPENDS;
     }
-    return level < partition->topic->settings.write_quorum ? PARTING_CATCH_UP : PARTING_SAFE;
+    if (level < partition->topic->settings.write_quorum) {
+        return PARTING_CATCH_UP;
+    }
+    return is_changing ? PARTING_CHANGE : PARTING_SAFE;
 }
 
 /* -- Sentences -- */

@@ -61,6 +61,8 @@ enum parting {
     PARTING_LEADER,   /* It could elect no leader. */
     PARTING_APPENDS,  /* It would take no appends. */
     PARTING_CATCH_UP, /* It would take none until another copy has what it lacks. */
+    PARTING_CHANGE,   /* Its former members have a say yet, and may be too few. */
+    PARTING_END,
 };
 
 /** Return what becomes of @partition without the node @gone. */

@@ -389,7 +389,7 @@ TEST(care, of_one_node)
     struct program *check = PROGRAM("pyralog", "cluster", "check", "--json", "1", server);
     CHECK_TEXT(check->out, "{\"nodes\":[{\"node\":1,\"is_up\":true,\"is_safe\":false,"
                            "\"partitions\":1,\"without_leader\":2,\"without_appends\":0,"
-                           "\"catching_up\":0}]}\n");
+                           "\"catching_up\":0,\"changing\":0}]}\n");
     CHECK_INT(check->status, 4);
     free(check);
     check_failed(PROGRAM("pyralog", "cluster", "check", "2", server), 1,

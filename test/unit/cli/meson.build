@@ -2,6 +2,7 @@
 test('cli', executable('test_cli',
   'test_args.c',
   'test_cluster_plan.c',
+  'test_diagnosis.c',
   'test_load_acks.c',
   'test_load_board.c',
   'test_load_kept.c',

@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What cli/diagnosis.c makes of the answers of nodes, in moments that are too short to be met with
+ * real ones.
+ */
+#include <stdio.h>
+
+#include "cli/diagnosis.h"
+#include "lib/case.h"
+
+enum { NODES = 3 };
+
+/* Return what becomes of a partition with three level copies without node 1, if the row of node
+ * @teller has the fields @more. */
+static enum parting parting_with(int32_t teller, const char *more)
+{
+    const struct wire_topic topic = {
+        .settings = {.replication_factor = NODES, .write_quorum = 2, .read_quorum = 2}};
+    const struct wire_partition row = {.replica_count = NODES};
+    struct view_replica replicas[NODES];
+    struct view_partition partition = {.topic = &topic,
+                                       .row = &row,
+                                       .name = "orders-0",
+                                       .replicas = replicas,
+                                       .copy_count = NODES};
+    uint32_t by_name = 0;
+    struct view view = {.partitions = &partition, .by_name = &by_name};
+    for (int32_t index = 0; index < NODES; index++) {
+        replicas[index] = (struct view_replica){.partition = &partition, .node = {index + 1}};
+    }
+    for (int32_t id = 1; id <= NODES; id++) {
+        const struct wire_node named = {.node = {id}};
+        struct view_node *node = calloc(1, sizeof *node);
+        char json[256];
+        char next[WIRE_NAME_BYTES_MAX] = "";
+        CHECK(node != NULL);
+        node->row = &named;
+        int bytes = snprintf(json, sizeof json,
+                             "{\"shards\":1,\"partitions\":[{\"log\":\"orders-0\",\"role\":"
+                             "\"follower\",\"end\":9%s}]}",
+                             id == teller ? more : "");
+        CHECK_INT(
+            view_take(&view, node, (struct bytes){(const uint8_t *)json, (size_t)bytes}, next), 1);
+        free(node);
+    }
+    const struct diagnosis diagnosis = {.before = &view, .now = &view, .count = 1};
+    return parting_of(&diagnosis, &partition, (struct node_id){1});
+}
+
+/* A new disk votes as soon as the change to it has begun, but the old one's vote is still asked
+ * for: without node 1 nobody is elected, and nobody ends the change. */
+TEST(parting, waits_for_the_end_of_a_change)
+{
+    CHECK_INT(parting_with(2, ""), PARTING_SAFE);
+    CHECK_INT(parting_with(2, ",\"joins\":1"), PARTING_LEADER);
+    CHECK_INT(parting_with(2, ",\"changes\":1"), PARTING_CHANGE);
+    CHECK_INT(parting_with(3, ",\"changes\":1"), PARTING_CHANGE);
+}
