@@ -515,17 +515,17 @@ static void loan_end(struct member *member)
     const struct replica_message wanted = loan->message;
     const struct quorum_member to = loan->to;
     size_t needed = loan->err == PYR_ERR_TOO_LARGE ? loan->run.bytes_needed : 0;
-    int32_t peer = replica_find(&member->replica, &to);
     ASSERT(loan->is_done);
     ASSERT(wanted.kind == REPLICA_MEND);
 
-    if (loan->err == PYR_OK && loan->run.data.count > 0 && peer != QUORUM_NO_MEMBER) {
+    /* To anybody: who cannot read its members knows none that came later, and they may be all. */
+    if (loan->err == PYR_OK && loan->run.data.count > 0) {
         struct replica_message message = wanted;
         message.kind = REPLICA_MEND_ANSWER;
         message.promise = member->replica.promise_durable;
         message.config_end = member->replica.config_end;
         message.as.mend.offset_end = loan->run.offset_next;
-        member_send(member, peer, &message, loan->run.data);
+        member_send_to(member, &to, &message, loan->run.data);
     }
     size_t had = loan->buffer.count;
     loan_free(member);

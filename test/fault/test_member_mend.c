@@ -163,6 +163,24 @@ TEST(member_mend, reads_back_what_it_wrote)
     members_end();
 }
 
+/* All may be damaged where their logs say who the members are, and then none knows a disk that came
+ * later than the log began. */
+TEST(member_mend, lends_to_whom_it_does_not_know)
+{
+    int lead = begin();
+    int one = (lead + 1) % MEMBERS;
+    members_stop(one, false);
+    members.nodes[one].self.storage.value[1] ^= 1;
+    damage(one);
+    members_start(one);
+
+    partition_damaged(members.nodes[one].log, damage_find(one));
+
+    mended_wait(one);
+    CHECK_INT(damage_find(one), -1);
+    members_end();
+}
+
 /* An answer that loses a bit on its way is not written: somebody is asked again. */
 TEST(member_mend, takes_nothing_that_did_not_stand_there)
 {
