@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "io/transfer.h"
+#include "segment/mend.h"
 
 /* What was cut from a segment behind its claim is not counted as cut: the journal brings it again.
  */
@@ -25,7 +26,7 @@ static void report_add(struct shard_report *report, const struct segment_report 
 }
 
 /* Put the claimed tail back: the block it lies in may have been rewritten, and torn, after the
- * checkpoint. */
+ * checkpoint. Or it was mended since, and the claim has a copy of the damage. */
 static enum pyr_err partition_tail_restore(struct partition *partition,
                                            const struct log_state *state,
                                            struct pyr_error *reterr)
@@ -60,6 +61,15 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
         error = io_read_whole(io, file, span, position, &count);
     }
     bool is_torn = error == 0 && !bytes_equal(state->tail, (struct bytes){found, count});
+    const struct segment_identity identity = {.log = state->id, .offset_base = state->segment_base};
+    const struct segment_point end = {.offset = state->offset_end,
+                                      .position = state->segment_position,
+                                      .digest = state->digest};
+    if (is_torn && state->is_replicated && count == state->tail.count &&
+        segment_mend_is_whole(io, folder, &identity, &end)) {
+        memcpy(partition->tail, found, count);
+        is_torn = false;
+    }
     if (is_torn) {
         error = io_write_whole(io, file, state->tail, position, false);
     }

@@ -18,6 +18,10 @@
 #include "segment/files.h"
 #include "segment/points.h"
 #include "segment/read.h"
+#include "segment/rebuild.h"
+
+/* From a point over the largest batch to the end of a block; more only where points are damaged. */
+#define STRETCH_BYTES_MAX ((size_t)BATCH_BYTES_MAX + 4 * BLOCK_BYTES)
 
 enum pyr_err segment_mend_find(struct segment_view *view,
                                int64_t offset,
@@ -115,4 +119,61 @@ enum pyr_err segment_mend_write(struct segment_view *view,
         io_close(view->io, file);
     }
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "mend '%s'", path);
+}
+
+/* Find the last good point of @digest that is not behind @position. */
+static bool point_before(struct io *io,
+                         struct io_file *digest,
+                         const struct segment_identity *identity,
+                         int64_t position,
+                         struct segment_point *ret_point)
+{
+    int64_t bytes = 0;
+    ASSERT(digest);
+    ASSERT(position >= 0);
+
+    uint32_t slot = io_bytes(io, digest, &bytes) == 0 ? segment_point_slots(bytes) : 0;
+    bool is_found = false;
+    for (; slot > 0 && !is_found; slot--) {
+        uint8_t data[SEGMENT_POINT_BYTES];
+        size_t count = 0;
+        int error = io_read_whole(io, digest, (struct bytes_mut){data, sizeof data},
+                                  segment_point_position(slot - 1), &count);
+        is_found = error == 0 && count == sizeof data &&
+                   segment_point_get(data, identity, slot - 1, ret_point) &&
+                   ret_point->position <= position;
+    }
+    return is_found;
+}
+
+bool segment_mend_is_whole(struct io *io,
+                           const char *folder,
+                           const struct segment_identity *identity,
+                           const struct segment_point *end)
+{
+    const struct segment_file_name names[] = {{folder, identity->offset_base, SEGMENT_KIND_LOG},
+                                              {folder, identity->offset_base, SEGMENT_KIND_DIGEST}};
+    const struct segment_shape shape = {.identity = *identity};
+    struct segment_mend mend = {.behind = *end};
+    struct io_file *log = NULL;
+    struct io_file *digest = NULL;
+    ASSERT(folder);
+    ASSERT(identity->offset_base >= 0);
+
+    bool has_point = segment_file_open(io, &names[0], IO_OPEN_READ, &log, NULL) == PYR_OK &&
+                     segment_file_open(io, &names[1], IO_OPEN_READ, &digest, NULL) == PYR_OK &&
+                     log && digest &&
+                     point_before(io, digest, identity,
+                                  (int64_t)align_down(end->position, BLOCK_BYTES), &mend.before);
+    size_t bytes = has_point ? end->position - mend.before.position : 0;
+    uint8_t *data = bytes > 0 && bytes <= STRETCH_BYTES_MAX ? io_alloc_raw(io, bytes, 1) : NULL;
+    size_t count = 0;
+    bool is_whole = data &&
+                    io_read_whole(io, log, (struct bytes_mut){data, bytes}, mend.before.position,
+                                  &count) == 0 &&
+                    !mend_check(&shape, &mend, (struct bytes){data, count});
+    io_free(io, data);
+    io_close(io, digest);
+    io_close(io, log);
+    return is_whole;
 }

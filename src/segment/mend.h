@@ -20,7 +20,7 @@
  *   SEG-15  Bytes of a segment are replaced only by those that its points prove to have stood
  * there.
  *
- * Threads: any; both calls block.   Memory: none.
+ * Threads: any; all calls block.   Memory: for a moment, a stretch.
  */
 #ifndef SEGMENT_MEND_H
 #define SEGMENT_MEND_H
@@ -48,5 +48,13 @@ MUST_CHECK enum pyr_err segment_mend_write(struct segment_view *view,
                                            const struct segment_mend *mend,
                                            struct bytes batches,
                                            struct pyr_error *reterr);
+
+/** Return whether the last block before @end, of a segment in @folder that is not open, is proven
+ * to be as it was written. Of @end, offset, position and digest count. A copy of that block may be
+ * one of damage, which was mended since. */
+bool segment_mend_is_whole(struct io *io,
+                           const char *folder,
+                           const struct segment_identity *identity,
+                           const struct segment_point *end);
 
 #endif /* SEGMENT_MEND_H */

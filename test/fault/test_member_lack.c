@@ -100,6 +100,31 @@ TEST(member_lack, starts_without_its_newest_segment_and_is_given_it_back)
     members_end();
 }
 
+/* A checkpoint's copy of the last block is read from the file, with whatever damage is there. Once
+ * that is mended, no start may put it back. */
+TEST(member_lack, keeps_a_last_block_that_is_better_than_its_copy)
+{
+    int one = (begin() + 1) % MEMBERS;
+    checkpoint(one);
+    struct partition *log = members.nodes[one].log;
+    int64_t end = log->offset_synced;
+    CHECK(log->tail_bytes > 0);
+    uint8_t good = log->tail[log->tail_bytes - 1];
+    log->tail[log->tail_bytes - 1] ^= 1;
+    checkpoint(one);
+    CHECK_INT(log->offset_synced, end);
+    members_stop(one, true);
+
+    members_start(one);
+
+    log = members.nodes[one].log;
+    CHECK_INT(log->offset_synced, end);
+    CHECK_INT(log->tail[log->tail_bytes - 1], good); /* As it stands in the file. */
+    members_level_wait();
+    members_check();
+    members_end();
+}
+
 /* What is committed stands on two disks, of which one is away and the other damaged: nobody leads
  * before the first is back. */
 TEST(member_lack, elects_nobody_who_has_less_than_it_had)
