@@ -21,7 +21,7 @@
 #include "segment/rebuild.h"
 
 /* From a point over the largest batch to the end of a block; more only where points are damaged. */
-#define STRETCH_BYTES_MAX ((size_t)BATCH_BYTES_MAX + 4 * BLOCK_BYTES)
+#define STRETCH_BYTES_MAX ((size_t)BATCH_BYTES_MAX + (size_t)4 * BLOCK_BYTES)
 
 enum pyr_err segment_mend_find(struct segment_view *view,
                                int64_t offset,
