@@ -128,6 +128,39 @@ static const struct membership_row *change_left(const struct member *member,
     return is_over || MUTANT(recall_without_leavers) ? NULL : joint;
 }
 
+/* Return whether @config has the storage of @self, for another node. */
+static bool names_other(const struct quorum_config *config, const struct quorum_member *self)
+{
+    bool names = false;
+    ASSERT(config->rules.voter_count <= QUORUM_VOTERS_MAX);
+    ASSERT(config->learner_count <= QUORUM_LEARNERS_MAX);
+
+    for (int32_t index = 0; index < config->rules.voter_count + config->learner_count; index++) {
+        int32_t learner = index - config->rules.voter_count;
+        const struct quorum_member *one =
+            learner < 0 ? &config->voters[index] : &config->learners[learner];
+        names |= storage_id_equal(&one->storage, &self->storage) &&
+                 !node_id_equal(one->node, self->node);
+    }
+    return names;
+}
+
+/* Return whether the disk of @member is another node's, by any members that its log knows of. */
+static bool is_misplaced(const struct member *member)
+{
+    const struct quorum_member *self = &member->replica.self.from;
+    ASSERT(member->membership.count <= member->membership.count_max);
+    ASSERT(self->node.value > 0);
+
+    bool is_misplaced = names_other(&member->config, self);
+    for (uint32_t index = 0; index < member->membership.count; index++) {
+        const struct membership_row *row = &member->membership.rows[index];
+        is_misplaced |=
+            names_other(&row->config, self) || (row->is_joint && names_other(&row->next, self));
+    }
+    return is_misplaced;
+}
+
 bool config_is_news(const struct member *member)
 {
     const struct replica *replica = &member->replica;
@@ -147,7 +180,9 @@ struct replica_event config_event(struct member *member)
 
     member->configured = member->membership.changes;
     member->level_ns = 0;
-    struct replica_event event = {.kind = REPLICA_EVENT_CONFIG, .config = &member->config};
+    struct replica_event event = {.kind = REPLICA_EVENT_CONFIG,
+                                  .config = &member->config,
+                                  .is_misplaced = is_misplaced(member)};
     if (row) {
         event.config = &row->config;
         event.config_next = row->is_joint ? &row->next : NULL;

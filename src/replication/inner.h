@@ -38,10 +38,12 @@ static inline bool peers_are_none(const struct replica *replica)
 /** Return whether this replica stands when it hears no leader: if it votes; and if it does not, but
  * may have until a final configuration that it does not know to be committed. Its log may be the
  * only one that has that, so that nobody else can win: then it leads, without counting itself. Not
- * if it was told that it is removed. */
+ * if it was told that it is removed; nor a disk in the wrong machine, which looks as if it were
+ * struck off, and would use up epochs of a node that does not know. */
 static inline bool peers_may_stand(const struct replica *replica)
 {
-    bool is_struck_off = replica->set.half_count == 1 && replica->committed < replica->config_end;
+    bool is_struck_off = replica->set.half_count == 1 && replica->committed < replica->config_end &&
+                         !replica->is_misplaced;
     return !replica->is_removed && (replica->number != QUORUM_NO_MEMBER || is_struck_off);
 }
 

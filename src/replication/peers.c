@@ -307,6 +307,7 @@ void peers_change(struct replica *replica, const struct replica_event *event)
     number_all(replica, event->config, event->config_next);
     replica->configured++;
     replica->is_removed = false;
+    replica->is_misplaced = event->is_misplaced;
     replica->config_end = event->offset_end;
     replica->asks_leavers = event->is_ending;
     if (replica->role == REPLICA_LEADER) {

@@ -187,7 +187,7 @@ static bool will_stand(const struct replica *replica)
     if (!replica->asks_leavers) {
         return peers_may_stand(replica);
     }
-    bool stays = replica->committed < replica->config_end;
+    bool stays = replica->committed < replica->config_end && !replica->is_misplaced;
     for (int32_t index = 0; index < last->voter_count; index++) {
         stays |= last->members[index] == replica->number;
     }

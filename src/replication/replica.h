@@ -144,8 +144,9 @@ struct replica_event {
     const struct replica_message *message;
     const struct quorum_config *config;      /* CONFIG, checked. Borrowed for the step. */
     const struct quorum_config *config_next; /* Of a joint one what it leads to, else NULL. */
-    bool is_ending; /* CONFIG, while `is_asking`: that change has ended, but whoever leaves by it
-                       may have led since. Others are asked by both, and `config_next` decides. */
+    bool is_ending;    /* CONFIG, while `is_asking`: that change has ended, but who leaves by it
+                          may have led since. Both are asked, and `config_next` decides. */
+    bool is_misplaced; /* CONFIG: the log knows this storage as that of another node. */
 };
 
 /* -- Effects -- */
@@ -212,7 +213,8 @@ struct replica {
     int64_t config_end;  /* Where the batch that says it ends. */
     int32_t number;      /* Of this replica in the set; QUORUM_NO_MEMBER: no voter. */
     bool is_removed;     /* A voter of its configuration says that one without it is committed. */
-    int32_t peer;        /* Likewise among the peers; QUORUM_NO_MEMBER: in no configuration. */
+    bool is_misplaced;   /* As its last CONFIG said. */
+    int32_t peer;        /* Its number among the peers; QUORUM_NO_MEMBER: in no configuration. */
     int32_t peer_count;  /* Voters by their number in the set, and behind them learners. */
     struct quorum_member learners[QUORUM_LEARNERS_MAX];
     struct quorum_member strangers[2];

@@ -138,6 +138,13 @@ TEST(world, keeps_what_was_mended)
     }
 }
 
+/* Likewise, with all the faults that they are drawn with. */
+TEST(world, keeps_what_was_mended_of_disks)
+{
+    (void)run_seed(3847); /* A start put a copy of damage over the block that was mended. */
+    (void)run_seed(9234); /* A disk in the wrong machine took itself for struck off, and led. */
+}
+
 /* Seeds that were violated once, with more of the trouble that did it. */
 TEST(world, keeps_its_promises_where_it_did_not)
 {
