@@ -217,6 +217,12 @@ def ticks():
 def calm(options):
     """failovers in ten minutes with both cores burning, and synced appends | 0"""
     with Stage(options) as stage, contextlib.ExitStack() as burning:
+        found = clients.find_partition(stage.cluster, TOPIC, 0)
+        chosen = found["replicas"][0]["node"]  # Balance would hand over to it at some time, which is no failover.
+        with stage.cluster.connect(found["leader"]) as client:
+            client.ask("LEADER_MOVE", log=found["log"], node=chosen)
+        harness.wait_for("the first replica takes writes", lambda: stage.newest()[2] == chosen, SECONDS_MAX)
+        begun = time.monotonic()
         for _ in range(options.burners):
             burner = subprocess.Popen([sys.executable, "-c", "while True: pass"])
             burning.callback(burner.wait)
@@ -224,8 +230,10 @@ def calm(options):
         first = ticks()
         time.sleep(CALM_SECONDS)
         idled, whole = (now - then for now, then in zip(ticks(), first))
-        acknowledged = sorted(row for prober in stage.probers for row in prober.acknowledged)
-    epochs = len({epoch for _, epoch in acknowledged}) - 1
+        acknowledged = sorted(row for prober in stage.probers for row in prober.acknowledged if row[0] > begun)
+    firsts = {epoch: at - begun for at, epoch in reversed(acknowledged)}
+    later = sorted(firsts.values())[1:]
+    epochs = f"{len(later)}" + "".join(f", after {at:.0f} s" for at in later)
     longest = max(after[0] - before[0] for before, after in zip(acknowledged, acknowledged[1:]))
     return (f"{epochs}, with {len(acknowledged)} appends and processors {100 - 100 * idled / whole:.1f} % busy; "
             f"the longest pause between two was {1000 * longest:.0f} ms")
