@@ -190,6 +190,7 @@ TEST(member_mend, takes_nothing_that_did_not_stand_there)
     partition_damaged(members.nodes[one].log, damage_find(one));
     mended_wait(one);
     CHECK_INT(members.corrupt_next, 0);
+    CHECK_INT(member_counts(members.nodes[one].member)->mends_vain, 0); /* Nor read back. */
     CHECK_INT(damage_find(one), -1);
     members_end();
 }
