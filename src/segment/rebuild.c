@@ -14,6 +14,7 @@
 #include "base/mutant.h"
 #include "io/transfer.h"
 #include "record/batch.h"
+#include "record/control.h"
 #include "segment/writer.h"
 
 enum {
@@ -460,6 +461,20 @@ static bool is_point_there(const struct walk *walk, const struct segment_point *
            there.offset == point->offset;
 }
 
+/* Return the log's clock behind the batch at @data, which was @clock_ms before it. Without the
+ * stamps since its last point a segment would pass for older than it is, and expire too soon. */
+static int64_t clock_past(struct bytes data, int64_t clock_ms)
+{
+    struct batch_header header;
+    struct control control;
+    ASSERT(data.count >= BATCH_HEADER_BYTES);
+
+    bool is_stamp = batch_header_read(data, &header, NULL) == PYR_OK &&
+                    header.bytes <= data.count && control_read(data, &header, &control) &&
+                    control.type == CONTROL_CLOCK && !MUTANT(rebuild_without_stamps);
+    return is_stamp && control.as.clock_ms > clock_ms ? control.as.clock_ms : clock_ms;
+}
+
 /* Add the batch at @data: to the side files, or only to the shape. */
 static enum pyr_err walk_take(struct walk *walk,
                               struct bytes data,
@@ -472,12 +487,11 @@ static enum pyr_err walk_take(struct walk *walk,
 
     struct segment_shape *shape = &walk->rebuild->shape;
     struct segment_point point = {0};
+    int64_t clock_ms = clock_past(data, shape->end.clock_ms);
     if (!walk->rebuild->is_dry) {
-        return segment_writer_add(&walk->writer, data, shape->end.clock_ms, ret_batch, ret_why,
-                                  reterr);
+        return segment_writer_add(&walk->writer, data, clock_ms, ret_batch, ret_why, reterr);
     }
-    enum pyr_err err =
-        segment_shape_add(shape, data, shape->end.clock_ms, &point, ret_batch, ret_why);
+    enum pyr_err err = segment_shape_add(shape, data, clock_ms, &point, ret_batch, ret_why);
     if (err == PYR_OK && point.kind != 0) {
         if (!is_point_there(walk, &point)) {
             return err_set(reterr, PYR_ERR_CORRUPT,

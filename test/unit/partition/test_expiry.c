@@ -105,6 +105,28 @@ TEST(retention, by_bytes_removes_the_oldest)
     sim_disk_destroy(disk);
 }
 
+/* A quiet log has many stamps behind the last point of its segment. If that is left as it is after
+ * a start, it expires by the time that the start found for its end. */
+TEST(retention, takes_a_segment_for_as_young_after_a_start)
+{
+    struct sim_disk *disk = sim_disk_create();
+    struct shard_life life = life_begin(disk);
+    life.logs[0]->options.retention_ms = (uint64_t)DAY_MS;
+    for (int round = 0; round < 3; round++) {
+        CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
+        pass(&life, 5);
+    }
+    int64_t clock_ms = segment_log_clock(life.logs[0]->segments);
+    CHECK_INT(clock_ms, life.logs[0]->clock_ms);
+    shard_case_end(&life);
+
+    life = life_begin(disk);
+
+    CHECK_INT(segment_log_clock(life.logs[0]->segments), clock_ms);
+    shard_case_end(&life);
+    sim_disk_destroy(disk);
+}
+
 /* A wall clock at plus ten years, or at minus ten, deletes nothing: it is held back. */
 TEST(clock, that_jumps_by_years_deletes_nothing)
 {
