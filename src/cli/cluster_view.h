@@ -77,6 +77,7 @@ struct view_replica {
     bool is_up;       /* Its node answered, */
     bool has_answer;  /* and told of it: it may be in the making. */
     bool is_joining;  /* It is brought level, and does not count yet. */
+    bool is_suspect;  /* It may have lost what it acknowledged from memory, and has no vote yet. */
     bool is_changing; /* It goes by the old members and the new ones at once. */
     enum view_role role;
     struct node_id leader; /* Whom it follows; 0: nobody. */

@@ -115,7 +115,7 @@ enum parting parting_of(const struct diagnosis *diagnosis,
                       replica_serves(diagnosis->now, replica);
         is_changing |= serves && replica->is_changing;
         serving += serves;
-        level += serves && replica_is_level(diagnosis, replica);
+        level += serves && !replica->is_suspect && replica_is_level(diagnosis, replica);
     }
     if (serving < partition_election(partition)) {
         return PARTING_LEADER;
@@ -186,6 +186,20 @@ static enum trouble trouble_of(const struct view *view, const struct view_partit
     return serving < partition->topic->settings.write_quorum ? TROUBLE_APPENDS : TROUBLE_NONE;
 }
 
+/* Return whether a copy of @partition waits for what another, which is silent, may have. */
+static bool has_suspect(const struct view *view, const struct view_partition *partition)
+{
+    bool is_suspect = false;
+    bool is_silent = false;
+    ASSERT(partition->row->replica_count > 0);
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        bool serves = replica_serves(view, &partition->replicas[index]);
+        is_suspect |= serves && partition->replicas[index].is_suspect;
+        is_silent |= !serves;
+    }
+    return is_suspect && is_silent;
+}
+
 /* Return whether @one and @other suffer from the same thing. */
 static bool is_alike(const struct view *view,
                      const struct view_partition *one,
@@ -195,6 +209,7 @@ static bool is_alike(const struct view *view,
     return (one == view->meta) == (other == view->meta) &&
            trouble_of(view, one) == trouble_of(view, other) &&
            silent_of(view, one) == silent_of(view, other) &&
+           has_suspect(view, one) == has_suspect(view, other) &&
            partition_election(one) == partition_election(other) &&
            one->row->replica_count == other->row->replica_count &&
            one->topic->settings.write_quorum == other->topic->settings.write_quorum;
@@ -306,6 +321,15 @@ static void tell_leaderless(const struct view *view,
     }
     text_put(&what, partition == view->meta ? ": topics cannot be made or changed."
                                             : ": nothing can be written there, or read.");
+    if (serving >= needed && has_suspect(view, partition)) {
+        text_put(&why, "Copies that acknowledged from memory were not stopped in order; what they "
+                       "have lost may be only on ");
+        put_homes(view, partition, false, &why);
+        text_put(&why, ".");
+        put_revive(view, partition, partition->row->replica_count - serving, &next);
+        text_put(&next, " If it is gone for ever: pyralog cluster elect.");
+        return;
+    }
     text_format(&why, "An election takes %" PRIu32 " of %" PRIu32 " copies; ", needed,
                 partition->row->replica_count);
     if (serving < needed) {

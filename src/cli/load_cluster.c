@@ -483,13 +483,13 @@ static void topic_words(struct cluster_target *cluster, const struct wire_topic 
         (void)snprintf(words->answered, sizeof words->answered, "%s", early[options->acks]);
         return;
     }
-    /* Replicas acknowledge what is on stable storage, whatever the policy. */
     int bytes = snprintf(words->answered, sizeof words->answered,
-                         "when %" PRIu32 " of %" PRIu32 " copies %s on stable storage",
-                         settings->write_quorum, settings->replication_factor, copies);
+                         "when %" PRIu32 " of %" PRIu32 " copies %s %s", settings->write_quorum,
+                         settings->replication_factor, copies,
+                         settings->sync == PYR_SYNC_ALWAYS ? "on stable storage" : "in memory");
     if (settings->sync != PYR_SYNC_ALWAYS) {
         (void)snprintf(words->answered + bytes, sizeof words->answered - (size_t)bytes,
-                       ", synced every %" PRIu32 " ms", settings->sync_interval_ms);
+                       ", synced within %" PRIu32 " ms", settings->sync_interval_ms);
     }
 }
 

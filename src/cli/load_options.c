@@ -306,7 +306,7 @@ static enum pyr_err place_agree(const struct load_options *options, struct pyr_e
     }
     if (options->cluster && options->sync_text && strncmp(options->sync_text, "os", 2) == 0) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--sync: replicas acknowledge what is on stable storage: a topic has always "
+                       "--sync: replicas sync for their readers in any case: a topic has always "
                        "or batch:TIME");
     }
     if (!options->cluster && (options->acks != 0 || options->level != 0)) {

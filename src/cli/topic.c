@@ -372,15 +372,15 @@ static const struct args_option create_table[] = {
      FIELD(sync),
      .names = topic_sync_names,
      .name_count = TOPIC_SYNC_COUNT,
-     .help =
-         "when a copy is synced, which an append waits for: always (at once), batch or os (with "
-         "others, within --sync-interval)"},
+     .help = "when a copy counts: always (on stable storage), batch or os (in memory, and synced "
+             "within --sync-interval)"},
     {.name = "sync-interval",
      .value = "TIME",
      .kind = ARGS_DURATION,
      FIELD(sync_interval_ns),
      .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
-     .help = "the longest that a record waits for its sync, under batch and os"},
+     .help =
+         "the longest that a record is in memory only, under batch and os; above 20ms it is 20ms"},
     {.name = "segment-size",
      .value = "BYTES",
      .kind = ARGS_BYTES,
@@ -470,15 +470,15 @@ static const struct args_option alter_table[] = {
      FIELD(sync),
      .names = topic_sync_names,
      .name_count = TOPIC_SYNC_COUNT,
-     .help =
-         "when a copy is synced, which an append waits for: always (at once), batch or os (with "
-         "others, within --sync-interval)"},
+     .help = "when a copy counts: always (on stable storage), batch or os (in memory, and synced "
+             "within --sync-interval)"},
     {.name = "sync-interval",
      .value = "TIME",
      .kind = ARGS_DURATION,
      FIELD(sync_interval_ns),
      .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
-     .help = "the longest that a record waits for its sync, under batch and os"},
+     .help =
+         "the longest that a record is in memory only, under batch and os; above 20ms it is 20ms"},
     {.name = "retention",
      .value = "TIME",
      .kind = ARGS_DURATION,

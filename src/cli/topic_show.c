@@ -26,12 +26,14 @@ const char *topic_sync(const struct wire_topic *topic)
 /* Print what a copy is that an append waits for. */
 static void put_copy(const struct wire_settings *settings)
 {
-    struct show interval = show_duration(settings->sync_interval_ms * NS_PER_MS);
+    uint64_t interval_ns = settings->sync_interval_ms * NS_PER_MS;
+    struct show interval =
+        show_duration(interval_ns < REPLICA_SYNC_NS_MAX ? interval_ns : REPLICA_SYNC_NS_MAX);
     ASSERT(settings->sync < TOPIC_SYNC_COUNT);
     if (settings->sync == 0) {
         (void)printf("on stable storage");
     } else {
-        (void)printf("on stable storage, which takes up to %s", interval.text);
+        (void)printf("in memory; they are synced within %s", interval.text);
     }
 }
 

@@ -39,6 +39,26 @@ static void fetch_answer(struct resident *resident, struct request *request, str
     request_answer(resident->station, request, &answer);
 }
 
+/* Return whether something else is committed where @request has read: an operator has given up the
+ * disks that had that. */
+static bool is_parted(const struct resident *resident, const struct request *request)
+{
+    const struct wire_fetch *asked = &request->as.fetch.asked;
+    int64_t committed = resident->partition->offset_committed;
+    ASSERT(request->kind == WIRE_FETCH);
+
+    if (asked->epoch <= 0 || asked->offset < resident->partition->offset_start ||
+        MUTANT(reader_by_offset_alone)) {
+        return false;
+    }
+    const struct epoch_table *epochs = &member_replica(resident->member)->epochs;
+    if (asked->offset > committed) {
+        return epochs_before(epochs, committed) > asked->epoch;
+    }
+    int32_t epoch = epochs_before(epochs, asked->offset);
+    return epoch != EPOCH_NONE && epoch != asked->epoch;
+}
+
 /* Answer @request that it ended with @error, and say where the log begins and ends. */
 static void fetch_refuse(struct resident *resident,
                          struct request *request,
@@ -56,6 +76,12 @@ static void fetch_refuse(struct resident *resident,
                             .offset_start = partition->offset_start,
                             .offset_committed = partition->offset_committed,
                             .offset_end = partition->offset_end}};
+    if (error->code == PYR_ERR_OUT_OF_RANGE && is_parted(resident, request)) {
+        struct quorum_position fork =
+            epochs_end_of(&member_replica(resident->member)->epochs, request->as.fetch.asked.epoch);
+        answer.as.fetch_answer.is_parted = true;
+        answer.as.fetch_answer.fork = (struct wire_position){.epoch = fork.epoch, .end = fork.end};
+    }
     request_answer(resident->station, request, &answer);
 }
 
@@ -100,6 +126,19 @@ static enum pyr_err question_ask(struct resident *resident,
     return PYR_OK;
 }
 
+/* Return whether @resident, which leads, has committed all that was acknowledged before @request.
+ */
+static bool is_newest(struct resident *resident, const struct request *request)
+{
+    const struct partition *partition = resident->partition;
+    ASSERT(request->as.fetch.asked.level == WIRE_LEVEL_LEADER);
+
+    bool is_committed = partition->offset_committed >= request->as.fetch.held_end ||
+                        partition->offset_committed == partition->offset_end;
+    return is_committed && (member_lease_holds(resident->member) ||
+                            member_barrier_holds(resident->member, request->since_ns));
+}
+
 /* Return PYR_OK once what is committed here is new enough for @request. PYR_ERR_BUSY: wait. */
 static enum pyr_err level_check(struct resident *resident,
                                 struct request *request,
@@ -119,10 +158,7 @@ static enum pyr_err level_check(struct resident *resident,
             return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s' is not led from here",
                            resident->partition->name);
         }
-        return member_lease_holds(resident->member) ||
-                       member_barrier_holds(resident->member, request->since_ns)
-                   ? PYR_OK
-                   : PYR_ERR_BUSY;
+        return is_newest(resident, request) ? PYR_OK : PYR_ERR_BUSY;
     case WIRE_LEVEL_QUORUM:
         return question_ask(resident, request, reterr);
     default:
@@ -248,6 +284,12 @@ static enum pyr_err fetch_view(struct resident *resident,
     if (err != PYR_OK) {
         return err;
     }
+    if (is_parted(resident, request)) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "what was read before offset %" PRId64
+                       " was lost with the disks that had it; other records stand there now",
+                       request->as.fetch.asked.offset);
+    }
     if (!request->as.fetch.is_allowed) {
         request->as.fetch.is_allowed = true;
         request->deadline_ns = request_until_ns(request, request->as.fetch.asked.wait_ms);
@@ -314,6 +356,7 @@ void fetch_begin(struct resident *resident, struct request *request)
 
     request->deadline_ns =
         request_until_ns(request, request->as.fetch.asked.wait_ms) + FETCH_LEVEL_NS;
+    request->as.fetch.held_end = member_replica(resident->member)->held;
     if (fetch_try(resident, request)) {
         return;
     }

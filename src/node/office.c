@@ -154,7 +154,7 @@ static void hold_fill(const struct office *office,
 
     const struct cluster_settings *settings = &topic->settings;
     note->options = (struct partition_options){
-        /* A copy counts once it is synced. Under `os` nobody would ask for that. */
+        /* Readers wait for what is synced. Under `os` nobody would ask for that. */
         .policy =
             settings->policy == PARTITION_POLICY_OS ? PARTITION_POLICY_BATCH : settings->policy,
         .interval_ns = (uint64_t)settings->interval_ms * 1000000,

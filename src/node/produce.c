@@ -84,9 +84,11 @@ static void produce_answer(struct resident *resident, struct request *request)
         receipt->copies_memory = reached.copies > 0 ? reached.copies : 1; /* Its own. */
         receipt->copies_durable = reached.copies_durable;
     } else if (request->as.produce.asked.acks == ACKS_ALL) {
-        /* Another leads by now, and knows of each copy; that it is committed is known here. */
+        /* Another leads by now, and knows of each copy; that it is committed is known here. Or it
+         * is an old repeat, which stands somewhere below what the answer rests on. */
+        bool is_committed = answer->rests_on.offset_end <= resident->partition->offset_committed;
         receipt->copies_memory = (uint32_t)resident_write_quorum(resident);
-        receipt->copies_durable = receipt->copies_memory;
+        receipt->copies_durable = is_committed ? receipt->copies_memory : 0;
     }
     request_answer(station, request, &message);
 }
@@ -106,6 +108,9 @@ static void answers_look(struct resident *resident)
     while (queue->first) {
         struct request *request = queue->first;
         enum member_fate fate = member_answer_fate(resident->member, &request->as.produce.answer);
+        if (fate == MEMBER_FATE_ACKNOWLEDGED && request->kind == WIRE_LOG_TRIM) {
+            fate = MEMBER_FATE_OPEN; /* Nothing is deleted before that is committed. */
+        }
         bool is_over = request->deadline_ns <= resident->station->now_ns;
         if (fate == MEMBER_FATE_OPEN && !is_over) {
             return;

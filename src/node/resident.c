@@ -179,6 +179,27 @@ static void mends_tell(struct resident *resident)
     }
 }
 
+/* Tell people when a replica begins and ceases to wait for what it may have lost from memory. */
+static void suspect_tell(struct resident *resident)
+{
+    bool is_suspect = replica_is_suspect(member_replica(resident->member));
+    const char *name = resident->partition->name;
+    ASSERT(resident->station);
+
+    if (is_suspect && !resident->is_suspect) {
+        station_tell(resident->station, "replica_suspect",
+                     "log '%s' acknowledged from memory and was not stopped in order: it does not "
+                     "vote until it has what the others have",
+                     name);
+    } else if (!is_suspect && resident->is_suspect) {
+        station_tell(resident->station, "replica_cleared",
+                     "log '%s' votes again: what it lacks now of what was acknowledged before the "
+                     "crash, no replica that was waited for has",
+                     name);
+    }
+    resident->is_suspect = is_suspect;
+}
+
 /* As member_options.changed: its role, its promise, or what is committed. */
 static void resident_changed(void *ctx)
 {
@@ -192,6 +213,7 @@ static void resident_changed(void *ctx)
             station_tell(resident->station, "replica_failed", "%s", error.message);
         }
         mends_tell(resident);
+        suspect_tell(resident);
         election_count(resident);
         beats_update(resident);
         resident_wake(resident);

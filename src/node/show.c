@@ -101,6 +101,7 @@ static void resident_show(const struct resident *resident, struct board_partitio
     row->aside = partition->aside;
     row->bytes = segment_log_bytes(partition->segments);
     row->is_suspect = replica->is_asking || replica->role == REPLICA_STOPPED ||
+                      replica_is_suspect(replica) ||
                       quorum_position_compare(replica->had, epochs_position(&replica->epochs)) > 0;
     const struct segment_end written = segment_log_end(partition->segments); /* PAR-9 */
     row->has_digest = written.offset > 0;

@@ -61,8 +61,9 @@ struct request {
             struct wire_fetch asked;
             struct member_read *read; /* Level quorum: the question, while it is under way. */
             uint64_t mended_ns; /* Until then it waits for damage to be mended; 0: it met none. */
-            bool is_allowed;    /* What its level wants has held: what is committed is new
-                                   enough. */
+            int64_t held_end; /* So far a leader may have acknowledged from memory when it came. */
+            bool is_allowed;  /* What its level wants has held: what is committed is new
+                                 enough. */
         } fetch;
 
         struct wire_find_offset find;
@@ -125,6 +126,7 @@ struct resident {
     bool has_failed; /* Its member has, and people were told. */
     uint64_t mends;  /* Parts of its disk that were, and people were told. */
     uint64_t mends_vain;
+    bool is_suspect;    /* As people were last told. */
     uint64_t leader_ns; /* Since when that one leads, or nobody. */
 
     struct quorum_member self;   /* As whom: the disk, in this stay. */

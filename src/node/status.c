@@ -157,6 +157,9 @@ static void put_resident(const struct resident *resident, struct text *text)
     if (is_joining(resident)) {
         text_put(text, ",\"joins\":1");
     }
+    if (replica_is_suspect(replica)) {
+        text_put(text, ",\"suspect\":1");
+    }
     if (replica->set.half_count > 1) {
         text_put(text, ",\"changes\":1");
     }

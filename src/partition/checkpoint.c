@@ -65,6 +65,7 @@ static void checkpoint_begin(struct shard *shard)
     for (struct partition *partition = shard->partitions; partition; partition = partition->next) {
         partition->checkpoint_target = partition->offset_end;
         partition->checkpoint_number = partition->entry_number;
+        partition->haste.was_wanted = partition->haste.is_wanted; /* HST-2 */
     }
     shard->checkpoint_next = shard->partitions;
     shard->checkpoint_state = SHARD_CHECKPOINT_FLUSHING;
@@ -229,24 +230,25 @@ void checkpoint_row_fill(const struct partition *partition, struct log_state *st
     ASSERT(row_is_ready(partition)); /* SHD-1 */
     ASSERT(partition->tail_bytes == end.bytes % BLOCK_BYTES);
 
-    *state = (struct log_state){.id = partition->id,
-                                .promise = partition->epoch,
-                                .epoch_last = end.epoch,
-                                .offset_start = row_start(partition, &end),
-                                .offset_end = end.offset,
-                                .segment_base = end.segment,
-                                .segment_position = end.bytes,
-                                .tail = {partition->tail, partition->tail_bytes},
-                                .digest = end.digest,
-                                .entry_number = partition->checkpoint_number,
-                                .clock_ms = partition->is_replicated ? partition->clock_synced_ms
-                                                                     : partition->clock_ms,
-                                .cleaned_to = partition->cleaned_to,
-                                .purged_to = compaction_purge_line(partition),
-                                .is_replicated = partition->is_replicated,
-                                .heard = {partition->heard, partition->heard_bytes},
-                                .had = row_had(partition, &end),
-                                .cached_bytes = cached_walk(partition, NULL)};
+    *state = (struct log_state){
+        .id = partition->id,
+        .promise = partition->epoch,
+        .epoch_last = end.epoch,
+        .offset_start = row_start(partition, &end),
+        .offset_end = end.offset,
+        .segment_base = end.segment,
+        .segment_position = end.bytes,
+        .tail = {partition->tail, partition->tail_bytes},
+        .digest = end.digest,
+        .entry_number = partition->checkpoint_number,
+        .clock_ms = partition->is_replicated ? partition->clock_synced_ms : partition->clock_ms,
+        .cleaned_to = partition->cleaned_to,
+        .purged_to = compaction_purge_line(partition),
+        .is_replicated = partition->is_replicated,
+        .is_hasty = partition->haste.is_wanted || partition->haste.was_wanted,
+        .heard = {partition->heard, partition->heard_bytes},
+        .had = row_had(partition, &end),
+        .cached_bytes = cached_walk(partition, NULL)};
     memcpy(state->name, partition->name, sizeof state->name);
     size_t epoch_count = 0;
     state->epochs = segment_log_epochs(partition->segments, &epoch_count);
@@ -277,6 +279,7 @@ enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut *ret_bo
         partition->round += state.purged_to > partition->purge_written;
         partition->purge_written = state.purged_to;
         partition->is_had_written = partition->is_had_unsaved;
+        partition->haste.is_written = partition->haste.is_wanted;
         position += checkpoint_row_put(partition, &state, data + position);
     }
     ASSERT(position == bytes);

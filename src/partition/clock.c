@@ -90,7 +90,7 @@ int64_t clock_now_ms(struct partition *partition)
         partition->clock_base_ms + (int64_t)((mono_ns - partition->clock_mono_ns) / 1000000);
     int64_t step_ms = wall_ms - expected_ms;
     partition->is_clock_held = step_ms > CLOCK_STEP_MS_MAX || step_ms < -CLOCK_STEP_MS_MAX;
-    if (!partition->is_clock_held) {
+    if (!partition->is_clock_held || MUTANT(clock_believes_wall)) {
         partition->clock_base_ms = wall_ms;
         partition->clock_mono_ns = mono_ns;
         expected_ms = wall_ms;

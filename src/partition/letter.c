@@ -78,6 +78,7 @@ static void fields_to_wire(const struct replica_message *message,
                                         .outcome = (uint8_t)message->as.answer.outcome,
                                         .place = message->as.answer.place,
                                         .durable = message->as.answer.durable,
+                                        .held = message->as.answer.held,
                                         .fork = to_wire(message->as.answer.fork)};
         return;
     case REPLICA_TAIL:
@@ -87,7 +88,8 @@ static void fields_to_wire(const struct replica_message *message,
                                                   .number = message->as.tail.number,
                                                   .log = to_wire(message->as.tail.log),
                                                   .seen = to_wire(message->as.tail.seen),
-                                                  .seen_batch = message->as.tail.seen_batch};
+                                                  .seen_batch = message->as.tail.seen_batch,
+                                                  .reach = to_wire(message->as.tail.reach)};
         return;
     case REPLICA_HEAD:
         ret_message->as.head = (struct wire_head){.replica = replica,
@@ -163,6 +165,7 @@ static const struct wire_replica *inner_from_wire(const struct wire_message *mes
             .outcome = (enum replica_outcome)message->as.append_answer.outcome,
             .place = message->as.append_answer.place,
             .durable = message->as.append_answer.durable,
+            .held = message->as.append_answer.held,
             .fork = from_wire(message->as.append_answer.fork)};
         return &message->as.append_answer.replica;
     case REPLICA_TAIL:
@@ -171,7 +174,8 @@ static const struct wire_replica *inner_from_wire(const struct wire_message *mes
                                                    .number = message->as.tail.number,
                                                    .log = from_wire(message->as.tail.log),
                                                    .seen = from_wire(message->as.tail.seen),
-                                                   .seen_batch = message->as.tail.seen_batch};
+                                                   .seen_batch = message->as.tail.seen_batch,
+                                                   .reach = from_wire(message->as.tail.reach)};
         return &message->as.tail.replica;
     case REPLICA_HEAD:
         ret_inner->as.head = (struct replica_head){.place = from_wire(message->as.head.place),

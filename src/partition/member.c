@@ -47,7 +47,7 @@ static bool is_resting(const struct member *member)
 
     if (replica->role == REPLICA_FOLLOWER) {
         return replica->leader != QUORUM_NO_MEMBER && !replica->owes_ballot &&
-               replica->promise_durable == replica->promise;
+               !replica_is_suspect(replica) && replica->promise_durable == replica->promise;
     }
     bool is_resting = replica->role == REPLICA_LEADER && replica->opening >= 0 &&
                       replica->successor == QUORUM_NO_MEMBER && replica->set.half_count == 1 &&
@@ -151,6 +151,7 @@ static void core_init(struct member *member, uint32_t rows)
         .progress_max = member->peers_max,
         .asks_first = true,
         .had = partition->had,
+        .is_suspect = partition->haste.is_wanted,
     };
     member_epochs_fill(partition, &start.epochs);
     replica_init(&member->replica, &start);
@@ -245,6 +246,7 @@ void member_stop(struct member *member)
     ASSERT(member->reads <= REPLICA_PEERS_MAX);
 
     if (!member->is_stopping) {
+        haste_look(member, true);
         member_fold_stop(member);
         member_halt(member);
     }
@@ -450,7 +452,7 @@ static bool tell_next(struct member *member)
         return true;
     }
     return member->failure.code == PYR_OK && !member_waits(member) &&
-           (feed_tell(member) || tell_time(member));
+           (haste_tell(member) || feed_tell(member) || tell_time(member));
 }
 
 /* Tell the core all news there is, and send what is to be sent. */
@@ -458,6 +460,7 @@ static void member_go_on(struct member *member)
 {
     ASSERT(member->partition->is_replicated);
 
+    haste_look(member, false);
     bool is_news = true;
     while (is_news && member->failure.code == PYR_OK && member->replica.role != REPLICA_STOPPED) {
         if (member_waits(member)) {

@@ -195,8 +195,9 @@ struct member_proposal {
 enum member_fate {
     MEMBER_FATE_OPEN,
     MEMBER_FATE_COMMITTED,
-    MEMBER_FATE_ACKNOWLEDGED, /* W voters have it, as was asked for, and yet an unclean election may
-                                 miss it (quorum/commit.h): to be answered, not to be built on. */
+    MEMBER_FATE_ACKNOWLEDGED, /* W voters have it, as was asked for, in memory only (haste.c) or
+                                 where an unclean election may miss it (quorum/commit.h): to be
+                                 answered, not to be built on. */
     MEMBER_FATE_LOST,         /* Something else is committed there. */
     MEMBER_FATE_UNKNOWN, /* This or something else was, and is gone: the log has lost its begin. */
 };
@@ -252,8 +253,7 @@ struct member_receipt {
     int32_t epoch; /* With the offset: its position. */
     int64_t offset;
     uint32_t copies;         /* Voters that are known to have it, this one included. */
-    uint32_t copies_durable; /* Of these, on stable storage: all, since a replica acknowledges
-                                nothing before. Under the policy `batch` it only takes longer. */
+    uint32_t copies_durable; /* Of these, on stable storage. */
 };
 
 /** Tell what @proposal has reached by now. PYR_ERR_NOT_LEADER: not known here; PYR_ERR_NOT_FOUND:

@@ -38,6 +38,7 @@ struct member_look {
     int32_t epoch;
     int32_t leader; /* As peer; while it follows. */
     bool leads;
+    bool is_suspect;
     bool follows;
     int64_t committed;
     int64_t acknowledged;
@@ -269,6 +270,12 @@ MUST_CHECK enum pyr_err aside_keep(const struct member *member,
 /** Return up to where appends of this leader are acknowledged: what is committed, and where
  * elections may be unclean what W voters have. */
 int64_t propose_acknowledged_end(const struct member *member);
+
+/** Have the next checkpoint say whether @member answers from memory, if that has changed. */
+void haste_look(struct member *member, bool is_stopping);
+
+/** Tell the core how much it may tell from memory; false if that is no news. */
+bool haste_tell(struct member *member);
 
 /** Return PYR_OK if appends are taken here. */
 MUST_CHECK enum pyr_err propose_check(const struct member *member, struct pyr_error *reterr);

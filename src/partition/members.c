@@ -103,6 +103,7 @@ void member_show(struct member *member)
     }
     struct member_look look = {.failure = member->failure.code,
                                .follows = is_following(member),
+                               .is_suspect = replica_is_suspect(&member->replica),
                                .committed = member->partition->offset_committed,
                                .acknowledged = propose_acknowledged_end(member)};
     look.leads = member_leads(member, &look.epoch);
@@ -111,7 +112,7 @@ void member_show(struct member *member)
     bool is_same = look.failure == last->failure && look.follows == last->follows &&
                    look.committed == last->committed && look.acknowledged == last->acknowledged &&
                    look.leads == last->leads && look.epoch == last->epoch &&
-                   look.leader == last->leader;
+                   look.leader == last->leader && look.is_suspect == last->is_suspect;
     if (!is_same) {
         member->look = look;
         member->options.changed(member->options.ctx);

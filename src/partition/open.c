@@ -475,7 +475,7 @@ static enum pyr_err options_check(struct partition *partition,
     }
     if (options->policy == PARTITION_POLICY_OS) { /* Nobody would ask for a sync, ever. */
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "log '%s': a replica acknowledges what is on stable storage, which policy "
+                       "log '%s': a replica commits what is on stable storage, which policy "
                        "'os' never waits for",
                        partition->name);
     }

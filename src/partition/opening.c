@@ -169,6 +169,9 @@ static struct partition *partition_make(struct shard *shard, const struct log_st
     partition->start_durable = state->offset_start;
     heard_keep(partition, state->heard);
     partition->had = state->had;
+    partition->haste = (struct partition_haste){.is_wanted = state->is_hasty,
+                                                .is_written = state->is_hasty,
+                                                .is_saved = state->is_hasty};
     partition->has_removal = true; /* Of what opening put aside, if it did. */
     partition->scrub.damage_segment = -1;
     partition->scrub.damage_offset = -1;

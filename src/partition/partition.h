@@ -96,6 +96,14 @@ struct partition_scrub {
     int64_t damage_offset;
 };
 
+/* Whether a replica answers from memory, on its way to the disk: see haste.c. */
+struct partition_haste {
+    bool is_wanted;  /* It is to, or is suspect since it did. */
+    bool was_wanted; /* That, when the newest checkpoint began. */
+    bool is_written; /* The row of the newest checkpoint says so, */
+    bool is_saved;   /* and that is durable. */
+};
+
 /* One log. */
 struct partition {
     struct shard *shard;
@@ -178,6 +186,8 @@ struct partition {
     bool is_had_unsaved; /* No checkpoint says so yet, */
     bool is_had_written; /* but for one on its way. */
     struct lack *lack;   /* While recovering. */
+
+    struct partition_haste haste;
 
     struct member *member; /* Who decides for it, and hears what happens to it; NULL: nobody. */
     struct fold *fold;     /* Of its member, fed with all that happens to the log; NULL: none. */

@@ -9,9 +9,9 @@
  *
  *      epoch at that end    commit point
  *      the same             past it           committed
- *      the same             below it          open; or acknowledged, under unclean rules
- *      another, or none     past its offset   lost: something else stands there for good
- *      another, or none     below             open: it was cut here, but another leader may have it
+ *      the same             below it          open; or acknowledged: from memory, or under unclean
+ * rules another, or none     past its offset   lost: something else stands there for good another,
+ * or none     below             open: it was cut here, but another leader may have it
  *
  * Of what lies before the table begins nothing is known but that it is over. That is so of old
  * appends only where the log was emptied since (member_head.c).
@@ -30,6 +30,14 @@ enum pyr_err propose_check(const struct member *member, struct pyr_error *reterr
     enum pyr_err err = member_health(member, reterr);
     if (err != PYR_OK) {
         return err;
+    }
+    uint32_t awaited = replica_awaited(&member->replica);
+    if (awaited != 0) {
+        return err_set(reterr, PYR_ERR_NOT_LEADER,
+                       "log '%s' is not led from here: after a crash it waits for node %" PRId32
+                       " to say what was acknowledged from memory",
+                       member->partition->name,
+                       member->replica.set.members[__builtin_ctz(awaited)].node.value);
     }
     if (member->is_stopping || !replica_takes_proposals(&member->replica)) {
         return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s' is not led from here",
@@ -153,11 +161,15 @@ int64_t propose_acknowledged_end(const struct member *member)
     int64_t committed = member->partition->offset_committed;
     ASSERT(replica->set.half_count >= 1);
 
-    if (replica->role != REPLICA_LEADER || !quorum_set_may_lose(&replica->set)) {
+    if (replica->role != REPLICA_LEADER) {
         return committed;
     }
-    int64_t durable = quorum_durable_end(&replica->set, replica->matches);
-    return durable > committed ? durable : committed;
+    int64_t end = replica_held_end(replica);
+    if (quorum_set_may_lose(&replica->set)) {
+        int64_t durable = quorum_durable_end(&replica->set, replica->matches);
+        end = durable > end ? durable : end;
+    }
+    return end > committed ? end : committed;
 }
 
 enum member_fate member_fate(const struct member *member, const struct member_proposal *proposal)
@@ -203,9 +215,9 @@ enum pyr_err member_receipt(const struct member *member,
     }
     struct member_receipt receipt = {.epoch = proposal->epoch, .offset = proposal->offset};
     for (int32_t number = 0; number < replica->set.member_count; number++) {
-        receipt.copies += replica->matches[number] >= proposal->offset_end;
+        receipt.copies += replica_holds(replica, number) >= proposal->offset_end;
+        receipt.copies_durable += replica->matches[number] >= proposal->offset_end;
     }
-    receipt.copies_durable = receipt.copies; /* Whatever the policy: see member.h. */
     *ret_receipt = receipt;
     return PYR_OK;
 }

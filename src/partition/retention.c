@@ -20,6 +20,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/mutant.h"
 #include "partition/member.h"
 #include "partition/shard_inner.h"
 
@@ -77,7 +78,8 @@ int64_t retention_age_ms(const struct partition *partition)
 
     /* A record passes for as old as the stamp before it, and may be younger by so much. */
     int64_t age_ms = retention_limit(partition->options.retention_ms);
-    return age_ms > 0 && age_ms < INT64_MAX - CLOCK_STAMP_MS ? age_ms + CLOCK_STAMP_MS : age_ms;
+    bool has_room = age_ms < INT64_MAX - CLOCK_STAMP_MS && !MUTANT(expires_by_stamp_alone);
+    return age_ms > 0 && has_room ? age_ms + CLOCK_STAMP_MS : age_ms;
 }
 
 /* Append a stamp if by what it says something expires or rolls, and what is there does not say so
@@ -177,6 +179,7 @@ void retention_checkpoint_done(struct shard *shard)
         at->purge_durable = at->purge_written;
         at->round_durable = at->round;
         at->is_had_unsaved = at->is_had_unsaved && !at->is_had_written;
+        at->haste.is_saved = at->haste.is_written;
         if (at->start_written > at->start_durable) {
             at->start_durable = at->start_written;
             segment_log_set_start(at->segments, at->start_durable);

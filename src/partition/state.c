@@ -13,6 +13,7 @@ enum {
     ROW_FIXED_BYTES = 96, /* Without the epochs, the name and the tail. */
     ROW_END_BYTES = 32,   /* Behind the tail, without what follows; */
     ROW_FLAG_REPLICATED = 1,
+    ROW_FLAG_HASTY = 2,
     ROW_EPOCH_BYTES = 12,
     ROW_EPOCHS_POSITION = 92,
 };
@@ -79,7 +80,8 @@ size_t state_row_put(uint8_t *data, const struct log_state *state)
         memcpy(cursor + 2, state->tail.data, state->tail.count);
     }
     cursor += 2 + state->tail.count;
-    put_le32(cursor, state->is_replicated ? ROW_FLAG_REPLICATED : 0);
+    put_le32(cursor, (state->is_replicated ? ROW_FLAG_REPLICATED : 0) |
+                         (state->is_hasty ? ROW_FLAG_HASTY : 0));
     put_le32(cursor + 4, (uint32_t)state->cached_bytes);
     put_le64(cursor + 8, (uint64_t)state->purged_to);
     put_le32(cursor + 16, (uint32_t)state->heard.count);
@@ -153,6 +155,7 @@ static bool row_end_get(struct bytes body, struct bytes end, struct log_state *s
         return false;
     }
     state->is_replicated = (get_le32(end.data) & ROW_FLAG_REPLICATED) != 0;
+    state->is_hasty = (get_le32(end.data) & ROW_FLAG_HASTY) != 0;
     state->purged_to = version == 2 ? 0 : (int64_t)get_le64(end.data + 8);
     if (version >= 4) {
         state->had = (struct quorum_position){(int32_t)get_le32(end.data + 20),

@@ -22,7 +22,7 @@
  *                                       88   4  epochs, then as many of: epoch (4), start (8)
  *                                       92   2  bytes of the name, then the name
  *                                        .   2  bytes of the tail, then the tail
- *                                        .   4  flags: 1 replicated
+ *                                        .   4  flags: 1 replicated, 2 hasty (haste.c)
  *                                        .   4  bytes of cached batches
  *                                        .   8  deletions may have gone below here
  *                                        .   4  bytes of what others told of their disks
@@ -73,6 +73,7 @@ struct log_state {
     uint32_t epoch_count;
     struct bytes tail;        /* From the last block boundary to segment_position. Borrowed. */
     struct bytes epoch_bytes; /* Decoding: where the rows lie. */
+    bool is_hasty;            /* It may have told from memory more than a start finds. */
     bool is_replicated;
     uint32_t stay;              /* Of a log to be made; others have it in their folder. */
     struct bytes heard;         /* Of other replicas' disks, see heard.c. Borrowed. */

@@ -9,6 +9,8 @@
  * what only they had is lost, and were they to come back, they could elect each other. So it is an
  * order, never an inference, and is refused where those who are left are enough by themselves.
  *
+ * Where they are enough, but suspect, the order only ends their wait for the others (suspect.c).
+ *
  * It is a matter of who counts (quorum_set_bury): the same rules then hold among those who are
  * left. It lasts as long as the process, and each replica has to be told. By then the log should
  * have other members; a buried voter counts in none of its configurations under its old storage.
@@ -65,18 +67,26 @@ enum pyr_err replica_bury(struct replica *replica,
         return err_set(reterr, PYR_ERR_CONDITION,
                        has_leader ? "it has a leader" : "its disk has forgotten something");
     }
-    if (replica->number == QUORUM_NO_MEMBER) {
+    bool is_suspect =
+        replica_is_suspect(replica); /* It may have a vote that it does not know of. */
+    if (replica->number == QUORUM_NO_MEMBER && !is_suspect) {
         return err_set(reterr, PYR_ERR_CONDITION, "this copy has no vote");
     }
     for (int32_t index = 0; index < count; index++) {
         int32_t number = voter_of(replica, nodes[index]);
-        if (number == replica->number || node_id_equal(nodes[index], replica->self.from.node)) {
+        if (node_id_equal(nodes[index], replica->self.from.node)) {
             return err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 " answers, and is not gone",
                            nodes[index].value);
         }
         gone |= number != QUORUM_NO_MEMBER ? UINT32_C(1) << number : 0;
     }
-    if (!quorum_set_bury(&set, gone)) {
+    bool are_needed = replica->number != QUORUM_NO_MEMBER && quorum_set_bury(&set, gone);
+    if (!are_needed && is_suspect) {
+        replica->perhaps = (struct quorum_position){0};
+        *ret_missing = 0;
+        return PYR_OK;
+    }
+    if (!are_needed) {
         return err_set(reterr, PYR_ERR_CONDITION,
                        "enough others have a vote: they elect a leader once they are reached");
     }
@@ -91,6 +101,7 @@ enum pyr_err replica_bury(struct replica *replica,
     *ret_missing = reach - replica->epochs.offset_end;
     replica->set = set;
     replica->had = (struct quorum_position){0};
+    replica->perhaps = (struct quorum_position){0};
     replica->furthest = (struct quorum_position){0};
     return PYR_OK;
 }

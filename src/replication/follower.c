@@ -80,6 +80,7 @@ static bool cut(struct replica *replica, int64_t offset)
     effect_add(replica, REPLICA_EFFECT_TRUNCATE)->offset = offset;
     epochs_truncate(&replica->epochs, offset);
     replica->durable = replica->durable < offset ? replica->durable : offset;
+    replica->held = replica->held < offset ? replica->held : offset;
     return true;
 }
 
@@ -198,6 +199,7 @@ static void restart(struct replica *replica, const struct replica_message *messa
     replica->committed = place.end;
     replica->alike = place.end;
     replica->durable = 0;
+    replica->held = 0;
 }
 
 void follower_head(struct replica *replica, const struct replica_event *event, int32_t member)
@@ -256,6 +258,17 @@ void follower_live(struct replica *replica, const struct replica_event *event)
     follower_durable(replica);
 }
 
+/* Return how much more than @durable may be told from memory, or 0. Not what is committed already:
+ * nobody waits for that, and who catches up is fed no faster than its disk takes it. */
+static int64_t held_of(const struct replica *replica, int64_t durable)
+{
+    int64_t held = replica->alike < replica->held ? replica->alike : replica->held; /* RPL-3 */
+    ASSERT(replica->held <= replica->epochs.offset_end);
+    ASSERT(replica->role == REPLICA_FOLLOWER);
+
+    return held > durable && held > replica->told && replica_is_rooted(replica) ? held : 0;
+}
+
 void follower_durable(struct replica *replica)
 {
     ASSERT(replica->promise_durable <= replica->promise);
@@ -297,15 +310,18 @@ void follower_durable(struct replica *replica)
     if (durable < replica->floor.end) {
         return; /* The journal does not have it yet that the log begins there. */
     }
-    if (durable > replica->answered || replica->owes_answer) {
+    int64_t held = held_of(replica, durable);
+    if (durable > replica->answered || held > replica->answered_held || replica->owes_answer) {
         struct replica_message *message =
             effect_send(replica, replica->leader, REPLICA_APPEND_ANSWER, replica->promise);
         message->as.answer = (struct replica_answer){.outcome = REPLICA_OUTCOME_ALIKE,
                                                      .place = replica->place,
-                                                     .durable = durable};
+                                                     .durable = durable,
+                                                     .held = held};
         bool is_alike = durable <= replica->alike || MUTANT(ack_own_length);
         ASSERT(is_alike); /* RPL-3 */
         replica->answered = durable;
+        replica->answered_held = held;
         replica->owes_answer = false;
     }
 }

@@ -144,6 +144,16 @@ static inline void replica_durable(struct replica *replica, const struct replica
     }
 }
 
+/** Return whether anything may be told from memory in the epoch of the promise: a start would find
+ * a batch of it, and so know which epoch it is suspect of. */
+static inline bool replica_is_rooted(const struct replica *replica)
+{
+    ASSERT(replica->durable <= replica->epochs.offset_end);
+    ASSERT(epoch_is_valid(replica->promise));
+    return epochs_before(&replica->epochs, replica->durable) == replica->promise ||
+           MUTANT(held_unrooted);
+}
+
 /** Take @event, whatever it is, the long way: see steady.c. */
 void replica_take(struct replica *replica, const struct replica_event *event);
 
@@ -157,6 +167,9 @@ void recall_begin(struct replica *replica, uint64_t now_ns);
 
 /** Ask all of them anew: the configuration has changed. */
 void recall_again(struct replica *replica);
+
+/** Ask peer @member what it was told, and how far its log reaches. */
+void recall_ask(struct replica *replica, int32_t member);
 
 /** Ask who has not answered, or take part. */
 void recall_time(struct replica *replica, uint64_t now_ns);
@@ -185,6 +198,32 @@ struct quorum_position recall_reach(const struct replica *replica);
 /** Return whether nobody should be elected yet whose log only reaches @log: another has more, and
  * this replica has started a short while ago. */
 bool recall_wants_more(const struct replica *replica, struct quorum_position log, uint64_t now_ns);
+
+/* -- suspect.c -- */
+
+/* The end of an epoch of which nobody has said yet where it is. */
+#define SUSPECT_END INT64_MAX
+
+/* How often a suspect replica asks, in a minimum timeout. */
+enum { SUSPECT_TIMES = 4 };
+
+/** Take the log for one that may have reached to the end of its last epoch. */
+void suspect_begin(struct replica *replica);
+
+/** Forget who has answered: the voters have other numbers. */
+void suspect_again(struct replica *replica);
+
+/** Ask whom it waits for. */
+void suspect_time(struct replica *replica, uint64_t now_ns);
+
+/** Take the answer of @member, if it was waited for. */
+void suspect_take(struct replica *replica, const struct replica_message *message, int32_t member);
+
+/** Return whether nobody may be elected whose log only reaches @log. */
+bool suspect_wants_more(const struct replica *replica, struct quorum_position log);
+
+/** Return the furthest that this log may ever have reached, of what can still be anywhere. */
+struct quorum_position suspect_reach(const struct replica *replica);
 
 /* -- bury.c -- */
 

@@ -137,6 +137,37 @@ void leader_durable(struct replica *replica)
     }
 }
 
+int64_t replica_holds(const struct replica *replica, int32_t number)
+{
+    ASSERT(replica->role == REPLICA_LEADER);
+    ASSERT(number >= 0 && number < replica->set.member_count);
+
+    int64_t held = number == replica->number ? replica->held : replica->progress[number].held;
+    return held > replica->matches[number] && held > 0 ? held : replica->matches[number];
+}
+
+int64_t replica_held_end(const struct replica *replica)
+{
+    ASSERT(replica->held <= replica->epochs.offset_end);
+    ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
+
+    /* After a crash it has to know whom to ask, and others that they can ask it (suspect.c). */
+    bool is_settled = replica->role == REPLICA_LEADER && replica->held > replica->committed &&
+                      replica->number != QUORUM_NO_MEMBER && replica->set.half_count == 1 &&
+                      replica->committed >= replica->config_end &&
+                      replica->durable >= replica->config_end && replica->opening >= 0 &&
+                      replica->committed > replica->opening && replica_is_rooted(replica);
+    if (!is_settled) {
+        return QUORUM_END_UNKNOWN;
+    }
+    int64_t holds[QUORUM_MEMBERS_MAX];
+    for (int32_t voter = 0; voter < replica->set.member_count; voter++) {
+        holds[voter] = MUTANT(held_alone) ? replica->held : replica_holds(replica, voter);
+    }
+    int64_t end = quorum_durable_end(&replica->set, holds);
+    return end < replica->held ? end : replica->held;
+}
+
 static uint64_t reach_since_ns(struct replica *replica, uint64_t now_ns)
 {
     ASSERT(replica->role == REPLICA_LEADER);

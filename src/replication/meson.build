@@ -14,6 +14,7 @@ replication_lib = static_library('replication',
   'replica.c',
   'slow.c',
   'steady.c',
+  'suspect.c',
   'voter.c',
   include_directories: includes, dependencies: [base_dep, record_dep, quorum_dep], pic: true,
   gnu_symbol_visibility: 'hidden')

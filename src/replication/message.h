@@ -85,8 +85,9 @@ enum replica_outcome {
 /* APPEND_ANSWER. */
 struct replica_answer {
     enum replica_outcome outcome;
-    int64_t place;               /* Where the batches begin. */
-    int64_t durable;             /* Alike: with the leader's log, and on stable storage. */
+    int64_t place;   /* Where the batches begin. */
+    int64_t durable; /* Alike: with the leader's log, and on stable storage. */
+    int64_t held;    /* Alike: and in memory, if that is more and may be told; else 0. */
     struct quorum_position fork; /* Fork: epochs_end_of(the epoch that was missing). */
 };
 
@@ -95,12 +96,13 @@ struct replica_answer {
 
 /* TAIL and TAIL_ANSWER. */
 struct replica_tail {
-    uint64_t run;                /* The asker's mark, see reads_is_ours. */
-    uint64_t number;             /* Of the question. */
-    struct quorum_position log;  /* How far the sender's reaches, if it answers or has started, */
-    struct quorum_position seen; /* and the furthest that the asker ever told it of its disk: what
-                                    it promised, and how far the log was durable under that. */
-    int32_t seen_batch;          /* The epoch of the last batch of that; EPOCH_NONE: not known. */
+    uint64_t run;                 /* The asker's mark, see reads_is_ours. */
+    uint64_t number;              /* Of the question. */
+    struct quorum_position log;   /* How far the sender's reaches, if it answers or has started, */
+    struct quorum_position seen;  /* and the furthest that the asker ever told it of its disk: what
+                                     it promised, and how far the log was durable under that. */
+    int32_t seen_batch;           /* The epoch of the last batch of that; EPOCH_NONE: not known. */
+    struct quorum_position reach; /* No further reached what the sender acknowledged from memory. */
 };
 
 /* MEND and MEND_ANSWER: committed batches, for a replica whose disk is damaged there. Its segment

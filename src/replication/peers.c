@@ -307,7 +307,7 @@ void peers_change(struct replica *replica, const struct replica_event *event)
     number_all(replica, event->config, event->config_next);
     replica->configured++;
     replica->is_removed = false;
-    replica->is_misplaced = event->is_misplaced;
+    replica->is_misplaced = event->is_misplaced && !MUTANT(misplaced_stands);
     replica->config_end = event->offset_end;
     replica->asks_leavers = event->is_ending;
     if (replica->role == REPLICA_LEADER) {
@@ -318,6 +318,7 @@ void peers_change(struct replica *replica, const struct replica_event *event)
     for (int32_t peer = 0; !is_leader && peer < replica->peer_count; peer++) {
         replica->progress[peer].seen = seen_of(&owners, seen, replica_peer(replica, peer));
     }
+    suspect_again(replica);
     if (replica->is_asking) {
         recall_again(replica);
     }

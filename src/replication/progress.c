@@ -211,7 +211,7 @@ void progress_sent(struct replica *replica, const struct replica_event *event)
     }
 }
 
-/* @member has the log up to @durable. */
+/* @member has the log up to answer->durable, and perhaps more in memory. */
 static void answer_alike(struct replica *replica,
                          const struct replica_answer *answer,
                          int32_t member,
@@ -227,8 +227,13 @@ static void answer_alike(struct replica *replica,
         progress->moved_ns = now_ns;
         leader_matched(replica, member);
     }
+    if (answer->held > progress->held) {
+        progress->held = answer->held;
+        progress->moved_ns = now_ns;
+    }
+    int64_t arrived = answer->held > answer->durable ? answer->held : answer->durable;
     while (progress->flight_count > 0 &&
-           progress->flights[progress->flight_first].offset_end <= answer->durable) {
+           progress->flights[progress->flight_first].offset_end <= arrived) {
         progress->bytes -= progress->flights[progress->flight_first].bytes;
         progress->flight_first = (progress->flight_first + 1) % REPLICA_FLIGHTS_MAX;
         progress->flight_count--;
@@ -307,7 +312,8 @@ void progress_answer(struct replica *replica, const struct replica_event *event,
 
     bool is_ours = replica->role == REPLICA_LEADER && message->epoch == replica->promise &&
                    member < replica->peer_count;
-    if (!is_ours || answer->durable > replica->epochs.offset_end) {
+    if (!is_ours || answer->durable > replica->epochs.offset_end ||
+        answer->held > replica->epochs.offset_end) {
         return;
     }
     if (answer->outcome == REPLICA_OUTCOME_ALIKE) {
@@ -330,7 +336,8 @@ void progress_time(struct replica *replica, uint64_t now_ns)
     for (int32_t member = 0; member < replica->peer_count; member++) {
         struct replica_progress *progress = &replica->progress[member];
         bool is_waiting = progress->is_probing || progress->flight_count > 0 ||
-                          progress->next < replica->floor.end;
+                          progress->next < replica->floor.end ||
+                          (progress->held > 0 && progress->held > replica->matches[member]);
         bool is_silent = is_waiting && !progress->is_reading &&
                          now_ns > progress->moved_ns + replica->timeout_ns / 2;
         if (member == replica->peer || !is_silent) {

@@ -18,7 +18,7 @@ void reads_begin(struct quorum_read *read, const struct replica *replica, uint64
         read->answers[member] = (struct quorum_position){EPOCH_NONE, QUORUM_END_UNKNOWN};
     }
     bool counts = replica->number != QUORUM_NO_MEMBER && replica->role != REPLICA_STOPPED &&
-                  !replica->is_asking;
+                  !replica->is_asking && !replica_is_suspect(replica);
     if (counts) {
         read->answers[replica->number] = recall_reach(replica);
     }
@@ -121,6 +121,8 @@ void reads_tail(struct replica *replica, const struct replica_event *event, int3
     if (event->message->as.tail.number == RECALL_NUMBER) { /* It wants to know who really has it. */
         log = recall_offer(replica);
         recall_heed(replica, member, event->message->as.tail.log);
+    } else if (replica_is_suspect(replica) && !MUTANT(suspect_answers_reads)) {
+        log = (struct quorum_position){EPOCH_NONE, QUORUM_END_UNKNOWN};
     }
     struct quorum_position seen = replica_told(replica, member);
     bool has_lost = event->message->as.tail.number == RECALL_NUMBER &&
@@ -136,5 +138,6 @@ void reads_tail(struct replica *replica, const struct replica_event *event, int3
                                             .number = event->message->as.tail.number,
                                             .log = log,
                                             .seen = seen,
-                                            .seen_batch = recall_batch(replica, seen)};
+                                            .seen_batch = recall_batch(replica, seen),
+                                            .reach = suspect_reach(replica)};
 }

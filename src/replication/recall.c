@@ -175,7 +175,7 @@ bool recall_wants_more(const struct replica *replica, struct quorum_position log
                      !MUTANT(elects_without_furthest);
     bool is_missing =
         quorum_position_compare(replica->had, log) > 0 && !MUTANT(elects_without_what_it_had);
-    return is_behind || is_missing;
+    return is_behind || is_missing || suspect_wants_more(replica, log);
 }
 
 /* Return whether this replica stands once it has stopped asking. Until then it also goes by the
@@ -206,8 +206,7 @@ struct quorum_position recall_offer(const struct replica *replica)
     return (struct quorum_position){epochs_before(&replica->epochs, committed), committed};
 }
 
-/* Ask peer @member. */
-static void ask(struct replica *replica, int32_t member)
+void recall_ask(struct replica *replica, int32_t member)
 {
     ASSERT(member != replica->peer);
     struct replica_message *question = effect_send(replica, member, REPLICA_TAIL, replica->promise);
@@ -225,7 +224,7 @@ void recall_time(struct replica *replica, uint64_t now_ns)
     go_on(replica, now_ns);
     for (int32_t voter = 0; replica->is_asking && voter < replica->set.member_count; voter++) {
         if (replica->answers[voter] == QUORUM_ANSWER_NONE && voter != replica->peer) {
-            ask(replica, voter);
+            recall_ask(replica, voter);
         }
     }
     if (replica->is_asking) {
@@ -347,7 +346,7 @@ void recall_take(struct replica *replica, const struct replica_event *event, int
             replica->teller = leads                       ? member
                               : replica->teller == member ? QUORUM_NO_MEMBER
                                                           : replica->teller;
-            ask(replica, member);
+            recall_ask(replica, member);
         } else if (leads) {
             replica->teller = member;
             replica->has_heard_leader |= replica->answers[member] == QUORUM_ANSWER_GRANTED;

@@ -72,6 +72,8 @@ void replica_promise(struct replica *replica, int32_t epoch, uint64_t now_ns)
     replica->alike = QUORUM_END_UNKNOWN;
     replica->told = 0;
     replica->answered = QUORUM_END_UNKNOWN;
+    replica->answered_held = 0;
+    replica->held = 0;
     replica->owes_answer = false;
     replica->owes_fork = false;
     replica->owes_unknown = false;
@@ -139,6 +141,9 @@ void replica_init(struct replica *replica, const struct replica_start *start)
     if (!is_alone && peers_may_stand(replica)) {
         replica->deadline_ns = start->now_ns + replica->timeout_ns + replica->jitter_ns;
     }
+    if (start->is_suspect) {
+        suspect_begin(replica);
+    }
     if (start->asks_first && !(is_alone && MUTANT(recall_unasked_if_alone))) { /* RPL-11 */
         recall_begin(replica, start->now_ns);
     }
@@ -199,6 +204,9 @@ static void take_message(struct replica *replica, const struct replica_event *ev
         replica->epoch_seen = message->promise;
     }
     recall_note(replica, message, member);
+    if (message->kind == REPLICA_TAIL_ANSWER) {
+        suspect_take(replica, message, member);
+    }
     if (replica->is_asking) {
         recall_take(replica, event, member);
         return;
@@ -266,6 +274,15 @@ static void take_durable(struct replica *replica, const struct replica_event *ev
     }
 }
 
+static void take_held(struct replica *replica, const struct replica_event *event)
+{
+    ASSERT(event->offset_end <= replica->epochs.offset_end);
+    ASSERT(event->kind == REPLICA_EVENT_HELD);
+
+    replica->held = event->offset_end;
+    follower_durable(replica);
+}
+
 static void take_time(struct replica *replica, const struct replica_event *event)
 {
     uint64_t now_ns = event->now_ns;
@@ -280,6 +297,10 @@ static void take_time(struct replica *replica, const struct replica_event *event
         if (replica->is_asking || !peers_are_none(replica)) {
             return;
         }
+    }
+    if (replica->role == REPLICA_FOLLOWER && replica_is_suspect(replica)) {
+        suspect_time(replica, now_ns);
+        return;
     }
     /* To stand anew while a promise, the own or a voter's, is on its way to a disk would only add
      * another. */
@@ -338,6 +359,9 @@ static void deadline_set(struct replica *replica, bool has_looked, uint64_t now_
         }
     } else if (replica->is_asking) {
         ASSERT(replica->role == REPLICA_FOLLOWER); /* It says itself when to be called. */
+    } else if (replica->role == REPLICA_FOLLOWER && replica_is_suspect(replica)) {
+        replica->deadline_ns = replica->suspect_ns + replica->timeout_ns / SUSPECT_TIMES;
+        replica->patient_ns = now_ns; /* So that not all stand at once when it is over. */
     } else if (replica->role == REPLICA_STOPPED || !peers_may_stand(replica)) {
         replica->deadline_ns = UINT64_MAX;
     } else {
@@ -368,6 +392,9 @@ void replica_take(struct replica *replica, const struct replica_event *event)
         break;
     case REPLICA_EVENT_DURABLE:
         take_durable(replica, event);
+        break;
+    case REPLICA_EVENT_HELD:
+        take_held(replica, event);
         break;
     case REPLICA_EVENT_LIVE:
         follower_live(replica, event);
@@ -467,5 +494,6 @@ void replica_undone(struct replica *replica, int64_t offset_end)
     epochs_truncate(&replica->epochs, offset_end);
     replica->alike = replica->alike < offset_end ? replica->alike : offset_end;
     replica->durable = replica->durable < offset_end ? replica->durable : offset_end;
+    replica->held = replica->held < offset_end ? replica->held : offset_end;
     replica->committed = replica->committed < offset_end ? replica->committed : offset_end;
 }

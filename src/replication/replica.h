@@ -26,15 +26,16 @@
  *      STOPPED: told to cut what is committed, or that the disk has forgotten something; nothing is
  *               done any more, whatever comes
  *
- * Files in the order of a log's life: peers.c (who is who), recall.c (is all there?), voter.c (what
- * is granted), candidate.c, leader.c (opening, commit), progress.c (what each follower is sent),
- * slow.c (a leader with a slow disk), follower.c (taking, cutting, acknowledging), replica.c (a
- * step, the lease), steady.c (the same, shorter, for what nearly all steps are).
+ * Files in the order of a log's life: peers.c (who is who), recall.c and suspect.c (is all there?),
+ * voter.c (what is granted), candidate.c, leader.c (opening, commit), progress.c (what each
+ * follower is sent), slow.c (a leader with a slow disk), follower.c (taking, cutting,
+ * acknowledging), replica.c (a step, the lease), steady.c (the same, shorter, for what nearly all
+ * steps are).
  *
  * Invariants:
  *   RPL-1  Nothing that leads to a commit is taken from an epoch below the promise, and whatever is
  *          taken from a higher one raises it
- *   RPL-2  Nothing that depends on a promise, or on bytes, leaves before they are durable
+ *   RPL-2  Nothing that a vote or a commit counts leaves before its promise and bytes are durable
  *   RPL-3  What is acknowledged is alike with that leader's log: a length, never the own end
  *   RPL-4  The log is cut only where it differs from the leader's, and never below the commit end
  *   RPL-5  A follower's commit end is at most what was found alike in that very epoch
@@ -48,6 +49,8 @@
  *          below the leader's start, or differs from what is
  *   RPL-11  Who starts says nothing that counts before others have said what it told them, and
  *          nothing ever again if that is more than its disk has
+ *   RPL-12  What was acknowledged from memory is in the log of every later leader, unless all who
+ *          held it then have lost it
  *
  * Threads: one owner.   Memory: the caller's; none is allocated. A node has thousands of replicas
  * and most of them follow, so what is large stands beside the struct: the effects, which those of a
@@ -100,6 +103,7 @@ struct replica_start {
     uint64_t now_ns;
     struct quorum_position had; /* The log once reached this, and may lack some of it; end 0: no. */
     bool asks_first;            /* Others whether the disk has forgotten something, see recall.c. */
+    bool is_suspect; /* It may have told from memory what it has no more, see suspect.c. */
 
     /* Memory, borrowed for the replica's life. */
     struct replica_effect *effects;    /* REPLICA_EFFECTS_MAX. Replicas of one thread may share. */
@@ -116,6 +120,8 @@ enum replica_event_kind {
                                 durable up to `durable`, if that is news. */
     REPLICA_EVENT_SENT,      /* Leader: batches up to `offset_end` went to each of `members`. */
     REPLICA_EVENT_DURABLE,   /* The log up to `offset_end`, and the promise `epoch`, are. */
+    REPLICA_EVENT_HELD,      /* The log up to `offset_end` may be told from memory: a start after a
+                                crash will be suspect. */
     REPLICA_EVENT_LIVE,      /* The leader of `epoch` was heard; `committed` is its commit end. */
     REPLICA_EVENT_CONFIRMED, /* Voter `member` has confirmed `epoch` in the round sent at `sent_ns`.
                               */
@@ -196,6 +202,7 @@ struct replica_progress {
     bool is_reading;             /* Batches for it are being read: SENT will come. */
     uint64_t moved_ns;           /* When it was last asked, or answered. */
     uint64_t bytes;              /* Of its flights. */
+    int64_t held;                /* It has so much in memory, alike; 0: it has not said. */
     int64_t timed_end;           /* Batches up to here are timed; 0: none, see slow.c. */
     uint64_t timed_ns;           /* Since when. */
     uint64_t answer_ns;          /* How long such batches take to be durable there, */
@@ -226,6 +233,7 @@ struct replica {
     struct quorum_position floor; /* Where the log begins, with the epoch of the batch before: what
                                      was below is committed, and gone. End 0: all is there. */
     int64_t durable;              /* The log is, up to here. */
+    int64_t held;                 /* And may be told from memory up to here. */
     int64_t committed;
     int32_t promise;
     int32_t promise_durable;
@@ -254,16 +262,24 @@ struct replica {
     int32_t teller;                    /* The voter that sent batches meanwhile. */
     bool asks_leavers;                 /* Of two configurations only the second decides. */
 
+    /* After a crash, if it answered from memory: suspect.c. */
+    struct quorum_position perhaps; /* The log may have reached this; end 0: no. */
+    int32_t suspect_epoch;          /* That of its last batch then. */
+    uint32_t suspect_heard;         /* If it led that: the voters that have answered this round, */
+    struct quorum_position suspect_furthest; /* and the furthest of their logs. */
+    uint64_t suspect_ns;                     /* When it last asked. */
+
     /* Follower, in the epoch of the promise. */
-    int32_t leader;      /* As peer; QUORUM_NO_MEMBER: not heard yet. */
-    int64_t alike;       /* Found alike with that leader's log; -1: nothing yet. */
-    int64_t told;        /* What it said is committed: known up to where the logs are alike. */
-    int64_t answered;    /* What it was told is durable. */
-    bool owes_answer;    /* At once, or as soon as the promise is durable. */
-    bool owes_fork;      /* Likewise: that the place was not there. */
-    bool owes_unknown;   /* Likewise: that nothing was compared yet. */
-    int64_t place;       /* Of the last append. */
-    int32_t place_epoch; /* The batch before it, as the leader has it. */
+    int32_t leader;        /* As peer; QUORUM_NO_MEMBER: not heard yet. */
+    int64_t alike;         /* Found alike with that leader's log; -1: nothing yet. */
+    int64_t told;          /* What it said is committed: known up to where the logs are alike. */
+    int64_t answered;      /* What it was told is durable. */
+    int64_t answered_held; /* Or held in memory. */
+    bool owes_answer;      /* At once, or as soon as the promise is durable. */
+    bool owes_fork;        /* Likewise: that the place was not there. */
+    bool owes_unknown;     /* Likewise: that nothing was compared yet. */
+    int64_t place;         /* Of the last append. */
+    int32_t place_epoch;   /* The batch before it, as the leader has it. */
 
     /* Voter: a grant that waits for its promise. */
     bool owes_ballot;
@@ -325,8 +341,10 @@ void replica_remember(struct replica *replica,
  * Let the voters of @nodes, @count of them, not count any more: an operator says that they are gone
  * for ever. *@ret_missing is how many records there were, of what is known, that this log lacks.
  *
- * PYR_ERR_CONDITION: there is a leader, or those who are left are enough by themselves;
- * PYR_ERR_INVALID: this replica is one of them. Then nothing has changed.
+ * A suspect replica ceases to wait for what they may have.
+ *
+ * PYR_ERR_CONDITION: there is a leader, or those who are left are enough and this one waits for
+ * nobody; PYR_ERR_INVALID: this replica is one of them. Then nothing has changed.
  */
 MUST_CHECK enum pyr_err replica_bury(struct replica *replica,
                                      const struct node_id *nodes,
@@ -334,6 +352,19 @@ MUST_CHECK enum pyr_err replica_bury(struct replica *replica,
                                      uint64_t now_ns,
                                      int64_t *ret_missing,
                                      struct pyr_error *reterr);
+
+/** Return whether the log may lack what was acknowledged from memory before a crash. */
+bool replica_is_suspect(const struct replica *replica);
+
+/** Return a bit for each voter whose word a suspect replica waits for. */
+uint32_t replica_awaited(const struct replica *replica);
+
+/** Return up to where a leader may answer appends of its own epoch because W voters hold them, in
+ * memory at least; QUORUM_END_UNKNOWN: nowhere. */
+int64_t replica_held_end(const struct replica *replica);
+
+/** Return how far a leader knows voter @number to hold its log, in memory at least. */
+int64_t replica_holds(const struct replica *replica, int32_t number);
 
 /** Move what is known of peers to @progress, of @progress_max zeroed rows, which are more than
  * before. Borrows them, and gives those before back. */

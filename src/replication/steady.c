@@ -32,7 +32,8 @@ static bool take_next(struct replica *replica, const struct replica_event *event
                    replica->alike == end && last && last->epoch == batches->epoch &&
                    last->epoch == batches->before.epoch;
     bool owes = replica->owes_answer || replica->owes_fork || replica->owes_unknown ||
-                replica->owes_ballot || MUTANT(ack_before_flush);
+                replica->owes_ballot || (replica->perhaps.end > 0 && replica_is_suspect(replica)) ||
+                MUTANT(ack_before_flush);
     if (!is_next || owes || replica->number == QUORUM_NO_MEMBER) {
         return false;
     }

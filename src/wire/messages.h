@@ -54,10 +54,11 @@ enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
 
 /* The versions that this program speaks. */
 #define WIRE_VERSION_LEAST  1
-#define WIRE_VERSION        8
+#define WIRE_VERSION        9
 #define WIRE_VERSION_GROUPS 3 /* That has members of groups, */
 #define WIRE_VERSION_MOVES  6 /* partitions that move, */
-#define WIRE_VERSION_TRIM   8 /* and clients that delete the oldest records. */
+#define WIRE_VERSION_TRIM   8 /* clients that delete the oldest records, */
+#define WIRE_VERSION_TRAIL  9 /* and readers that say what they have read. */
 
 /* Decoded rows take at most so many times the bytes of the fields. */
 #define WIRE_ROOM_FACTOR 4

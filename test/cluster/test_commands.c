@@ -486,10 +486,9 @@ TEST(load, is_kept_by_a_cluster)
     check_failed(PROGRAM("pyralog-load", cluster, "--sync=batch", "--count=1"), 2,
                  "pyralog-load: --sync: the policy of topic 'load' is always: leave it out, "
                  "or take another --topic\n");
-    check_failed(
-        PROGRAM("pyralog-load", cluster, "--sync=os"), 2,
-        "pyralog-load: --sync: replicas acknowledge what is on stable storage: a topic has "
-        "always or batch:TIME\n");
+    check_failed(PROGRAM("pyralog-load", cluster, "--sync=os"), 2,
+                 "pyralog-load: --sync: replicas sync for their readers in any case: a topic has "
+                 "always or batch:TIME\n");
     check_failed(PROGRAM("pyralog-load", cluster, "--mmap"), 2,
                  "pyralog-load: --cluster: its nodes know how they keep files: leave --embedded, "
                  "--demo, --backend and what concerns files out\n");

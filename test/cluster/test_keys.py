@@ -14,6 +14,7 @@ import time
 import unittest
 from pathlib import Path
 
+import clients
 import harness
 import shims
 import wire
@@ -237,15 +238,27 @@ def replaces(cluster):
 # -- Topics --
 
 
-@key("topics.defaults.sync", "batch", beside={"topics.defaults.sync_interval_ms": 400})
-@key("topics.defaults.sync_interval_ms", 400, beside={"topics.defaults.sync": "batch"})
-def gathers(cluster):
-    def seconds():
-        begun = time.monotonic()
-        append(cluster)
-        return time.monotonic() - begun
+@key("topics.defaults.sync", "batch")
+def answers_from_memory(cluster):
     begin(cluster)
-    return lambda: all(seconds() > 0.2 for _ in range(5))
+    return lambda: append(cluster)["copies_durable"] == 0
+
+
+@key("topics.defaults.sync_interval_ms", 20, beside={"topics.defaults.sync": "batch", "topics.defaults.sync_interval_ms": 1})
+def gathers(cluster):
+    def seconds(client):
+        """Return how long it takes until an append can be read."""
+        begun = time.monotonic()
+        receipt, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), log=log, acks=clients.ACKS_ALL, token=-1, expected_end=-1, timeout_ms=10000)
+        client.ask("FETCH", log=log, offset=receipt["offset"], bytes_max=KIB, level=clients.LEVELS["leader"])
+        return time.monotonic() - begun
+
+    def is_late():
+        with cluster.connect(1) as client:
+            return all(seconds(client) > 0.019 for _ in range(15))
+    begin(cluster)
+    log = clients.find_partition(cluster, "t", 0)["log"]
+    return is_late
 
 
 @key("topics.defaults.is_compacted", True, beside=SEGMENTS)

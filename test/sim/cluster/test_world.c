@@ -10,7 +10,7 @@
 #include "lib/case.h"
 #include "sim/cluster/world.h"
 
-enum { SEEDS = 60, SEEDS_TWICE = 5, SEEDS_TABLES = 4, TABLE_KEYS = 30 };
+enum { SEEDS = 60, SEEDS_TWICE = 5, SEEDS_TABLES = 4, SEEDS_HASTY = 10, TABLE_KEYS = 30 };
 
 /* Run the seed of @options, which must be good. */
 static struct world_result run_result(const struct world_options *options)
@@ -100,11 +100,73 @@ TEST(world, mends_logs_of_which_every_copy_is_damaged)
     CHECK(helices > 0);
 }
 
-/* Draw @seed as it was before writes erred and disks were exchanged. */
-static struct world_options options_of_old(uint64_t seed)
+/* Replicas answer before they sync, fall, and lose nothing that one of them still has. RPL-12 */
+TEST(world, keeps_what_was_acknowledged_from_memory)
+{
+    uint64_t early = 0;
+    uint64_t suspects = 0;
+    for (uint64_t seed = 1; seed < SEEDS_HASTY; seed++) {
+        struct world_options options;
+        world_options_draw(seed, &options);
+        options.sync_ns = options.timeout_ns / 4;
+        options.weights[WORLD_FAULT_siege] = 20;
+        options.weights[WORLD_FAULT_blink] = 20;
+        struct world_result result = run_result(&options);
+        early += result.counts[WORLD_COUNT_early];
+        suspects += result.counts[WORLD_COUNT_suspects];
+    }
+    CHECK(early > 0);
+    CHECK(suspects > 0);
+}
+
+/* Seeds in which nobody led any more, once. */
+TEST(world, lets_no_suspect_wait_in_vain)
+{
+    static const uint64_t seeds[] = {
+        4417, /* A learner that had been made a voter took no order. */
+        4687, /* A leader that had left had others wait for the end of its log. */
+    };
+
+    for (size_t index = 0; index < sizeof seeds / sizeof seeds[0]; index++) {
+        struct world_options options;
+        world_options_draw(seeds[index], &options);
+        options.sync_ns = 5 * WORLD_MS;
+        options.retention_ns = 0;
+        (void)run(&options);
+    }
+}
+
+/* Wall clocks jump by years, and no record goes before its time. */
+TEST(world, lets_records_expire_by_the_logs_clock)
+{
+    uint64_t expiries = 0;
+    for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
+        struct world_options options;
+        world_options_draw(seed, &options);
+        options.retention_ns = WORLD_S;
+        options.retention_bytes = 0;
+        options.deletes = 0;
+        options.keys = 0;
+        options.weights[WORLD_FAULT_wall_years] = 10;
+        expiries += run_result(&options).counts[WORLD_COUNT_expiries];
+    }
+    CHECK(expiries > 0);
+}
+
+/* Draw @seed as it was before anything was acknowledged from memory, or expired. */
+static struct world_options options_synced(uint64_t seed)
 {
     struct world_options options;
     world_options_draw(seed, &options);
+    options.sync_ns = 0;
+    options.retention_ns = 0;
+    return options;
+}
+
+/* Likewise, and before writes erred and disks were exchanged. */
+static struct world_options options_of_old(uint64_t seed)
+{
+    struct world_options options = options_synced(seed);
     for (int fault = WORLD_FAULT_lost_write; fault < WORLD_FAULT_END; fault++) {
         options.weights[fault] = 0;
     }
@@ -141,8 +203,15 @@ TEST(world, keeps_what_was_mended)
 /* Likewise, with all the faults that they are drawn with. */
 TEST(world, keeps_what_was_mended_of_disks)
 {
-    (void)run_seed(3847); /* A start put a copy of damage over the block that was mended. */
-    (void)run_seed(9234); /* A disk in the wrong machine took itself for struck off, and led. */
+    static const uint64_t seeds[] = {
+        3847, /* A start put a copy of damage over the block that was mended. */
+        9234, /* A disk in the wrong machine took itself for struck off, and led. */
+    };
+
+    for (size_t index = 0; index < sizeof seeds / sizeof seeds[0]; index++) {
+        const struct world_options options = options_synced(seeds[index]);
+        (void)run(&options);
+    }
 }
 
 /* Seeds that were violated once, with more of the trouble that did it. */

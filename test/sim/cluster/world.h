@@ -94,57 +94,60 @@ enum world_fault {
 };
 
 /* What is counted beside the faults, X(name). */
-#define WORLD_COUNTS(X)                                                                          \
-    X(acknowledged) /* Batches, once each. */                                                    \
-    X(repeats)      /* Told once more, as they had come before. */                               \
-    X(declined)     /* Their condition did not hold. */                                          \
-    X(gaps)         /* Something was missing before them. */                                     \
-    X(stale)        /* Of an older epoch of their producer, or no longer remembered. */          \
-    X(tokens)       /* Raised. */                                                                \
-    X(deletes)      /* Of what is older than some record, that a leader took. */                 \
-    X(early)        /* Acknowledged before an election was sure to find them, */                 \
-    X(early_lost)   /* and of those, missed by an unclean one. */                                \
-    X(lost)         /* Proposals whose place another batch took; */                              \
-    X(unknown)      /* or whose leader fell first. */                                            \
-    X(refused)      /* Proposals that a node did not take, */                                    \
-    X(busy)         /* or had no room for. */                                                    \
-    X(starts)       /* Of nodes, after the first. */                                             \
-    X(crashes)      /* Of nodes, for whatever reason, */                                         \
-    X(stops)        /* Starts that ended with a clear error, as damage or a full disk excuse. */ \
-    X(crashes_opening) /* and of those, while they recovered. */                                 \
-    X(promises)                                                                                  \
-    X(openings)       /* Leaders that began an epoch, */                                         \
-    X(leader_changes) /* and of those, not the same node as before in that log. */               \
-    X(rivals)         /* Openings while another one believed itself the leader. */               \
-    X(truncations)    /* Logs that were cut, */                                                  \
-    X(log_starts)     /* lost their begin, */                                                    \
-    X(restarts)       /* or were emptied, since all they lacked was gone elsewhere. */           \
-    X(members_told)   /* Replicas that could not read who their members are, and were told. */   \
-    X(configurations) /* That became committed. */                                               \
-    X(rollbacks)      /* Disks that were put back, */                                            \
-    X(power_cuts)     /* while all others fell, too, */                                          \
-    X(forgotten)      /* and of those, that lacked what others had heard of. */                  \
-    X(writes_wrong)   /* That were lost, or went astray. */                                      \
-    X(helices)        /* Logs of which no copy was whole. */                                     \
-    X(ruins)          /* Ends with more disks gone than the quorums survive. */                  \
-    X(letters)        /* Sent. */                                                                \
-    X(letters_lost)                                                                              \
-    X(letters_cut)                                                                               \
-    X(letters_repeated)                                                                          \
-    X(letters_late) /* Overtaken by later ones. */                                               \
-    X(letters_down) /* That met nobody. */                                                       \
-    X(letters_refused)                                                                           \
-    X(letters_spoiled)                                                                           \
-    X(beats)                                                                                     \
-    X(reads)         /* Of committed ranges on some replica. */                                  \
-    X(lease_reads)   /* At a leader that held a lease, */                                        \
-    X(barrier_reads) /* at one that had asked around since, */                                   \
-    X(quorum_reads)  /* and at any node that had asked R. */                                     \
-    X(checkpoints)                                                                               \
-    X(tables)        /* Of keys that were made on replicas, */                                   \
-    X(tables_loaded) /* and of those, from what was saved of one. */                             \
-    X(images)        /* Crash images that were opened to find acknowledged batches. */           \
-    X(walks)         /* Whole logs that were held against the history. */                        \
+#define WORLD_COUNTS(X)                                                                         \
+    X(acknowledged) /* Batches, once each. */                                                   \
+    X(repeats)      /* Told once more, as they had come before. */                              \
+    X(declined)     /* Their condition did not hold. */                                         \
+    X(gaps)         /* Something was missing before them. */                                    \
+    X(stale)        /* Of an older epoch of their producer, or no longer remembered. */         \
+    X(tokens)       /* Raised. */                                                               \
+    X(deletes)      /* Of what is older than some record, that a leader took. */                \
+    X(early)        /* Acknowledged before an election was sure to find them, */                \
+    X(early_lost)   /* and of those, missed by an unclean one, or lost by all who held them. */ \
+    X(suspects)     /* Starts of replicas that may have lost what they told from memory, */     \
+    X(suspects_ordered) /* and of those, that an operator told to wait no longer. */            \
+    X(lost)             /* Proposals whose place another batch took; */                         \
+    X(unknown)          /* or whose leader fell first. */                                       \
+    X(refused)          /* Proposals that a node did not take, */                               \
+    X(busy)             /* or had no room for. */                                               \
+    X(starts)           /* Of nodes, after the first. */                                        \
+    X(crashes)          /* Of nodes, for whatever reason, */                                    \
+    X(stops) /* Starts that ended with a clear error, as damage or a full disk excuse. */       \
+    X(crashes_opening) /* and of those, while they recovered. */                                \
+    X(promises)                                                                                 \
+    X(openings)       /* Leaders that began an epoch, */                                        \
+    X(leader_changes) /* and of those, not the same node as before in that log. */              \
+    X(rivals)         /* Openings while another one believed itself the leader. */              \
+    X(truncations)    /* Logs that were cut, */                                                 \
+    X(log_starts)     /* lost their begin, */                                                   \
+    X(expiries)       /* also since records were old, */                                        \
+    X(restarts)       /* or were emptied, since all they lacked was gone elsewhere. */          \
+    X(members_told)   /* Replicas that could not read who their members are, and were told. */  \
+    X(configurations) /* That became committed. */                                              \
+    X(rollbacks)      /* Disks that were put back, */                                           \
+    X(power_cuts)     /* while all others fell, too, */                                         \
+    X(forgotten)      /* and of those, that lacked what others had heard of. */                 \
+    X(writes_wrong)   /* That were lost, or went astray. */                                     \
+    X(helices)        /* Logs of which no copy was whole. */                                    \
+    X(ruins)          /* Ends with more disks gone than the quorums survive. */                 \
+    X(letters)        /* Sent. */                                                               \
+    X(letters_lost)                                                                             \
+    X(letters_cut)                                                                              \
+    X(letters_repeated)                                                                         \
+    X(letters_late) /* Overtaken by later ones. */                                              \
+    X(letters_down) /* That met nobody. */                                                      \
+    X(letters_refused)                                                                          \
+    X(letters_spoiled)                                                                          \
+    X(beats)                                                                                    \
+    X(reads)         /* Of committed ranges on some replica. */                                 \
+    X(lease_reads)   /* At a leader that held a lease, */                                       \
+    X(barrier_reads) /* at one that had asked around since, */                                  \
+    X(quorum_reads)  /* and at any node that had asked R. */                                    \
+    X(checkpoints)                                                                              \
+    X(tables)        /* Of keys that were made on replicas, */                                  \
+    X(tables_loaded) /* and of those, from what was saved of one. */                            \
+    X(images)        /* Crash images that were opened to find acknowledged batches. */          \
+    X(walks)         /* Whole logs that were held against the history. */                       \
     X(events)        /* Of everything that happened. */
 
 enum world_count {

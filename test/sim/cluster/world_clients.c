@@ -276,7 +276,7 @@ static void take(struct world *world, struct world_replica *replica, bool is_tol
 static void early_note(struct world *world, struct world_replica *replica)
 {
     struct world_proposal *oldest = &replica->proposals[replica->proposal_first];
-    if (!world->config.rules.unclean_election) {
+    if (!world->config.rules.unclean_election && world->options->sync_ns == 0) {
         world_violate(world, "node %d log %u: acknowledges %lld, which an election may miss",
                       replica->node + 1, replica->log, (long long)oldest->answer.rests_on.offset);
         return;

@@ -26,12 +26,15 @@ static enum pyr_err open_logs(const struct world_options *options,
                               struct world_node *node,
                               struct pyr_error *reterr)
 {
-    struct partition_options log_options = {.policy = PARTITION_POLICY_ALWAYS,
-                                            .is_cached = true,
-                                            .is_replicated = true,
-                                            .is_compacted = options->keys > 0,
-                                            .segment_bytes = options->segment_bytes,
-                                            .retention_bytes = options->retention_bytes};
+    struct partition_options log_options = {
+        .policy = options->sync_ns > 0 ? PARTITION_POLICY_BATCH : PARTITION_POLICY_ALWAYS,
+        .interval_ns = options->sync_ns,
+        .is_cached = true,
+        .is_replicated = true,
+        .is_compacted = options->keys > 0,
+        .segment_bytes = options->segment_bytes,
+        .retention_ms = options->retention_ns / NS_PER_MS,
+        .retention_bytes = options->retention_bytes};
     enum pyr_err err = PYR_OK;
     for (uint32_t log = 0; err == PYR_OK && log < options->logs; log++) {
         char name[16];

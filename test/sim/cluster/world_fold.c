@@ -100,7 +100,7 @@ static void keys_start(struct world *world, uint32_t index, int64_t start)
 {
     const struct world_options *options = world->options;
     const struct world_fold *fold = &world->logs[index].fold;
-    if (options->retention_bytes > 0 || options->deletes > 0) {
+    if (options->retention_bytes > 0 || options->deletes > 0 || options->retention_ns > 0) {
         return;
     }
     for (uint32_t key = 0; key <= options->keys; key++) {
@@ -111,6 +111,28 @@ static void keys_start(struct world *world, uint32_t index, int64_t start)
                           "at %" PRId64,
                           index, start, key, newest->offset);
         }
+    }
+}
+
+/* Where nothing but time takes records away, none goes before it has had all of its time: by the
+ * log's clock, on which it came up to CLOCK_STAMP_MS behind the stamp before it. */
+static void expiry_start(struct world *world, uint32_t index, int64_t start)
+{
+    const struct world_options *options = world->options;
+    struct world_log *log = &world->logs[index];
+    if (options->retention_ns == 0 || options->retention_bytes > 0 || options->deletes > 0 ||
+        options->keys > 0) {
+        return;
+    }
+    const struct world_ends *before = &log->ends[log->places[start]];
+    int64_t age_ms = log->fold.clock_ms - before->users_ms - CLOCK_STAMP_MS;
+    if (before->users_end <= log->fold.start) {
+        return; /* Only stamps go. */
+    }
+    world_count(world, WORLD_COUNT_expiries);
+    if (age_ms < (int64_t)(options->retention_ns / NS_PER_MS)) {
+        world_violate(world, "log %u: lets offset %" PRId64 " go, which may be %" PRId64 " ms old",
+                      index, before->users_end - 1, age_ms);
     }
 }
 
@@ -129,6 +151,7 @@ void fold_note(struct world *world,
     log->ends[log->committed_count - 1] = *ends;
     if (!batch_is_control(header)) {
         ends->users_end = entry.offset_end;
+        ends->users_ms = log->fold.clock_ms;
         if (world->options->keys > 0) {
             keys_note(world, index, header, batch);
         }
@@ -148,6 +171,9 @@ void fold_note(struct world *world,
         ends->token = control.as.token > ends->token ? control.as.token : ends->token;
     } else if (control.type == CONTROL_START) {
         int64_t start = control.as.start;
+        if (start <= header->base_offset) {
+            expiry_start(world, index, start);
+        }
         if (start > entry.offset) {
             world_violate(world, "log %u: at %" PRId64 " its start is said to be %" PRId64, index,
                           entry.offset, start);

@@ -301,6 +301,9 @@ void judge_look(struct world *world, struct world_replica *replica)
         look_committed(world, replica);
     }
     look_start(world, replica);
+    if (world->options->sync_ns > 0) {
+        haste_judge(world, replica);
+    }
     if (replica->proposal_count > 0) {
         clients_look(world, replica);
     }

@@ -193,6 +193,26 @@ static void mishaps_draw(uint64_t seed, struct world_options *options)
     options->ruin = is_chosen(&prng, 2);
 }
 
+/* Half of the logs that would keep everything let it expire. */
+static void expiry_draw(uint64_t seed, struct world_options *options)
+{
+    struct prng prng = prng_of(seed, 12);
+    bool keeps_all = options->retention_bytes == 0 && options->keys == 0;
+    if (keeps_all && is_chosen(&prng, 5) && seed % SEEDS_PER_MIXED != 0) {
+        options->retention_ns = (1 + prng_below(&prng, 3000)) * NS_PER_MS;
+    }
+}
+
+/* One cluster in five acknowledges from memory. None does where there are old nodes: those did not.
+ */
+static void policy_draw(uint64_t seed, struct world_options *options)
+{
+    struct prng prng = prng_of(seed, 11);
+    if (is_chosen(&prng, 2) && seed % SEEDS_PER_MIXED != 0) {
+        options->sync_ns = NS_PER_MS + prng_below(&prng, options->timeout_ns / 8);
+    }
+}
+
 void world_options_draw(uint64_t seed, struct world_options *ret_options)
 {
     struct prng prng = prng_of(seed, 0);
@@ -207,6 +227,8 @@ void world_options_draw(uint64_t seed, struct world_options *ret_options)
     rollbacks_draw(seed, ret_options);
     keys_draw(seed, ret_options);
     mishaps_draw(seed, ret_options);
+    expiry_draw(seed, ret_options);
+    policy_draw(seed, ret_options);
 }
 
 const char *world_fault_name(enum world_fault fault)

@@ -88,10 +88,11 @@ struct world_known {
     struct world_entry entries[PRODUCER_BATCHES_REMEMBERED]; /* The last of them, a ring. */
 };
 
-/* What a condition is held against. */
+/* What a condition, or a new start of the log, is held against. */
 struct world_ends {
     int64_t users_end;
     int64_t token;
+    int64_t users_ms; /* The log's clock when the last batch of users came. */
 };
 
 enum { WORLD_SEEN_BYTES = 1 << 15 };
@@ -130,6 +131,21 @@ struct world_opening {
     uint64_t incarnation;
 };
 
+enum { HASTE_ROWS = 16 };
+
+/* A place that was acknowledged from memory. */
+struct world_held {
+    struct quorum_position place;
+    uint32_t holders; /* A bit for each node that had it then, and has not started without it. */
+};
+
+/* The newest of those, in a ring. */
+struct world_haste {
+    struct world_held rows[HASTE_ROWS];
+    uint32_t last;
+    uint64_t excused; /* How often one was given up. */
+};
+
 /* What was seen of one log. */
 struct world_log {
     char name[16];
@@ -152,6 +168,8 @@ struct world_log {
     struct world_opening *openings;
     size_t opening_count;
     size_t opening_room;
+
+    struct world_haste haste;
 
     int32_t leader_last; /* Who opened the last epoch. */
     int32_t guess;       /* Where clients go. */
@@ -178,6 +196,8 @@ struct world_read {
     uint64_t begin_ns; /* World time. */
     uint64_t since_ns; /* The node's. */
     int64_t wanted_end;
+    int64_t held_end; /* What was acknowledged from memory then, */
+    uint64_t excused; /* and how often such things had been lost with right. */
     struct member_read inner;
 };
 
@@ -249,6 +269,7 @@ struct world_replica {
     uint32_t proposal_count;
     struct world_proposal proposals[PROPOSALS_MAX];
 
+    uint64_t calm_ns; /* When it was last not suspect, or had no reason to wait for an operator. */
     int32_t promise_told; /* The highest that left the node, in any life. */
 
     struct world_kept kept; /* Of its last life, while the node is down. */
@@ -690,6 +711,20 @@ struct world_holders judge_holders(struct world *world,
 
 void judge_init(struct world *world);
 void judge_deinit(struct world *world);
+
+/* -- world_haste.c -- */
+
+/** Note what @replica has acknowledged from memory, and be its operator. */
+void haste_judge(struct world *world, struct world_replica *replica);
+
+/** Note what @replica, which has started, has no more. */
+void haste_start(struct world *world, struct world_replica *replica);
+
+/** Hold the log of @replica, which has begun to lead, against what was acknowledged. */
+void haste_opening(struct world *world, const struct world_replica *replica);
+
+/** Return the furthest end that was acknowledged from memory and may not be lost. */
+int64_t haste_end(const struct world_haste *haste);
 
 /* -- world_members.c -- */
 

@@ -178,6 +178,7 @@ void judge_role(struct world *world, struct world_replica *replica)
     if (leads_anew) {
         opening_note(world, replica, core->promise);
         rivals_check(world, replica);
+        haste_opening(world, replica);
         if (!has_committed(&world->logs[replica->log], core)) {
             world_violate(world, "node %d log %u: leads and lacks what is committed",
                           replica->node + 1, replica->log);
@@ -232,6 +233,7 @@ static void start_note(struct world *world, struct world_replica *replica)
     replica->proposal_first = 0;
     replica->proposal_count = 0;
     replica->config_end = core->config_end;
+    haste_start(world, replica);
     judge_walk(world, replica, true);
 }
 

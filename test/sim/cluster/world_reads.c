@@ -36,6 +36,10 @@ static bool read_look(struct world *world, struct world_read *read)
     bool is_done = member_read_step(replica->member, &read->inner) == READS_DONE;
     if (is_done) {
         world_count(world, WORLD_COUNT_quorum_reads);
+        const struct world_haste *haste = &world->logs[read->log].haste;
+        if (haste->excused == read->excused && read->held_end > read->wanted_end) {
+            read->wanted_end = read->held_end;
+        }
         read_judge(world, read, "by a quorum it");
     }
     if (is_done || is_late) {
@@ -104,7 +108,9 @@ void reads_begin_at(struct world *world, int32_t number, uint32_t log)
                                 .log = log,
                                 .begin_ns = world->now_ns,
                                 .since_ns = sim_now_ns(node->sim),
-                                .wanted_end = world->logs[log].acknowledged_end};
+                                .wanted_end = world->logs[log].acknowledged_end,
+                                .held_end = haste_end(&world->logs[log].haste),
+                                .excused = world->logs[log].haste.excused};
     if (!is_barrier && member_read_begin(member, &read->inner, &error) != PYR_OK) {
         read->kind = READ_NONE;
         return;

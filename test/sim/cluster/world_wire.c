@@ -19,7 +19,7 @@ enum { ROOM_FIRST = 1024, HEAD_BYTES_MAX = 256 };
 /* What replicas say to each other is the same since version 2. */
 enum { VERSION_OLD = 1 };
 
-ASSERT_STATIC(WIRE_VERSION == 8, "think about what old nodes speak");
+ASSERT_STATIC(WIRE_VERSION == 9, "think about what old nodes speak");
 
 static uint8_t version_of(const struct world *world, int32_t node)
 {

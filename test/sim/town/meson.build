@@ -19,7 +19,8 @@ if dep_cmocka.found()
   test('groups', executable('test_groups', 'readers.c', 'test_groups.c', 'test_strangers.c', 'test_waits.c',
     dependencies: [town_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
-  test('town', executable('test_town', 'asking.c', 'test_town.c', 'test_metadata.c', 'test_moves.c', dependencies: [town_dep, case_dep]),
+  test('town', executable('test_town', 'asking.c', 'test_town.c', 'test_haste.c', 'test_metadata.c', 'test_moves.c',
+    dependencies: [town_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('storm', executable('test_storm', 'test_storm.c', dependencies: [storm_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)

@@ -20,6 +20,7 @@ test('replication', executable('test_replication', files(
   'test_bury.c',
   'test_recall.c',
   'test_scenarios.c',
+  'test_suspect.c',
   'test_voter.c'),
   dependencies: paper_dep), protocol: 'tap', suite: 'unit', timeout: 120)
 

@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cluster/world_haste - what was acknowledged from memory, and who may lose it.
+ *
+ *      a leader acknowledges up to 900      noted, with the nodes whose logs have it
+ *      a node starts without it             that one is struck off; none is left: it may be lost
+ *      somebody opens a later epoch         has it, or that is a violation (RPL-12)
+ *
+ * Two things excuse more: a disk that has forgotten what it called durable, and an operator's order
+ * to wait no longer. The operator here gives that only where a voter will never answer, so that
+ * every other wait has to end by itself.
+ */
+#include <inttypes.h>
+
+#include "partition/member_inner.h"
+#include "sim/cluster/world_parts.h"
+
+enum { ORDER_TIMEOUTS = 8 };
+
+static bool holds(const struct world_replica *replica, struct quorum_position place)
+{
+    const struct replica *core = member_replica(replica->member);
+    if (place.end < core->floor.end) {
+        return true; /* It is committed, or something else is: world_judge.c knows. */
+    }
+    return place.end <= core->epochs.offset_end &&
+           epochs_before(&core->epochs, place.end) == place.epoch;
+}
+
+int64_t haste_end(const struct world_haste *haste)
+{
+    int64_t end = 0;
+    for (uint32_t index = 0; index < HASTE_ROWS; index++) {
+        const struct world_held *row = &haste->rows[index];
+        end = row->holders != 0 && row->place.end > end ? row->place.end : end;
+    }
+    return end;
+}
+
+/* Let anything of @haste be lost. */
+static void excuse(struct world_haste *haste)
+{
+    for (uint32_t index = 0; index < HASTE_ROWS; index++) {
+        haste->rows[index].holders = 0;
+    }
+    haste->excused++;
+}
+
+/* Note what @replica has acknowledged and not committed, if that is news. */
+static void held_note(struct world *world, struct world_replica *replica)
+{
+    struct world_haste *haste = &world->logs[replica->log].haste;
+    const struct quorum_position place = {member_replica(replica->member)->promise,
+                                          propose_acknowledged_end(replica->member)};
+    bool is_news = place.end > replica->partition->offset_committed &&
+                   quorum_position_compare(place, haste->rows[haste->last].place) != 0;
+    if (!is_news || world->config.rules.unclean_election || rollback_is_on(world)) {
+        return;
+    }
+    haste->last = (haste->last + 1) % HASTE_ROWS;
+    struct world_held *row = &haste->rows[haste->last];
+    *row = (struct world_held){.place = place};
+    for (int32_t number = 0; number < world->options->nodes; number++) {
+        const struct world_node *node = &world->nodes[number];
+        const struct world_replica *other = &node->replicas[replica->log];
+        int32_t voter = quorum_set_find(&member_replica(replica->member)->set, &node->self);
+        bool has_it = node->state == NODE_UP && voter != QUORUM_NO_MEMBER &&
+                      other->partition->offset_end >= place.end && holds(other, place);
+        row->holders |= (uint32_t)has_it << number;
+    }
+    ASSERT((row->holders >> replica->node & 1) != 0);
+}
+
+/* Return whether a voter of @core will never answer, as things stand. */
+static bool misses_voter(const struct world *world, const struct replica *core)
+{
+    for (int32_t voter = 0; voter < core->set.member_count; voter++) {
+        const struct quorum_member *member = &core->set.members[voter];
+        const struct world_node *node = &world->nodes[member->node.value - 1];
+        if (!quorum_member_equal(&node->self, member) || node->is_rolled_back ||
+            (node->state == NODE_DOWN && node->start_ns == NEVER)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void haste_judge(struct world *world, struct world_replica *replica)
+{
+    const struct replica *core = member_replica(replica->member);
+    held_note(world, replica);
+    if (!replica_is_suspect(core) || !misses_voter(world, core)) {
+        replica->calm_ns = world->now_ns;
+        return;
+    }
+    int64_t missing = 0;
+    if (world->now_ns > replica->calm_ns + ORDER_TIMEOUTS * world->options->timeout_ns &&
+        member_bury(replica->member, NULL, 0, &missing, NULL) == PYR_OK) {
+        HISTORY(world, replica->node, replica->log, "is told to wait no longer");
+        world_count(world, WORLD_COUNT_suspects_ordered);
+        excuse(&world->logs[replica->log].haste);
+    }
+}
+
+void haste_start(struct world *world, struct world_replica *replica)
+{
+    struct world_haste *haste = &world->logs[replica->log].haste;
+    const struct world_node *node = &world->nodes[replica->node];
+    uint32_t bit = UINT32_C(1) << replica->node;
+    replica->calm_ns = world->now_ns;
+    world->result->counts[WORLD_COUNT_suspects] +=
+        replica_is_suspect(member_replica(replica->member));
+    if (node->is_rolled_back || node->is_damaged) {
+        excuse(haste);
+    }
+    for (uint32_t index = 0; index < HASTE_ROWS; index++) {
+        struct world_held *row = &haste->rows[index];
+        if ((row->holders & bit) != 0 && !holds(replica, row->place)) {
+            row->holders &= ~bit;
+            haste->excused += row->holders == 0;
+        }
+    }
+}
+
+void haste_opening(struct world *world, const struct world_replica *replica)
+{
+    const struct world_haste *haste = &world->logs[replica->log].haste;
+    int32_t epoch = member_replica(replica->member)->promise;
+    for (uint32_t index = 0; index < HASTE_ROWS; index++) {
+        const struct world_held *row = &haste->rows[index];
+        if (row->holders != 0 && row->place.epoch < epoch && !holds(replica, row->place)) {
+            world_violate(world,
+                          "node %d log %u: leads without %" PRId64
+                          ", which was acknowledged, and which not all have lost",
+                          replica->node + 1, replica->log, row->place.end - 1);
+        }
+    }
+}
