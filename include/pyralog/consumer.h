@@ -54,7 +54,9 @@ enum pyr_gap {
     PYR_GAP_NONE = 0,
     PYR_GAP_DELETED = 1, /* The log begins behind them now: retention, somebody deleted them, or
                             compaction, which has carried what still counts to the end. */
-    PYR_GAP_LOST = 2, /* The log ends before them: it never had them, or lost them with a quorum. */
+    PYR_GAP_LOST =
+        2, /* The log never had them, or lost them with a quorum. The consumer has gone back to
+              gap_first: what it read from there on is gone, and others may stand there. */
 };
 
 /* How a consumer is opened. Fill it with pyr_consumer_options_init, then change what you need. */

@@ -42,8 +42,9 @@ struct client_link {
 
 /* A node, or an address that nobody has spoken from yet. */
 struct client_node {
-    int32_t id;    /* 0: not known. */
-    bool is_typed; /* Its address is one of client_options. */
+    int32_t id;       /* 0: not known. */
+    uint32_t version; /* Of the protocol, that both speak; 0: it has not said. */
+    bool is_typed;    /* Its address is one of client_options. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
     struct client_link links[]; /* One for each lane. */
 };
@@ -170,6 +171,10 @@ bool link_is_down(const struct client_link *link, uint64_t now_ns);
 /** Open one link that is wanted and due, without the lock meanwhile. Return whether there was one;
  * else *@ret_next_ns is lowered to when there will be. */
 bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
+
+/** Return whether nodes have said which version they speak, and none an older one than @version.
+ * Takes the lock itself. */
+bool links_speak(struct client *client, uint32_t version);
 
 /** Note that an answer came by @connection. */
 void links_heard(struct client *client, uint64_t connection, uint64_t now_ns);

@@ -24,6 +24,7 @@ client_lib = static_library('client',
   'share_out.c',
   'subscription.c',
   'topic.c',
+  'trail.c',
   'topics.c',
   include_directories: includes, dependencies: [record_dep, wire_dep, transport_dep, io_dep, dep_threads],
   pic: true, gnu_symbol_visibility: 'hidden')

@@ -130,6 +130,11 @@ static size_t records_take(struct pyr_consumer *consumer,
 /* Find out why @source has no record at its offset, and pass that by. */
 static enum pyr_err gap_take(struct source *source, struct pyr_batch *batch)
 {
+    if (client_reader_go_back(source->reader)) {
+        batch->gap = PYR_GAP_LOST;
+        batch->gap_first = client_reader_offset(source->reader);
+        return PYR_OK;
+    }
     int64_t offset = client_reader_offset(source->reader);
     int64_t start = client_reader_start(source->reader);
     int64_t committed = client_reader_committed(source->reader);

@@ -10,6 +10,7 @@
 #include <time.h>
 
 #include "client/inner.h"
+#include "client/trail.h"
 #include "record/compress.h"
 
 struct client_reader {
@@ -19,6 +20,8 @@ struct client_reader {
     int64_t offset_next; /* Behind the run in use: where the next fetch begins. */
     int64_t committed;
     int64_t start;
+    struct trail trail;
+    int64_t parted;  /* The last answer says that the log is another from here on; -1: no. */
     bool is_fresh;   /* Nothing was asked for at this place: the first answer tells where it is. */
     bool is_doubted; /* A replica says that the log ends before the offset: its leader knows. */
     bool is_finding; /* It goes on at `place`, wherever that is. */
@@ -59,9 +62,12 @@ static enum pyr_err reader_ask(struct client_reader *reader,
                                struct wire_message *message,
                                struct pyr_error *reterr)
 {
+    bool has_trail = message->kind == WIRE_FETCH && message->as.fetch.epoch > 0 &&
+                     links_speak(reader->client, WIRE_VERSION_TRAIL);
     ASSERT(!reader->is_fetching);
 
     reader->fetch = (struct client_call){
+        .version = has_trail ? WIRE_VERSION_TRAIL : 0,
         .target = CLIENT_LEADER,
         .partition = reader->options.partition,
         .lane = lane_of(reader->options.lane, true),
@@ -89,6 +95,7 @@ static enum pyr_err fetch_start(struct client_reader *reader, struct pyr_error *
         .kind = WIRE_FETCH,
         .as.fetch = {.log = client_partition_log(reader->client, options->partition),
                      .offset = reader->offset_next,
+                     .epoch = trail_epoch(&reader->trail, reader->offset_next),
                      .bytes_max = options->bytes_max,
                      .bytes_min = 1,
                      .wait_ms = reader->is_fresh ? 0 : wait_ms,
@@ -165,7 +172,10 @@ static void run_drop(struct client_reader *reader)
 /* Move *@offset, which @run was asked from, behind its last batch. No checksum covers the offset of
  * a batch, but a replicated log has no holes: the first holds what was asked for, and each other
  * begins where the one before has ended. RDR-1 */
-static enum pyr_err run_end(struct bytes run, int64_t *offset, struct pyr_error *reterr)
+static enum pyr_err run_end(struct bytes run,
+                            struct trail *trail,
+                            int64_t *offset,
+                            struct pyr_error *reterr)
 {
     int64_t next = *offset;
     ASSERT(run.count > 0);
@@ -186,6 +196,7 @@ static enum pyr_err run_end(struct bytes run, int64_t *offset, struct pyr_error 
                            "offset %" PRId64 " was due, and a batch from %" PRId64 " came", next,
                            header.base_offset);
         }
+        trail_note(trail, header.epoch, header.base_offset);
         next = batch_offset_end(&header);
         run = (struct bytes){run.data + header.bytes, run.count - header.bytes};
     }
@@ -200,6 +211,21 @@ static bool is_beyond(const struct client_reader *reader, int64_t offset)
     return reader->options.offset_end > 0 && offset >= reader->options.offset_end;
 }
 
+/* Note where the log has parted from what was read, if the answer that is there says that. */
+static bool parted_take(struct client_reader *reader)
+{
+    const struct wire_fetch_answer *answer = &reader->fetch.answer.as.fetch_answer;
+    ASSERT(!reader->is_fetching);
+
+    reader->parted = -1;
+    if (reader->fetch.answer.kind == WIRE_FETCH_ANSWER && answer->is_parted) {
+        struct trail trail = reader->trail; /* Who does not go back is told again. */
+        reader->parted =
+            trail_part(&trail, reader->offset_next, answer->fork.epoch, answer->fork.end);
+    }
+    return reader->parted >= 0;
+}
+
 /* Take the answer that is there into use, and ask for the next. */
 static enum pyr_err run_take(struct client_reader *reader, struct pyr_error *reterr)
 {
@@ -211,12 +237,13 @@ static enum pyr_err run_take(struct client_reader *reader, struct pyr_error *ret
         reader->committed = fetch->answer.as.fetch_answer.offset_committed;
         reader->start = fetch->answer.as.fetch_answer.offset_start;
     }
-    bool is_behind = err == PYR_ERR_OUT_OF_RANGE && reader->offset_next > reader->committed;
+    bool is_outside = !parted_take(reader) && err == PYR_ERR_OUT_OF_RANGE;
+    bool is_behind = is_outside && reader->offset_next > reader->committed;
     reader->is_doubted =
         is_behind && !reader->is_doubted && reader->options.level == CLIENT_LEVEL_LOCAL;
     if (reader->is_doubted) {
         err = PYR_OK; /* Ask again. */
-    } else if (err == PYR_ERR_OUT_OF_RANGE) {
+    } else if (is_outside) {
         (void)err_set(
             reterr, err, "offset %" PRId64 " is not there: the log has %" PRId64 " to %" PRId64,
             reader->offset_next, fetch->answer.as.fetch_answer.offset_start, reader->committed - 1);
@@ -226,7 +253,7 @@ static enum pyr_err run_take(struct client_reader *reader, struct pyr_error *ret
     struct bytes run = err == PYR_OK ? fetch->answer.payload : (struct bytes){0};
     int64_t offset_next = reader->offset_next;
     if (run.count > 0) {
-        err = run_end(run, &offset_next, reterr);
+        err = run_end(run, &reader->trail, &offset_next, reterr);
     }
     if (err == PYR_OK && run.count > 0) {
         reader->frame = fetch->answer_frame;
@@ -454,8 +481,25 @@ void client_reader_seek(struct client_reader *reader, int64_t offset)
     reader_reset(reader);
     reader->committed = -1;
     reader->start = -1;
+    reader->trail.count = 0;
+    reader->parted = -1;
     reader->is_fresh = true;
     reader->is_finding = false;
+}
+
+bool client_reader_go_back(struct client_reader *reader)
+{
+    const struct trail trail = reader->trail;
+    ASSERT(reader->parted >= -1);
+
+    if (reader->parted < 0) {
+        return false;
+    }
+    int64_t committed = reader->committed;
+    client_reader_seek(reader, reader->parted);
+    reader->trail = trail; /* The log may have parted further down yet. */
+    reader->committed = committed;
+    return true;
 }
 
 void client_reader_seek_place(struct client_reader *reader,
@@ -523,6 +567,7 @@ enum pyr_err client_reader_open(struct client *client,
     reader->offset_next = options->offset;
     reader->committed = -1;
     reader->start = -1;
+    reader->parted = -1;
     reader->is_fresh = true;
     pthread_condattr_t attributes;
     (void)pthread_condattr_init(&attributes);

@@ -114,6 +114,10 @@ MUST_CHECK enum pyr_err client_reader_batches(struct client_reader *reader,
 /** Go on at @offset, which is not negative. */
 void client_reader_seek(struct client_reader *reader, int64_t offset);
 
+/** After PYR_ERR_OUT_OF_RANGE: if what @reader has read is no longer in the log, let it go on where
+ * the two part, and return true. */
+bool client_reader_go_back(struct client_reader *reader);
+
 /** Go on at @place, as for client_find; if all records are older than the time, behind them. Where
  * that is will be asked for by the next call that waits. */
 void client_reader_seek_place(struct client_reader *reader,

@@ -36,7 +36,7 @@ test('disk', python, args: [cluster_runner, 'disk', meson.project_build_root()],
   protocol: 'tap', suite: 'cluster', timeout: 300)
 test('care', python, args: [cluster_runner, 'care', meson.project_build_root()], depends: programs,
   env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
-foreach name : ['keys', 'mishaps']
+foreach name : ['keys', 'loss', 'mishaps']
   test(name, python, args: [cluster_runner, name, meson.project_build_root()], depends: programs,
     env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 endforeach

@@ -19,7 +19,7 @@ static void send_answer(struct fake *fake, struct connection_id to, struct wire_
         transport_buffer_acquire(fake->transport, ANSWER_BYTES + answer->payload.count);
     size_t bytes = 0;
     ASSERT(frame != NULL);
-    answer->version = WIRE_VERSION_LEAST;
+    answer->version = answer->version > 0 ? answer->version : WIRE_VERSION_LEAST;
     enum pyr_err err =
         wire_encode(answer, (struct bytes_mut){frame->data, frame->count}, &bytes, NULL);
     ASSERT(err == PYR_OK);
@@ -144,12 +144,18 @@ static void fetch_answer(struct fake *fake,
     int64_t offset = question->as.fetch.offset;
     town->wait_ms = question->as.fetch.wait_ms;
     struct wire_message answer = {.kind = WIRE_FETCH_ANSWER,
+                                  .version = question->version,
                                   .correlation = question->correlation,
                                   .as.fetch_answer = {.offset_start = town->offset_start,
                                                       .offset_committed = town->offset_end,
                                                       .offset_end = town->offset_end}};
     if (offset > town->offset_end || offset < town->offset_start) {
         answer.as.fetch_answer.error = PYR_ERR_OUT_OF_RANGE;
+    }
+    if (town->parted > 0 && offset > town->parted && question->as.fetch.epoch == 1) {
+        answer.as.fetch_answer.error = PYR_ERR_OUT_OF_RANGE;
+        answer.as.fetch_answer.is_parted = true;
+        answer.as.fetch_answer.fork = (struct wire_position){.epoch = 1, .end = town->parted};
     }
     bool is_there = answer.as.fetch_answer.error == PYR_OK;
     for (uint32_t index = 0; is_there && index < town->batch_count; index++) {

@@ -66,6 +66,7 @@ struct fake_town {
     uint32_t batch_count;
     int64_t offset_start; /* Records before it are gone. */
     int64_t offset_end;
+    int64_t parted; /* Who has read on from behind this is told that the log is another; 0: no. */
     int32_t sequence_next;
     int32_t producer_epoch;
     int64_t producers;

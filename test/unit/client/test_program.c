@@ -457,6 +457,37 @@ TEST(consumer, reports_gaps)
     desk_close(&desk);
 }
 
+/* The log is as long as it was, and has other records from some place on. */
+TEST(consumer, goes_back_to_where_a_log_has_parted)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer *producer = producer_open(&desk, NULL);
+    const struct pyr_record record = {.value = "a", .value_bytes = 1};
+    struct pyr_consumer *consumer = consumer_open(&desk, 0);
+    struct pyr_batch batch = {0};
+    for (int number = 0; number < 10; number++) {
+        CHECK_INT(pyr_producer_append(producer, 0, &record, NULL, NULL), PYR_OK);
+    }
+    while (batch.offset_next < 10) {
+        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    }
+
+    (void)pthread_mutex_lock(&desk.town->lock);
+    desk.town->parted = 4;
+    (void)pthread_mutex_unlock(&desk.town->lock);
+    while (batch.gap == PYR_GAP_NONE) {
+        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    }
+    CHECK_INT(batch.gap, PYR_GAP_LOST);
+    CHECK_INT(batch.gap_first, 4);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK_INT(batch.records[0].offset, 4);
+
+    pyr_consumer_close(consumer);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
 /* A log that lost what was read already, as after an unclean election, is read on from its end. */
 TEST(consumer, goes_on_where_a_log_was_cut_off)
 {

@@ -1,0 +1,79 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Where records may be lost because somebody chose so: the cluster waits rather than guess, says why, and readers are told."""
+import json
+import shutil
+import signal
+import subprocess
+import unittest
+
+import harness
+
+SECONDS_MAX = 120
+
+
+class Loss(unittest.TestCase):
+    """Three nodes, and the commands of a user."""
+
+    def setUp(self):
+        self.cluster = harness.Cluster(3, with_proxy=False)
+        self.addCleanup(self.cluster.close)
+        self.cluster.start()
+
+    def succeed(self, *words, lines=""):
+        done = self.cluster.type(*words, lines=lines)
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        return done.stdout
+
+    def wait_whole(self):
+        harness.wait_for("all copies are level", lambda: self.cluster.type("cluster", "check").returncode == 0, SECONDS_MAX)
+
+    def elect_without(self, nodes):
+        """Give the order until it is taken: at first the others may not be missed yet."""
+        harness.wait_for("the order is taken", lambda: "orders-0: node 1 goes on" in self.cluster.type(
+            "cluster", "elect", f"--without={nodes}", "--accept-loss").stdout, SECONDS_MAX)
+
+    def test_from_memory(self):
+        """loss: after a crash of all, copies that answered from memory wait for the last one, or for an order"""
+        self.succeed("topic", "create", "--sync=batch", "--sync-interval=20ms", "orders")
+        harness.wait_for("a receipt from memory", lambda: json.loads(self.succeed(
+            "produce", "--json", "orders", lines="a\n").splitlines()[0])["copies_durable"] < 2, SECONDS_MAX)
+        before = self.succeed("consume", "orders")
+        self.wait_whole()
+        leader = next(row["leader"] for row in self.cluster.nodes[1].status()["partitions"] if row["topic"] == "orders")
+        gone = leader if leader != 1 else 3
+
+        self.cluster.kill(1, 2, 3)
+        self.cluster.launch(*({1, 2, 3} - {gone}))
+
+        harness.wait_for("why says what is waited for",
+                         lambda: "acknowledged from memory" in self.cluster.type("why", "--json", "orders").stdout, SECONDS_MAX)
+        self.assertIn("replica_suspect", self.cluster.nodes[1].said())
+        self.elect_without(gone)
+        self.succeed("produce", "orders", lines="b\n")
+        self.assertEqual(self.succeed("consume", "orders"), before + "b\n")
+
+    def test_reader_is_told(self):
+        """loss: a reader is told that what it read was given up, though the log has grown past that again"""
+        self.succeed("topic", "create", "orders")
+        self.succeed("produce", "orders", lines="kept\n")
+        self.wait_whole()
+        self.cluster.stop(1)
+        self.succeed("produce", "orders", lines="lost\n")
+        with subprocess.Popen(self.cluster.command("consume", "--follow", "orders"), stdout=subprocess.PIPE,
+                              stderr=subprocess.PIPE, text=True) as reader:
+            try:
+                self.assertEqual([reader.stdout.readline(), reader.stdout.readline()], ["kept\n", "lost\n"])
+                reader.send_signal(signal.SIGSTOP)
+                self.cluster.kill(2, 3)
+                for number in (2, 3):
+                    shutil.rmtree(self.cluster.nodes[number].data)
+                self.cluster.launch(1)
+                self.elect_without("2,3")
+                self.succeed("produce", "orders", lines="new\n" * 50)
+                reader.send_signal(signal.SIGCONT)
+                read, said = reader.communicate(timeout=SECONDS_MAX / 4)
+            finally:
+                reader.kill()
+
+        self.assertEqual((reader.returncode, read), (1, ""), said)
+        self.assertIn("was lost with the disks that had it", said)
