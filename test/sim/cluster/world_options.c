@@ -253,11 +253,20 @@ const char *world_count_name(enum world_count count)
 
 void world_options_print(const struct world_options *options, FILE *out)
 {
-#define WORLD_NUMBER(group, type, name, kind, least, most, text) \
-    (void)fprintf(out, #name " %" PRIu64 "\n", (uint64_t)options->name);
-    (void)fprintf(out, "seed %" PRIu64 "\n", options->seed);
+    const struct {
+        const char *name;
+        uint64_t value;
+    } rows[] = {
+        {"seed", options->seed},
+
+#define WORLD_NUMBER(group, type, name, kind, least, most, text) {#name, (uint64_t)options->name},
 #include "sim/cluster/world_numbers.def"
 #undef WORLD_NUMBER
+    };
+
+    for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
+        (void)fprintf(out, "%s %" PRIu64 "\n", rows[index].name, rows[index].value);
+    }
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
         (void)fprintf(out, "weight %s %u\n", world_fault_name((enum world_fault)fault),
                       options->weights[fault]);

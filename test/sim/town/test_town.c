@@ -555,7 +555,7 @@ TEST(town, tells_a_reader_that_what_it_read_was_given_up)
     int32_t left = (leader + 1) % nodes;
     struct wire_produce_answer kept = ask_produce(town, leader, &log, "kept");
     town_run(town, S);
-    town_cut(town, leader, left, true);
+    town_cut(town, left, leader, true);
     struct wire_produce_answer lost = ask_produce(town, leader, &log, "lost");
     town_crash(town, leader);
     town_crash(town, (left + 1) % nodes);
