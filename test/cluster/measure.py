@@ -22,6 +22,7 @@ import signal
 import subprocess
 import sys
 import threading
+import tempfile
 import time
 from pathlib import Path
 
@@ -303,8 +304,24 @@ def catch_up(options):
 
 def catch_up_loaded(options):
     """the same, while 100,000 records/s go on | half the speed of a copy, p99 up by a quarter at most"""
-    with behind(options) as (cluster, row, away, copied), concurrent.futures.ThreadPoolExecutor() as pool:
+    with behind(options) as stage:
+        return fed_under_load(*stage)
+
+
+def catch_up_apart(options):
+    """the same, and the follower's files lie in memory, for a disk of its own | likewise"""
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as folder, behind(options) as (cluster, row, away, copied):
+        data = cluster.nodes[away].data
+        data.symlink_to(shutil.move(data, folder))
+        os.sync()
+        return fed_under_load(cluster, row, away, copied)
+
+
+def fed_under_load(cluster, row, away, copied):
+    """As fed, while 100,000 records/s go on; and how long these take, before and meanwhile."""
+    with concurrent.futures.ThreadPoolExecutor() as pool:
         load = (nodes.environment_of(cluster, row), cluster.folder, LOADED_SECONDS)
+        paced(*load)  # The disk is still busy with the gibibyte.
         before = paced(*load)
         during = pool.submit(paced, *load)
         time.sleep(1.5)  # Until the load has warmed its memory, and begins.
@@ -358,7 +375,7 @@ def idle_many(options):
 
 
 ROWS = {function.__name__: function
-        for function in (kill, pause, cut, move, stop, calm, catch_up, catch_up_loaded, idle, idle_three, idle_many)}
+        for function in (kill, pause, cut, move, stop, calm, catch_up, catch_up_loaded, catch_up_apart, idle, idle_three, idle_many)}
 
 
 def page(rows, command):
