@@ -209,6 +209,7 @@ void members_lose(struct world *world, struct world_node *node)
     sim_disk_destroy(node->disk);
     node->disk = world_disk_create(world->options);
     node->is_damaged = false;
+    node->was_damaged = false;
     HISTORY(world, node->number, WORLD_LOGS_MAX, "has lost its disk, and has an empty one");
 }
 

@@ -321,6 +321,7 @@ struct world_node {
     bool crash_at_lead;
     bool may_fail;       /* A failing sync was injected. */
     bool is_damaged;     /* Bits of its disk have flipped, and may not have been found yet. */
+    bool was_damaged;    /* Some may be left where nobody reads, below a log's start. */
     bool is_rolled_back; /* Likewise, and it was not told yet. */
     uint32_t slow_disk;
     uint32_t stalls; /* Its disk takes longer than an election. */

@@ -261,7 +261,11 @@ void judge_start(struct world *world, struct world_replica *replica)
     int32_t epoch = epoch_in(kept->rows, kept->row_count, kept->durable_end - 1);
     bool is_there = epochs->offset_end >= kept->durable_end &&
                     epochs_before(epochs, kept->durable_end) == epoch;
-    if (kept->durable_end > 0 && !is_there) {
+    /* A start that has to walk a whole segment meets old damage, and then knows what it lacks. */
+    bool is_known =
+        world->nodes[replica->node].was_damaged &&
+        quorum_position_compare(core->had, (struct quorum_position){epoch, kept->durable_end}) >= 0;
+    if (kept->durable_end > 0 && !is_there && !is_known) {
         world_violate(world,
                       "node %d log %u: comes back with end %" PRId64 ", %" PRId64 " was durable",
                       replica->node + 1, replica->log, epochs->offset_end, kept->durable_end);

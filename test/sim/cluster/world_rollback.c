@@ -56,6 +56,7 @@ static void node_trust(struct world_node *node)
     if (node->is_damaged) { /* What it started with is damaged, too: it is not gone back to. */
         sim_disk_destroy(node->disk_before);
         node->disk_before = NULL;
+        node->was_damaged = true;
     }
     node->is_rolled_back = false;
     node->is_damaged = false;
