@@ -232,6 +232,10 @@ void calls_answered(struct client *client,
                     struct connection_id connection,
                     struct transport_buffer *frame);
 
+/** End the fetches on @connection that its node, which speaks @version, will never answer: their
+ * readers ask again in older words. With the lock. */
+void calls_unspoken(struct client *client, struct connection_id connection, uint32_t version);
+
 /** Look at the calls that were sent by @connection, which is gone for @reason. */
 void calls_lost(struct client *client, struct connection_id connection, const char *reason);
 

@@ -310,6 +310,7 @@ void links_greeted(struct client *client,
         (void)snprintf(reason, sizeof reason, "%s", client->trouble.message);
     } else if (link_of(client, connection.value, &node)) {
         node->version = answer->version;
+        calls_unspoken(client, connection, answer->version);
         if (answer->node.value > 0 && !node_find(client, answer->node.value)) {
             node->id = answer->node.value;
         }

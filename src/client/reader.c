@@ -21,7 +21,8 @@ struct client_reader {
     int64_t committed;
     int64_t start;
     struct trail trail;
-    int64_t parted;  /* The last answer says that the log is another from here on; -1: no. */
+    struct log_id log; /* Which that is of: a topic may be made anew under its name. */
+    int64_t parted;    /* The last answer says that the log is another from here on; -1: no. */
     bool is_fresh;   /* Nothing was asked for at this place: the first answer tells where it is. */
     bool is_doubted; /* A replica says that the log ends before the offset: its leader knows. */
     bool is_finding; /* It goes on at `place`, wherever that is. */
@@ -91,9 +92,14 @@ static enum pyr_err fetch_start(struct client_reader *reader, struct pyr_error *
     const struct client_reader_options *options = &reader->options;
     uint32_t half_ms = reader->client->timeout_ms / 2; /* The answer has to be here in time. */
     uint32_t wait_ms = half_ms < CLIENT_FETCH_WAIT_MS ? half_ms : CLIENT_FETCH_WAIT_MS;
+    struct log_id log = client_partition_log(reader->client, options->partition);
+    if (!log_id_equal(&log, &reader->log)) {
+        reader->log = log;
+        reader->trail.count = 0;
+    }
     struct wire_message message = {
         .kind = WIRE_FETCH,
-        .as.fetch = {.log = client_partition_log(reader->client, options->partition),
+        .as.fetch = {.log = log,
                      .offset = reader->offset_next,
                      .epoch = trail_epoch(&reader->trail, reader->offset_next),
                      .bytes_max = options->bytes_max,
@@ -496,8 +502,11 @@ bool client_reader_go_back(struct client_reader *reader)
         return false;
     }
     int64_t committed = reader->committed;
+    bool goes_back = reader->parted < reader->offset;
     client_reader_seek(reader, reader->parted);
-    reader->trail = trail; /* The log may have parted further down yet. */
+    if (goes_back) { /* The log may have parted further down yet. */
+        reader->trail = trail;
+    }
     reader->committed = committed;
     return true;
 }
