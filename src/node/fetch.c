@@ -53,7 +53,8 @@ static bool is_parted(const struct resident *resident, const struct request *req
     }
     const struct epoch_table *epochs = &member_replica(resident->member)->epochs;
     if (asked->offset > committed) {
-        return epochs_before(epochs, committed) > asked->epoch;
+        /* Who is asked for more than it knows itself has all that anybody can have read. */
+        return asked->level != WIRE_LEVEL_LOCAL || epochs_before(epochs, committed) > asked->epoch;
     }
     int32_t epoch = epochs_before(epochs, asked->offset);
     return epoch != EPOCH_NONE && epoch != asked->epoch;
@@ -356,7 +357,7 @@ void fetch_begin(struct resident *resident, struct request *request)
 
     request->deadline_ns =
         request_until_ns(request, request->as.fetch.asked.wait_ms) + FETCH_LEVEL_NS;
-    request->as.fetch.held_end = member_replica(resident->member)->held;
+    request->as.fetch.held_end = member_held_end(resident->member);
     if (fetch_try(resident, request)) {
         return;
     }

@@ -108,19 +108,17 @@ static void answers_look(struct resident *resident)
     while (queue->first) {
         struct request *request = queue->first;
         enum member_fate fate = member_answer_fate(resident->member, &request->as.produce.answer);
-        if (fate == MEMBER_FATE_ACKNOWLEDGED && request->kind == WIRE_LOG_TRIM) {
-            fate = MEMBER_FATE_OPEN; /* Nothing is deleted before that is committed. */
-        }
         bool is_over = request->deadline_ns <= resident->station->now_ns;
         if (fate == MEMBER_FATE_OPEN && !is_over) {
             return;
         }
         (void)queue_pop(queue);
-        if (request->kind == WIRE_LOG_TRIM && fate == MEMBER_FATE_COMMITTED) {
+        bool is_told = fate == MEMBER_FATE_COMMITTED || fate == MEMBER_FATE_ACKNOWLEDGED;
+        if (request->kind == WIRE_LOG_TRIM && is_told) {
             queue_push(&resident->beginning, request);
             continue;
         }
-        if (fate == MEMBER_FATE_COMMITTED || fate == MEMBER_FATE_ACKNOWLEDGED) { /* NOD-3 */
+        if (is_told) { /* NOD-3 */
             produce_answer(resident, request);
             continue;
         }

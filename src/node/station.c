@@ -83,6 +83,9 @@ void station_send(struct station *station,
     struct station_room room;
     ASSERT(wire_is_peer(message->kind));
 
+    if (!neighbour && message->kind == WIRE_TAIL_ANSWER) {
+        return; /* In the oldest version it would deny what was acknowledged from memory. */
+    }
     const struct storage_id as = message->sender.storage; /* A letter says in which stay. */
     message->version = neighbour ? neighbour->version : WIRE_VERSION_LEAST;
     message->sender = sender_of(station->node);

@@ -48,6 +48,19 @@ void haste_look(struct member *member, bool is_stopping)
     shard_checkpoint_request(partition->shard);
 }
 
+int64_t member_held_end(const struct member *member)
+{
+    const struct replica *replica = &member->replica;
+    ASSERT(member->held_most >= 0);
+    ASSERT(replica->held <= replica->epochs.offset_end);
+
+    if (replica->role != REPLICA_LEADER) {
+        return 0;
+    }
+    int64_t end = replica_held_end(replica); /* It falls when a follower does. */
+    return end > member->held_most ? end : member->held_most;
+}
+
 bool haste_tell(struct member *member)
 {
     const struct partition *partition = member->partition;

@@ -222,6 +222,9 @@ MUST_CHECK enum pyr_err member_append(struct member *member,
 /** Return what became of @proposal, made at this @member, as far as it knows. */
 enum member_fate member_fate(const struct member *member, const struct member_proposal *proposal);
 
+/** Return how far @member, if it leads, may have acknowledged from memory; else 0. */
+int64_t member_held_end(const struct member *member);
+
 /* Somebody who waits for the fate of an append; the caller's, zeroed but for the proposal. */
 struct member_waiter {
     struct member_proposal proposal;

@@ -63,6 +63,7 @@ struct member {
     uint64_t level_ns;            /* set then; 0: nobody is waited for. See member_config.c. */
     struct io_timer timer;
     struct member_look look; /* When the owner was last told. */
+    int64_t held_most;       /* Leader: the furthest that it may have acknowledged from memory. */
     struct pyr_error failure;
     bool is_stopping;
     bool has_reserved; /* Somebody builds a batch. */

@@ -98,6 +98,7 @@ void member_show(struct member *member)
     ASSERT(member->partition);
     ASSERT(member->look.committed <= member->partition->offset_committed); /* PAR-3 */
 
+    member->held_most = member_held_end(member);
     if (!member->options.changed) {
         return;
     }

@@ -9,9 +9,9 @@
  *
  *      epoch at that end    commit point
  *      the same             past it           committed
- *      the same             below it          open; or acknowledged: from memory, or under unclean
- * rules another, or none     past its offset   lost: something else stands there for good another,
- * or none     below             open: it was cut here, but another leader may have it
+ *      the same             below it          open; or acknowledged, where W hold it
+ *      another, or none     past its offset   lost: something else stands there for good
+ *      another, or none     below             open: it was cut here, but another leader may have it
  *
  * Of what lies before the table begins nothing is known but that it is over. That is so of old
  * appends only where the log was emptied since (member_head.c).

@@ -9,7 +9,7 @@
  * what only they had is lost, and were they to come back, they could elect each other. So it is an
  * order, never an inference, and is refused where those who are left are enough by themselves.
  *
- * Where they are enough, but suspect, the order only ends their wait for the others (suspect.c).
+ * Where they are enough, but suspect, the order only ends their wait for those (suspect.c).
  *
  * It is a matter of who counts (quorum_set_bury): the same rules then hold among those who are
  * left. It lasts as long as the process, and each replica has to be told. By then the log should
@@ -67,9 +67,8 @@ enum pyr_err replica_bury(struct replica *replica,
         return err_set(reterr, PYR_ERR_CONDITION,
                        has_leader ? "it has a leader" : "its disk has forgotten something");
     }
-    bool is_suspect =
-        replica_is_suspect(replica); /* It may have a vote that it does not know of. */
-    if (replica->number == QUORUM_NO_MEMBER && !is_suspect) {
+    /* Who is suspect may be needed for a vote that it does not know to have. */
+    if (replica->number == QUORUM_NO_MEMBER && !replica_is_suspect(replica)) {
         return err_set(reterr, PYR_ERR_CONDITION, "this copy has no vote");
     }
     for (int32_t index = 0; index < count; index++) {
@@ -81,8 +80,7 @@ enum pyr_err replica_bury(struct replica *replica,
         gone |= number != QUORUM_NO_MEMBER ? UINT32_C(1) << number : 0;
     }
     bool are_needed = replica->number != QUORUM_NO_MEMBER && quorum_set_bury(&set, gone);
-    if (!are_needed && is_suspect) {
-        replica->perhaps = (struct quorum_position){0};
+    if (suspect_without(replica, gone) && !are_needed) {
         *ret_missing = 0;
         return PYR_OK;
     }
@@ -101,7 +99,6 @@ enum pyr_err replica_bury(struct replica *replica,
     *ret_missing = reach - replica->epochs.offset_end;
     replica->set = set;
     replica->had = (struct quorum_position){0};
-    replica->perhaps = (struct quorum_position){0};
     replica->furthest = (struct quorum_position){0};
     return PYR_OK;
 }

@@ -210,8 +210,11 @@ enum { SUSPECT_TIMES = 4 };
 /** Take the log for one that may have reached to the end of its last epoch. */
 void suspect_begin(struct replica *replica);
 
-/** Forget who has answered: the voters have other numbers. */
+/** Forget who has answered, and who is gone: the voters have other numbers. */
 void suspect_again(struct replica *replica);
+
+/** Wait no longer for the voters of @gone, a bit each. Return whether any of them was needed. */
+bool suspect_without(struct replica *replica, uint32_t gone);
 
 /** Ask whom it waits for. */
 void suspect_time(struct replica *replica, uint64_t now_ns);

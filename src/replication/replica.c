@@ -298,7 +298,10 @@ static void take_time(struct replica *replica, const struct replica_event *event
             return;
         }
     }
-    if (replica->role == REPLICA_FOLLOWER && replica_is_suspect(replica)) {
+    if (replica->role != REPLICA_LEADER && replica_is_suspect(replica)) {
+        if (replica->role == REPLICA_CANDIDATE) { /* It was handed over to, in vain. */
+            replica_become(replica, REPLICA_FOLLOWER, now_ns);
+        }
         suspect_time(replica, now_ns);
         return;
     }

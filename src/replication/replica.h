@@ -265,7 +265,8 @@ struct replica {
     /* After a crash, if it answered from memory: suspect.c. */
     struct quorum_position perhaps; /* The log may have reached this; end 0: no. */
     int32_t suspect_epoch;          /* That of its last batch then. */
-    uint32_t suspect_heard;         /* If it led that: the voters that have answered this round, */
+    uint32_t suspect_gone;          /* Voters that an operator has given up. */
+    uint32_t suspect_heard;         /* If it asks all: the voters that have answered this round, */
     struct quorum_position suspect_furthest; /* and the furthest of their logs. */
     uint64_t suspect_ns;                     /* When it last asked. */
 

@@ -23,7 +23,8 @@
  * what it was told, and believes the least that it ever was.
  *
  * One voter that stays away is enough to keep a log without a leader then. It may be the only one
- * with what was acknowledged, so nothing here goes on without it; an operator may (bury.c).
+ * with what was acknowledged, so nothing here goes on without it. An operator may say that it is
+ * gone for ever (bury.c): then it is not asked, and if it had led, each asks all the others itself.
  *
  * Nothing is said from memory of an epoch before a batch of it is on stable storage: that is how
  * the start knows which epoch it is about.
@@ -46,19 +47,27 @@ void suspect_begin(struct replica *replica)
     }
 }
 
-/* Return a bit for each voter of the node that led the epoch in question. None: it has left, by
- * batches that stand here behind all that it acknowledged from memory. */
-static uint32_t witnesses_of(const struct replica *replica)
+/* Return a bit for each voter of @node: during a change there may be two disks of it. */
+static uint32_t voters_of(const struct replica *replica, struct node_id node)
 {
-    struct node_id node = epoch_node(replica->suspect_epoch);
-    uint32_t witnesses = 0;
+    uint32_t voters = 0;
     ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
     ASSERT(epoch_node_is_valid(node));
 
     for (int32_t voter = 0; voter < replica->set.member_count; voter++) {
-        witnesses |= (uint32_t)node_id_equal(replica->set.members[voter].node, node) << voter;
+        voters |= (uint32_t)node_id_equal(replica->set.members[voter].node, node) << voter;
     }
-    return witnesses;
+    return voters;
+}
+
+/* Return those of the node that led the epoch in question. None: it has left, by batches that stand
+ * here behind all that it acknowledged from memory. */
+static uint32_t witnesses_of(const struct replica *replica)
+{
+    ASSERT(epoch_is_valid(replica->suspect_epoch));
+    ASSERT(replica->perhaps.end > 0);
+
+    return voters_of(replica, epoch_node(replica->suspect_epoch));
 }
 
 bool suspect_wants_more(const struct replica *replica, struct quorum_position log)
@@ -95,29 +104,45 @@ struct quorum_position suspect_reach(const struct replica *replica)
     return quorum_position_compare(replica->had, log) > 0 ? replica->had : log;
 }
 
-/* Return whether the epoch in question was this replica's own. */
-static bool is_witness(const struct replica *replica)
+/* Return a bit for each voter that is not to be asked: this one, a former disk of its node, and who
+ * is gone by an operator's word. */
+static uint32_t absent_of(const struct replica *replica)
 {
+    ASSERT(replica->suspect_gone >> replica->set.member_count == 0);
     ASSERT(replica->perhaps.end > 0);
-    ASSERT(epoch_is_valid(replica->suspect_epoch));
 
-    return replica->number != QUORUM_NO_MEMBER &&
-           node_id_equal(epoch_node(replica->suspect_epoch), replica->self.from.node);
+    return voters_of(replica, replica->self.from.node) | replica->suspect_gone;
 }
 
-uint32_t replica_awaited(const struct replica *replica)
+/* Return whether nobody else can say how far the epoch in question reached. */
+static bool asks_all(const struct replica *replica)
 {
+    uint32_t witnesses = witnesses_of(replica);
+    ASSERT(replica->perhaps.end > 0);
+    ASSERT(witnesses != 0);
+
+    return (witnesses & ~absent_of(replica)) == 0;
+}
+
+/* Return a bit for each voter whose word it needs. */
+static uint32_t needed_of(const struct replica *replica)
+{
+    uint32_t all = (UINT32_C(1) << replica->set.member_count) - 1;
     ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
     ASSERT(replica->suspect_heard >> replica->set.member_count == 0);
 
     if (!replica_is_suspect(replica)) {
         return 0;
     }
-    if (!is_witness(replica)) {
-        return witnesses_of(replica);
-    }
-    uint32_t all = (UINT32_C(1) << replica->set.member_count) - 1;
-    return all & ~(UINT32_C(1) << replica->number) & ~replica->suspect_heard;
+    return (asks_all(replica) ? all : witnesses_of(replica)) & ~absent_of(replica);
+}
+
+uint32_t replica_awaited(const struct replica *replica)
+{
+    ASSERT(replica->perhaps.end >= 0);
+    ASSERT(replica->suspect_heard == 0 || replica->suspect_epoch != EPOCH_NONE);
+
+    return needed_of(replica) & ~replica->suspect_heard;
 }
 
 /* Believe that the log reached no further than @reach. */
@@ -131,20 +156,7 @@ static void lower(struct replica *replica, struct quorum_position reach)
     }
 }
 
-/* End the round of who asks all, if all have answered. */
-static void round_look(struct replica *replica)
-{
-    ASSERT(is_witness(replica));
-    ASSERT(replica->suspect_furthest.end >= 0);
-
-    bool has_one = replica->suspect_heard != 0 && MUTANT(suspect_asks_one);
-    if (replica_awaited(replica) == 0 || has_one) {
-        lower(replica, replica->suspect_furthest);
-        suspect_again(replica);
-    }
-}
-
-void suspect_again(struct replica *replica)
+static void round_begin(struct replica *replica)
 {
     ASSERT(replica->role != REPLICA_STOPPED);
     ASSERT(replica->suspect_heard != 0 || replica->suspect_furthest.end == 0);
@@ -153,17 +165,56 @@ void suspect_again(struct replica *replica)
     replica->suspect_furthest = (struct quorum_position){0};
 }
 
+/* End the round of who asks all, if all have answered. */
+static void round_look(struct replica *replica)
+{
+    ASSERT(asks_all(replica));
+    ASSERT(replica->suspect_furthest.end >= 0);
+
+    bool has_one = replica->suspect_heard != 0 && MUTANT(suspect_asks_one);
+    if (replica_awaited(replica) == 0 || has_one) {
+        lower(replica, replica->suspect_furthest);
+        round_begin(replica);
+    }
+}
+
+void suspect_again(struct replica *replica)
+{
+    ASSERT(replica->role != REPLICA_STOPPED);
+    ASSERT(replica->perhaps.end >= 0);
+
+    replica->suspect_gone = 0;
+    round_begin(replica);
+}
+
+bool suspect_without(struct replica *replica, uint32_t gone)
+{
+    ASSERT(gone >> replica->set.member_count == 0);
+    ASSERT(replica->role != REPLICA_LEADER);
+
+    if (!replica_is_suspect(replica) ||
+        (gone & (needed_of(replica) | replica->suspect_gone)) == 0) {
+        return false;
+    }
+    replica->suspect_gone |= gone;
+    round_begin(replica);
+    if (MUTANT(order_clears_suspect)) {
+        replica->perhaps = (struct quorum_position){0};
+    }
+    return true;
+}
+
 void suspect_time(struct replica *replica, uint64_t now_ns)
 {
     ASSERT(replica_is_suspect(replica));
     ASSERT(!replica->is_asking);
 
-    if (is_witness(replica)) {
+    if (asks_all(replica)) {
         round_look(replica); /* It may be the only voter. */
     }
     uint32_t awaited = replica_awaited(replica);
     for (int32_t voter = 0; voter < replica->set.member_count; voter++) {
-        if ((awaited >> voter & 1) != 0 && voter != replica->peer) {
+        if ((awaited >> voter & 1) != 0) {
             recall_ask(replica, voter);
         }
     }
@@ -182,7 +233,7 @@ void suspect_take(struct replica *replica, const struct replica_message *message
     if (!is_awaited || tail->log.end < 0 || tail->reach.end < 0) {
         return;
     }
-    if (!is_witness(replica)) {
+    if (!asks_all(replica)) {
         lower(replica, tail->reach);
         return;
     }

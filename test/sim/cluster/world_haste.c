@@ -6,9 +6,9 @@
  *      a node starts without it             that one is struck off; none is left: it may be lost
  *      somebody opens a later epoch         has it, or that is a violation (RPL-12)
  *
- * Two things excuse more: a disk that has forgotten what it called durable, and an operator's order
- * to wait no longer. The operator here gives that only where a voter will never answer, so that
- * every other wait has to end by itself.
+ * A disk that has forgotten what it called durable excuses anything. An operator's order strikes
+ * off the nodes that it names; the operator here gives it only where a voter will never answer, so
+ * that every other wait has to end by itself.
  */
 #include <inttypes.h>
 
@@ -71,34 +71,57 @@ static void held_note(struct world *world, struct world_replica *replica)
     ASSERT((row->holders >> replica->node & 1) != 0);
 }
 
-/* Return whether a voter of @core will never answer, as things stand. */
-static bool misses_voter(const struct world *world, const struct replica *core)
+/* Strike the nodes of @nodes, a bit each, off all that they hold in @haste. */
+static void holders_strike(struct world_haste *haste, uint32_t nodes)
 {
-    for (int32_t voter = 0; voter < core->set.member_count; voter++) {
-        const struct quorum_member *member = &core->set.members[voter];
+    for (uint32_t index = 0; index < HASTE_ROWS; index++) {
+        struct world_held *row = &haste->rows[index];
+        haste->excused += row->holders != 0 && (row->holders & ~nodes) == 0;
+        row->holders &= ~nodes;
+    }
+}
+
+/* Find the nodes whose voter in the log of @replica will never answer, as things stand. None, where
+ * the others are too few without them: some come back here, and must not be buried. */
+static int32_t gone_find(const struct world *world,
+                         const struct world_replica *replica,
+                         struct node_id ret_nodes[QUORUM_MEMBERS_MAX])
+{
+    struct quorum_set set = member_replica(replica->member)->set;
+    uint32_t gone = 0;
+    int32_t count = 0;
+    for (int32_t voter = 0; voter < set.member_count; voter++) {
+        const struct quorum_member *member = &set.members[voter];
         const struct world_node *node = &world->nodes[member->node.value - 1];
-        if (!quorum_member_equal(&node->self, member) || node->is_rolled_back ||
-            (node->state == NODE_DOWN && node->start_ns == NEVER)) {
-            return true;
+        bool is_gone = !quorum_member_equal(&node->self, member) || node->is_rolled_back ||
+                       (node->state == NODE_DOWN && node->start_ns == NEVER);
+        if (is_gone && node->number != replica->node) {
+            gone |= UINT32_C(1) << voter;
+            ret_nodes[count++] = member->node;
         }
     }
-    return false;
+    return quorum_set_bury(&set, gone) ? 0 : count;
 }
 
 void haste_judge(struct world *world, struct world_replica *replica)
 {
-    const struct replica *core = member_replica(replica->member);
+    struct node_id gone[QUORUM_MEMBERS_MAX];
+    bool is_suspect = replica_is_suspect(member_replica(replica->member));
+    int32_t count = is_suspect ? gone_find(world, replica, gone) : 0;
+    int64_t missing = 0;
     held_note(world, replica);
-    if (!replica_is_suspect(core) || !misses_voter(world, core)) {
-        replica->calm_ns = world->now_ns;
+    if (count > 0 &&
+        world->now_ns < replica->calm_ns + ORDER_TIMEOUTS * world->options->timeout_ns) {
         return;
     }
-    int64_t missing = 0;
-    if (world->now_ns > replica->calm_ns + ORDER_TIMEOUTS * world->options->timeout_ns &&
-        member_bury(replica->member, NULL, 0, &missing, NULL) == PYR_OK) {
+    replica->calm_ns = world->now_ns;
+    if (count > 0 && member_bury(replica->member, gone, count, &missing, NULL) == PYR_OK) {
         HISTORY(world, replica->node, replica->log, "is told to wait no longer");
         world_count(world, WORLD_COUNT_suspects_ordered);
-        excuse(&world->logs[replica->log].haste);
+        for (int32_t index = 0; index < count; index++) {
+            holders_strike(&world->logs[replica->log].haste, UINT32_C(1)
+                                                                 << (gone[index].value - 1));
+        }
     }
 }
 

@@ -562,11 +562,20 @@ TEST(town, tells_a_reader_that_what_it_read_was_given_up)
     town_run(town, 10 * S);
     CHECK_INT(bury_others(town, left, &log), PYR_OK);
     town_run(town, 5 * S);
+    struct wire_message answer;
+    struct wire_message far = {/* Of an epoch that this log has not come to yet. */
+                               .kind = WIRE_FETCH,
+                               .shard = SHARD,
+                               .as.fetch = {.log = log,
+                                            .offset = 1000,
+                                            .epoch = 99 * EPOCH_NODES + 1,
+                                            .level = WIRE_LEVEL_LEADER}};
+    CHECK(town_ask(town, left, &far, S, &answer));
+    CHECK(answer.as.fetch_answer.is_parted);
     while (ask_produce(town, left, &log, "new").offset_end <= lost.offset_end) {
         town_run(town, 10 * MS);
     }
 
-    struct wire_message answer;
     struct wire_message fetch = {
         .kind = WIRE_FETCH,
         .shard = SHARD,

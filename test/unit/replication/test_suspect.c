@@ -169,14 +169,35 @@ TEST(suspect, is_cleared_by_a_leader_that_knows_of_no_such_thing)
     CHECK(elects(EPOCH, END));
 }
 
-TEST(suspect, waits_no_longer_when_an_operator_says_so)
+/* Who is still there may have more, and is heard first. */
+TEST(suspect, waits_only_for_those_whom_an_operator_has_not_given_up)
 {
-    const struct node_id gone = {A + 1};
+    const struct node_id led = {A + 1};
+    const struct node_id other = {C + 1};
     int64_t missing = -1;
     begin(B, true);
-    CHECK_INT(replica_bury(&one.replica, &gone, 1, one.now_ns, &missing, NULL), PYR_OK);
-    CHECK(elects(EPOCH, END));
+    CHECK_INT(replica_bury(&one.replica, &other, 1, one.now_ns, &missing, NULL), PYR_ERR_CONDITION);
+    CHECK_INT(replica_bury(&one.replica, &led, 1, one.now_ns, &missing, NULL), PYR_OK);
     CHECK_INT(one.replica.set.halves[0].voter_count, 3); /* Two are enough: nobody is buried. */
+    CHECK_INT(replica_awaited(&one.replica), 1 << C);
+
+    answer(C, END + 5, END + 5);
+    CHECK(!elects(EPOCH, END + 4));
+    CHECK(elects(EPOCH, END + 5));
+}
+
+TEST(suspect, asks_on_when_it_was_handed_over_to_in_vain)
+{
+    begin(B, true);
+    append(EPOCH, (struct quorum_position){EPOCH, END}, END + 1);
+    (void)hear(A, (struct replica_message){.kind = REPLICA_HAND_OVER, .epoch = EPOCH});
+    CHECK_INT(one.replica.role, REPLICA_CANDIDATE);
+
+    one.now_ns += 4 * TIMEOUT_NS;
+    step((struct replica_event){.kind = REPLICA_EVENT_TIME});
+
+    CHECK_INT(one.replica.role, REPLICA_FOLLOWER);
+    CHECK_INT(one.effects[one.replica.effect_count - 1].message.kind, REPLICA_TAIL);
 }
 
 TEST(suspect, tells_from_memory_only_in_an_epoch_that_a_start_would_find)
