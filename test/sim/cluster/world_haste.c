@@ -81,47 +81,41 @@ static void holders_strike(struct world_haste *haste, uint32_t nodes)
     }
 }
 
-/* Find the nodes whose voter in the log of @replica will never answer, as things stand. None, where
- * the others are too few without them: some come back here, and must not be buried. */
-static int32_t gone_find(const struct world *world,
-                         const struct world_replica *replica,
-                         struct node_id ret_nodes[QUORUM_MEMBERS_MAX])
+/* Return a node for whose voter @replica waits, and which will never answer as things stand; 0:
+ * none. Nor one without which the others are too few: some come back here, and must not be buried.
+ */
+static struct node_id gone_find(const struct world *world, const struct world_replica *replica)
 {
-    struct quorum_set set = member_replica(replica->member)->set;
-    uint32_t gone = 0;
-    int32_t count = 0;
-    for (int32_t voter = 0; voter < set.member_count; voter++) {
-        const struct quorum_member *member = &set.members[voter];
+    const struct replica *core = member_replica(replica->member);
+    uint32_t awaited = replica_awaited(core);
+    for (int32_t voter = 0; awaited >> voter != 0; voter++) {
+        const struct quorum_member *member = &core->set.members[voter];
         const struct world_node *node = &world->nodes[member->node.value - 1];
+        struct quorum_set set = core->set;
         bool is_gone = !quorum_member_equal(&node->self, member) || node->is_rolled_back ||
                        (node->state == NODE_DOWN && node->start_ns == NEVER);
-        if (is_gone && node->number != replica->node) {
-            gone |= UINT32_C(1) << voter;
-            ret_nodes[count++] = member->node;
+        if ((awaited >> voter & 1) != 0 && is_gone &&
+            !quorum_set_bury(&set, UINT32_C(1) << voter)) {
+            return member->node;
         }
     }
-    return quorum_set_bury(&set, gone) ? 0 : count;
+    return (struct node_id){0};
 }
 
 void haste_judge(struct world *world, struct world_replica *replica)
 {
-    struct node_id gone[QUORUM_MEMBERS_MAX];
-    bool is_suspect = replica_is_suspect(member_replica(replica->member));
-    int32_t count = is_suspect ? gone_find(world, replica, gone) : 0;
+    struct node_id gone = gone_find(world, replica);
+    uint64_t order_ns = replica->calm_ns + ORDER_TIMEOUTS * world->options->timeout_ns;
     int64_t missing = 0;
     held_note(world, replica);
-    if (count > 0 &&
-        world->now_ns < replica->calm_ns + ORDER_TIMEOUTS * world->options->timeout_ns) {
+    if (gone.value > 0 && world->now_ns < order_ns) {
         return;
     }
     replica->calm_ns = world->now_ns;
-    if (count > 0 && member_bury(replica->member, gone, count, &missing, NULL) == PYR_OK) {
-        HISTORY(world, replica->node, replica->log, "is told to wait no longer");
+    if (gone.value > 0 && member_bury(replica->member, &gone, 1, &missing, NULL) == PYR_OK) {
+        HISTORY(world, replica->node, replica->log, "is told not to wait for node %d", gone.value);
         world_count(world, WORLD_COUNT_suspects_ordered);
-        for (int32_t index = 0; index < count; index++) {
-            holders_strike(&world->logs[replica->log].haste, UINT32_C(1)
-                                                                 << (gone[index].value - 1));
-        }
+        holders_strike(&world->logs[replica->log].haste, UINT32_C(1) << (gone.value - 1));
     }
 }
 
