@@ -39,7 +39,8 @@
  * them B            |--------|           committed up to 5: what is read, and never cut C |-----|
  *
  * So an unclean election loses what was only acknowledged, and nothing that anybody has read, kept
- * or built on. Elsewhere N - E + 1 is W, and the two are one.
+ * or built on. Elsewhere N - E + 1 is W, and the two are one, unless a topic is answered from
+ * memory (partition/haste.c).
  *
  * Ends are exclusive, the offset behind the last durable record; -1 stands for a voter of which
  * nothing is known in this epoch.
