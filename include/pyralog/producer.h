@@ -132,8 +132,8 @@ PYR_API uint32_t pyr_producer_partitions(const struct pyr_producer *producer);
  *
  * PYR_ERR_TIMEOUT: nobody knows whether it was appended. Certainly not appended: PYR_ERR_TOO_LARGE;
  * PYR_ERR_INVALID; PYR_ERR_BUSY, the memory is full, or no leader took it in time: try again;
- * PYR_ERR_FENCED, a newer writer has taken over; PYR_ERR_CONDITION, a batch before it failed, and
- * order is kept.
+ * PYR_ERR_FENCED, a newer writer has taken over; PYR_ERR_CONDITION, a batch before it failed, or
+ * was acknowledged from memory and lost, and order is kept. The next append begins anew.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_append(struct pyr_producer *producer,
                                                         int32_t partition,

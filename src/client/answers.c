@@ -225,6 +225,9 @@ void calls_answered(struct client *client,
     }
     bool is_over = is_its && call_judge(client, call, &verdict);
     if (is_over) {
+        /* A hole before it is told by the same error, but without an end. */
+        call->is_refused = answer.kind == WIRE_PRODUCE_ANSWER && verdict.err == PYR_ERR_CONDITION &&
+                           answer.as.produce_answer.offset_end >= 0;
         call->answer = answer;
         call->answer_frame = frame;
         call->answer_rows = rows;

@@ -142,8 +142,7 @@ void call_end(struct client *client, struct client_call *call)
     }
     if (stream) {
         stream_remove(stream, call);
-        bool is_refused = call->is_conditional && call->error.code == PYR_ERR_CONDITION;
-        stream->is_broken = stream->is_broken || (call->error.code != PYR_OK && !is_refused);
+        stream->is_broken = stream->is_broken || (call->error.code != PYR_OK && !call->is_refused);
         if (stream->is_broken || stream->is_draining) {
             client_wake(client); /* Those behind it may go now, or fail. */
         }

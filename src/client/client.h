@@ -142,7 +142,6 @@ struct client_call {
     bool is_safe;         /* It may be carried out twice. */
     uint8_t version;      /* Of the protocol, that the question needs; 0: any node knows it. */
     bool is_silent;       /* No answer comes: it is done once it is sent. */
-    bool is_conditional;  /* PYR_ERR_CONDITION takes its place in the stream, which goes on. */
     uint64_t deadline_ns; /* Of the monotonic clock. */
 
     /** The call has ended. Never called from within client_call_start. */
@@ -168,6 +167,7 @@ struct client_call {
     uint8_t state;
     bool is_linking; /* It waits for a connection. */
     bool is_open;    /* An earlier try may have been carried out. */
+    bool is_refused; /* For its expected end: it has its place in the stream, which goes on. */
     struct client_call *next;
     struct client_call *previous;
     struct client_call *stream_next;

@@ -63,6 +63,17 @@ static void produce_answer(struct resident *resident, struct request *request)
         request_drop(station, request);
         return;
     }
+    bool is_judged = request->kind == WIRE_PRODUCE && answer->verdict == MEMBER_REFUSED;
+    if (is_judged && err == PYR_ERR_CONDITION) { /* Unlike a hole, it has taken its sequences. */
+        struct wire_message refusal = {
+            .kind = WIRE_PRODUCE_ANSWER,
+            .as.produce_answer = {.error = err,
+                                  .message = bytes_of_text(error.message),
+                                  .offset = -1,
+                                  .offset_end = resident->partition->offset_committed}};
+        request_answer(station, request, &refusal);
+        return;
+    }
     if (err != PYR_OK) {
         request_refuse(station, request, &error, (struct node_id){0});
         return;

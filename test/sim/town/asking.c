@@ -80,30 +80,60 @@ bool ask_partition(struct town *town,
     return true;
 }
 
+/* Return the question that appends one record, whose batch lies in @memory. */
+static struct wire_message produce_of(const struct log_id *log,
+                                      const char *value,
+                                      const struct batch_stamp *stamp,
+                                      struct bytes_mut memory)
+{
+    struct builder builder;
+    builder_init(&builder, memory);
+    const struct record record = {.timestamp = 1, .value = ask_text(value)};
+    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    struct bytes_mut batch = builder_seal(&builder, stamp);
+    return (struct wire_message){.kind = WIRE_PRODUCE,
+                                 .shard = ASK_SHARD,
+                                 .payload = {batch.data, batch.count},
+                                 .as.produce = {.log = *log,
+                                                .acks = 2,
+                                                .timeout_ms = 5000,
+                                                .token = -1,
+                                                .expected_end = -1}};
+}
+
+struct wire_produce_answer ask_produce_as(struct town *town,
+                                          int32_t number,
+                                          const struct log_id *log,
+                                          const char *value,
+                                          const struct batch_stamp *stamp,
+                                          int64_t expected_end)
+{
+    uint8_t memory[256];
+    struct wire_message question =
+        produce_of(log, value, stamp, (struct bytes_mut){memory, sizeof memory});
+    struct wire_message answer;
+    question.as.produce.expected_end = expected_end;
+    if (!town_ask(town, number, &question, 6 * NS_PER_S, &answer)) {
+        return (struct wire_produce_answer){.error = PYR_ERR_TIMEOUT};
+    }
+    return answer.as.produce_answer;
+}
+
 struct wire_produce_answer ask_produce(struct town *town,
                                        int32_t number,
                                        const struct log_id *log,
                                        const char *value)
 {
+    return ask_produce_as(town, number, log, value, &BATCH_STAMP_NONE, -1);
+}
+
+void ask_post(struct town *town, int32_t number, const struct log_id *log, const char *value)
+{
     uint8_t memory[256];
-    struct builder builder;
-    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    const struct record record = {.timestamp = 1, .value = ask_text(value)};
-    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
-    struct bytes_mut batch = builder_seal(&builder, &BATCH_STAMP_NONE);
-    struct wire_message question = {.kind = WIRE_PRODUCE,
-                                    .shard = ASK_SHARD,
-                                    .payload = {batch.data, batch.count},
-                                    .as.produce = {.log = *log,
-                                                   .acks = 2,
-                                                   .timeout_ms = 5000,
-                                                   .token = -1,
-                                                   .expected_end = -1}};
-    struct wire_message answer;
-    if (!town_ask(town, number, &question, 6 * NS_PER_S, &answer)) {
-        return (struct wire_produce_answer){.error = PYR_ERR_TIMEOUT};
-    }
-    return answer.as.produce_answer;
+    struct wire_message question =
+        produce_of(log, value, &BATCH_STAMP_NONE, (struct bytes_mut){memory, sizeof memory});
+    question.correlation = TOWN_POSTED;
+    town_post(town, number, &question);
 }
 
 int64_t ask_append(struct town *town, int32_t nodes, const struct log_id *log, const char *value)

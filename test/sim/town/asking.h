@@ -8,6 +8,7 @@
 #define TOWN_ASKING_H
 
 #include "partition/folder.h"
+#include "record/builder.h"
 #include "sim/town/town.h"
 
 /* The topic has one partition, which is in another shard than the metadata at nodes that have
@@ -43,6 +44,17 @@ struct wire_produce_answer ask_produce(struct town *town,
                                        int32_t number,
                                        const struct log_id *log,
                                        const char *value);
+
+/** Likewise under @stamp, and only if the log ends at @expected_end, unless that is -1. */
+struct wire_produce_answer ask_produce_as(struct town *town,
+                                          int32_t number,
+                                          const struct log_id *log,
+                                          const char *value,
+                                          const struct batch_stamp *stamp,
+                                          int64_t expected_end);
+
+/** Send such a record, and do not wait for what becomes of it. */
+void ask_post(struct town *town, int32_t number, const struct log_id *log, const char *value);
 
 /** Append at whoever leads; return the offset. */
 int64_t ask_append(struct town *town, int32_t nodes, const struct log_id *log, const char *value);

@@ -184,3 +184,71 @@ TEST(haste, loses_nothing_and_waits_for_nobody_after_an_orderly_stop)
     CHECK(appends(&hasty, "b"));
     check_reads(&hasty, "ab");
 }
+
+/* Append a record of producer 1 with @sequence, if the log ends at @expected_end. */
+static struct wire_produce_answer append_if(struct hasty *hasty,
+                                            int32_t sequence,
+                                            int64_t expected_end)
+{
+    struct batch_stamp stamp = BATCH_STAMP_NONE;
+    stamp.producer_id = 1;
+    stamp.producer_epoch = 0;
+    stamp.base_sequence = sequence;
+    return ask_produce_as(hasty->town, hasty->leader, &hasty->log, "a", &stamp, expected_end);
+}
+
+/* Both are PYR_ERR_CONDITION. After the one a producer goes on, after the other it begins anew. */
+TEST(haste, tells_a_refusal_by_an_end_and_a_hole_by_none)
+{
+    struct hasty hasty = hasty_of(6, PARTITION_POLICY_BATCH);
+    struct wire_produce_answer first = append_if(&hasty, 0, -1);
+    CHECK_INT(first.error, PYR_OK);
+    town_run(hasty.town, S);
+
+    struct wire_produce_answer refusal = append_if(&hasty, 1, first.offset);
+    CHECK_INT(refusal.error, PYR_ERR_CONDITION);
+    CHECK(refusal.offset_end >= first.offset_end);
+    struct wire_produce_answer hole = append_if(&hasty, 3, first.offset_end);
+    CHECK_INT(hole.error, PYR_ERR_CONDITION);
+    CHECK_INT(hole.offset_end, -1);
+    CHECK_INT(append_if(&hasty, 2, first.offset_end).error, PYR_OK);
+    check_reads(&hasty, "aa");
+}
+
+/* Who was told that records are gone must not read them, though the order is in memory at first. */
+TEST(haste, answers_a_trim_once_the_log_begins_there)
+{
+    struct hasty hasty = hasty_of(7, PARTITION_POLICY_BATCH);
+    int64_t end = ask_produce(hasty.town, hasty.leader, &hasty.log, "a").offset_end;
+    town_run(hasty.town, S);
+    struct wire_message answer;
+    struct wire_message trim = {
+        .kind = WIRE_LOG_TRIM,
+        .shard = ASK_SHARD,
+        .as.log_trim = {.log = hasty.log, .offset = end, .timeout_ms = 5000}};
+    CHECK(town_ask(hasty.town, hasty.leader, &trim, 6 * S, &answer));
+    CHECK_INT(answer.as.log_answer.error, PYR_OK);
+    CHECK_INT(partition_of(&hasty, hasty.leader)->offset_start, end);
+    town_destroy(hasty.town);
+}
+
+/* What only the leader holds was acknowledged to nobody: no read waits for it. */
+TEST(haste, lets_no_reader_wait_for_what_nobody_was_told)
+{
+    struct hasty hasty = hasty_of(8, PARTITION_POLICY_BATCH);
+    town_cut(hasty.town, hasty.leader, hasty.second, true);
+    town_cut(hasty.town, hasty.leader, hasty.third, true);
+    ask_post(hasty.town, hasty.leader, &hasty.log, "a");
+    town_run(hasty.town, MS);
+    const struct partition *partition = partition_of(&hasty, hasty.leader);
+    CHECK(partition->offset_end > partition->offset_committed);
+
+    struct wire_message answer;
+    struct wire_message fetch = {
+        .kind = WIRE_FETCH,
+        .shard = ASK_SHARD,
+        .as.fetch = {.log = hasty.log, .bytes_max = 65536, .level = WIRE_LEVEL_LEADER}};
+    CHECK(town_ask(hasty.town, hasty.leader, &fetch, 10 * MS, &answer));
+    CHECK_INT(answer.as.fetch_answer.error, PYR_OK);
+    town_destroy(hasty.town);
+}

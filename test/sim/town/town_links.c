@@ -221,7 +221,7 @@ static void answer_arrive(struct town *town, struct town_frame *frame, uint64_t 
         town->answer = frame;
         return;
     }
-    if (correlation >= TOWN_POSTED) {
+    if (correlation >= TOWN_POSTED && town->options.answered) {
         struct wire_room room = {.data = town->posted_room, .bytes = ROOM_BYTES};
         struct wire_message answer;
         enum pyr_err err =

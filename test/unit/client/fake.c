@@ -110,10 +110,13 @@ static void produce_answer(struct fake *fake,
     struct fake_town *town = fake->town;
     enum fake_fate fate =
         town->fate_next < town->fate_count ? town->fates[town->fate_next++] : FAKE_DONE;
-    struct wire_message answer = {
-        .kind = WIRE_PRODUCE_ANSWER,
-        .correlation = question->correlation,
-        .as.produce_answer = {.epoch = 1, .offset = -1, .copies_memory = 2, .copies_durable = 2}};
+    struct wire_message answer = {.kind = WIRE_PRODUCE_ANSWER,
+                                  .correlation = question->correlation,
+                                  .as.produce_answer = {.epoch = 1,
+                                                        .offset = -1,
+                                                        .offset_end = -1,
+                                                        .copies_memory = 2,
+                                                        .copies_durable = 2}};
     struct wire_produce_answer *receipt = &answer.as.produce_answer;
     town->asked++;
     town->shard = question->shard;
@@ -123,6 +126,10 @@ static void produce_answer(struct fake *fake,
     }
     if (fate == FAKE_BUSY || fate == FAKE_REFUSED) {
         receipt->error = fate == FAKE_BUSY ? PYR_ERR_BUSY : PYR_ERR_TOO_LARGE;
+    } else if (fate == FAKE_TOO_LATE) {
+        receipt->error = PYR_ERR_CONDITION;
+        receipt->offset_end = town->offset_end;
+        town->sequence_next++;
     } else if (fate != FAKE_LOST_BEFORE) {
         receipt->error = log_append(town, question->payload, &receipt->offset);
     }
@@ -143,6 +150,9 @@ static void fetch_answer(struct fake *fake,
     struct fake_town *town = fake->town;
     int64_t offset = question->as.fetch.offset;
     town->wait_ms = question->as.fetch.wait_ms;
+    if (!log_id_equal(&question->as.fetch.log, &town->fetch_first.log)) {
+        town->fetch_first = question->as.fetch;
+    }
     struct wire_message answer = {.kind = WIRE_FETCH_ANSWER,
                                   .version = question->version,
                                   .correlation = question->correlation,
@@ -210,8 +220,12 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     if (question.kind == WIRE_CLIENT_HELLO) {
         struct wire_message answer = {
             .kind = WIRE_CLIENT_HELLO_ANSWER,
-            .as.client_hello_answer = {.node = {fake->node}, .version = WIRE_VERSION}};
+            .as.client_hello_answer = {.node = {fake->node},
+                                       .version =
+                                           fake->is_old ? WIRE_VERSION_TRAIL - 1 : WIRE_VERSION}};
         send_answer(fake, from->connection, &answer);
+    } else if (fake->is_old && question.version >= WIRE_VERSION_TRAIL) {
+        ASSERT(question.kind == WIRE_FETCH);
     } else if (question.kind == WIRE_METADATA) {
         metadata_answer(fake, from->connection, &question);
     } else if (question.kind == WIRE_PRODUCER_ID) {

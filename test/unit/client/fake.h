@@ -30,6 +30,7 @@ enum fake_fate {
     FAKE_DONE,        /* Appended and acknowledged. */
     FAKE_BUSY,        /* Refused for now. */
     FAKE_REFUSED,     /* Refused for good. */
+    FAKE_TOO_LATE,    /* Refused for its expected end, in its place among the sequences. */
     FAKE_LOST_AFTER,  /* Appended, and the connection is closed without an answer. */
     FAKE_LOST_BEFORE, /* Closed before it was read. */
     FAKE_UNSURE,      /* Appended, and answered with PYR_ERR_TIMEOUT. */
@@ -39,6 +40,7 @@ enum fake_fate {
 struct fake {
     struct fake_town *town;
     int32_t node;
+    bool is_old; /* It knows nothing of a reader's trail, and does not answer who speaks of one. */
     struct transport *transport; /* NULL: it is down. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
 };
@@ -56,9 +58,10 @@ struct fake_town {
     enum fake_fate fates[FAKE_FATES_MAX]; /* Of the next appends; then all are done. */
     uint32_t fate_count;
     uint32_t fate_next;
-    uint32_t asked;   /* Appends that came, */
-    uint32_t shard;   /* and for which shard the last one was. */
-    uint32_t wait_ms; /* How long the last fetch would have waited. */
+    uint32_t asked;                /* Appends that came, */
+    uint32_t shard;                /* and for which shard the last one was. */
+    uint32_t wait_ms;              /* How long the last fetch would have waited. */
+    struct wire_fetch fetch_first; /* Of those for the log that was asked for last. */
 
     uint8_t log[FAKE_LOG_BYTES];
     size_t places[FAKE_BATCHES_MAX]; /* Where each batch begins. */

@@ -444,6 +444,68 @@ TEST(reader, waits_at_the_end)
     desk_close(&desk);
 }
 
+/* Have node 2 lead and take four records; return a reader that has read the first. */
+static struct client_reader *reader_under_way(struct desk *desk)
+{
+    const struct client_reader_options options = {.partition = desk->partition};
+    struct client_reader *reader = NULL;
+    struct record_view record;
+    fake_lead(desk->town, 2, false);
+    CHECK_INT(partitions_change(desk, 1, desk->town->topic_id), 1);
+    struct client_producer *producer = producer_open(desk, false);
+    for (int number = 0; number < 4; number++) {
+        CHECK_INT(produce(desk, producer, number), PYR_OK);
+    }
+    client_producer_close(producer);
+    CHECK_INT(client_reader_open(desk->client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
+    return reader;
+}
+
+/* Check that @reader gets the other three, well before a call of the client would be given up. */
+static void check_rest(struct desk *desk, struct client_reader *reader)
+{
+    struct record_view record = {.offset = 0};
+    uint64_t end_ns = io_now_mono_ns(desk->town->io) + (WAIT_MS / 2 * NS_PER_MS);
+    while (record.offset < 3) {
+        enum pyr_err err = client_reader_next(reader, 100, &record, NULL);
+        CHECK(err == PYR_OK || err == PYR_ERR_TIMEOUT);
+        CHECK(io_now_mono_ns(desk->town->io) < end_ns);
+    }
+    client_reader_close(reader);
+}
+
+/* In the midst of an upgrade the lead goes to a node that was never asked which words it knows. */
+TEST(reader, goes_on_at_an_older_node)
+{
+    struct desk desk = desk_open();
+    struct client_reader *reader = reader_under_way(&desk);
+    (void)pthread_mutex_lock(&desk.town->lock);
+    desk.town->nodes[0].is_old = true;
+    (void)pthread_mutex_unlock(&desk.town->lock);
+    fake_lead(desk.town, 1, false);
+    check_rest(&desk, reader);
+    desk_close(&desk);
+}
+
+/* The epochs that it has read say nothing of another log under the same name. */
+TEST(reader, takes_no_trail_to_a_topic_that_was_made_anew)
+{
+    struct desk desk = desk_open();
+    struct client_reader *reader = reader_under_way(&desk);
+    uint8_t topic_id = desk.town->topic_id + 1;
+    CHECK_INT(partitions_change(&desk, 1, topic_id), 1);
+    check_rest(&desk, reader);
+
+    (void)pthread_mutex_lock(&desk.town->lock);
+    const struct wire_fetch first = desk.town->fetch_first;
+    (void)pthread_mutex_unlock(&desk.town->lock);
+    CHECK_INT(first.log.value[0], topic_id);
+    CHECK(first.offset > 0);
+    CHECK_INT(first.epoch, 0);
+    desk_close(&desk);
+}
+
 /* Who is in a hurry must not let nodes wait for longer than it waits for them: it would hear of no
  * end, and of what is appended only by luck. */
 TEST(reader, lets_nobody_wait_longer_than_itself)

@@ -386,6 +386,30 @@ TEST(producer, names_what_is_wrong)
     desk_close(&desk);
 }
 
+/* A refusal leaves a producer's sequences as they are. A hole in them, as after a loss, ends them:
+ * else whoever only appends under conditions would be refused for ever. */
+TEST(producer, tells_a_hole_from_a_refusal)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer *producer = producer_open(&desk, NULL);
+    const struct pyr_record record = {.value = "a", .value_bytes = 1};
+    const struct pyr_append append = {.records = &record, .record_count = 1, .expected_end = 0};
+    fake_plan(desk.town, &(enum fake_fate){FAKE_TOO_LATE}, 1);
+    CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_OK);
+
+    (void)pthread_mutex_lock(&desk.town->lock);
+    int32_t epoch = desk.town->producer_epoch;
+    desk.town->sequence_next--;
+    (void)pthread_mutex_unlock(&desk.town->lock);
+    CHECK_INT(epoch, 0);
+    CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_OK);
+
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
 /* -- Consumers -- */
 
 /* Headers come back as they went, also where many records have some. */
@@ -457,20 +481,28 @@ TEST(consumer, reports_gaps)
     desk_close(&desk);
 }
 
+static const struct pyr_record one = {.value = "a", .value_bytes = 1};
+
+/* Have @producer append ten records, and @consumer read them. */
+static void pass_ten(struct pyr_producer *producer, struct pyr_consumer *consumer)
+{
+    struct pyr_batch batch = {0};
+    for (int number = 0; number < 10; number++) {
+        CHECK_INT(pyr_producer_append(producer, 0, &one, NULL, NULL), PYR_OK);
+    }
+    while (batch.offset_next < 10) {
+        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    }
+}
+
 /* The log is as long as it was, and has other records from some place on. */
 TEST(consumer, goes_back_to_where_a_log_has_parted)
 {
     struct desk desk = desk_open();
     struct pyr_producer *producer = producer_open(&desk, NULL);
-    const struct pyr_record record = {.value = "a", .value_bytes = 1};
     struct pyr_consumer *consumer = consumer_open(&desk, 0);
     struct pyr_batch batch = {0};
-    for (int number = 0; number < 10; number++) {
-        CHECK_INT(pyr_producer_append(producer, 0, &record, NULL, NULL), PYR_OK);
-    }
-    while (batch.offset_next < 10) {
-        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
-    }
+    pass_ten(producer, consumer);
 
     (void)pthread_mutex_lock(&desk.town->lock);
     desk.town->parted = 4;
@@ -493,15 +525,9 @@ TEST(consumer, goes_on_where_a_log_was_cut_off)
 {
     struct desk desk = desk_open();
     struct pyr_producer *producer = producer_open(&desk, NULL);
-    const struct pyr_record record = {.value = "a", .value_bytes = 1};
     struct pyr_consumer *consumer = consumer_open(&desk, 0);
     struct pyr_batch batch = {0};
-    for (int number = 0; number < 10; number++) {
-        CHECK_INT(pyr_producer_append(producer, 0, &record, NULL, NULL), PYR_OK);
-    }
-    while (batch.offset_next < 10) {
-        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
-    }
+    pass_ten(producer, consumer);
 
     (void)pthread_mutex_lock(&desk.town->lock);
     desk.town->offset_end = 7;
@@ -512,7 +538,7 @@ TEST(consumer, goes_on_where_a_log_was_cut_off)
     }
     CHECK_INT(batch.gap, PYR_GAP_LOST);
     CHECK_INT(batch.offset_next, 7);
-    CHECK_INT(pyr_producer_append(producer, 0, &record, NULL, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_append(producer, 0, &one, NULL, NULL), PYR_OK);
     while (batch.record_count == 0) {
         CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
     }
