@@ -70,16 +70,35 @@ void leader_move(struct resident *resident, struct request *request, struct node
     request_answer(station, request, &(struct wire_message){.kind = WIRE_LEADER_MOVE_ANSWER});
 }
 
-/* Return whether @node answers with the disk that has a vote in @resident's log. */
-static bool is_there(const struct resident *resident, struct node_id node)
+/* Return whether voter @number of @resident's log has given its copy away, for all that is known
+ * here: it is to hold none, and keeps silent though it is asked. */
+static bool has_left(const struct resident *resident, int32_t number)
 {
-    int32_t number = voter_find(resident, node);
-    const struct neighbour *neighbour = station_neighbour(resident->station, node);
-    ASSERT(node.value > 0);
+    const struct replica *replica = member_replica(resident->member);
+    bool has = resident->has_wish && (replica_awaited(replica) >> number & 1) != 0;
+    ASSERT(number < replica->set.member_count);
 
-    return number != QUORUM_NO_MEMBER && neighbour && beats_is_alive(neighbour) &&
-           quorum_member_equal(&neighbour->member,
-                               &member_replica(resident->member)->set.members[number]);
+    for (int32_t index = 0; has && index < resident->wanted.rules.voter_count; index++) {
+        has = !quorum_member_equal(&resident->wanted.voters[index], &replica->set.members[number]);
+    }
+    return has;
+}
+
+/* Return a bit for each voter of @resident's log whose node answers with that disk. */
+static uint32_t voters_alive(const struct resident *resident)
+{
+    const struct quorum_set *set = &member_replica(resident->member)->set;
+    uint32_t alive = 0;
+    ASSERT(set->member_count > 0);
+
+    for (int32_t number = 0; number < set->member_count; number++) {
+        const struct quorum_member *voter = &set->members[number];
+        const struct neighbour *neighbour = station_neighbour(resident->station, voter->node);
+        bool is_there = neighbour && beats_is_alive(neighbour) &&
+                        storage_id_same_disk(&neighbour->member.storage, &voter->storage);
+        alive |= (uint32_t)(is_there && !has_left(resident, number)) << number;
+    }
+    return alive;
 }
 
 void voters_bury(struct resident *resident,
@@ -95,13 +114,14 @@ void voters_bury(struct resident *resident,
 
     for (uint32_t index = 0; index < asked->node_count && err == PYR_OK; index++) {
         nodes[index] = asked->nodes[index].node;
-        if (nodes[index].value <= 0 || is_there(resident, nodes[index])) {
-            err = err_set(&error, PYR_ERR_INVALID, "node %d answers, and is not gone",
-                          nodes[index].value);
+        if (nodes[index].value <= 0) {
+            err = err_set(&error, PYR_ERR_INVALID, "there is no node %d", nodes[index].value);
         }
     }
     if (err == PYR_OK) {
-        err = member_bury(resident->member, nodes, (int32_t)asked->node_count, &missing, &error);
+        const struct replica_order order = {nodes, (int32_t)asked->node_count,
+                                            voters_alive(resident)};
+        err = member_bury(resident->member, &order, &missing, &error);
     }
     if (err != PYR_OK) {
         request_refuse(resident->station, request, &error, (struct node_id){0});

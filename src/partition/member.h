@@ -176,10 +176,9 @@ void shard_members_step(struct shard *shard);
 /** Do what is due at @member alone, whether anything happened or not. */
 void member_step(struct member *member);
 
-/** Go on without the voters of @nodes, who are gone for ever, as replica_bury. */
+/** Go on without the voters that are gone for ever by @order, as replica_bury. */
 MUST_CHECK enum pyr_err member_bury(struct member *member,
-                                    const struct node_id *nodes,
-                                    int32_t count,
+                                    const struct replica_order *order,
                                     int64_t *ret_missing,
                                     struct pyr_error *reterr);
 

@@ -271,13 +271,12 @@ enum pyr_err config_open(struct member *member, struct pyr_error *reterr)
 }
 
 enum pyr_err member_bury(struct member *member,
-                         const struct node_id *nodes,
-                         int32_t count,
+                         const struct replica_order *order,
                          int64_t *ret_missing,
                          struct pyr_error *reterr)
 {
     struct partition *partition = member->partition;
-    ASSERT(count >= 0);
+    ASSERT(order->node_count >= 0);
     ASSERT(ret_missing);
 
     enum pyr_err err = member_health(member, reterr);
@@ -285,7 +284,7 @@ enum pyr_err member_bury(struct member *member,
         err = err_set(reterr, PYR_ERR_BUSY, "it is being read yet: try again");
     }
     if (err == PYR_OK) {
-        err = replica_bury(&member->replica, nodes, count, io_now_mono_ns(partition->shard->io),
+        err = replica_bury(&member->replica, order, io_now_mono_ns(partition->shard->io),
                            ret_missing, reterr);
     }
     if (err != PYR_OK) {

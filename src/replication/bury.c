@@ -11,6 +11,10 @@
  *
  * Where they are enough, but suspect, the order only ends their wait for those (suspect.c).
  *
+ * A replica that was away may go by members of which it alone is left, while the log has long had
+ * others. Once one of those has asked for its vote with a log that is further, it buries nobody
+ * unless that one is named, too: it would lead without what a living copy has.
+ *
  * It is a matter of who counts (quorum_set_bury): the same rules then hold among those who are
  * left. It lasts as long as the process, and each replica has to be told. By then the log should
  * have other members; a buried voter counts in none of its configurations under its old storage.
@@ -19,46 +23,113 @@
 
 #include "replication/inner.h"
 
-/* Return the number of the voter @node, or QUORUM_NO_MEMBER. */
-static int32_t voter_of(const struct replica *replica, struct node_id node)
-{
-    ASSERT(replica->set.member_count > 0);
-    ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
-
-    for (int32_t number = 0; number < replica->set.member_count; number++) {
-        if (node_id_equal(replica->set.members[number].node, node)) {
-            return number;
-        }
-    }
-    return QUORUM_NO_MEMBER;
-}
-
-void bury_again(struct replica *replica)
+/* Return a bit for each voter of @set that @replica has buried. */
+static uint32_t buried_of(const struct replica *replica, const struct quorum_set *set)
 {
     uint32_t gone = 0;
     ASSERT(replica->buried_count <= QUORUM_MEMBERS_MAX);
+    ASSERT(set->member_count <= QUORUM_MEMBERS_MAX);
 
     for (int32_t index = 0; index < replica->buried_count; index++) {
-        int32_t number = quorum_set_find(&replica->set, &replica->buried[index]);
+        int32_t number = quorum_set_find(set, &replica->buried[index]);
         gone |= number != QUORUM_NO_MEMBER ? UINT32_C(1) << number : 0;
     }
+    return gone;
+}
+
+void bury_again(const struct replica *replica, struct quorum_set *set)
+{
+    uint32_t gone = buried_of(replica, set);
+    ASSERT(set->half_count >= 1);
+
     if (gone != 0) {
-        (void)quorum_set_bury(&replica->set, gone);
+        (void)quorum_set_bury(set, gone);
     }
-    ASSERT(replica->set.half_count >= 1);
+    ASSERT(set->halves[0].voter_count >= 1);
+}
+
+void bury_heed(struct replica *replica, int32_t member, struct quorum_position log)
+{
+    ASSERT(peers_know(replica, member));
+    ASSERT(member != replica->peer);
+
+    if (member >= replica->set.member_count &&
+        quorum_position_compare(log, replica->rival_log) > 0) {
+        replica->rival = replica_peer(replica, member)->node;
+        replica->rival_log = log;
+    }
+}
+
+/* Return whether a copy that is no voter here has more, and is not on the nodes of @order. */
+static bool has_rival(const struct replica *replica, const struct replica_order *order)
+{
+    bool has_one =
+        quorum_position_compare(replica->rival_log, epochs_position(&replica->epochs)) > 0;
+    ASSERT(order->node_count >= 0);
+    ASSERT(!has_one || replica->rival.value > 0);
+
+    for (int32_t index = 0; index < order->node_count; index++) {
+        has_one = has_one && !node_id_equal(order->nodes[index], replica->rival);
+    }
+    return has_one && !MUTANT(buries_despite_rival);
+}
+
+/* Set *@ret_gone to the voters that @order means: all disks of its nodes but those that answer. In
+ * the midst of a change a node may have two. */
+static enum pyr_err gone_find(const struct replica *replica,
+                              const struct replica_order *order,
+                              uint32_t *ret_gone,
+                              struct pyr_error *reterr)
+{
+    uint32_t alive = order->alive;
+    ASSERT(order->node_count >= 0);
+    ASSERT(alive >> replica->set.member_count == 0);
+
+    alive |= replica->number != QUORUM_NO_MEMBER ? UINT32_C(1) << replica->number : 0;
+    *ret_gone = 0;
+    for (int32_t index = 0; index < order->node_count; index++) {
+        uint32_t voters = peers_voters_of(replica, order->nodes[index]);
+        uint32_t gone = voters & ~alive;
+        if (voters != 0 && gone == 0) {
+            return err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 " answers, and is not gone",
+                           order->nodes[index].value);
+        }
+        *ret_gone |= MUTANT(buries_one_disk) ? gone & (0U - gone) : gone;
+    }
+    return PYR_OK;
+}
+
+/* Go by @set, in which the voters @gone do not count. Return how many records are known to miss. */
+static int64_t bury(struct replica *replica, const struct quorum_set *set, uint32_t gone)
+{
+    ASSERT(gone != 0);
+    ASSERT(set->member_count == replica->set.member_count);
+
+    replica->buried_count = 0;
+    for (int32_t number = 0; number < set->member_count; number++) {
+        if ((gone >> number & 1) != 0) {
+            replica->buried[replica->buried_count++] = set->members[number];
+        }
+    }
+    int64_t reach = recall_reach(replica).end;
+    reach = replica->told > reach ? replica->told : reach;
+    replica->set = *set;
+    replica->had = (struct quorum_position){0};
+    replica->furthest = (struct quorum_position){0};
+    return reach - replica->epochs.offset_end;
 }
 
 enum pyr_err replica_bury(struct replica *replica,
-                          const struct node_id *nodes,
-                          int32_t count,
+                          const struct replica_order *order,
                           uint64_t now_ns,
                           int64_t *ret_missing,
                           struct pyr_error *reterr)
 {
     struct quorum_set set = replica->set;
+    uint32_t before = buried_of(replica, &set);
     uint32_t gone = 0;
     ASSERT(now_ns >= replica->live_ns);
-    ASSERT(count >= 0);
+    ASSERT(ret_missing);
 
     bool has_leader =
         replica->role == REPLICA_LEADER || (replica->leader != QUORUM_NO_MEMBER &&
@@ -71,34 +142,21 @@ enum pyr_err replica_bury(struct replica *replica,
     if (replica->number == QUORUM_NO_MEMBER && !replica_is_suspect(replica)) {
         return err_set(reterr, PYR_ERR_CONDITION, "this copy has no vote");
     }
-    for (int32_t index = 0; index < count; index++) {
-        int32_t number = voter_of(replica, nodes[index]);
-        if (node_id_equal(nodes[index], replica->self.from.node)) {
-            return err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 " answers, and is not gone",
-                           nodes[index].value);
-        }
-        gone |= number != QUORUM_NO_MEMBER ? UINT32_C(1) << number : 0;
+    enum pyr_err err = gone_find(replica, order, &gone, reterr);
+    if (err != PYR_OK) {
+        return err;
     }
-    bool are_needed = replica->number != QUORUM_NO_MEMBER && quorum_set_bury(&set, gone);
-    if (suspect_without(replica, gone) && !are_needed) {
-        *ret_missing = 0;
+    bool are_needed = replica->number != QUORUM_NO_MEMBER && quorum_set_bury(&set, gone | before);
+    bool is_outdone = are_needed && has_rival(replica, order);
+    bool is_enough = suspect_without(replica, gone) || (gone != 0 && (gone & ~before) == 0);
+    *ret_missing = are_needed && !is_outdone ? bury(replica, &set, gone | before) : 0;
+    if (is_enough || (are_needed && !is_outdone)) {
         return PYR_OK;
     }
-    if (!are_needed) {
-        return err_set(reterr, PYR_ERR_CONDITION,
-                       "enough others have a vote: they elect a leader once they are reached");
-    }
-    replica->buried_count = 0;
-    for (int32_t number = 0; number < replica->set.member_count; number++) {
-        if ((gone >> number & 1) != 0) {
-            replica->buried[replica->buried_count++] = replica->set.members[number];
-        }
-    }
-    int64_t reach = recall_reach(replica).end;
-    reach = replica->told > reach ? replica->told : reach;
-    *ret_missing = reach - replica->epochs.offset_end;
-    replica->set = set;
-    replica->had = (struct quorum_position){0};
-    replica->furthest = (struct quorum_position){0};
-    return PYR_OK;
+    return is_outdone
+               ? err_set(reterr, PYR_ERR_CONDITION,
+                         "the copy on node %" PRId32 " has more: that one is to lead",
+                         replica->rival.value)
+               : err_set(reterr, PYR_ERR_CONDITION,
+                         "enough others have a vote: they elect a leader once they are reached");
 }

@@ -66,6 +66,9 @@ bool peers_have_removed(const struct replica *replica,
 /** Return the number of @member from now on, when it is followed or was granted a vote. */
 int32_t peers_follow(struct replica *replica, int32_t member);
 
+/** Return a bit for each voter of @node: during a change there may be two disks of it. */
+uint32_t peers_voters_of(const struct replica *replica, struct node_id node);
+
 /** Return whether those vote, and by those rules, who vote now. */
 bool peers_vote_alike(const struct replica *replica, const struct quorum_config *config);
 
@@ -230,8 +233,11 @@ struct quorum_position suspect_reach(const struct replica *replica);
 
 /* -- bury.c -- */
 
-/** Leave out of the new set who was buried. */
-void bury_again(struct replica *replica);
+/** Leave out of @set, a new one, whom @replica has buried. */
+void bury_again(const struct replica *replica, struct quorum_set *set);
+
+/** Note that @member would lead with a log that reaches to @log. */
+void bury_heed(struct replica *replica, int32_t member, struct quorum_position log);
 
 /* -- voter.c -- */
 

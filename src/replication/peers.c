@@ -35,7 +35,7 @@ static void number_all(struct replica *replica,
     ASSERT(!next || quorum_config_check(next, NULL) == PYR_OK);
 
     quorum_set_init(&replica->set, config, next);
-    bury_again(replica);
+    bury_again(replica, &replica->set);
     const struct quorum_config *newest = next ? next : config;
     int32_t learner_count = 0;
     for (int32_t index = 0; index < newest->learner_count; index++) {
@@ -92,6 +92,18 @@ const struct quorum_member *replica_peer(const struct replica *replica, int32_t 
         return &replica->strangers[number - REPLICA_STRANGER_FOLLOWED];
     }
     return number < voters ? &replica->set.members[number] : &replica->learners[number - voters];
+}
+
+uint32_t peers_voters_of(const struct replica *replica, struct node_id node)
+{
+    uint32_t voters = 0;
+    ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
+    ASSERT(node.value > 0);
+
+    for (int32_t voter = 0; voter < replica->set.member_count; voter++) {
+        voters |= (uint32_t)node_id_equal(replica->set.members[voter].node, node) << voter;
+    }
+    return voters;
 }
 
 /* -- Strangers -- */
@@ -263,10 +275,13 @@ bool peers_vote_alike(const struct replica *replica, const struct quorum_config 
     ASSERT(config);
     ASSERT(replica->set.half_count >= 1);
 
+    struct quorum_set set;
+    quorum_set_init(&set, config, NULL);
+    bury_again(replica, &set);
     const struct quorum_half *half = &replica->set.halves[0];
-    bool is_alike = half->voter_count == config->rules.voter_count &&
-                    half->write_quorum == config->rules.write_quorum &&
-                    half->read_quorum == config->rules.read_quorum;
+    bool is_alike = half->voter_count == set.halves[0].voter_count &&
+                    half->write_quorum == set.halves[0].write_quorum &&
+                    half->read_quorum == set.halves[0].read_quorum;
     for (int32_t index = 0; index < config->rules.voter_count; index++) {
         is_alike =
             is_alike && quorum_set_find(&replica->set, &config->voters[index]) != QUORUM_NO_MEMBER;

@@ -249,6 +249,8 @@ struct replica {
     /* Who is gone for ever, as an operator says: bury.c. */
     struct quorum_member buried[QUORUM_MEMBERS_MAX];
     int32_t buried_count;
+    struct node_id rival; /* Who is no voter here, and would lead with the furthest log: */
+    struct quorum_position rival_log;
 
     /* After the start. */
     bool is_asking;                    /* It takes no part yet. */
@@ -338,18 +340,24 @@ void replica_remember(struct replica *replica,
                       const struct quorum_member *member,
                       struct quorum_position seen);
 
+/* An operator's word that the disks of some nodes are gone for ever. */
+struct replica_order {
+    const struct node_id *nodes;
+    int32_t node_count;
+    uint32_t alive; /* A bit for each voter that answers: such a disk is not meant. */
+};
+
 /**
- * Let the voters of @nodes, @count of them, not count any more: an operator says that they are gone
- * for ever. *@ret_missing is how many records there were, of what is known, that this log lacks.
+ * Let the voters that @order means not count any more, beside those of earlier ones. *@ret_missing
+ * is how many records there were, of what is known, that this log lacks.
  *
  * A suspect replica ceases to wait for what they may have.
  *
- * PYR_ERR_CONDITION: there is a leader, or those who are left are enough and this one waits for
- * nobody; PYR_ERR_INVALID: this replica is one of them. Then nothing has changed.
+ * PYR_ERR_CONDITION: there is a leader, or somebody who should be; or those who are left are enough
+ * and this one waits for nobody. PYR_ERR_INVALID: a node is not gone. Then nothing has changed.
  */
 MUST_CHECK enum pyr_err replica_bury(struct replica *replica,
-                                     const struct node_id *nodes,
-                                     int32_t count,
+                                     const struct replica_order *order,
                                      uint64_t now_ns,
                                      int64_t *ret_missing,
                                      struct pyr_error *reterr);

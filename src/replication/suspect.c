@@ -47,19 +47,6 @@ void suspect_begin(struct replica *replica)
     }
 }
 
-/* Return a bit for each voter of @node: during a change there may be two disks of it. */
-static uint32_t voters_of(const struct replica *replica, struct node_id node)
-{
-    uint32_t voters = 0;
-    ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
-    ASSERT(epoch_node_is_valid(node));
-
-    for (int32_t voter = 0; voter < replica->set.member_count; voter++) {
-        voters |= (uint32_t)node_id_equal(replica->set.members[voter].node, node) << voter;
-    }
-    return voters;
-}
-
 /* Return those of the node that led the epoch in question. None: it has left, by batches that stand
  * here behind all that it acknowledged from memory. */
 static uint32_t witnesses_of(const struct replica *replica)
@@ -67,7 +54,7 @@ static uint32_t witnesses_of(const struct replica *replica)
     ASSERT(epoch_is_valid(replica->suspect_epoch));
     ASSERT(replica->perhaps.end > 0);
 
-    return voters_of(replica, epoch_node(replica->suspect_epoch));
+    return peers_voters_of(replica, epoch_node(replica->suspect_epoch));
 }
 
 bool suspect_wants_more(const struct replica *replica, struct quorum_position log)
@@ -111,7 +98,7 @@ static uint32_t absent_of(const struct replica *replica)
     ASSERT(replica->suspect_gone >> replica->set.member_count == 0);
     ASSERT(replica->perhaps.end > 0);
 
-    return voters_of(replica, replica->self.from.node) | replica->suspect_gone;
+    return peers_voters_of(replica, replica->self.from.node) | replica->suspect_gone;
 }
 
 /* Return whether nobody else can say how far the epoch in question reached. */

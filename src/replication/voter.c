@@ -70,6 +70,7 @@ void voter_prevote(struct replica *replica, const struct replica_event *event, i
     ASSERT(message->kind == REPLICA_PREVOTE);
     ASSERT(member != replica->peer);
 
+    bury_heed(replica, member, message->as.candidacy.log);
     bool is_granted = would_grant(replica, message, event->now_ns);
     ballot_send(replica, member, REPLICA_PREVOTE_ANSWER, message->epoch,
                 (struct replica_ballot){.is_granted = is_granted,

@@ -81,6 +81,27 @@ static void holders_strike(struct world_haste *haste, uint32_t nodes)
     }
 }
 
+/* Return whether @member, which is or was a disk of @node, will never answer as things stand. */
+static bool is_gone(const struct world_node *node, const struct quorum_member *member)
+{
+    return !quorum_member_equal(&node->self, member) || node->is_rolled_back ||
+           (node->state == NODE_DOWN && node->start_ns == NEVER);
+}
+
+/* Return a bit for each voter of @set that is a disk of @node, and gone. */
+static uint32_t gone_of(const struct world *world,
+                        const struct quorum_set *set,
+                        struct node_id node)
+{
+    uint32_t gone = 0;
+    for (int32_t voter = 0; voter < set->member_count; voter++) {
+        const struct quorum_member *member = &set->members[voter];
+        bool is_its = node_id_equal(member->node, node);
+        gone |= (uint32_t)(is_its && is_gone(&world->nodes[node.value - 1], member)) << voter;
+    }
+    return gone;
+}
+
 /* Return a node for whose voter @replica waits, and which will never answer as things stand; 0:
  * none. Nor one without which the others are too few: some come back here, and must not be buried.
  */
@@ -89,30 +110,39 @@ static struct node_id gone_find(const struct world *world, const struct world_re
     const struct replica *core = member_replica(replica->member);
     uint32_t awaited = replica_awaited(core);
     for (int32_t voter = 0; awaited >> voter != 0; voter++) {
-        const struct quorum_member *member = &core->set.members[voter];
-        const struct world_node *node = &world->nodes[member->node.value - 1];
         struct quorum_set set = core->set;
-        bool is_gone = !quorum_member_equal(&node->self, member) || node->is_rolled_back ||
-                       (node->state == NODE_DOWN && node->start_ns == NEVER);
-        if ((awaited >> voter & 1) != 0 && is_gone &&
-            !quorum_set_bury(&set, UINT32_C(1) << voter)) {
-            return member->node;
+        uint32_t gone = gone_of(world, &set, set.members[voter].node);
+        if (((awaited & gone) >> voter & 1) != 0 && !quorum_set_bury(&set, gone)) {
+            return set.members[voter].node;
         }
     }
     return (struct node_id){0};
+}
+
+/* Tell @replica that the disks of @node are gone, but for one that it runs with. */
+static bool order_give(const struct world *world,
+                       struct world_replica *replica,
+                       struct node_id node)
+{
+    const struct quorum_set *set = &member_replica(replica->member)->set;
+    const struct world_node *owner = &world->nodes[node.value - 1];
+    int32_t number = quorum_set_find(set, &owner->self);
+    bool is_alive = number != QUORUM_NO_MEMBER && !is_gone(owner, &owner->self);
+    const struct replica_order order = {&node, 1, is_alive ? UINT32_C(1) << number : 0};
+    int64_t missing = 0;
+    return member_bury(replica->member, &order, &missing, NULL) == PYR_OK;
 }
 
 void haste_judge(struct world *world, struct world_replica *replica)
 {
     struct node_id gone = gone_find(world, replica);
     uint64_t order_ns = replica->calm_ns + ORDER_TIMEOUTS * world->options->timeout_ns;
-    int64_t missing = 0;
     held_note(world, replica);
     if (gone.value > 0 && world->now_ns < order_ns) {
         return;
     }
     replica->calm_ns = world->now_ns;
-    if (gone.value > 0 && member_bury(replica->member, &gone, 1, &missing, NULL) == PYR_OK) {
+    if (gone.value > 0 && order_give(world, replica, gone)) {
         HISTORY(world, replica->node, replica->log, "is told not to wait for node %d", gone.value);
         world_count(world, WORLD_COUNT_suspects_ordered);
         holders_strike(&world->logs[replica->log].haste, UINT32_C(1) << (gone.value - 1));

@@ -10,14 +10,15 @@
 
 enum { END = 10, HAD = 15 };
 
-static const struct node_id others[] = {{2}, {3}};
+static const struct node_id others[] = {{2}, {3}, {4}};
+static const struct replica_order both = {.nodes = others, .node_count = 2};
 
 /* A, the first of A, B, C, which has had five records more. */
 struct left {
     struct quorum_config config;
     struct epoch_row rows[8];
     struct replica_effect effects[REPLICA_EFFECTS_MAX];
-    struct replica_progress progress[3];
+    struct replica_progress progress[5];
     struct replica replica;
     uint64_t now_ns;
 };
@@ -43,7 +44,7 @@ static void left_begin(struct left *left)
                                   .now_ns = left->now_ns,
                                   .effects = left->effects,
                                   .progress = left->progress,
-                                  .progress_max = 3};
+                                  .progress_max = 5};
     epochs_append(&start.epochs, epoch, END);
     replica_init(&left->replica, &start);
 }
@@ -67,12 +68,12 @@ TEST(bury, lets_the_last_one_lead_and_says_what_is_missing)
     pass(&left);
     CHECK_INT(left.replica.role, REPLICA_FOLLOWER); /* It has less than it had. */
 
-    CHECK_INT(replica_bury(&left.replica, others, 2, left.now_ns, &missing, NULL), PYR_OK);
+    CHECK_INT(replica_bury(&left.replica, &both, left.now_ns, &missing, NULL), PYR_OK);
     CHECK_INT(missing, HAD - END);
     pass(&left);
     CHECK_INT(left.replica.role, REPLICA_LEADER);
 
-    CHECK_INT(replica_bury(&left.replica, others, 2, left.now_ns, &missing, NULL),
+    CHECK_INT(replica_bury(&left.replica, &both, left.now_ns, &missing, NULL),
               PYR_ERR_CONDITION); /* There is a leader. */
 }
 
@@ -83,9 +84,12 @@ TEST(bury, refuses_where_enough_are_left)
     int64_t missing = 0;
     const struct node_id self = {1};
     left_begin(&left);
-    CHECK_INT(replica_bury(&left.replica, others, 1, left.now_ns, &missing, NULL),
+    CHECK_INT(replica_bury(&left.replica, &(struct replica_order){others, 1, 0}, left.now_ns,
+                           &missing, NULL),
               PYR_ERR_CONDITION);
-    CHECK_INT(replica_bury(&left.replica, &self, 1, left.now_ns, &missing, NULL), PYR_ERR_INVALID);
+    CHECK_INT(replica_bury(&left.replica, &(struct replica_order){&self, 1, 0}, left.now_ns,
+                           &missing, NULL),
+              PYR_ERR_INVALID);
     CHECK_INT(left.replica.set.halves[0].voter_count, 3);
     CHECK_INT(left.replica.had.end, HAD);
 }
@@ -96,7 +100,7 @@ TEST(bury, is_about_disks_and_not_their_nodes)
     static struct left left;
     int64_t missing = 0;
     left_begin(&left);
-    CHECK_INT(replica_bury(&left.replica, others, 2, left.now_ns, &missing, NULL), PYR_OK);
+    CHECK_INT(replica_bury(&left.replica, &both, left.now_ns, &missing, NULL), PYR_OK);
     CHECK_INT(left.replica.set.halves[0].voter_count, 1);
 
     struct quorum_config next = left.config;
@@ -107,4 +111,93 @@ TEST(bury, is_about_disks_and_not_their_nodes)
                                                         .offset_end = END,
                                                         .config = &next});
     CHECK_INT(left.replica.set.halves[0].voter_count, 3);
+}
+
+/* Tell @left that its members are on their way to others: B and C on new disks. */
+static void disks_change(struct left *left)
+{
+    struct quorum_config next = left->config;
+    next.voters[1].storage.value[1] = 1;
+    next.voters[2].storage.value[1] = 1;
+    replica_step(&left->replica, &(struct replica_event){.kind = REPLICA_EVENT_CONFIG,
+                                                         .now_ns = left->now_ns,
+                                                         .offset_end = END,
+                                                         .config = &left->config,
+                                                         .config_next = &next});
+    CHECK_INT(left->replica.set.member_count, 5);
+}
+
+TEST(bury, means_all_disks_of_a_node_but_the_one_that_answers)
+{
+    static struct left left;
+    int64_t missing = 0;
+    left_begin(&left);
+    disks_change(&left);
+    const struct replica_order order = {.nodes = others, .node_count = 2, .alive = 1U << 3};
+    CHECK_INT(replica_bury(&left.replica, &order, left.now_ns, &missing, NULL), PYR_OK);
+    CHECK_INT(left.replica.set.halves[0].voter_count, 1);
+    CHECK_INT(left.replica.set.halves[1].voter_count, 3); /* Two of the next are enough. */
+
+    /* The last new one goes as well. That the others were gone is remembered. */
+    CHECK_INT(replica_bury(&left.replica, &(struct replica_order){others, 1, 0}, left.now_ns,
+                           &missing, NULL),
+              PYR_OK);
+    CHECK_INT(left.replica.set.halves[1].voter_count, 1);
+    CHECK_INT(replica_bury(&left.replica, &both, left.now_ns, &missing, NULL), PYR_OK);
+}
+
+/* New disks learn first, while who is left leads alone. */
+TEST(bury, lets_the_last_one_take_learners)
+{
+    static struct left left;
+    int64_t missing = 0;
+    left_begin(&left);
+    CHECK_INT(replica_bury(&left.replica, &both, left.now_ns, &missing, NULL), PYR_OK);
+    pass(&left);
+    pass(&left);
+    int32_t epoch = left.replica.promise;
+    replica_step(&left.replica, &(struct replica_event){.kind = REPLICA_EVENT_APPENDED,
+                                                        .now_ns = left.now_ns,
+                                                        .epoch = epoch,
+                                                        .offset_end = END + 1});
+    replica_step(&left.replica, &(struct replica_event){.kind = REPLICA_EVENT_DURABLE,
+                                                        .now_ns = left.now_ns,
+                                                        .epoch = epoch,
+                                                        .offset_end = END + 1});
+    CHECK(replica_may_change(&left.replica));
+
+    struct quorum_config config = left.config;
+    config.learners[config.learner_count++] =
+        (struct quorum_member){.node = {2}, .storage = {{2, 1}}};
+    replica_step(&left.replica, &(struct replica_event){.kind = REPLICA_EVENT_CONFIG,
+                                                        .now_ns = left.now_ns,
+                                                        .offset_end = END + 1,
+                                                        .config = &config});
+    CHECK_INT(left.replica.peer_count, 4);
+    CHECK_INT(left.replica.set.halves[0].voter_count, 1);
+}
+
+/* D became a voter while A was away. */
+TEST(bury, leaves_the_lead_to_a_stranger_who_has_more)
+{
+    static struct left left;
+    int64_t missing = 0;
+    left_begin(&left);
+    left.replica.is_asking = false;
+    const struct replica_envelope stranger = {.from = {.node = {4}, .storage = {{4}}}, .run = 1};
+    const struct replica_message prevote = {.kind = REPLICA_PREVOTE,
+                                            .epoch = epoch_of(3, stranger.from.node),
+                                            .promise = left.replica.promise,
+                                            .config_end = HAD,
+                                            .as.candidacy.log = {left.replica.promise, HAD}};
+    replica_step(&left.replica, &(struct replica_event){.kind = REPLICA_EVENT_MESSAGE,
+                                                        .now_ns = left.now_ns,
+                                                        .from = &stranger,
+                                                        .message = &prevote});
+
+    CHECK_INT(replica_bury(&left.replica, &both, left.now_ns, &missing, NULL), PYR_ERR_CONDITION);
+    CHECK_INT(left.replica.set.halves[0].voter_count, 3);
+    CHECK_INT(replica_bury(&left.replica, &(struct replica_order){others, 3, 0}, left.now_ns,
+                           &missing, NULL),
+              PYR_OK);
 }

@@ -176,8 +176,12 @@ TEST(suspect, waits_only_for_those_whom_an_operator_has_not_given_up)
     const struct node_id other = {C + 1};
     int64_t missing = -1;
     begin(B, true);
-    CHECK_INT(replica_bury(&one.replica, &other, 1, one.now_ns, &missing, NULL), PYR_ERR_CONDITION);
-    CHECK_INT(replica_bury(&one.replica, &led, 1, one.now_ns, &missing, NULL), PYR_OK);
+    CHECK_INT(replica_bury(&one.replica, &(struct replica_order){&other, 1, 0}, one.now_ns,
+                           &missing, NULL),
+              PYR_ERR_CONDITION);
+    CHECK_INT(
+        replica_bury(&one.replica, &(struct replica_order){&led, 1, 0}, one.now_ns, &missing, NULL),
+        PYR_OK);
     CHECK_INT(one.replica.set.halves[0].voter_count, 3); /* Two are enough: nobody is buried. */
     CHECK_INT(replica_awaited(&one.replica), 1 << C);
 
