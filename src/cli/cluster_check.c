@@ -146,11 +146,7 @@ static int check_look(struct reach *reach, const struct view_options *options, s
         return args_fail(reach->command, &error);
     }
     ASSERT(diagnosis.count > 0);
-    if (diagnosis.now->answer->node_count == 0) { /* Nothing would stand against anything. */
-        (void)err_set(&error, PYR_ERR_BUSY,
-                      "who answered has just joined, and does not know the cluster yet: ask again");
-        status = args_fail(reach->command, &error);
-    } else if (node.value > 0 && !view_node(diagnosis.now, node)) {
+    if (node.value > 0 && !view_node(diagnosis.now, node)) {
         (void)err_set(&error, PYR_ERR_NOT_FOUND,
                       "the cluster has no node %" PRId32 "; pyralog cluster status names all",
                       node.value);

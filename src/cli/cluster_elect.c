@@ -8,7 +8,8 @@
  *
  * The replicas check what they can: that there is no leader, that the others are not enough, that
  * none of those nodes answers with the disk that had a vote (replication/bury.c). What they cannot
- * know is whether the order is true. So it says what it does, and does nothing without a flag.
+ * know is whether the order is true; this command sees nodes that they may not hear. So it says
+ * what it does, and does nothing without a flag.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -17,6 +18,7 @@
 #include "base/parse.h"
 #include "cli/cluster_view.h"
 #include "cli/commands.h"
+#include "cli/diagnosis.h"
 #include "cli/json.h"
 #include "partition/folder.h"
 
@@ -36,6 +38,13 @@ static const char warning[] =
     "    Empty its folder before the node is started again\n"
     "Bring back one of the nodes instead if there is any way: then nothing is lost.\n"
     "Nothing was done. To go on, add --accept-loss.\n";
+
+static const char meta_is_left[] =
+    "The cluster's own log has no leader, and needs one before anything gets new copies:\n"
+    "give the order without a topic.\n";
+static const char meta_is_late[] =
+    "Topics of the last seconds are known only once the cluster's own log has a leader:\n"
+    "ask pyralog why then, and give the order again if it still names a partition.\n";
 
 /* Read the numbers in "2,3". */
 static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error *reterr)
@@ -94,6 +103,54 @@ static bool replica_ask(struct reach *reach,
     return is_done;
 }
 
+static bool is_named(const struct elect_options *options, struct node_id node)
+{
+    bool is_named = false;
+    ASSERT(node.value > 0);
+    for (uint32_t index = 0; index < options->node_count; index++) {
+        is_named |= node_id_equal(options->nodes[index].node, node);
+    }
+    return is_named;
+}
+
+/* Return whether all nodes that get the order hear @node. */
+static bool is_heard_by_all(const struct elect_options *options,
+                            const struct view *view,
+                            struct node_id node)
+{
+    bool is_heard = true;
+    ASSERT(view->answer != NULL);
+    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+        const struct view_node *other = &view->nodes[index];
+        is_heard &= !other->is_up || is_named(options, other->row->node) || node_hears(other, node);
+    }
+    return is_heard;
+}
+
+/* Refuse the order if a node that it names tells of a copy of @partition that has a vote. Replicas
+ * that do not hear that node would believe it, and two could lead. In the midst of a change it may
+ * be the copy that takes the place of the lost one: who hears it knows the two apart. */
+static enum pyr_err order_check(const struct elect_options *options,
+                                const struct view *view,
+                                const struct view_partition *partition,
+                                struct pyr_error *reterr)
+{
+    ASSERT(partition->row != NULL);
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        bool votes =
+            replica->has_answer && !replica->is_joining && replica->role != VIEW_ROLE_STOPPED;
+        if (votes && is_named(options, replica->node) &&
+            !(replica->is_changing && is_heard_by_all(options, view, replica->node))) {
+            return err_set(reterr, PYR_ERR_CONDITION,
+                           "node %" PRId32 " is not gone: it answers, and has its copy of %s. "
+                           "Nothing was done",
+                           replica->node.value, partition->name);
+        }
+    }
+    return PYR_OK;
+}
+
 /* Let @partition elect. Return whether it can, as far as its replicas say. */
 static bool partition_elect(struct reach *reach,
                             const struct elect_options *options,
@@ -104,7 +161,7 @@ static bool partition_elect(struct reach *reach,
     ASSERT(partition->row != NULL);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_node *node = view_node(view, partition->replicas[index].node);
-        if (node && node->is_up) {
+        if (node && node->is_up && !is_named(options, partition->replicas[index].node)) {
             is_done |= replica_ask(reach, options, partition, partition->replicas[index].node);
         }
     }
@@ -127,6 +184,10 @@ static enum pyr_err elect(struct reach *reach,
     if (name) {
         err = view_scope(view, name, &first, &count, reterr);
     }
+    for (uint32_t index = first; err == PYR_OK && index < first + count; index++) {
+        const struct view_partition *partition = &view->partitions[index];
+        err = partition->leader.value == 0 ? order_check(options, view, partition, reterr) : PYR_OK;
+    }
     uint32_t asked = 0;
     *ret_is_done = true;
     for (uint32_t index = first; err == PYR_OK && index < first + count; index++) {
@@ -137,6 +198,9 @@ static enum pyr_err elect(struct reach *reach,
     }
     if (err == PYR_OK && asked == 0 && !options->reach.is_json) {
         (void)printf("nothing to do: each has a leader\n");
+    }
+    if (err == PYR_OK && view->meta->leader.value == 0 && !options->reach.is_json) {
+        (void)fputs(name ? meta_is_left : meta_is_late, stdout);
     }
     view_close(reach, view);
     return err;

@@ -14,6 +14,7 @@
 
 #include "base/assert.h"
 #include "cli/json.h"
+#include "cluster/facts.h"
 #include "io/io.h"
 
 enum {
@@ -41,6 +42,11 @@ static enum pyr_err metadata_ask(struct reach *reach,
         err = reach_metadata_of(reach, CLIENT_ANY, timeout_ms, name, &view->call, reterr);
     }
     view->answer = err == PYR_OK ? &view->call.answer.as.metadata_answer : NULL;
+    if (view->answer && view->answer->node_count == 0) { /* Newer nodes do not answer so. */
+        return err_set(
+            reterr, PYR_ERR_BUSY,
+            "who answered has just joined, and does not know the cluster yet: ask again");
+    }
     return err;
 }
 
@@ -82,7 +88,11 @@ static void meta_lay(struct view *view)
                                            .settings = {.replication_factor = nodes,
                                                         .write_quorum = majority,
                                                         .read_quorum = majority}};
-    view->meta_row = (struct wire_partition){.replicas = view->meta_nodes, .replica_count = nodes};
+    struct cluster_id cluster;
+    memcpy(cluster.value, answer->cluster.value, sizeof cluster.value);
+    view->meta_row = (struct wire_partition){.log = cluster_own_log(&cluster),
+                                             .replicas = view->meta_nodes,
+                                             .replica_count = nodes};
     view->meta = partition_lay(view, view->partition_count, &view->meta_topic, &view->meta_row);
 }
 

@@ -53,15 +53,22 @@ void diagnosis_close(struct reach *reach, struct diagnosis *diagnosis)
 
 /* -- Facts -- */
 
+bool node_hears(const struct view_node *node, struct node_id other)
+{
+    bool does = false;
+    ASSERT(other.value > 0);
+    for (uint32_t peer = 0; node->is_up && peer < node->peer_count; peer++) {
+        does |= node_id_equal(node->peers[peer].node, other) && node->peers[peer].is_live;
+    }
+    return does;
+}
+
 bool node_is_heard(const struct view *view, struct node_id node)
 {
     bool is_heard = false;
     ASSERT(view->answer != NULL);
     for (uint32_t index = 0; index < view->answer->node_count; index++) {
-        const struct view_node *other = &view->nodes[index];
-        for (uint32_t peer = 0; other->is_up && peer < other->peer_count; peer++) {
-            is_heard |= node_id_equal(other->peers[peer].node, node) && other->peers[peer].is_live;
-        }
+        is_heard |= node_hears(&view->nodes[index], node);
     }
     return is_heard;
 }
@@ -151,6 +158,28 @@ struct group {
     uint32_t failed_elections;
 };
 
+/* Return whether @replica is not the copy that has a vote, or not there at all, and nobody leads
+ * who could give it one. Where a partition moves, those that it leaves have the votes. */
+static bool is_emptied(const struct view_replica *replica)
+{
+    const struct view_partition *partition = replica->partition;
+    bool has_begun = false; /* Else a copy that is missing is in the making. */
+    ASSERT(partition->row != NULL);
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        has_begun |= partition->replicas[index].end > 0;
+    }
+    bool is_missing = has_begun && replica->is_up && !replica->has_answer;
+    return (replica->is_joining || is_missing) && partition->leader.value == 0 &&
+           partition->row->leaving_count == 0;
+}
+
+/* Return whether @replica serves, and is of use for what its partition lacks. */
+static bool is_there(const struct view *view, const struct view_replica *replica)
+{
+    ASSERT(replica->partition != NULL);
+    return replica_serves(view, replica) && !is_emptied(replica);
+}
+
 /* Return which replicas of @partition do not serve, a bit for each node of the cluster. */
 static uint32_t silent_of(const struct view *view, const struct view_partition *partition)
 {
@@ -159,7 +188,7 @@ static uint32_t silent_of(const struct view *view, const struct view_partition *
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         const struct view_node *node = view_node(view, replica->node);
-        if (node && !replica_serves(view, replica)) {
+        if (node && !is_there(view, replica)) {
             silent |= 1U << ((uint32_t)(node - view->nodes) % 32);
         }
     }
@@ -180,7 +209,7 @@ static enum trouble trouble_of(const struct view *view, const struct view_partit
         return TROUBLE_LEADER;
     }
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        serving += replica_serves(view, &partition->replicas[index]);
+        serving += is_there(view, &partition->replicas[index]);
     }
     ASSERT(serving <= partition->row->replica_count);
     return serving < partition->topic->settings.write_quorum ? TROUBLE_APPENDS : TROUBLE_NONE;
@@ -193,7 +222,7 @@ static bool has_suspect(const struct view *view, const struct view_partition *pa
     bool is_silent = false;
     ASSERT(partition->row->replica_count > 0);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        bool serves = replica_serves(view, &partition->replicas[index]);
+        bool serves = is_there(view, &partition->replicas[index]);
         is_suspect |= serves && partition->replicas[index].is_suspect;
         is_silent |= !serves;
     }
@@ -251,7 +280,7 @@ static bool is_home(const struct view *view,
 {
     const struct view_replica *replica = view_replica(partition, node->row->node);
     ASSERT(node->row != NULL);
-    return replica && replica_serves(view, replica) == serves;
+    return replica && is_there(view, replica) == serves;
 }
 
 /* Put the nodes of @partition that do serve, or that do not: "node 2", "nodes 2 and 3". */
@@ -284,7 +313,7 @@ static void put_revive(const struct view *view,
 {
     uint32_t silent = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        silent += !replica_serves(view, &partition->replicas[index]);
+        silent += !is_there(view, &partition->replicas[index]);
     }
     ASSERT(missing <= silent);
     text_put(text, "Bring ");
@@ -294,6 +323,21 @@ static void put_revive(const struct view *view,
     put_homes(view, partition, false, text);
     text_put(text, " back, with the disk it had: what was acknowledged is there, and the rest "
                    "follows by itself.");
+}
+
+/* Put which nodes of @partition only seem to be there; return whether there are any. */
+static bool put_emptied(const struct view_partition *partition, struct text *text)
+{
+    bool has_any = false;
+    ASSERT(partition->leader.value == 0);
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        if (is_emptied(&partition->replicas[index])) {
+            text_format(text, " Node %" PRId32 " runs without the copy that it had.",
+                        partition->replicas[index].node.value);
+            has_any = true;
+        }
+    }
+    return has_any;
 }
 
 /* -- Findings -- */
@@ -311,7 +355,7 @@ static void tell_leaderless(const struct view *view,
     uint32_t needed = partition_election(partition);
     uint32_t serving = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        serving += replica_serves(view, &partition->replicas[index]);
+        serving += is_there(view, &partition->replicas[index]);
     }
     ASSERT(serving <= partition->row->replica_count);
     put_group(group, &what);
@@ -326,6 +370,7 @@ static void tell_leaderless(const struct view *view,
                        "have lost may be only on ");
         put_homes(view, partition, false, &why);
         text_put(&why, ".");
+        (void)put_emptied(partition, &why);
         put_revive(view, partition, partition->row->replica_count - serving, &next);
         text_put(&next, " If it is gone for ever: pyralog cluster elect.");
         return;
@@ -337,6 +382,9 @@ static void tell_leaderless(const struct view *view,
         put_homes(view, partition, true, &why);
         text_put(&why, serving == 1 ? " is there." : " are there.");
         put_revive(view, partition, needed - serving, &next);
+        if (put_emptied(partition, &why)) {
+            text_put(&next, " If the old disks are gone for ever: pyralog cluster elect.");
+        }
         return;
     }
     text_format(&why, "%" PRIu32 " are there", serving);
@@ -361,7 +409,7 @@ static void tell_short(const struct view *view,
     uint32_t wanted = partition->topic->settings.write_quorum;
     uint32_t serving = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        serving += replica_serves(view, &partition->replicas[index]);
+        serving += is_there(view, &partition->replicas[index]);
     }
     ASSERT(serving < wanted);
     put_group(group, &what);

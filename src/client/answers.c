@@ -88,7 +88,10 @@ static bool can_retry(struct client *client,
     case PYR_ERR_NOT_LEADER:
         leader_note(client, call, verdict->leader);
         return call->target == CLIENT_CONTROLLER || call->target == CLIENT_LEADER;
-    case PYR_ERR_BUSY:
+    case PYR_ERR_BUSY: /* Where any node would do, the next may not be. */
+        client->turn += call->target == CLIENT_ANY ||
+                        (call->target == CLIENT_CONTROLLER && client->controller == 0);
+        return true;
     case PYR_ERR_NO_MEMORY:
     case PYR_ERR_DISK_FULL:
         return true;

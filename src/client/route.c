@@ -34,7 +34,8 @@ struct client_link *call_link(struct client *client, struct client_call *call, u
 
     switch (call->target) {
     case CLIENT_ANY:
-        return links_any(client, call->lane, now_ns);
+        return call->error.code == PYR_ERR_BUSY ? links_next(client, call->lane, now_ns)
+                                                : links_any(client, call->lane, now_ns);
     case CLIENT_NODE:
         return links_find(client, call->node.value, call->lane);
     case CLIENT_CONTROLLER:

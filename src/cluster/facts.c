@@ -445,6 +445,16 @@ struct log_id cluster_log_id(const struct topic_id *topic, int32_t number)
     return log;
 }
 
+struct log_id cluster_own_log(const struct cluster_id *cluster)
+{
+    ASSERT(cluster);
+
+    struct topic_id topic;
+    memcpy(topic.value, cluster->value, TOPIC_ID_BYTES);
+    memset(topic.value + TOPIC_ID_BYTES - 4, 0, 4);
+    return cluster_log_id(&topic, 0);
+}
+
 struct topic_id cluster_log_topic(const struct log_id *log, int32_t *ret_number)
 {
     struct topic_id topic = {{0}};

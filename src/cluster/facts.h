@@ -197,6 +197,9 @@ struct log_id cluster_log_id(const struct topic_id *topic, int32_t number);
  */
 struct topic_id cluster_log_topic(const struct log_id *log, int32_t *ret_number);
 
+/** Return the id of the metadata log of @cluster. */
+struct log_id cluster_own_log(const struct cluster_id *cluster);
+
 /** Encode @fact, whose fields are within their limits, into @ret_record. */
 void cluster_fact_write(const struct cluster_fact *fact, struct cluster_record *ret_record);
 

@@ -227,13 +227,14 @@ void catalog_answer(struct office *office,
     ASSERT(request->kind == WIRE_METADATA);
 
     struct station *station = office->station;
-    if (cluster_meta_end(office->meta) < office->known_end) { /* What is there would be missing. */
+    struct rows rows = {.node_count = cluster_meta_counts(office->meta).nodes};
+    /* What is there would be missing: also where a node has come back with an empty folder. */
+    if (cluster_meta_end(office->meta) < office->known_end || rows.node_count == 0) {
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
                                         .message = "the node reads what topics there are"};
         request_refuse(station, request, &error, (struct node_id){0});
         return;
     }
-    struct rows rows = {.node_count = cluster_meta_counts(office->meta).nodes};
     topics_add(office, &message->as.metadata, &rows);
     size_t bytes = rows_lay(&rows, NULL);
     uint8_t *memory = io_alloc(station->io, bytes + 1, _Alignof(max_align_t));

@@ -52,16 +52,6 @@ static uint64_t cluster_number(const struct cluster_id *cluster)
     return number;
 }
 
-struct log_id formation_log(const struct cluster_id *cluster)
-{
-    ASSERT(cluster);
-
-    struct topic_id topic;
-    memcpy(topic.value, cluster->value, TOPIC_ID_BYTES);
-    memset(topic.value + TOPIC_ID_BYTES - 4, 0, 4);
-    return cluster_log_id(&topic, 0);
-}
-
 /* -- What is said -- */
 
 /* Tell @to of the cluster that the node keeps, as @kind. */
@@ -80,7 +70,7 @@ static void form_send(struct station *station, struct node_id to, enum wire_kind
     }
     struct wire_message message = {.kind = kind,
                                    .correlation = cluster_number(&identity->cluster),
-                                   .as.form = {.metadata = formation_log(&identity->cluster),
+                                   .as.form = {.metadata = cluster_own_log(&identity->cluster),
                                                .founders = founders,
                                                .founder_count = identity->seat_count}};
     memcpy(message.as.form.cluster.value, identity->cluster.value, CLUSTER_ID_BYTES);

@@ -48,9 +48,6 @@ struct formation {
     uint32_t told_missing; /* How many seats people were told to be missing; 0: nothing was. */
 };
 
-/** Return the id of the metadata log of @cluster. */
-struct log_id formation_log(const struct cluster_id *cluster);
-
 /** Do what is due. Return whether the node belongs to a formed cluster. Blocks when it writes. */
 bool formation_step(struct formation *formation);
 

@@ -374,7 +374,7 @@ static void log_open(struct office *office)
         .is_cached = true,
         .is_replicated = true,
         .is_compacted = true,
-        .id = formation_log(&identity->cluster),
+        .id = cluster_own_log(&identity->cluster),
         .segment_bytes = segment_bytes > 0 ? segment_bytes : METADATA_SEGMENT_BYTES};
     const struct quorum_config config =
         office_config(identity->seats, identity->seat_count, identity->seat_count);

@@ -32,11 +32,14 @@ class Loss(unittest.TestCase):
         harness.wait_for("the order is taken", lambda: "orders-0: node 1 goes on" in self.cluster.type(
             "cluster", "elect", f"--without={nodes}", "--accept-loss").stdout, SECONDS_MAX)
 
-    def test_from_memory(self):
-        """loss: after a crash of all, copies that answered from memory wait for the last one, or for an order"""
+    def create_hasty(self):
         self.succeed("topic", "create", "--sync=batch", "--sync-interval=20ms", "orders")
         harness.wait_for("a receipt from memory", lambda: json.loads(self.succeed(
             "produce", "--json", "orders", lines="a\n").splitlines()[0])["copies_durable"] < 2, SECONDS_MAX)
+
+    def test_from_memory(self):
+        """loss: after a crash of all, copies that answered from memory wait for the last one, or for an order"""
+        self.create_hasty()
         before = self.succeed("consume", "orders")
         self.wait_whole()
         leader = next(row["leader"] for row in self.cluster.nodes[1].status()["partitions"] if row["topic"] == "orders")
@@ -51,6 +54,56 @@ class Loss(unittest.TestCase):
         self.elect_without(gone)
         self.succeed("produce", "orders", lines="b\n")
         self.assertEqual(self.succeed("consume", "orders"), before + "b\n")
+
+    def empty(self, *numbers):
+        """Kill all nodes, and start them again, these with an empty folder."""
+        self.succeed("produce", "orders", lines="a\n")
+        self.succeed("consume", "orders")
+        self.wait_whole()
+        self.cluster.kill(1, 2, 3)
+        for number in numbers:
+            shutil.rmtree(self.cluster.nodes[number].data)
+        self.cluster.launch()
+
+    def wait_why(self, *texts):
+        def is_said():
+            said = self.cluster.type("why", "--json").stdout
+            return all(text in said for text in texts)
+
+        harness.wait_for(f"why says {texts}", is_said, SECONDS_MAX)
+
+    def order_until_whole(self, nodes):
+        """Give the order as long as something lacks: young topics are known only once the cluster's own log has a leader."""
+        def is_whole():
+            self.cluster.type("cluster", "elect", f"--without={nodes}", "--accept-loss")
+            return self.cluster.type("cluster", "check").returncode == 0
+
+        harness.wait_for("all copies are level", is_whole, SECONDS_MAX)
+
+    def test_new_disk(self):
+        """loss: copies that wait for a disk that was replaced say so, though its node runs"""
+        self.create_hasty()
+        self.empty(3)
+        self.wait_why("acknowledged from memory", "Node 3 runs without the copy", "cluster elect")
+        self.order_until_whole("3")
+
+    def test_two_disks(self):
+        """loss: with two disks of three gone, an order makes the whole cluster again of what the third has"""
+        self.succeed("topic", "create", "orders")
+        self.empty(1, 2)  # Those that are asked first know nothing.
+        self.wait_why("only node 3 is there", "Node 1 runs without the copy", "cluster elect")
+        refused = self.cluster.type("cluster", "elect", "--without=2,3", "--accept-loss")
+        self.assertEqual(refused.returncode, 1)
+        self.assertIn("node 3 is not gone", refused.stderr)
+
+        said = self.succeed("cluster", "elect", "--without=1,2", "--accept-loss")
+
+        self.assertIn("__meta-0: node 3 goes on", said)
+        self.order_until_whole("1,2")
+        self.cluster.kill(3)
+        self.succeed("topic", "create", "more")
+        self.succeed("produce", "orders", lines="b\n")
+        self.assertEqual(self.succeed("consume", "orders"), "a\nb\n")
 
     def test_reader_is_told(self):
         """loss: a reader is told that what it read was given up, though the log has grown past that again"""

@@ -293,7 +293,7 @@ static struct bytes_mut log_read(struct storm *storm, int64_t start)
 {
     struct bytes_mut first = {0};
     const struct identity *identity = town_station(storm->town, 0, 0)->node->identity;
-    const struct log_id log = formation_log(&identity->cluster);
+    const struct log_id log = cluster_own_log(&identity->cluster);
     for (int32_t number = 0; number < storm->options->nodes; number++) {
         struct bytes_mut batches = {0};
         bool is_read = judge_read(storm, number, &log, 0, start, &batches);
