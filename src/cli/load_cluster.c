@@ -488,8 +488,10 @@ static void topic_words(struct cluster_target *cluster, const struct wire_topic 
                          settings->replication_factor, copies,
                          settings->sync == PYR_SYNC_ALWAYS ? "on stable storage" : "in memory");
     if (settings->sync != PYR_SYNC_ALWAYS) {
+        uint32_t most_ms = (uint32_t)(REPLICA_SYNC_NS_MAX / NS_PER_MS);
         (void)snprintf(words->answered + bytes, sizeof words->answered - (size_t)bytes,
-                       ", synced within %" PRIu32 " ms", settings->sync_interval_ms);
+                       ", synced within %" PRIu32 " ms",
+                       settings->sync_interval_ms < most_ms ? settings->sync_interval_ms : most_ms);
     }
 }
 

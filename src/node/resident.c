@@ -192,10 +192,10 @@ static void suspect_tell(struct resident *resident)
                      "vote until it has what the others have",
                      name);
     } else if (!is_suspect && resident->is_suspect) {
-        station_tell(resident->station, "replica_cleared",
-                     "log '%s' votes again: what it lacks now of what was acknowledged before the "
-                     "crash, no replica that was waited for has",
-                     name);
+        station_tell(
+            resident->station, "replica_cleared",
+            "log '%s' votes again: it has all that the others have kept from before the crash",
+            name);
     }
     resident->is_suspect = is_suspect;
 }
