@@ -8,9 +8,11 @@ storm_lib = static_library('storm',
   'storm_admins.c',
   'storm_calls.c',
   'storm_disks.c',
+  'storm_haste.c',
   'storm_judge.c',
   'storm_model.c',
   'storm_moves.c',
+  'storm_ruin.c',
   'storm_writers.c',
   implicit_include_directories: false, dependencies: town_dep)
 storm_dep = declare_dependency(link_with: storm_lib, dependencies: town_dep)

@@ -109,6 +109,9 @@ void storm_options_draw(uint64_t seed, struct storm_options *ret_options)
         is_chosen(&late, 3) ? 1 + (uint32_t)prng_below(&late, 15) : 0;
     options.weights[STORM_FAULT_clock_jump] =
         is_chosen(&late, 2) ? 1 + (uint32_t)prng_below(&late, 10) : 0;
+    struct prng haste = prng_of(seed, 12);
+    options.is_hasty = is_chosen(&haste, 3);
+    options.is_ruinous = is_chosen(&haste, 2) && options.nodes > 1;
     moves_draw(&options);
     metadata_draw(&options);
     versions_draw(&options);
@@ -174,7 +177,10 @@ static void answered(void *ctx, const struct wire_message *answer)
 {
     struct storm *storm = ctx;
     uint32_t asker = (uint32_t)((answer->correlation & ~TOWN_POSTED) >> 32);
-    if (asker < ADMINS_MAX) {
+    if (answer->kind == WIRE_VOTERS_BURY_ANSWER) {
+        const struct bytes text = answer->as.log_answer.message;
+        storm_tell(storm, "an order is answered: %.*s", (int)text.count, (const char *)text.data);
+    } else if (asker < ADMINS_MAX) {
         admin_take(storm, asker, answer);
     } else if (asker < ADMINS_MAX + WRITERS_MAX) {
         writer_take(storm, asker - ADMINS_MAX, answer);
@@ -234,6 +240,7 @@ static void fall(struct storm *storm, int32_t number, uint64_t end_ns)
 {
     if (town_is_up(storm->town, number)) {
         town_crash(storm->town, number);
+        haste_fell(storm, number);
         storm->down_ns[number] = end_ns;
     }
 }
@@ -385,6 +392,8 @@ static void storm_tick(struct storm *storm)
     admins_step(storm);
     writers_step(storm);
     mover_step(storm);
+    haste_step(storm);
+    ruin_step(storm);
     town_run(storm->town, TICK_NS);
     int32_t controller = storm_controller(storm);
     if (controller != NOBODY && controller != storm->controller) {
@@ -439,6 +448,45 @@ static void storm_begin(struct storm *storm)
     mover_init(storm);
 }
 
+/* Let everything break until @end_ns, and then mend. */
+static void storm_weather(struct storm *storm, uint64_t end_ns)
+{
+    const struct storm_options *options = storm->options;
+    storm->is_calm = false;
+    while (town_now_ns(storm->town) < end_ns && !storm->result->is_violated) {
+        storm_tick(storm);
+    }
+    storm->is_calm = true;
+    uint64_t calm_ns = town_now_ns(storm->town);
+    storm_tell(storm, "the end of all trouble");
+    for (int32_t number = 0; number < options->nodes; number++) {
+        if (storm->is_old[number]) {
+            fall(storm, number, calm_ns); /* Moves, and who is left behind, need newer versions. */
+        }
+    }
+    storm_rest(storm, false, ANSWERS_NS);
+    if (options->is_long) {
+        storm_rest(storm, true, REST_NS);
+    }
+    storm->result->heal_ns = town_now_ns(storm->town) - calm_ns;
+}
+
+/* Let @victims, a bit a node, lose their disks at once, and everything break once more. */
+static void storm_ruin(struct storm *storm, uint32_t victims)
+{
+    uint64_t now_ns = town_now_ns(storm->town);
+    for (int32_t number = 0; number < storm->options->nodes; number++) {
+        if ((victims >> number & 1) != 0) {
+            storm_tell(storm, "ruin: node %d", number + 1);
+            fault_begin(storm, STORM_FAULT_lost_disk, number,
+                        now_ns + prng_below(&storm->prng, storm->options->life_ns));
+        }
+    }
+    storm->is_ruined = true;
+    storm_count(storm, STORM_COUNT_ruins);
+    storm_weather(storm, now_ns + storm->options->trouble_ns);
+}
+
 void storm_run(const struct storm_options *options, struct storm_result *ret_result)
 {
     struct storm *storm = calloc(1, sizeof *storm);
@@ -448,24 +496,11 @@ void storm_run(const struct storm_options *options, struct storm_result *ret_res
     storm->result = ret_result;
     storm->prng = prng_of(options->seed, 1);
     storm_begin(storm);
-    uint64_t end_ns = storm->fault_ns + options->trouble_ns;
-    while (town_now_ns(storm->town) < end_ns && !ret_result->is_violated) {
-        storm_tick(storm);
+    storm_weather(storm, storm->fault_ns + options->trouble_ns);
+    uint32_t victims = options->is_ruinous && !ret_result->is_violated ? ruin_draw(storm) : 0;
+    if (victims != 0) {
+        storm_ruin(storm, victims);
     }
-    storm->is_calm = true;
-    uint64_t calm_ns = town_now_ns(storm->town);
-    storm_tell(storm, "the end of all trouble");
-    for (int32_t number = 0; number < options->nodes; number++) {
-        if (storm->is_old[number] && town_is_up(storm->town, number)) {
-            town_crash(storm->town,
-                       number); /* Moves, and who is left behind, need newer versions. */
-        }
-    }
-    storm_rest(storm, false, ANSWERS_NS);
-    if (options->is_long) {
-        storm_rest(storm, true, REST_NS);
-    }
-    ret_result->heal_ns = town_now_ns(storm->town) - calm_ns;
     if (!ret_result->is_violated) {
         judge_all(storm);
     }

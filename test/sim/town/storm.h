@@ -66,6 +66,11 @@ enum storm_fault {
     X(twice)       /* Questions asked of two nodes at once. */                   \
     X(echoes)      /* Questions that came once more, long after their answer. */ \
     X(written)     /* Batches acknowledged. */                                   \
+    X(early)       /* Of these, from memory. */                                  \
+    X(exposed)     /* Streams that may have lost such, */                        \
+    X(holes)       /* and those that were told so. */                            \
+    X(ruins)       /* That too many disks went at once. */                       \
+    X(orders)      /* To go on without disks that are gone. */                   \
     X(read)        /* Fetches at level leader or quorum. */                      \
     X(moves)       /* Of leaders, asked for. */                                  \
     X(given)       /* Partitions, to other nodes. */                             \
@@ -102,7 +107,9 @@ struct storm_options {
     uint32_t requests_max;
     uint8_t versions[TOWN_NODES_MAX]; /* That nodes speak until they are upgraded; 0: the newest. */
     bool is_early;                    /* It begins before the cluster is formed. */
-    bool is_long; /* It ends when each partition is led by the node that should. */
+    bool is_hasty;                    /* Topics answer from memory, or do for a while. */
+    bool is_ruinous; /* When all is well, too many disks go, and it begins again. */
+    bool is_long;    /* It ends when each partition is led by the node that should. */
     uint32_t weights[STORM_FAULT_END];
 
     FILE *history; /* Not NULL: a line for all that happens goes there. Borrowed. */

@@ -137,6 +137,7 @@ static void admin_begin(struct storm *storm, struct storm_admin *admin)
     admin->question.partition_count = 1 + (int32_t)prng_below(&storm->prng, PARTITIONS_MAX);
     admin->question.segment_bytes = (1 + prng_below(&storm->prng, 64)) * MIB;
     admin->question.topic = (struct topic_id){{1}};
+    haste_draw(storm, &admin->question);
     const struct storm_grave *grave = grave_newest(name);
     if (name->is_alive) {
         admin->question.topic = name->id;
@@ -161,18 +162,21 @@ static struct wire_message question_of(const struct storm *storm,
     memcpy(id.value, request->id.value, sizeof id.value);
     switch (request->action) {
     case CLUSTER_ACTION_CREATE:
-        question.as.topic_create =
-            (struct wire_topic_create){.request = id,
-                                       .name = text,
-                                       .partition_count = (uint32_t)asked->partition_count,
-                                       .timeout_ms = timeout_ms};
+        question.as.topic_create = (struct wire_topic_create){
+            .request = id,
+            .name = text,
+            .partition_count = (uint32_t)asked->partition_count,
+            .settings = {.sync = asked->sync, .sync_interval_ms = asked->sync_interval_ms},
+            .timeout_ms = timeout_ms};
         break;
     case CLUSTER_ACTION_ALTER:
         question.kind = WIRE_TOPIC_ALTER;
         question.as.topic_alter =
             (struct wire_topic_alter){.request = id,
                                       .partition_count = (uint32_t)asked->partition_count,
-                                      .settings = {.segment_bytes = asked->segment_bytes},
+                                      .settings = {.sync = asked->sync,
+                                                   .sync_interval_ms = asked->sync_interval_ms,
+                                                   .segment_bytes = asked->segment_bytes},
                                       .timeout_ms = timeout_ms};
         memcpy(question.as.topic_alter.topic.value, asked->topic.value, TOPIC_ID_BYTES);
         break;

@@ -11,6 +11,14 @@
 
 enum { NODES_MIN = 3 };
 
+bool disks_is_gone(struct storm *storm, const struct quorum_member *member)
+{
+    int32_t number = member->node.value - 1;
+    return town_is_up(storm->town, number) &&
+           !storage_id_same_disk(&member->storage,
+                                 &town_station(storm->town, number, 0)->node->self.storage);
+}
+
 /* Return whether each voter of @resident's log has the disk that it voted with. */
 static bool is_whole(struct storm *storm, const struct resident *resident)
 {
@@ -18,9 +26,7 @@ static bool is_whole(struct storm *storm, const struct resident *resident)
     member_config(resident->member, &now);
     bool is_whole = !now.is_changing && now.is_committed;
     for (int32_t index = 0; index < now.config.rules.voter_count; index++) {
-        const struct quorum_member *voter = &now.config.voters[index];
-        const struct station *station = town_station(storm->town, voter->node.value - 1, 0);
-        is_whole = is_whole && storage_id_same_disk(&voter->storage, &station->node->self.storage);
+        is_whole = is_whole && !disks_is_gone(storm, &now.config.voters[index]);
     }
     return is_whole;
 }
@@ -49,7 +55,7 @@ static bool has_no_deleted(struct storm *storm, int32_t number)
 bool disks_may_be_lost(struct storm *storm)
 {
     bool is_first = storm->result->faults[STORM_FAULT_lost_disk] == 0;
-    bool may_be = storm->options->nodes >= NODES_MIN;
+    bool may_be = storm->options->nodes >= NODES_MIN && !storm->is_ruined;
     for (int32_t number = 0; number < storm->options->nodes && may_be; number++) {
         may_be = town_is_up(storm->town, number) && town_has_formed(storm->town, number);
     }

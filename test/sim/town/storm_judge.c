@@ -359,7 +359,8 @@ static void log_judge(struct storm *storm, const struct storm_stream *stream, st
     }
     for (uint32_t number = 0; number < storm->stream_count; number++) {
         const struct storm_stream *one = &storm->streams[number];
-        bool is_right = !log_id_equal(&one->log, &stream->log) ||
+        bool is_excused = one->is_exposed && seen[number] >= one->safe && seen[number] < one->sent;
+        bool is_right = !log_id_equal(&one->log, &stream->log) || is_excused ||
                         seen[number] == one->acknowledged || seen[number] == one->sent;
         if (!is_right) {
             storm_violate(storm, "'%s-%d' has %u records of stream %u: %u were acknowledged",

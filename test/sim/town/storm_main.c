@@ -2,11 +2,15 @@
 /*
  * town/storm_main - storms by hand: `storm 1 2000` runs seeds, `storm 7` tells one.
  *
+ * A third word chooses among the seeds: `hasty`, those in which topics answer from memory;
+ * `ruinous`, those in which too many disks go.
+ *
  * Of several seeds each has a process of its own, so that one that aborts or hangs is a violation
  * like others. The last line is the verdict.
  */
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -76,14 +80,26 @@ static void add(struct storm_result *sum, const struct storm_result *result)
     sum->hash ^= result->hash;
 }
 
+static bool is_of_kind(uint64_t seed, const char *kind)
+{
+    struct storm_options options;
+    storm_options_draw(seed, &options);
+    return strcmp(kind, "hasty") == 0 ? options.is_hasty : options.is_ruinous;
+}
+
 int main(int argc, char **argv)
 {
     uint64_t first = argc > 1 ? strtoull(argv[1], NULL, 10) : 1;
     uint64_t last = argc > 2 ? strtoull(argv[2], NULL, 10) : first;
     struct storm_result sum = {0};
     uint64_t violated = 0;
+    uint64_t count = 0;
     for (uint64_t seed = first; seed <= last; seed++) {
         struct storm_result result;
+        if (argc > 3 && !is_of_kind(seed, argv[3])) {
+            continue;
+        }
+        count++;
         if (argc > 2) {
             run_apart(seed, &result);
         } else {
@@ -100,6 +116,6 @@ int main(int argc, char **argv)
         (void)fflush(stdout);
     }
     print(&sum);
-    (void)printf("%" PRIu64 " seeds, %" PRIu64 " violated\n", last - first + 1, violated);
+    (void)printf("%" PRIu64 " seeds, %" PRIu64 " violated\n", count, violated);
     return violated > 0;
 }

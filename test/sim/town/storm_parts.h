@@ -6,6 +6,8 @@
  *      storm_calls.c    questions that are asked until they are answered
  *      storm_admins.c   clients that change topics
  *      storm_writers.c  clients that write and read
+ *      storm_haste.c    topics that answer from memory
+ *      storm_ruin.c     too many disks go, and an operator says so
  *      storm_moves.c    an operator who gives partitions to other nodes
  *      storm_judge.c    is all as it should be, and was it always?
  *      storm_model.c    the metadata log as a plain list
@@ -86,6 +88,8 @@ struct storm_question {
     struct topic_id topic;
     int32_t partition_count;
     uint64_t segment_bytes;
+    uint8_t sync; /* An enum partition_policy. */
+    uint32_t sync_interval_ms;
 };
 
 struct storm_admin {
@@ -111,7 +115,15 @@ struct storm_stream {
     uint32_t acknowledged; /* Records, */
     uint32_t sent;         /* and those that may be there. */
     int64_t offset_end;    /* Behind the last one acknowledged. */
+    bool is_placed;        /* Else that one was not told where it stands: further on. */
     struct node_id leader; /* Who may lead; 0: anybody. */
+
+    uint32_t safe;    /* Records that are on enough disks, */
+    int64_t safe_end; /* and where they end at least. */
+    uint32_t holders; /* Nodes that had the others, at least. */
+    uint32_t fallen;  /* A bit for each that fell since those were sent. */
+    bool is_exposed;  /* They may be lost. */
+    bool is_over;     /* They were. */
 };
 
 enum writer_task {
@@ -129,6 +141,7 @@ struct storm_writer {
     struct storm_stream *stream; /* NULL: it has none. */
     char name[NAME_BYTES];       /* That it looks for. */
     int64_t offset_least;        /* What a read has to see. */
+    uint64_t exposed;            /* Unless there are more such streams than these by its end. */
     int32_t target;              /* Of a move. */
 };
 
@@ -151,7 +164,8 @@ struct storm {
     struct storm_result *result;
     struct town *town;
     struct prng prng;
-    bool is_calm; /* Nothing new is begun but what the end wants. */
+    bool is_calm;   /* Nothing new is begun but what the end wants. */
+    bool is_ruined; /* Too many disks have gone. */
 
     struct storm_admin admins[ADMINS_MAX];
     struct storm_writer writers[WRITERS_MAX];
@@ -171,6 +185,7 @@ struct storm {
     uint64_t start_ns[TOWN_NODES_MAX]; /* How slow the disk is from the next start on. */
     uint64_t cut_ns[TOWN_NODES_MAX][TOWN_NODES_MAX];
     uint64_t fault_ns; /* When the next one comes. */
+    uint64_t order_ns; /* When the operator looks next for who waits in vain. */
     int32_t controller;
 };
 
@@ -228,6 +243,37 @@ void writers_step(struct storm *storm);
 void writer_take(struct storm *storm, uint32_t index, const struct wire_message *message);
 bool writers_are_done(const struct storm *storm);
 
+/* -- storm_haste.c -- */
+
+/** Choose the policy that @question wants for its topic. */
+void haste_draw(struct storm *storm, struct storm_question *question);
+
+/** Note that node @number has lost its memory. */
+void haste_fell(struct storm *storm, int32_t number);
+
+/** Note of how many disks @receipt tells, which has acknowledged all of @stream. */
+void haste_receipt(struct storm *storm,
+                   struct storm_stream *stream,
+                   const struct wire_produce_answer *receipt);
+
+/** Look what has become safe. */
+void haste_step(struct storm *storm);
+
+/** Return an offset that the log of @stream reaches for ever. */
+static inline int64_t haste_end(const struct storm_stream *stream)
+{
+    return stream->is_exposed ? stream->safe_end : stream->offset_end;
+}
+
+/* -- storm_ruin.c -- */
+
+/** Return a bit for each node that loses its disk now that all is whole; 0: a log would lose all.
+ */
+uint32_t ruin_draw(struct storm *storm);
+
+/** Give the orders that are due. */
+void ruin_step(struct storm *storm);
+
 /* -- storm_moves.c -- */
 
 void mover_init(struct storm *storm);
@@ -239,6 +285,9 @@ bool mover_is_done(const struct storm *storm);
 
 /** Return whether a node may lose its disk now: it is the only one that has since all was whole. */
 bool disks_may_be_lost(struct storm *storm);
+
+/** Return whether the node of @member is up, and has another disk than that. */
+bool disks_is_gone(struct storm *storm, const struct quorum_member *member);
 
 /* -- storm_judge.c -- */
 

@@ -41,7 +41,7 @@ static bool topic_draw(struct storm *storm, struct storm_writer *writer)
 static struct storm_stream *stream_resume(struct storm *storm)
 {
     uint64_t number = prng_below(&storm->prng, STREAMS_MAX);
-    if (number >= storm->stream_count) {
+    if (number >= storm->stream_count || storm->streams[number].is_over) {
         return NULL;
     }
     for (uint32_t index = 0; index < storm->options->writers; index++) {
@@ -52,12 +52,23 @@ static struct storm_stream *stream_resume(struct storm *storm)
     return &storm->streams[number];
 }
 
+/* Return how far @log reaches at least, by all that its writers were told. */
+static int64_t end_told(const struct storm *storm, const struct log_id *log)
+{
+    int64_t end = 0;
+    for (uint32_t number = 0; number < storm->stream_count; number++) {
+        const struct storm_stream *one = &storm->streams[number];
+        end = log_id_equal(&one->log, log) && haste_end(one) > end ? haste_end(one) : end;
+    }
+    return end;
+}
+
 static void writer_begin(struct storm *storm, struct storm_writer *writer)
 {
     uint64_t dice = prng_below(&storm->prng, 100);
     writer->stream = writer->stream ? writer->stream : stream_resume(storm);
     struct storm_stream *stream = writer->stream;
-    if (!stream || (dice < 6 && stream->sent == stream->acknowledged)) {
+    if (!stream || stream->is_over || (dice < 6 && stream->sent == stream->acknowledged)) {
         bool has_room = storm->stream_count < STREAMS_MAX;
         if (!has_room || !topic_draw(storm, writer)) {
             return;
@@ -69,13 +80,8 @@ static void writer_begin(struct storm *storm, struct storm_writer *writer)
         writer->task = WRITER_WRITES;
     } else if (dice < 93) {
         writer->task = WRITER_READS;
-        writer->offset_least = 0;
-        for (uint32_t other = 0; other < storm->stream_count; other++) {
-            const struct storm_stream *one = &storm->streams[other];
-            bool is_more =
-                log_id_equal(&one->log, &stream->log) && one->offset_end > writer->offset_least;
-            writer->offset_least = is_more ? one->offset_end : writer->offset_least;
-        }
+        writer->offset_least = end_told(storm, &stream->log);
+        writer->exposed = storm->result->counts[STORM_COUNT_exposed];
     } else {
         writer->task = WRITER_MOVES;
         writer->target = (int32_t)prng_below(&storm->prng, (uint64_t)storm->options->nodes);
@@ -233,6 +239,11 @@ static bool receipt_take(struct storm *storm,
         stream->leader = answer->leader;
         return false;
     }
+    if (answer->error == PYR_ERR_CONDITION && stream->is_exposed) {
+        stream->is_over = true;
+        storm_count(storm, STORM_COUNT_holes);
+        return true;
+    }
     if (answer->error != PYR_OK) {
         storm_violate(storm, "stream %u to '%s-%d': records %u to %u were refused: %s, %.*s",
                       stream->number, stream->name, stream->partition, stream->acknowledged,
@@ -248,7 +259,9 @@ static bool receipt_take(struct storm *storm,
                       stream->acknowledged);
     }
     stream->offset_end = answer->offset >= 0 ? answer->offset_end : stream->offset_end;
+    stream->is_placed = answer->offset >= 0;
     stream->acknowledged = stream->sent;
+    haste_receipt(storm, stream, answer);
     storm_count(storm, STORM_COUNT_written);
     return true;
 }
@@ -262,7 +275,9 @@ static bool reading_take(struct storm *storm,
         return false;
     }
     storm_count(storm, STORM_COUNT_read);
-    if (answer->error != PYR_OK || answer->offset_committed < writer->offset_least) {
+    bool is_short = answer->offset_committed < writer->offset_least &&
+                    writer->exposed == storm->result->counts[STORM_COUNT_exposed];
+    if (answer->error != PYR_OK || is_short) {
         storm_violate(storm, "a read of '%s-%d' ended at %lld (%s), but %lld was acknowledged",
                       writer->stream->name, writer->stream->partition,
                       (long long)answer->offset_committed, err_name(answer->error),

@@ -57,6 +57,8 @@ TEST(storm, keeps_what_was_mended)
     for (size_t row = 0; row < sizeof rows / sizeof rows[0]; row++) {
         struct storm_options options;
         storm_options_draw(rows[row].seed, &options);
+        options.is_hasty = false; /* As when they were found. */
+        options.is_ruinous = false;
         print_message("%s\n", rows[row].reason);
         run_storm(&options);
     }
