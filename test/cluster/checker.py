@@ -10,10 +10,13 @@ proportional to the history (or a sort of it); a million operations take about h
 
 What clients were told and what they read is gathered into one table a log, offset to value: an offset
 with two values is the worst there is. An operation without an answer may be in the log or not, but
-only as a whole and, with a producer id, only once.
+only as a whole and, with a producer id, only once. The same holds of one that a log answered from memory,
+if a quorum of nodes fell before a reader saw the log reach that far.
 """
 import argparse
 import gc
+import itertools
+import math
 import sys
 from bisect import bisect_left
 
@@ -49,7 +52,6 @@ class Append:
             else:  # The leader had it, which promises nothing.
                 self.outcome = "unknown"
 
-
     def has_place(self):
         """Return whether it was acknowledged with its offset; a late retry may hear only that it is there."""
         return self.outcome == "ok" and self.offset >= 0
@@ -80,6 +82,8 @@ class Log:
         self.gone = []     # (time, start, name) of whoever was told that the log begins there.
         self.start = 0     # The furthest of these.
         self.keep_ms, self.is_compacted = None, False
+        self.falls = None  # (time, node) of a log that may answer from memory.
+        self.exposed = 0   # Answers from memory that promise nothing any more.
         self.conflicts = []
         self.differences = []
         self.epochs = {}   # Offset to epoch, from the files.
@@ -95,6 +99,19 @@ class Log:
         if append.has_place():
             for delta, found in enumerate(append.records):
                 self.value(append.offset + delta, found, append.name)
+
+    def appends_end(self):
+        """Learn what producers were told, but for answers from memory that a quorum may have forgotten."""
+        shown = sorted((read.ended, read.visible) for read in self.reads)
+        for append in self.appends:
+            if append.is_short and self.falls is not None:
+                append.is_short = False
+                end = append.offset + len(append.records) if append.has_place() else math.inf
+                later = itertools.islice(shown, bisect_left(shown, (append.ended, 0)), None)
+                safe = next((at for at, visible in later if visible >= end), math.inf)
+                if len({node for at, node in self.falls if append.begun <= at <= safe}) >= append.quorum:
+                    append.outcome, self.exposed = "unknown", self.exposed + 1
+            self.append_end(append)
 
     def read_end(self, begin, row, name):
         at, seen_at = row["at"], self.seen_at
@@ -155,7 +172,6 @@ def load(paths):
                 log, begin, append, name = pending.pop(row["op"])
                 if append:
                     append.answered(row, begin.get("acks", "all"))
-                    log.append_end(append)
                 elif row["end"] == "ok":
                     log.read_end(begin, row, name)
                 elif row["end"] == "gone":
@@ -163,6 +179,9 @@ def load(paths):
             elif "about" in row:
                 log = logs.get(row["about"]) or logs.setdefault(row["about"], Log(row["about"]))
                 log.keep_ms, log.is_compacted = row.get("keep_ms"), row.get("is_compacted", False)
+                log.falls = row.get("falls")
+    for log in logs.values():
+        log.appends_end()
     return logs
 
 
@@ -418,6 +437,7 @@ def report(logs, found):
             lines.append(f"{name}: {log}: and {len(rows) - SHOWN_MAX} more")
     lines += [f"{log.name} begins at {log.start}, and ends at {log.order[-1] + 1 if log.order else 0}"
               for log in logs.values() if log.start]
+    lines += [f"{log.name}: {log.exposed} answers from memory were exposed to falls" for log in logs.values() if log.exposed]
     appends = [append for log in logs.values() for append in log.appends]
     outcomes = [append.outcome for append in appends]
     lines.append(f"{len(logs)} logs, {len(appends)} appends ({outcomes.count('ok')} acknowledged, "

@@ -178,12 +178,27 @@ class Producer(Client):
         elif error in PASSING:
             self.refused(error, fields)
         else:
-            raise RuntimeError(f"{self.log_name}: {error}: {fields['message']}")
+            self.stopped(error, fields)
+
+    def stopped(self, error, fields):
+        """Deal with an error that no other try would mend."""
+        raise RuntimeError(f"{self.log_name}: {error}: {fields['message']}")
 
     def refused(self, error, fields):
         if error == "PYR_ERR_NOT_LEADER":
             self.hint = fields["leader"]
         raise ConnectionError(f"{error}: {fields['message']}")
+
+
+class Gambler(Producer):
+    """A producer whose log answers from memory: where that has lost some of its batches, it begins anew."""
+
+    def stopped(self, error, fields):
+        if error != "PYR_ERR_CONDITION":
+            super().stopped(error, fields)
+        self.end_pending("unknown", error)
+        self.producer = (-1, -1)
+        self.refused(error, fields)
 
 
 class Keeper(Producer):

@@ -26,6 +26,7 @@ SETTLE_SECONDS_MAX = 120
 OLDER_SECONDS = 3  # A copy that is younger has hardly anything to forget.
 BLOCK_BYTES = 4096
 CORRUPT_STATUS = 3
+WAITS = "acknowledged from memory"
 WANTS_EMPTY = "start this node with an empty one"
 
 
@@ -73,6 +74,7 @@ class Disks:
     def __init__(self, cluster):
         self.cluster, self.damages, self.older = cluster, [], {}
         self.founders = set(cluster.nodes)  # Whose folders are those that the cluster was formed with.
+        self.lost = None  # Whose disk was the last to go.
 
     def is_whole(self):
         """Return whether all copies are there, as far as the cluster knows."""
@@ -98,6 +100,13 @@ class Disks:
         shutil.rmtree(self.cluster.nodes[number].data)
         self.older.pop(number, None)
         self.founders.discard(number)
+        self.lost = number
+
+    def bury(self, topic):
+        """Tell the copies of @topic that wait for the disk that was lost last that it is gone; return whether some did."""
+        if not self.lost or WAITS not in pyralog(self.cluster, "why", "--json", topic)[1]:
+            return False
+        return "goes on" in pyralog(self.cluster, "cluster", "elect", f"--without={self.lost}", "--accept-loss", topic)[1]
 
     def damage(self, draw, number, log, kinds=None):
         """Damage a file of @log at node @number, which is down; return what was done, or nothing (DSK-2)."""
@@ -148,7 +157,6 @@ class Disks:
 
         return harness.wait_for(f"it is known whether node {number} has forgotten something", verdict,
                                 SETTLE_SECONDS_MAX) == "forgotten"
-
 
     def exchange(self, one, other):
         """Start two founders with each other's folder, see that both refuse it, and put that right."""

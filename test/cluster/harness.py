@@ -126,6 +126,7 @@ class Node:
         self.peer, self.client, self.http = Port(), Port(), Port()
         self.environment = dict(os.environ)
         self.process, self.begun_at = None, 0  # Where its part of the log begins.
+        self.falls_ns = []  # When it has lost its memory.
 
     def configure(self, peers, settings):
         """Write the configuration; @peers are {number: address} as this node is to see them. A setting may be a
@@ -190,6 +191,7 @@ class Node:
             self.process.kill()
             self.process.wait()
             self.process = None
+            self.falls_ns.append(time.monotonic_ns())
 
     def stop(self):
         """Ask the process to end, and hold it to ending well."""

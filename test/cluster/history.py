@@ -14,6 +14,7 @@ processes share. An operation is two lines with the same `op`; one without a sec
     {"at":4,"op":9,"end":"gone","start":80,"visible":140}     what is below 80 was removed, on purpose
     {"at":5,"note":"kill -9 of node 2"}
     {"at":0,"about":"news-0","keep_ms":9000}        may lose what is older; "is_compacted": what was replaced
+    {"at":9,"about":"clicks-0","falls":[[5,2],..]}  answers from memory; when which node has lost that
 
 `records` are hashes of the records' values, each of which was made once; an offset of -1 says that they
 are there, from an earlier attempt, and not where. `next` is where the reader goes on, `visible` the end

@@ -19,6 +19,7 @@ TIMEOUT_MS = 2000
 PAUSE_S = 0.1
 SETTLE_SECONDS_MAX = 180
 SPREAD = 3  # Copies of a topic, at first.
+HASTY = "clicks"  # The topic that answers from memory, or does for a while.
 
 
 def ask(cluster, draw, kind, **fields):
@@ -64,7 +65,7 @@ def move(cluster, draw, names):
 
 
 def resize(cluster, draw, names):
-    """Let a topic have another number of copies and other quorums; return them."""
+    """Let a topic have another number of copies, other quorums, and perhaps another policy; return them."""
     found = topics(cluster, draw, names)
     if not found or not found["topics"]:
         return []
@@ -73,6 +74,8 @@ def resize(cluster, draw, names):
     write = draw.randrange(2, copies)
     settings = {**topic["settings"], "replication_factor": copies, "write_quorum": write,
                 "read_quorum": copies - write + 1}
+    if topic["name"] == HASTY:
+        settings["sync"] = draw.choice((0, 1, 1, 2))
     done = ask(cluster, draw, "TOPIC_ALTER", request=os.urandom(16), topic=topic["topic"], version=0, settings=settings)
     return [topic["name"], f"N = {copies}, W = {write}"] if done else []
 

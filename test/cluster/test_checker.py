@@ -390,6 +390,28 @@ class BadHistories(Story):
         self.final("a")
         self.assertEqual(self.found(), ["too_few_copies"])
 
+    def forget(self, nodes, is_read=False):
+        """Be answered from memory, let @nodes fall, and find another record in that place."""
+        self.append("a", 0, durable=0)
+        if is_read:
+            self.read("", visible=1, by="other", level="local")
+        self.recorder.about(LOG, falls=[[self.clock(), node] for node in nodes])
+        self.append("b", 0)
+        self.final("b")
+        return self.found()
+
+    def test_memory_of_all(self):
+        """checker: an answer from memory may be lost with a quorum"""
+        self.assertEqual(self.forget([1, 2]), [])
+
+    def test_memory_of_one(self):
+        """checker: an answer from memory that is lost with one node, however often it fell, is found"""
+        self.assertIn("two_values", self.forget([1, 1]))
+
+    def test_memory_committed(self):
+        """checker: an answer from memory that is lost after it was committed is found"""
+        self.assertIn("two_values", self.forget([1, 2], is_read=True))
+
     def test_no_end(self):
         """checker: a history that nobody read to its end proves nothing, and says so"""
         self.append("a", 0)

@@ -84,7 +84,7 @@ class Torture(unittest.TestCase):
     def test_torture(self):
         """nodes: three that are killed, stopped and cut off lose nothing that they acknowledged"""
         with tempfile.TemporaryDirectory(prefix="pyralog-nodes-") as folder:
-            words = [sys.executable, Path(__file__).with_name("torture.py"), "--seed=5", "--nodes=3", "--verbose", "--topics=orders",
+            words = [sys.executable, Path(__file__).with_name("torture.py"), "--seed=5", "--nodes=3", "--verbose", "--topics=orders,clicks",
                      f"--chapter-seconds={self.SECONDS}", f"--faults={self.FAULTS}", f"--folder={folder}",
                      "--set=storage.wal.files_max=4"]
             run = subprocess.run(words, env=dict(os.environ), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,

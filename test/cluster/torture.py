@@ -39,10 +39,12 @@ MIB = 1 << 20
 # What is damaged and read by nobody is to be found before the chapter ends.
 SCRUB = {"storage.scrub.bytes_per_s": 64 * MIB, "storage.scrub.interval_ms": 2000}
 KEEP_MS = 8000
+ORDER_SECONDS = 8  # So long an operator waits for a partition before it asks why.
 # Topics that let records go: who writes them, what they are like, and what the checker is told.
 FORGETFUL = {
     "news": (clients.Producer, {"retention_ms": KEEP_MS, "segment_bytes": 32 << 10}, {"keep_ms": KEEP_MS}),
     "states": (clients.Keeper, {"is_compacted": True, "segment_bytes": 32 << 10}, {"is_compacted": True}),
+    members.HASTY: (clients.Gambler, {"sync": 1, "sync_interval_ms": 20, "segment_bytes": 32 << 10}, {}),
 }
 
 
@@ -56,7 +58,7 @@ class Chapter:
         self.topic, self.partitions, self.topics = "orders", self.draw.randrange(1, 4), options.topics
         self.logs = [(topic, number) for topic in self.topics
                      for number in range(self.partitions if topic == self.topic else 1)]
-        self.places = {}
+        self.places, self.ordered = {}, 0
         self.producers, self.consumers, self.cluster, self.notes, self.disks = [], [], None, None, None
 
     def build(self):
@@ -129,6 +131,7 @@ class Chapter:
         def is_well():
             self.clients_must_live()
             self.obey()
+            self.order(begun)
             return all(client.last_begun_ns > healed_ns for client in self.producers)
 
         try:
@@ -145,6 +148,14 @@ class Chapter:
                 self.counts["emptied"] += 1
                 self.say(f"node {node.number} wanted an empty folder")
                 node.launch()
+
+    def order(self, healed):
+        """Tell copies that wait for a lost disk that it is gone, if all else was @healed a while ago."""
+        if members.HASTY in self.topics and time.monotonic() > max(healed, self.ordered) + ORDER_SECONDS:
+            self.ordered = time.monotonic()
+            if self.disks.bury(members.HASTY):
+                self.counts["orders"] += 1
+                self.say(f"{members.HASTY} goes on without the former disk of node {self.disks.lost}")
 
     def serves(self):
         self.obey()
@@ -191,6 +202,10 @@ class Chapter:
         return self.places.get("{}-{}".format(*log)) or list(self.cluster.nodes)
 
     def check(self):
+        if members.HASTY in self.topics:
+            falls = [(at, node.number) for node in self.cluster.nodes.values() for at in node.falls_ns]
+            self.notes.about(f"{members.HASTY}-0", falls=falls)
+            self.notes.flush()
         words = [sys.executable, HERE / "checker.py", *sorted(self.folder.glob("*.jsonl"))]
         for log in self.logs:
             name = "{}-{}".format(*log)
@@ -284,7 +299,7 @@ def options_of(arguments):
     parser.add_argument("--nodes", type=int, help="default: 3 to 5, drawn")
     parser.add_argument("--faults", type=lambda text: text.split(","), help="only these")
     parser.add_argument("--topics", type=lambda text: text.split(","), default=["orders", *FORGETFUL],
-                        help="orders keeps all, news what is young, states the newest of each key")
+                        help="orders keeps all, news what is young, states the newest of each key; clicks answers from memory")
     parser.add_argument("--pause-ms", type=float, default=0, help="of a producer after each answer: a lighter load for long runs")
     parser.add_argument("--small-disks", type=int, metavar="N",
                         help="in every N-th chapter one node has a disk that runs full or is slow (needs root)")
