@@ -50,9 +50,12 @@ enum pyr_err segment_mend_find(struct segment_view *view,
         uint32_t slot = stretch.slot;
         err = segment_points_behind(&points, mend.before.position + 1, &slot, &mend.behind, reterr);
     }
-    bool is_whole =
-        !is_written || mend.behind.position <= align_down(shape->end.position, BLOCK_BYTES);
-    if (err == PYR_OK && (shape->is_cleaned || !is_whole || mend.behind.offset <= offset)) {
+    uint32_t limit =
+        is_written ? (uint32_t)align_down(shape->end.position, BLOCK_BYTES) : UINT32_MAX;
+    mend.position_end = mend.behind.position < limit ? mend.behind.position : limit;
+    bool has_any = MUTANT(mend_waits_for_appends) ? mend.behind.position <= limit
+                                                  : mend.before.position < mend.position_end;
+    if (err == PYR_OK && (shape->is_cleaned || !has_any || mend.behind.offset <= offset)) {
         err =
             err_set(reterr, PYR_ERR_UNSUPPORTED,
                     "'%s/%020" PRId64 ".log': offset %" PRId64 " cannot be fetched from a replica",
@@ -115,6 +118,8 @@ enum pyr_err segment_mend_write(struct segment_view *view,
     }
     int error = io_open(view->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file);
     if (error == 0) {
+        size_t room = mend->position_end - mend->before.position;
+        batches.count = batches.count < room ? batches.count : room;
         error = io_write_whole(view->io, file, batches, mend->before.position, true);
         io_close(view->io, file);
     }

@@ -14,7 +14,8 @@
  * digest to the other. The file gets back the bytes that it had, in their place.
  *
  * Not for what compaction has written: there each copy has bytes of its own. Nor for the last block
- * of a segment that is written to.
+ * of a segment that is written to: a stretch that reaches into it is proven as a whole, and written
+ * up to there.
  *
  * Invariants:
  *   SEG-15  Bytes of a segment are replaced only by those that its points prove to have stood
@@ -31,6 +32,7 @@
 struct segment_mend {
     struct segment_point before;
     struct segment_point behind;
+    uint32_t position_end; /* So far they are written: all, or up to the block that appends own. */
 };
 
 /** Find the stretch of @view around the batch that holds @offset. @is_written: the segment is the

@@ -107,6 +107,26 @@ TEST(member_mend, gives_back_what_a_disk_has_lost)
     members_end();
 }
 
+/* The last stretch of a log that nobody writes to any more never gets a point behind it. */
+TEST(member_mend, mends_up_to_the_last_block)
+{
+    int one = (begin_with(UINT64_C(64) * SEGMENT_BYTES) + 1) % MEMBERS;
+    members_stop(one, false);
+    members_start(one);
+    members_level_wait();
+    struct partition *log = members.nodes[one].log;
+    harm(one, (int64_t)align_down(segment_log_end(log->segments).bytes, BLOCK_BYTES) - 1, false);
+    int64_t offset = damage_find(one);
+    CHECK(offset > 0);
+
+    partition_damaged(log, offset);
+
+    mended_wait(one);
+    CHECK_INT(damage_find(one), -1);
+    members_check();
+    members_end();
+}
+
 /* A file that lost its end, while its node was down, has it again. */
 TEST(member_mend, gives_back_the_end_of_a_file)
 {

@@ -78,7 +78,7 @@ static bool stretch_damage(struct world *world,
     }
     struct world_node *node = &world->nodes[replica->node];
     int64_t position =
-        prng_between(&world->fault_prng, place.before.position, place.behind.position - 1);
+        prng_between(&world->fault_prng, place.before.position, place.position_end - 1);
     bool has_flipped =
         sim_disk_flip(node->disk, path, position, (uint32_t)prng_below(&world->fault_prng, 8));
     ASSERT(has_flipped);
