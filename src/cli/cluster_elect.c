@@ -18,7 +18,6 @@
 #include "base/parse.h"
 #include "cli/cluster_view.h"
 #include "cli/commands.h"
-#include "cli/diagnosis.h"
 #include "cli/json.h"
 #include "partition/folder.h"
 

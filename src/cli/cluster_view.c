@@ -263,6 +263,32 @@ static void nodes_ask(struct reach *reach, struct view *view)
     free(questions.rows);
 }
 
+bool node_hears(const struct view_node *node, struct node_id other)
+{
+    bool does = false;
+    ASSERT(other.value > 0);
+    for (uint32_t peer = 0; node->is_up && peer < node->peer_count; peer++) {
+        does |= node_id_equal(node->peers[peer].node, other) && node->peers[peer].is_live;
+    }
+    return does;
+}
+
+/* Return whether @replica follows somebody who does not lead, as that one says, or whom its node
+ * does not hear: who cannot stand itself has no reason to forget a leader. */
+static bool is_forsaken(const struct view *view, const struct view_replica *replica)
+{
+    const struct view_replica *leader = view_replica(replica->partition, replica->leader);
+    const struct view_node *node = view_node(view, replica->node);
+    const struct view_node *home = view_node(view, replica->leader);
+    ASSERT(replica->leader.value > 0);
+    if (leader && leader->has_answer) {
+        return leader->role != VIEW_ROLE_LEADER &&
+               (leader->is_joining || leader->epoch >= replica->epoch);
+    }
+    bool has_none = leader && home && home->is_up && home->shards_silent == 0;
+    return has_none || (node && !node_hears(node, replica->leader));
+}
+
 /* Find out who leads @partition: the newest epoch counts. */
 static void leader_settle(const struct view *view, struct view_partition *partition)
 {
@@ -271,7 +297,8 @@ static void leader_settle(const struct view *view, struct view_partition *partit
         struct view_replica *replica = &partition->replicas[index];
         struct view_node *node = view_node(view, replica->node);
         replica->is_up = node && node->is_up;
-        if (replica->leader.value > 0 && replica->epoch > partition->epoch) {
+        if (replica->leader.value > 0 && replica->epoch > partition->epoch &&
+            !is_forsaken(view, replica)) {
             partition->leader = replica->leader;
             partition->epoch = replica->epoch;
         }

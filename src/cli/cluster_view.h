@@ -120,6 +120,9 @@ struct view {
     struct wire_replica_node meta_nodes[CONFIG_NODES_MAX];
 };
 
+/** Return whether @node hears @other. */
+bool node_hears(const struct view_node *node, struct node_id other);
+
 /** Look at the topic @name, or at all if it is NULL. Errors as reach_metadata. Gives: view_close.
  */
 MUST_CHECK enum pyr_err view_open(struct reach *reach,

@@ -53,16 +53,6 @@ void diagnosis_close(struct reach *reach, struct diagnosis *diagnosis)
 
 /* -- Facts -- */
 
-bool node_hears(const struct view_node *node, struct node_id other)
-{
-    bool does = false;
-    ASSERT(other.value > 0);
-    for (uint32_t peer = 0; node->is_up && peer < node->peer_count; peer++) {
-        does |= node_id_equal(node->peers[peer].node, other) && node->peers[peer].is_live;
-    }
-    return does;
-}
-
 bool node_is_heard(const struct view *view, struct node_id node)
 {
     bool is_heard = false;

@@ -79,9 +79,6 @@ bool replica_serves(const struct view *view, const struct view_replica *replica)
 /** Return whether @replica has all that its leader had at the look before. */
 bool replica_is_level(const struct diagnosis *diagnosis, const struct view_replica *replica);
 
-/** Return whether @node hears @other. */
-bool node_hears(const struct view_node *node, struct node_id other);
-
 /** Return whether other nodes hear @node. */
 bool node_is_heard(const struct view *view, struct node_id node);
 

@@ -138,7 +138,7 @@ class Chapter:
             harness.wait_for("each partition takes records again", is_well, RECOVERY_SECONDS_MAX)
         except harness.Trouble as trouble:
             late = [f"{client.name} ({client.trouble})" for client in self.producers if client.last_begun_ns <= healed_ns]
-            raise harness.Trouble(f"{trouble}: {', '.join(late)}") from None
+            raise harness.Trouble(f"{trouble}: {', '.join(late)}\n{disks.pyralog(self.cluster, 'why')[1]}") from None
         self.recoveries.append(time.monotonic() - begun)
 
     def obey(self):
