@@ -16,9 +16,11 @@ import argparse
 import concurrent.futures
 import contextlib
 import json
+import mmap
 import os
 import shutil
 import signal
+import statistics
 import subprocess
 import sys
 import threading
@@ -45,6 +47,7 @@ MANY_PARTITIONS = 1000
 SECONDS_MAX = 60
 GIB, RECORD_BYTES = 1 << 30, 110
 LOADED_SECONDS = 10
+BARE_ROUNDS, BARE_SECONDS, BARE_REST_SECONDS, PIECE_BYTES = 5, 5, 10, 256 << 10
 BUILD = harness.program().parent.parent.parent
 
 
@@ -210,18 +213,15 @@ def stop(options):
 
 
 def ticks():
-    """Return how long all processors have been idle, and there."""
+    """Return how long all processors have been idle, taken by a host, and there."""
     fields = list(map(int, Path("/proc/stat").read_text().split()[1:9]))
-    return fields[3] + fields[4], sum(fields)
+    return fields[3] + fields[4], fields[7], sum(fields)
 
 
 def calm(options):
     """failovers in ten minutes with both cores burning, and synced appends | 0"""
     with Stage(options) as stage, contextlib.ExitStack() as burning:
-        found = clients.find_partition(stage.cluster, TOPIC, 0)
-        chosen = found["replicas"][0]["node"]  # Balance would hand over to it at some time, which is no failover.
-        with stage.cluster.connect(found["leader"]) as client:
-            client.ask("LEADER_MOVE", log=found["log"], node=chosen)
+        chosen = lead_move(stage.cluster, TOPIC)["leader"]  # Balance would do that at some time, which is no failover.
         harness.wait_for("the first replica takes writes", lambda: stage.newest()[2] == chosen, SECONDS_MAX)
         begun = time.monotonic()
         for _ in range(options.burners):
@@ -230,7 +230,7 @@ def calm(options):
             burning.callback(burner.kill)
         first = ticks()
         time.sleep(CALM_SECONDS)
-        idled, whole = (now - then for now, then in zip(ticks(), first))
+        idled, _, whole = (now - then for now, then in zip(ticks(), first))
         acknowledged = sorted(row for prober in stage.probers for row in prober.acknowledged if row[0] > begun)
     firsts = {epoch: at - begun for at, epoch in reversed(acknowledged)}
     later = sorted(firsts.values())[1:]
@@ -254,13 +254,12 @@ def end_at(cluster, number, log):
     return 0
 
 
-def preferred(cluster, topic):
-    """Have the first partition of @topic led by its first replica, where balance leaves it; return its row."""
+def lead_move(cluster, topic):
+    """Ask that the first partition of @topic be led by its first replica, where balance leaves it; return its row."""
     row = clients.find_partition(cluster, topic, 0)
     first = row["replicas"][0]["node"]
     with cluster.connect(row["leader"]) as client:
         client.ask("LEADER_MOVE", log=row["log"], node=first)
-    harness.wait_for("the first replica leads", lambda: (nodes.led(cluster) or {}).get("leader") == first)
     return {**row, "leader": first}
 
 
@@ -270,7 +269,8 @@ def behind(options):
     with harness.Cluster(3, options.settings, with_proxy=False) as cluster:
         cluster.start()
         clients.create_topic(cluster, nodes.TOPIC, 1)
-        row = preferred(cluster, nodes.TOPIC)
+        row = lead_move(cluster, nodes.TOPIC)
+        harness.wait_for("the first replica leads", lambda: (nodes.led(cluster) or {}).get("leader") == row["leader"])
         leader, away = cluster.nodes[row["leader"]], row["leader"] % 3 + 1
         nodes.run_in(BUILD, nodes.environment_of(cluster, row))
         cluster.stop(away)
@@ -315,6 +315,35 @@ def catch_up_apart(options):
         data.symlink_to(shutil.move(data, folder))
         os.sync()
         return fed_under_load(cluster, row, away, copied)
+
+
+def catch_up_bare(options):
+    """nobody catches up, and a plain program writes beside that load at half the speed of a copy | what the machine allows"""
+    with behind(options) as (cluster, row, _, copied), concurrent.futures.ThreadPoolExecutor() as pool:
+        load = (nodes.environment_of(cluster, row), cluster.folder, BARE_SECONDS)
+        alone, beside, speeds = [], [], []
+        first = ticks()
+        for _ in range(BARE_ROUNDS):
+            time.sleep(BARE_REST_SECONDS)
+            alone.append(paced(*load)["p99"] / 1000)
+            during = pool.submit(paced, *load)
+            speeds.append(written(cluster.folder / "bare", copied / 2, during.running))
+            beside.append(during.result()["p99"] / 1000)
+        _, stolen, whole = (now - then for now, then in zip(ticks(), first))
+    return (f"{statistics.median(speeds) / 1e6:.0f} MB/s, {statistics.median(speeds) / copied:.2f} of a synced copy's {copied / 1e6:.0f}; "
+            f"p99 in turns, alone {' '.join(f'{ms:.1f}' for ms in alone)} ms and beside it {' '.join(f'{ms:.1f}' for ms in beside)}; "
+            f"the host took {100 * stolen / whole:.0f} % of the processors")
+
+
+def written(path, speed, goes_on):
+    """Append to @path directly and durably, in pieces as a follower gets them, at @speed while @goes_on says; return how fast."""
+    piece, begun, count = mmap.mmap(-1, PIECE_BYTES), time.monotonic(), 0
+    piece.write(os.urandom(PIECE_BYTES))
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_DIRECT | os.O_DSYNC), "wb", buffering=0) as file:
+        while count == 0 or goes_on():
+            count += file.write(piece)
+            time.sleep(max(0, begun + count / speed - time.monotonic()))
+    return count / (time.monotonic() - begun)
 
 
 def fed_under_load(cluster, row, away, copied):
@@ -375,7 +404,8 @@ def idle_many(options):
 
 
 ROWS = {function.__name__: function
-        for function in (kill, pause, cut, move, stop, calm, catch_up, catch_up_loaded, catch_up_apart, idle, idle_three, idle_many)}
+        for function in (kill, pause, cut, move, stop, calm, catch_up, catch_up_loaded, catch_up_apart, catch_up_bare,
+                         idle, idle_three, idle_many)}
 
 
 def page(rows, command):
