@@ -135,7 +135,7 @@ static enum pyr_err order_check(const struct elect_options *options,
                                 struct pyr_error *reterr)
 {
     ASSERT(partition->row != NULL);
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < partition->copy_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         bool votes =
             replica->has_answer && !replica->is_joining && replica->role != VIEW_ROLE_STOPPED;
@@ -158,7 +158,7 @@ static bool partition_elect(struct reach *reach,
 {
     bool is_done = false;
     ASSERT(partition->row != NULL);
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < partition->copy_count; index++) {
         const struct view_node *node = view_node(view, partition->replicas[index].node);
         if (node && node->is_up && !is_named(options, partition->replicas[index].node)) {
             is_done |= replica_ask(reach, options, partition, partition->replicas[index].node);

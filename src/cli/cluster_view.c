@@ -283,7 +283,8 @@ static bool is_forsaken(const struct view *view, const struct view_replica *repl
     ASSERT(replica->leader.value > 0);
     if (leader && leader->has_answer) {
         return leader->role != VIEW_ROLE_LEADER &&
-               (leader->is_joining || leader->epoch >= replica->epoch);
+               (leader->is_joining || leader->role == VIEW_ROLE_STOPPED ||
+                leader->epoch >= replica->epoch);
     }
     bool has_none = leader && home && home->is_up && home->shards_silent == 0;
     return has_none || (node && !node_hears(node, replica->leader));

@@ -18,6 +18,7 @@ struct verdict {
     enum pyr_err err;
     struct bytes message;
     struct node_id leader;
+    bool is_unaware; /* The node does not know the topics: it decides about none. */
 };
 
 static struct verdict verdict_of(const struct wire_message *answer)
@@ -89,6 +90,8 @@ static bool can_retry(struct client *client,
         leader_note(client, call, verdict->leader);
         return call->target == CLIENT_CONTROLLER || call->target == CLIENT_LEADER;
     case PYR_ERR_BUSY: /* Where any node would do, the next may not be. */
+        client->controller =
+            verdict->is_unaware && call->target == CLIENT_CONTROLLER ? 0 : client->controller;
         client->turn += call->target == CLIENT_ANY ||
                         (call->target == CLIENT_CONTROLLER && client->controller == 0);
         return true;
@@ -216,7 +219,8 @@ void calls_answered(struct client *client,
         transport_buffer_release(frame);
         return;
     }
-    const struct verdict verdict = verdict_of(&answer);
+    struct verdict verdict = verdict_of(&answer);
+    verdict.is_unaware = answer.kind == WIRE_METADATA_ANSWER && verdict.err == PYR_ERR_BUSY;
     client_lock(client);
     struct client_call *call = call_find(client, answer.correlation);
     bool is_its = call && call->state == CALL_SENT && call->connection == connection.value;

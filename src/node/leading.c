@@ -75,7 +75,7 @@ void leader_move(struct resident *resident, struct request *request, struct node
 static bool has_left(const struct resident *resident, int32_t number)
 {
     const struct replica *replica = member_replica(resident->member);
-    bool has = resident->has_wish && (replica_awaited(replica) >> number & 1) != 0;
+    bool has = resident->has_wish && (replica_unheard(replica) >> number & 1) != 0;
     ASSERT(number < replica->set.member_count);
 
     for (int32_t index = 0; has && index < resident->wanted.rules.voter_count; index++) {

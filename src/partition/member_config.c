@@ -291,7 +291,9 @@ enum pyr_err member_bury(struct member *member,
         err_wrap(reterr, "log '%s'", partition->name);
         return err;
     }
-    partition->had = (struct quorum_position){0};
+    if (member->replica.had.end == 0) { /* An order that only ends a wait gives up nothing else. */
+        partition->had = (struct quorum_position){0};
+    }
     member->counts.burials++;
     member->counts.missing += (uint64_t)*ret_missing;
     member_heed(member);

@@ -48,30 +48,61 @@ void bury_again(const struct replica *replica, struct quorum_set *set)
     ASSERT(set->halves[0].voter_count >= 1);
 }
 
+static bool is_among(struct node_id node, const struct node_id *nodes, int32_t count)
+{
+    bool is_there = false;
+    ASSERT(count >= 0);
+    ASSERT(node.value > 0);
+
+    for (int32_t index = 0; index < count; index++) {
+        is_there |= node_id_equal(nodes[index], node);
+    }
+    return is_there;
+}
+
+/* Return how many rivals there are: none any more once this log is another than they outdid. */
+static int32_t rivals_count(const struct replica *replica)
+{
+    ASSERT(replica->rival_count <= QUORUM_VOTERS_MAX);
+    ASSERT(replica->outdone.end >= 0);
+
+    bool is_same =
+        quorum_position_compare(replica->outdone, epochs_position(&replica->epochs)) == 0;
+    return is_same ? replica->rival_count : 0;
+}
+
 void bury_heed(struct replica *replica, int32_t member, struct quorum_position log)
 {
+    const struct quorum_position own = epochs_position(&replica->epochs);
     ASSERT(peers_know(replica, member));
     ASSERT(member != replica->peer);
 
-    if (member >= replica->set.member_count &&
-        quorum_position_compare(log, replica->rival_log) > 0) {
-        replica->rival = replica_peer(replica, member)->node;
-        replica->rival_log = log;
+    if (member < replica->set.member_count || log.end <= 0 ||
+        quorum_position_compare(log, own) <= 0) {
+        return;
+    }
+    struct node_id node = replica_peer(replica, member)->node;
+    replica->rival_count = rivals_count(replica);
+    replica->outdone = own;
+    if (replica->rival_count < QUORUM_VOTERS_MAX &&
+        !is_among(node, replica->rivals, replica->rival_count)) {
+        replica->rivals[replica->rival_count++] = node;
     }
 }
 
-/* Return whether a copy that is no voter here has more, and is not on the nodes of @order. */
-static bool has_rival(const struct replica *replica, const struct replica_order *order)
+/* Return a node that @order does not name, whose copy is no voter here and has more; 0: none. */
+static struct node_id rival_find(const struct replica *replica, const struct replica_order *order)
 {
-    bool has_one =
-        quorum_position_compare(replica->rival_log, epochs_position(&replica->epochs)) > 0;
     ASSERT(order->node_count >= 0);
-    ASSERT(!has_one || replica->rival.value > 0);
+    ASSERT(replica->role != REPLICA_LEADER);
 
-    for (int32_t index = 0; index < order->node_count; index++) {
-        has_one = has_one && !node_id_equal(order->nodes[index], replica->rival);
+    for (int32_t index = 0; index < rivals_count(replica) && !MUTANT(buries_despite_rival);
+         index++) {
+        if (!is_among(replica->rivals[index], order->nodes, order->node_count)) {
+            return replica->rivals[index];
+        }
     }
-    return has_one && !MUTANT(buries_despite_rival);
+    return (struct node_id){0};
 }
 
 /* Set *@ret_gone to the voters that @order means: all disks of its nodes but those that answer. In
@@ -147,7 +178,8 @@ enum pyr_err replica_bury(struct replica *replica,
         return err;
     }
     bool are_needed = replica->number != QUORUM_NO_MEMBER && quorum_set_bury(&set, gone | before);
-    bool is_outdone = are_needed && has_rival(replica, order);
+    struct node_id rival = rival_find(replica, order);
+    bool is_outdone = are_needed && rival.value > 0;
     bool is_enough = suspect_without(replica, gone) || (gone != 0 && (gone & ~before) == 0);
     *ret_missing = are_needed && !is_outdone ? bury(replica, &set, gone | before) : 0;
     if (is_enough || (are_needed && !is_outdone)) {
@@ -155,8 +187,7 @@ enum pyr_err replica_bury(struct replica *replica,
     }
     return is_outdone
                ? err_set(reterr, PYR_ERR_CONDITION,
-                         "the copy on node %" PRId32 " has more: that one is to lead",
-                         replica->rival.value)
+                         "the copy on node %" PRId32 " has more: that one is to lead", rival.value)
                : err_set(reterr, PYR_ERR_CONDITION,
                          "enough others have a vote: they elect a leader once they are reached");
 }

@@ -249,8 +249,9 @@ struct replica {
     /* Who is gone for ever, as an operator says: bury.c. */
     struct quorum_member buried[QUORUM_MEMBERS_MAX];
     int32_t buried_count;
-    struct node_id rival; /* Who is no voter here, and would lead with the furthest log: */
-    struct quorum_position rival_log;
+    struct node_id rivals[QUORUM_VOTERS_MAX]; /* Who are no voters here, and would lead */
+    int32_t rival_count;
+    struct quorum_position outdone; /* with more than this, which is or was the log's end. */
 
     /* After the start. */
     bool is_asking;                    /* It takes no part yet. */
@@ -267,6 +268,7 @@ struct replica {
     /* After a crash, if it answered from memory: suspect.c. */
     struct quorum_position perhaps; /* The log may have reached this; end 0: no. */
     int32_t suspect_epoch;          /* That of its last batch then. */
+    uint32_t suspect_alive;         /* Who have answered at all. */
     uint32_t suspect_gone;          /* Voters that an operator has given up. */
     uint32_t suspect_heard;         /* If it asks all: the voters that have answered this round, */
     struct quorum_position suspect_furthest; /* and the furthest of their logs. */
@@ -361,6 +363,9 @@ MUST_CHECK enum pyr_err replica_bury(struct replica *replica,
                                      uint64_t now_ns,
                                      int64_t *ret_missing,
                                      struct pyr_error *reterr);
+
+/** Return a bit for each voter that a suspect waits for, and that has never answered it. */
+uint32_t replica_unheard(const struct replica *replica);
 
 /** Return whether the log may lack what was acknowledged from memory before a crash. */
 bool replica_is_suspect(const struct replica *replica);

@@ -132,6 +132,14 @@ uint32_t replica_awaited(const struct replica *replica)
     return needed_of(replica) & ~replica->suspect_heard;
 }
 
+uint32_t replica_unheard(const struct replica *replica)
+{
+    ASSERT(replica->suspect_alive >> replica->set.member_count == 0);
+    ASSERT(replica->perhaps.end >= 0);
+
+    return replica_awaited(replica) & ~replica->suspect_alive;
+}
+
 /* Believe that the log reached no further than @reach. */
 static void lower(struct replica *replica, struct quorum_position reach)
 {
@@ -171,6 +179,7 @@ void suspect_again(struct replica *replica)
     ASSERT(replica->perhaps.end >= 0);
 
     replica->suspect_gone = 0;
+    replica->suspect_alive = 0;
     round_begin(replica);
 }
 
@@ -220,6 +229,7 @@ void suspect_take(struct replica *replica, const struct replica_message *message
     if (!is_awaited || tail->log.end < 0 || tail->reach.end < 0) {
         return;
     }
+    replica->suspect_alive |= UINT32_C(1) << member;
     if (!asks_all(replica)) {
         lower(replica, tail->reach);
         return;

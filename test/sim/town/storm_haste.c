@@ -66,25 +66,28 @@ void haste_receipt(struct storm *storm,
     expose(storm, stream);
 }
 
-/* Return whether node @number, which is up, knows the end of @stream to be committed. */
-static bool is_committed_at(struct storm *storm, int32_t number, const struct storm_stream *stream)
+/* Return whether a node that is up knows the end of @stream to be committed. */
+static bool is_committed(struct storm *storm, const struct storm_stream *stream)
 {
-    struct station *station =
-        town_station(storm->town, number, stream->key % town_stations(storm->town, number));
-    const struct resident *resident = resident_find(station, &stream->log);
-    return resident && resident->partition->offset_committed >= stream->offset_end;
+    bool is_known = false;
+    for (int32_t number = 0; number < storm->options->nodes; number++) {
+        if (town_is_up(storm->town, number)) {
+            uint32_t index = stream->key % town_stations(storm->town, number);
+            const struct resident *resident =
+                resident_find(town_station(storm->town, number, index), &stream->log);
+            is_known |= resident && resident->partition->offset_committed >= stream->offset_end;
+        }
+    }
+    return is_known;
 }
 
 void haste_step(struct storm *storm)
 {
     for (uint32_t index = 0; index < storm->stream_count; index++) {
         struct storm_stream *stream = &storm->streams[index];
-        bool is_open =
-            !stream->is_exposed && stream->safe < stream->acknowledged && stream->is_placed;
-        for (int32_t number = 0; is_open && number < storm->options->nodes; number++) {
-            if (town_is_up(storm->town, number) && is_committed_at(storm, number, stream)) {
-                stream_save(stream);
-            }
+        if (!stream->is_exposed && stream->safe < stream->acknowledged && stream->is_placed &&
+            is_committed(storm, stream)) {
+            stream_save(stream);
         }
     }
 }

@@ -10,7 +10,7 @@
 
 enum { END = 10, HAD = 15 };
 
-static const struct node_id others[] = {{2}, {3}, {4}};
+static const struct node_id others[] = {{2}, {3}, {4}, {5}};
 static const struct replica_order both = {.nodes = others, .node_count = 2};
 
 /* A, the first of A, B, C, which has had five records more. */
@@ -177,27 +177,40 @@ TEST(bury, lets_the_last_one_take_learners)
     CHECK_INT(left.replica.set.halves[0].voter_count, 1);
 }
 
-/* D became a voter while A was away. */
+/* Let @node, whom @left does not know, ask for its vote with a log that reaches to @end. */
+static void stranger_ask(struct left *left, int32_t node, int64_t end)
+{
+    const struct replica_envelope stranger = {
+        .from = {.node = {node}, .storage = {{(uint8_t)node}}},
+        .run = 1};
+    const struct replica_message prevote = {.kind = REPLICA_PREVOTE,
+                                            .epoch = epoch_of(3, stranger.from.node),
+                                            .promise = left->replica.promise,
+                                            .config_end = HAD,
+                                            .as.candidacy.log = {left->replica.promise, end}};
+    replica_step(&left->replica, &(struct replica_event){.kind = REPLICA_EVENT_MESSAGE,
+                                                         .now_ns = left->now_ns,
+                                                         .from = &stranger,
+                                                         .message = &prevote});
+}
+
+/* D and E became voters while A was away. */
 TEST(bury, leaves_the_lead_to_a_stranger_who_has_more)
 {
     static struct left left;
     int64_t missing = 0;
     left_begin(&left);
     left.replica.is_asking = false;
-    const struct replica_envelope stranger = {.from = {.node = {4}, .storage = {{4}}}, .run = 1};
-    const struct replica_message prevote = {.kind = REPLICA_PREVOTE,
-                                            .epoch = epoch_of(3, stranger.from.node),
-                                            .promise = left.replica.promise,
-                                            .config_end = HAD,
-                                            .as.candidacy.log = {left.replica.promise, HAD}};
-    replica_step(&left.replica, &(struct replica_event){.kind = REPLICA_EVENT_MESSAGE,
-                                                        .now_ns = left.now_ns,
-                                                        .from = &stranger,
-                                                        .message = &prevote});
+    stranger_ask(&left, 4, HAD);
+    stranger_ask(&left, 5, END + 1);
+    stranger_ask(&left, 6, END);
+    stranger_ask(&left, 7, -1); /* Anything may come. */
 
-    CHECK_INT(replica_bury(&left.replica, &both, left.now_ns, &missing, NULL), PYR_ERR_CONDITION);
-    CHECK_INT(left.replica.set.halves[0].voter_count, 3);
-    CHECK_INT(replica_bury(&left.replica, &(struct replica_order){others, 3, 0}, left.now_ns,
-                           &missing, NULL),
-              PYR_OK);
+    struct replica_order order = both;
+    for (; order.node_count < 4; order.node_count++) {
+        CHECK_INT(replica_bury(&left.replica, &order, left.now_ns, &missing, NULL),
+                  PYR_ERR_CONDITION);
+        CHECK_INT(left.replica.set.halves[0].voter_count, 3);
+    }
+    CHECK_INT(replica_bury(&left.replica, &order, left.now_ns, &missing, NULL), PYR_OK);
 }

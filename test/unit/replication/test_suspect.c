@@ -147,11 +147,13 @@ TEST(suspect, asks_all_if_it_led_and_again_until_it_has_that_much)
     begin(A, true);
     answer(C, END, END);
     CHECK_INT(replica_awaited(&one.replica), 1 << B);
+    CHECK_INT(replica_unheard(&one.replica), 1 << B);
     CHECK(ask(RECALL_NUMBER).reach.end > END + 1000);
 
     answer(B, END + 5, INT64_MAX);
     CHECK_INT(ask(RECALL_NUMBER).reach.end, END + 5);
     CHECK_INT(replica_awaited(&one.replica), 1 << B | 1 << C);
+    CHECK_INT(replica_unheard(&one.replica), 0);
 
     answer(B, END - 1, INT64_MAX);
     answer(C, END, END);
