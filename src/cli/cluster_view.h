@@ -80,7 +80,8 @@ struct view_replica {
     bool is_suspect;  /* It may have lost what it acknowledged from memory, and has no vote yet. */
     bool is_changing; /* It goes by the old members and the new ones at once. */
     enum view_role role;
-    struct node_id leader; /* Whom it follows; 0: nobody. */
+    struct node_id leader;  /* Whom it follows; 0: nobody. */
+    struct node_id awaited; /* Whose word a suspect waits for; 0: nobody's. */
     int32_t epoch;
     int64_t start;
     int64_t committed;

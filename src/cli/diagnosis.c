@@ -205,18 +205,22 @@ static enum trouble trouble_of(const struct view *view, const struct view_partit
     return serving < partition->topic->settings.write_quorum ? TROUBLE_APPENDS : TROUBLE_NONE;
 }
 
-/* Return whether a copy of @partition waits for what another, which is silent, may have. */
-static bool has_suspect(const struct view *view, const struct view_partition *partition)
+/* Return a node for whose word a copy of @partition waits, best one that is not there; 0: none. */
+static int32_t awaited_of(const struct view *view, const struct view_partition *partition)
 {
-    bool is_suspect = false;
-    bool is_silent = false;
-    ASSERT(partition->row->replica_count > 0);
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        bool serves = is_there(view, &partition->replicas[index]);
-        is_suspect |= serves && partition->replicas[index].is_suspect;
-        is_silent |= !serves;
+    int32_t node = 0;
+    ASSERT(partition->copy_count > 0);
+    for (uint32_t index = 0; index < partition->copy_count; index++) {
+        struct node_id awaited = partition->replicas[index].awaited;
+        const struct view_replica *its =
+            awaited.value > 0 ? view_replica(partition, awaited) : NULL;
+        if (its && its->has_answer && !its->is_joining && is_there(view, its)) {
+            node = node > 0 ? node : awaited.value; /* That one may wait for a third. */
+        } else if (awaited.value > 0) {
+            return awaited.value;
+        }
     }
-    return is_suspect && is_silent;
+    return node;
 }
 
 /* Return whether @one and @other suffer from the same thing. */
@@ -228,7 +232,7 @@ static bool is_alike(const struct view *view,
     return (one == view->meta) == (other == view->meta) &&
            trouble_of(view, one) == trouble_of(view, other) &&
            silent_of(view, one) == silent_of(view, other) &&
-           has_suspect(view, one) == has_suspect(view, other) &&
+           awaited_of(view, one) == awaited_of(view, other) &&
            partition_election(one) == partition_election(other) &&
            one->row->replica_count == other->row->replica_count &&
            one->topic->settings.write_quorum == other->topic->settings.write_quorum;
@@ -355,14 +359,18 @@ static void tell_leaderless(const struct view *view,
     }
     text_put(&what, partition == view->meta ? ": topics cannot be made or changed."
                                             : ": nothing can be written there, or read.");
-    if (serving >= needed && has_suspect(view, partition)) {
-        text_put(&why, "Copies that acknowledged from memory were not stopped in order; what they "
-                       "have lost may be only on ");
-        put_homes(view, partition, false, &why);
-        text_put(&why, ".");
+    int32_t awaited = awaited_of(view, partition);
+    if (serving >= needed && awaited > 0) {
+        text_format(&why,
+                    "Copies that acknowledged from memory were not stopped in order; what they "
+                    "have lost may be only on node %" PRId32 ".",
+                    awaited);
         (void)put_emptied(partition, &why);
-        put_revive(view, partition, partition->row->replica_count - serving, &next);
-        text_put(&next, " If it is gone for ever: pyralog cluster elect.");
+        text_format(&next,
+                    "Bring node %" PRId32
+                    " back, with the disk it had: the rest follows by itself. "
+                    "If that copy is gone for ever: pyralog cluster elect --without=%" PRId32 ".",
+                    awaited, awaited);
         return;
     }
     text_format(&why, "An election takes %" PRIu32 " of %" PRIu32 " copies; ", needed,

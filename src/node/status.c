@@ -160,6 +160,12 @@ static void put_resident(const struct resident *resident, struct text *text)
     if (replica_is_suspect(replica)) {
         text_put(text, ",\"suspect\":1");
     }
+    uint32_t unheard = replica_unheard(replica);
+    uint32_t awaited = unheard != 0 ? unheard : replica_awaited(replica);
+    if (awaited != 0) {
+        text_format(text, ",\"awaits\":%" PRId32,
+                    replica->set.members[__builtin_ctz(awaited)].node.value);
+    }
     if (replica->set.half_count > 1) {
         text_put(text, ",\"changes\":1");
     }

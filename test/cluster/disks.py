@@ -15,6 +15,7 @@ So a cluster bears that one disk loses what it had, and then the next, once the 
 Files are judged by segments.py, which has nothing in common with the server.
 """
 import json
+import re
 import shutil
 import time
 
@@ -26,7 +27,7 @@ SETTLE_SECONDS_MAX = 120
 OLDER_SECONDS = 3  # A copy that is younger has hardly anything to forget.
 BLOCK_BYTES = 4096
 CORRUPT_STATUS = 3
-WAITS = "acknowledged from memory"
+ADVICE = re.compile(r"--without=(\d+)")
 WANTS_EMPTY = "start this node with an empty one"
 
 
@@ -74,7 +75,7 @@ class Disks:
     def __init__(self, cluster):
         self.cluster, self.damages, self.older = cluster, [], {}
         self.founders = set(cluster.nodes)  # Whose folders are those that the cluster was formed with.
-        self.lost = None  # Whose disk was the last to go.
+        self.has_lost = False  # Else nobody may need an order.
 
     def is_whole(self):
         """Return whether all copies are there, as far as the cluster knows."""
@@ -100,13 +101,13 @@ class Disks:
         shutil.rmtree(self.cluster.nodes[number].data)
         self.older.pop(number, None)
         self.founders.discard(number)
-        self.lost = number
+        self.has_lost = True
 
     def bury(self, topic):
-        """Tell the copies of @topic that wait for the disk that was lost last that it is gone; return whether some did."""
-        if not self.lost or WAITS not in pyralog(self.cluster, "why", "--json", topic)[1]:
-            return False
-        return "goes on" in pyralog(self.cluster, "cluster", "elect", f"--without={self.lost}", "--accept-loss", topic)[1]
+        """Give the order that `why` advises for @topic while all nodes run; return whom it named, if it was taken."""
+        advice = ADVICE.search(pyralog(self.cluster, "why", "--json", topic)[1]) if self.has_lost else None
+        said = advice and pyralog(self.cluster, "cluster", "elect", advice[0], "--accept-loss", topic)[1]
+        return advice[1] if said and "goes on" in said else None
 
     def damage(self, draw, number, log, kinds=None):
         """Damage a file of @log at node @number, which is down; return what was done, or nothing (DSK-2)."""

@@ -84,7 +84,7 @@ class Loss(unittest.TestCase):
         """loss: copies that wait for a disk that was replaced say so, though its node runs"""
         self.create_hasty()
         self.empty(3)
-        self.wait_why("acknowledged from memory", "Node 3 runs without the copy", "cluster elect")
+        self.wait_why("acknowledged from memory", "Node 3 runs without the copy", "cluster elect --without=3")
         self.order_until_whole("3")
 
     def test_two_disks(self):

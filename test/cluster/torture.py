@@ -153,9 +153,9 @@ class Chapter:
         """Tell copies that wait for a lost disk that it is gone, if all else was @healed a while ago."""
         if members.HASTY in self.topics and time.monotonic() > max(healed, self.ordered) + ORDER_SECONDS:
             self.ordered = time.monotonic()
-            if self.disks.bury(members.HASTY):
+            if node := self.disks.bury(members.HASTY):
                 self.counts["orders"] += 1
-                self.say(f"{members.HASTY} goes on without the former disk of node {self.disks.lost}")
+                self.say(f"{members.HASTY} goes on without the former copy of node {node}")
 
     def serves(self):
         self.obey()
