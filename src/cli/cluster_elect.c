@@ -139,6 +139,8 @@ static enum pyr_err order_check(const struct elect_options *options,
         const struct view_replica *replica = &partition->replicas[index];
         bool votes =
             replica->has_answer && !replica->is_joining && replica->role != VIEW_ROLE_STOPPED;
+        /* In a large cluster, who only learns the cluster's own log is not said to join it. */
+        votes = votes && (partition != view->meta || replica->end > 0);
         if (votes && is_named(options, replica->node) &&
             !(replica->is_changing && is_heard_by_all(options, view, replica->node))) {
             return err_set(reterr, PYR_ERR_CONDITION,
