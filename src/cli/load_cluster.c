@@ -130,17 +130,17 @@ static enum pyr_err producer_take(struct cluster_target *cluster,
     return err;
 }
 
-/* Wait for the end of @append at most @timeout_ms (negative: without limit); false: it goes on. */
-static bool lane_append_wait(struct lane_append *append, int64_t timeout_ms)
+/* Wait for the end of @append at most @timeout_ns (negative: without limit); false: it goes on. */
+static bool lane_append_wait(struct lane_append *append, int64_t timeout_ns)
 {
     struct timespec until;
     int error = clock_gettime(CLOCK_REALTIME, &until);
     ASSERT(error == 0);
-    int64_t until_ns = until.tv_nsec + (timeout_ms > 0 ? timeout_ms * NS_PER_MS : 0);
+    int64_t until_ns = until.tv_nsec + (timeout_ns > 0 ? timeout_ns : 0);
     until.tv_sec += until_ns / NS_PER_SECOND;
     until.tv_nsec = until_ns % NS_PER_SECOND;
     do {
-        error = timeout_ms < 0 ? sem_wait(&append->ended) : sem_timedwait(&append->ended, &until);
+        error = timeout_ns < 0 ? sem_wait(&append->ended) : sem_timedwait(&append->ended, &until);
     } while (error != 0 && errno == EINTR);
     return error == 0;
 }
@@ -168,7 +168,7 @@ static void lane_append_end(struct cluster_target *cluster, struct lane_append *
 {
     const atomic_bool *must_stop = cluster->target.must_stop;
     int looks = 0;
-    while (looks < PARTING_LOOKS && !lane_append_wait(append, LOOK_MS)) {
+    while (looks < PARTING_LOOKS && !lane_append_wait(append, LOOK_MS * NS_PER_MS)) {
         looks += must_stop && atomic_load(must_stop) ? 1 : 0;
     }
     if (looks == PARTING_LOOKS) {
@@ -180,7 +180,7 @@ static void lane_append_end(struct cluster_target *cluster, struct lane_append *
 
 static enum pyr_err cluster_wait(struct load_target *target,
                                  struct target_append *append,
-                                 int64_t timeout_ms,
+                                 int64_t timeout_ns,
                                  struct pyr_error *reterr)
 {
     struct cluster_target *cluster = cluster_of(target);
@@ -189,9 +189,9 @@ static enum pyr_err cluster_wait(struct load_target *target,
     const struct client_append *done = &waited->append;
     ASSERT(lane->taken < lane->started);
 
-    if (timeout_ms < 0) {
+    if (timeout_ns < 0) {
         lane_append_end(cluster, waited);
-    } else if (!lane_append_wait(waited, timeout_ms)) {
+    } else if (!lane_append_wait(waited, timeout_ns)) {
         return PYR_ERR_TIMEOUT;
     }
     lane->taken++;

@@ -5,9 +5,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <time.h>
 
 #include "base/assert.h"
 #include "cli/load_target.h"
+
+#define NS_PER_MS INT64_C(1000000)
+#define NAP_NS    INT64_C(20000) /* Between two looks for an acknowledgement. */
 
 struct store_target {
     struct load_target target; /* First. */
@@ -54,11 +58,16 @@ static enum pyr_err store_append(struct load_target *target,
 
 static enum pyr_err store_wait(struct load_target *target,
                                struct target_append *append,
-                               int64_t timeout_ms,
+                               int64_t timeout_ns,
                                struct pyr_error *reterr)
 {
     struct pyr_log *log = store_of(target)->logs[append->partition];
+    int64_t timeout_ms = timeout_ns < 0 ? -1 : timeout_ns / NS_PER_MS;
     ASSERT(append->offset_end > append->offset);
+    if (timeout_ms == 0 && timeout_ns > 0) { /* A log waits for whole milliseconds only. */
+        const struct timespec nap = {.tv_nsec = timeout_ns < NAP_NS ? timeout_ns : NAP_NS};
+        (void)nanosleep(&nap, NULL);
+    }
     /* "Not yet" is the usual answer to who only looks, and needs no sentence. */
     enum pyr_err err =
         pyr_log_wait(log, append->offset_end, timeout_ms, timeout_ms == 0 ? NULL : reterr);

@@ -61,11 +61,11 @@ struct target_ops {
                            struct target_append *ret_append,
                            struct pyr_error *reterr);
 
-    /** Wait until @append is acknowledged, which is the oldest of its lane, at most @timeout_ms
-     * (negative: without limit). PYR_ERR_TIMEOUT: it is not yet. */
+    /** Wait until @append is acknowledged, which is the oldest of its lane, at most @timeout_ns
+     * (negative: without limit). PYR_ERR_TIMEOUT: it is not yet, which may be said sooner. */
     enum pyr_err (*wait)(struct load_target *target,
                          struct target_append *append,
-                         int64_t timeout_ms,
+                         int64_t timeout_ns,
                          struct pyr_error *reterr);
 
     /** Have all that was acknowledged of @partition be readable. */

@@ -15,8 +15,6 @@
 
 enum { KEY_BYTES = 16 };
 
-#define NS_PER_MS UINT64_C(1000000)
-
 /* The filler of a stream's records begins at steps of a cache line. */
 #define FILLER_STEP  64
 #define FILLER_STEPS 1024
@@ -112,16 +110,16 @@ static struct crew_pending *pending_at(const struct load_member *member, uint64_
     return &member->pending[index % places];
 }
 
-/* Wait at most @timeout_ms (negative: without limit) for the oldest outstanding append, and take
+/* Wait at most @timeout_ns (negative: without limit) for the oldest outstanding append, and take
  * all that are acknowledged then. Returns false after a failure. */
-static bool pending_reap(struct load_member *member, int64_t timeout_ms)
+static bool pending_reap(struct load_member *member, int64_t timeout_ns)
 {
     bool is_going = true;
     while (is_going && member->pending_first < member->pending_end) {
         struct load_target *target = member->crew->target;
         struct crew_pending *oldest = pending_at(member, member->pending_first);
         struct pyr_error error = {.code = PYR_OK};
-        enum pyr_err err = target->ops->wait(target, &oldest->append, timeout_ms, &error);
+        enum pyr_err err = target->ops->wait(target, &oldest->append, timeout_ns, &error);
         if (err == PYR_ERR_TIMEOUT) {
             return true;
         }
@@ -132,23 +130,24 @@ static bool pending_reap(struct load_member *member, int64_t timeout_ms)
         }
         is_going = append_done(member, oldest, load_now_ns());
         member->pending_first++;
-        timeout_ms = 0; /* The rest only if they are acknowledged already. */
+        timeout_ns = 0; /* The rest only if they are acknowledged already. */
     }
     ASSERT(member->pending_first <= member->pending_end);
     return is_going;
 }
 
-/* Wait until @due_ns, taking acknowledgements meanwhile. */
+/* Wait until @due_ns, taking acknowledgements as they come: one that is left lying would count as
+ * slow. */
 static bool pending_wait_until(struct load_member *member, uint64_t due_ns)
 {
     for (;;) {
         uint64_t now_ns = load_now_ns();
         ASSERT(now_ns > 0);
-        bool is_near = due_ns < now_ns + NS_PER_MS;
-        if (is_near || member->pending_first == member->pending_end || crew_is_over(member)) {
+        if (now_ns >= due_ns || member->pending_first == member->pending_end ||
+            crew_is_over(member)) {
             return true;
         }
-        if (!pending_reap(member, (int64_t)((due_ns - now_ns) / NS_PER_MS))) {
+        if (!pending_reap(member, (int64_t)(due_ns - now_ns))) {
             return false;
         }
     }

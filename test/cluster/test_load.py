@@ -96,6 +96,12 @@ class Results(Load):
         self.end(self.start("--compare", "slow.json", "slow.json", "--fail-over=0"), 0)
         self.assertIn('{"names":["fast.json","slow.json"],"runs":[{', (self.folder / "both.html").read_text())
 
+    def test_outstanding(self):
+        """load_writer: at a rate, an acknowledgement is taken when it comes, and not when no more may be outstanding"""
+        kept = json.loads(self.end(self.start("--embedded=store", SMALL, "--sync=os-now", "--rate=1100", "--async=2000",
+                                              "--duration=2s", "--json"), 0))
+        self.assertLess(kept["append"]["latency_ns"]["p50"], 400e6)  # Those that are left lying take 900 ms.
+
     def test_refusals(self):
         """load_results: what cannot be written or read is told before a load begins"""
         (self.folder / "other.json").write_text("{}")
