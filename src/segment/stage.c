@@ -102,6 +102,42 @@ int segment_stage_read(struct segment_stage *stage,
     return 0;
 }
 
+enum pyr_err segment_stage_read_once(struct segment_view *view,
+                                     const struct segment_read *want,
+                                     struct bytes_mut stretch,
+                                     struct segment_run *ret_run,
+                                     struct pyr_error *reterr)
+{
+    struct segment_stage stage = {.buffer = stretch, .takes_cached = true};
+    ASSERT(!view->stage);
+    ASSERT(stretch.count > 0);
+
+    bool is_read = !view->use_mmap && segment_stage_open(&stage, view, NULL) == PYR_OK &&
+                   segment_view_read(view, want, ret_run, NULL) == PYR_OK;
+    segment_stage_close(&stage, view->io);
+    view->stage = NULL;
+    /* The stage goes by the name, which may be gone or another file's since @view has its own
+     * open. So only these can say that something is wrong. */
+    return is_read ? PYR_OK : segment_view_read(view, want, ret_run, reterr);
+}
+
+/* Return whether the page cache has @count bytes at @position of the .log of @view. A read that
+ * must not wait would say so too, but have the kernel fetch them. */
+static bool is_cached(const struct segment_view *view, int64_t position, size_t count)
+{
+    const uint8_t *map = NULL;
+    size_t end = (size_t)position + count;
+    ASSERT(view->handle);
+    ASSERT(position >= 0);
+
+    if (io_map(view->io, view->handle->log, end, &map) != 0) {
+        return false;
+    }
+    bool is_resident = io_map_is_resident(view->io, (struct bytes){map + position, count});
+    io_unmap(view->io, map, end);
+    return is_resident;
+}
+
 int segment_view_bytes(const struct segment_view *view,
                        struct bytes_mut span,
                        int64_t position,
@@ -110,7 +146,7 @@ int segment_view_bytes(const struct segment_view *view,
     ASSERT(view->handle);
     ASSERT(position <= view->shape.end.position);
 
-    if (view->stage) {
+    if (view->stage && !(view->stage->takes_cached && is_cached(view, position, span.count))) {
         return segment_stage_read(view->stage, view->io, span, position, ret_count);
     }
     return view->is_resident

@@ -2,12 +2,16 @@
 /*
  * segment/stage - a .log read past the page cache, a stretch at a time.
  *
- * Part of the path:  scrub -> read -> [stage] -> file
+ * Part of the path:  scrub, feed -> read -> [stage] -> file
  *
  * Who looks for damage wants the bytes that are on the disk, not those that memory remembers of
  * them, and must not push what readers need out of that memory. The stage reads large aligned
  * stretches directly into a buffer of its own, and the small reads of a walk are copied out of it.
  * Where the file system knows no direct reads it goes through the page cache.
+ *
+ * Who passes once through much of a log, for a follower, does not care where the bytes come from.
+ * It takes what the page cache has, but adds nothing to it: pages that are fresh, and the kernel's
+ * reading ahead, keep a disk from its journal for longer than the same buffer again and again.
  *
  *      .log     |-----------[ stretch of the stage ]----------------|
  *      reads                  [hdr]  [hdr][ run    ]
@@ -20,7 +24,10 @@
 #ifndef SEGMENT_STAGE_H
 #define SEGMENT_STAGE_H
 
-#include "segment/log.h"
+#include "segment/read.h"
+
+/* What a stretch needs more than a run, to be filled once: a block in front, a header behind. */
+#define SEGMENT_STAGE_SLACK_BYTES ((size_t)2 * BLOCK_BYTES)
 
 struct segment_stage {
     struct io_file *file;    /* While open. */
@@ -30,6 +37,7 @@ struct segment_stage {
     size_t count;            /* Its bytes, */
     int64_t position_end;    /* none of them at or past this. */
     uint64_t bytes_read;     /* From files so far. */
+    bool takes_cached;       /* What the page cache has is read from there. */
 };
 
 /** Open the .log of @view behind @stage, and let @view read through it. Blocks. Gives:
@@ -48,6 +56,14 @@ MUST_CHECK int segment_stage_read(struct segment_stage *stage,
                                   struct bytes_mut span,
                                   int64_t position,
                                   size_t *ret_count);
+
+/** As segment_view_read, but what is not in the page cache does not get there: it comes through
+ * @stretch, of whole blocks and aligned to them. Blocks. */
+MUST_CHECK enum pyr_err segment_stage_read_once(struct segment_view *view,
+                                                const struct segment_read *want,
+                                                struct bytes_mut stretch,
+                                                struct segment_run *ret_run,
+                                                struct pyr_error *reterr);
 
 /** Read @span at @position of the .log of @view, as its fields say: through its stage, out of
  * memory only, or whatever it takes. Returns and errors as segment_stage_read and io_read_resident.

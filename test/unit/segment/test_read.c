@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * How a read goes about it: how often it asks the disk, where it begins, and that no short cut goes
- * round a check. On the simulated disk, which counts. Covers segment/read.c and segment/points.c.
+ * round a check. On the simulated disk, which counts. Covers segment/read.c, segment/points.c and
+ * reading once in segment/stage.c.
  */
 #include "base/prng.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "record/batch.h"
+#include "segment/stage.h"
 #include "sim/sim_io.h"
 
 enum { MEMORY_BYTES = 1 << 20 };
@@ -16,10 +18,11 @@ struct fixture {
     struct sim *sim;
     struct log_case log;
     struct segment_cursor cursor;
-    struct segment_run run; /* Of the last read. */
-    uint64_t reads;         /* That the last read made. */
-    uint8_t *memory;        /* Where runs are read to, */
-    size_t memory_bytes;    /* so much of it. */
+    struct segment_run run;   /* Of the last read. */
+    uint64_t reads;           /* That the last read made. */
+    uint8_t *memory;          /* Where runs are read to, */
+    size_t memory_bytes;      /* so much of it. */
+    struct bytes_mut stretch; /* If it has bytes, runs are read once, through it. */
 };
 
 static void begin(struct fixture *fixture)
@@ -54,7 +57,10 @@ static enum pyr_err read_at(struct fixture *fixture, int64_t offset, size_t byte
     CHECK_INT(segment_log_view(fixture->log.log, offset, &view, &fixture->log.error), PYR_OK);
     CHECK_INT(segment_view_open(&view, &fixture->log.error), PYR_OK);
     uint64_t before = sim_count(fixture->sim, SIM_READ);
-    enum pyr_err err = segment_view_read(&view, &want, &fixture->run, &fixture->log.error);
+    enum pyr_err err = fixture->stretch.count > 0
+                           ? segment_stage_read_once(&view, &want, fixture->stretch, &fixture->run,
+                                                     &fixture->log.error)
+                           : segment_view_read(&view, &want, &fixture->run, &fixture->log.error);
     fixture->reads = sim_count(fixture->sim, SIM_READ) - before;
     segment_log_view_release(fixture->log.log, &view);
     return err;
@@ -287,5 +293,62 @@ TEST(segment_read, proves_by_the_nearest_point)
 
     CHECK(fixture.reads <= 10);
     CHECK_INT(fixture.cursor.goal.offset, 309);
+    end(&fixture);
+}
+
+/* -- Once -- */
+
+enum { ONCE_BYTES = 4 * BLOCK_BYTES };
+
+/* Begin with a log that is in no page cache, and is read once. */
+static void begin_once(struct fixture *fixture)
+{
+    static _Alignas(BLOCK_BYTES) uint8_t stretch[ONCE_BYTES + SEGMENT_STAGE_SLACK_BYTES];
+    begin(fixture);
+    fixture->log.value_bytes = 1500;
+    CHECK_INT(log_case_append(&fixture->log, 60), PYR_OK);
+    memset(stretch, 0, sizeof stretch);
+    fixture->stretch = (struct bytes_mut){stretch, sizeof stretch};
+    sim_set_cold(fixture->sim, true);
+}
+
+/* What the page cache has comes from there; the rest through the stretch, in no more reads. */
+TEST(segment_stage, reads_past_the_page_cache_only_what_that_lacks)
+{
+    static const uint8_t untouched[BLOCK_BYTES];
+    struct fixture fixture;
+    begin_once(&fixture);
+
+    for (int64_t offset = 0; offset < 180; offset += 7) {
+        memset(fixture.stretch.data, 0, fixture.stretch.count);
+        sim_set_cold(fixture.sim, false);
+        fixture.cursor = (struct segment_cursor){0};
+        expect_at(&fixture, offset, ONCE_BYTES);
+        uint64_t reads = fixture.reads;
+        CHECK(memcmp(fixture.stretch.data, untouched, sizeof untouched) == 0);
+
+        sim_set_cold(fixture.sim, true);
+        fixture.cursor = (struct segment_cursor){0};
+        expect_at(&fixture, offset, ONCE_BYTES);
+        CHECK(fixture.reads <= reads);
+        CHECK(memcmp(fixture.stretch.data, untouched, sizeof untouched) != 0);
+    }
+    end(&fixture);
+}
+
+/* Retention and compaction take a file's name while it is open. That is no damage; damage is. */
+TEST(segment_stage, believes_only_the_file_that_the_view_has)
+{
+    struct fixture fixture;
+    begin_once(&fixture);
+    struct io *io = sim_io(fixture.sim);
+    const char *path = log_case_path(&fixture.log, 0, SEGMENT_KIND_LOG);
+    poke_batch(&fixture, 90, BATCH_HEADER_BYTES + 20, 0xEE);
+    CHECK_INT(read_at(&fixture, 90, 1), PYR_ERR_CORRUPT);
+
+    CHECK_INT(io_remove(io, path), 0);
+    expect_at(&fixture, 0, ONCE_BYTES);
+    log_case_poke(io, path, 0, bytes_of_text("what has taken its place"));
+    expect_at(&fixture, 3, ONCE_BYTES);
     end(&fixture);
 }
