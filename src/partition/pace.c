@@ -10,6 +10,7 @@
 enum {
     STEP_PARTS = 512, /* A step of a walk is one of so many parts of where it stands. */
     LATE_STEPS = 99,
+    LATE_COMMITS_MAX = 8, /* That one counts for: a single stall of the disk is soon forgiven. */
     STEPS_MAX = STEP_PARTS / 2,
     USUAL_SLOWER = 4, /* What is usual moves by so much smaller steps: it is a yardstick. */
     GAIN = 2,         /* Records that are fed for one that is appended, at least. */
@@ -45,6 +46,24 @@ static bool is_feeding(const struct pace *pace, uint64_t now_ns)
     return pace->booked_ns > 0 && now_ns < pace->booked_ns + QUIET_NS;
 }
 
+/* Return the rest after a commit of @spent_ns. Only one commit at a time is timed, so one that is
+ * very late stands for those that came meanwhile and were late as well. */
+static uint64_t rest_next(const struct pace *pace, uint64_t spent_ns, uint64_t steps)
+{
+    uint64_t late_ns = pace->usual_ns + pace->usual_ns / 4;
+    ASSERT(late_ns > 0);
+    ASSERT(steps > 0);
+
+    bool is_late = spent_ns > late_ns;
+    uint64_t commits =
+        is_late ? within(1 + (spent_ns - late_ns) / STEP_NS, 1, LATE_COMMITS_MAX) : 1;
+    uint64_t rest_ns = pace->rest_ns;
+    for (uint64_t commit = 0; commit < commits; commit++) {
+        rest_ns = walk(rest_ns, is_late, steps, STEP_PARTS);
+    }
+    return within(rest_ns, REST_NS_MIN, PACE_REST_NS_MAX);
+}
+
 void pace_commit(struct pace *pace, uint64_t spent_ns, uint64_t now_ns)
 {
     ASSERT(now_ns >= pace->commit_ns);
@@ -55,9 +74,7 @@ void pace_commit(struct pace *pace, uint64_t spent_ns, uint64_t now_ns)
     if (pace->usual_ns == 0) {
         pace->usual_ns = 2 * spent_ns + STEP_NS;
     } else if (is_feeding(pace, now_ns)) {
-        bool is_late = spent_ns > pace->usual_ns + pace->usual_ns / 4;
-        pace->rest_ns =
-            within(walk(pace->rest_ns, is_late, steps, STEP_PARTS), REST_NS_MIN, PACE_REST_NS_MAX);
+        pace->rest_ns = rest_next(pace, spent_ns, steps);
     } else {
         pace->usual_ns =
             walk(pace->usual_ns, spent_ns > pace->usual_ns, 1, (uint64_t)USUAL_SLOWER * STEP_PARTS);

@@ -9,13 +9,14 @@
  * goes by what it wants to protect. It learns how long commits take while nobody is behind, and
  * rests between two pieces for as long as keeps them there:
  *
- *      commit   . . . : . . . . | . . : . # . . # . . . . . . . .      # over the usual by a
- * quarter rest                     |\__      |\_   |\____ nobody behind |   \_____|  \__| \_______
- * longer by each #, else shorter
+ *      commit   . . : . . | . . : . # . . # . . . . . .    #: over the usual by a quarter
+ *      rest               |\__      |\_   |\____           longer by each #, else shorter
+ *           nobody behind |   \_____|  \__|     \_____
  *
  * Both are the same walk: one commit that is late weighs as much as 99 that are not, so it settles
- * where one in a hundred is. Where commits are rare, time counts in their place. Where there are
- * none, nobody rests.
+ * where one in a hundred is. For the rest, one that is late by milliseconds counts once for each:
+ * so many appends have waited with it. Where commits are rare, time counts in their place. Where
+ * there are none, nobody rests.
  *
  * Copies are missing meanwhile, so giving way has limits: PACE_REST_NS_MAX for a shard, and for
  * each follower two records for one that is appended (struct pace_debt).

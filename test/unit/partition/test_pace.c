@@ -18,7 +18,7 @@ struct paper {
     uint64_t late;
 };
 
-/* Go on for @count commits, one a millisecond. Each takes up to 1 ms; or 5 ms, if it comes with one
+/* Go on for @count commits, one a millisecond. Each takes up to 1 ms; or 2 ms, if it comes with one
  * of the @harm pieces in a thousand that are in its way. @harm below 0: nobody is fed. */
 static void paper_run(struct paper *paper, int count, int harm)
 {
@@ -35,7 +35,7 @@ static void paper_run(struct paper *paper, int count, int harm)
         }
         paper->now_ns = end_ns;
         paper->late += is_late;
-        pace_commit(&paper->pace, is_late ? 5 * MS : prng_below(&paper->prng, MS), paper->now_ns);
+        pace_commit(&paper->pace, is_late ? 2 * MS : prng_below(&paper->prng, MS), paper->now_ns);
     }
 }
 
@@ -56,6 +56,25 @@ TEST(pace, settles_where_one_commit_in_a_hundred_is_late)
     CHECK(paper.pace.usual_ns > MS * 9 / 10 && paper.pace.usual_ns < MS * 11 / 10);
     CHECK(paper.late > 150 && paper.late < 250);
     CHECK(paper.pieces > 7000 && paper.pieces < 14000);
+}
+
+/* Return the rest after a commit of @spent_ns, in thousandths of what it was. */
+static uint64_t rest_after(uint64_t spent_ns)
+{
+    struct paper paper = paper_of(0);
+    uint64_t before_ns = paper.pace.rest_ns;
+    pace_commit(&paper.pace, spent_ns, paper.now_ns + MS);
+    return 1000 * paper.pace.rest_ns / before_ns;
+}
+
+/* Commits that come while one is timed wait with it; but a disk that stands still is no verdict. */
+TEST(pace, weighs_a_late_commit_by_those_that_waited_with_it)
+{
+    uint64_t barely = rest_after(3 * MS / 2);
+
+    CHECK(barely > 1100 && barely < 1300);
+    CHECK(rest_after(5 * MS) > barely * barely * barely / 1000 / 1000);
+    CHECK(rest_after(150 * MS) < 5000);
 }
 
 /* Where feeding hurts nobody it is hardly held up; where all of it hurts, it goes on all the same.
