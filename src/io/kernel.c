@@ -5,16 +5,34 @@
 #include "io/kernel.h"
 
 #include <errno.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/syscall.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 
 #define NS_PER_S  UINT64_C(1000000000)
 #define MS_PER_S  INT64_C(1000)
 #define NS_PER_MS 1000000
+
+/* Below the usual of two cores or more, and that is what counts: still less is no better. */
+#define TURN_SHORT_NS UINT64_C(1000000)
+
+/* The first version of the kernel's struct sched_attr, which only new C libraries declare. */
+struct turns {
+    uint32_t bytes;
+    uint32_t policy;
+    uint64_t flags;
+    int32_t nice;
+    uint32_t priority;
+    uint64_t turn_ns; /* 0: the usual. */
+    uint64_t deadline_ns;
+    uint64_t period_ns;
+};
 
 /* -- Slots -- */
 
@@ -71,6 +89,20 @@ int kernel_thread_start(pthread_t *ret_thread, const char *name, void *(*run)(vo
         (void)pthread_setname_np(*ret_thread, name); /* A name is a convenience. */
     }
     return error;
+}
+
+void kernel_turns_ask(bool is_short)
+{
+    struct turns turns = {0};
+
+    if (syscall(SYS_sched_getattr, 0, &turns, sizeof turns, 0) != 0 ||
+        turns.policy != SCHED_OTHER) {
+        return;
+    }
+    if (is_short ? turns.turn_ns > TURN_SHORT_NS : turns.turn_ns == TURN_SHORT_NS) {
+        turns.turn_ns = is_short ? TURN_SHORT_NS : 0;
+        (void)syscall(SYS_sched_setattr, 0, &turns, 0);
+    }
 }
 
 /* -- Creating and destroying -- */

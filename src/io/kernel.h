@@ -58,6 +58,12 @@ MUST_CHECK int kernel_thread_start(pthread_t *ret_thread,
                                    void *(*run)(void *ctx),
                                    void *ctx);
 
+/** Ask for turns on a processor that are short (@is_short), or as usual again, for the calling
+ * thread and those that it starts. Who wakes with a shorter turn takes the processor from who has a
+ * longer one, instead of waiting for its end; nobody's share changes. A wish: kernels before 6.12
+ * do not hear it, and a policy that somebody else has chosen stays. */
+void kernel_turns_ask(bool is_short);
+
 /* The tables of the two backends. */
 extern const struct io_ops posix_ops;
 extern const struct io_ops uring_ops;

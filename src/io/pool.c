@@ -31,6 +31,7 @@ static void *pool_run(void *ctx)
 {
     struct pool *pool = ctx;
 
+    kernel_turns_ask(false); /* Jobs take long, and give way to who has a request to answer. */
     for (struct io_job *job = pool_take(pool); job; job = pool_take(pool)) {
         job->run(job);
         loop_job_finished(job->loop, job);

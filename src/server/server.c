@@ -12,6 +12,7 @@
 
 #include "base/assert.h"
 #include "config/nodes.h"
+#include "io/kernel.h"
 #include "partition/reshard.h"
 #include "server/http.h"
 #include "server/memory_plan.h"
@@ -526,6 +527,7 @@ enum pyr_err server_start(const struct server_options *options,
     const struct io_options io_options = {.backend = (enum io_backend)options->config->node.backend,
                                           .job_threads = SERVER_JOB_THREADS};
     ASSERT(options->failed);
+    kernel_turns_ask(true); /* Before any thread, so that those of nng have them too. */
     enum pyr_err err = io_create(&io_options, &io, reterr);
     if (err != PYR_OK) {
         return err;
