@@ -262,6 +262,10 @@
 #define PACE_REST_NS_MAX UINT64_C(8000000)
 #define PACE_WAIT_NS_MAX UINT64_C(1000000000)
 
+/* A follower that lacks so much is far behind: what it is fed would push more out of the page cache
+ * than others could use of it. */
+#define FEED_FAR_BYTES (16 * MIB)
+
 /* What is not committed can only be in memory and in the journal, and a checkpoint carries it on:
  * so much of all, as a share of the cache and at most, and of one log, as a share of that; a
  * follower's log so many times as much, or it could not take what its leader has. */

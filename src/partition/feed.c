@@ -6,7 +6,8 @@
  * small batches cost no more letters than one with large ones. It comes out of the cache. A
  * follower that is behind gets what the cache has no more from the segments: a job reads it, so
  * that the shard does not wait for a disk, and the letter goes when the job is done, if this still
- * leads. One read a follower at a time; its buffer lives as long as the read.
+ * leads. One read a follower at a time; its buffer lives as long as the read. For one that is far
+ * behind, what the page cache has not is read past it.
  *
  *      BATCHES from 4711 --> kept --> end of the turn:
  *          in the cache?  yes: send, SENT
@@ -23,7 +24,7 @@
  */
 #include "partition/member_inner.h"
 #include "partition/shard_inner.h"
-#include "segment/read.h"
+#include "segment/stage.h"
 
 enum { FEED_BYTES_MAX = 1 << 20 }; /* Of one letter, but for one batch that is larger. */
 
@@ -35,6 +36,7 @@ struct feed_read {
     struct replica_message message;
     struct segment_view view;
     struct bytes_mut buffer;
+    struct bytes_mut stretch; /* Behind the buffer, for a stage; empty: the follower is not far. */
     struct segment_run run;
     enum pyr_err err;
     bool is_done;
@@ -229,7 +231,9 @@ static void read_run(struct io_job *job)
                                       .offset_end = wanted->offset_end,
                                       .bytes_max = read->buffer.count,
                                       .buffer = read->buffer};
-    read->err = segment_view_read(&read->view, &want, &read->run, NULL);
+    read->err = read->stretch.count > 0
+                    ? segment_stage_read_once(&read->view, &want, read->stretch, &read->run, NULL)
+                    : segment_view_read(&read->view, &want, &read->run, NULL);
 }
 
 static void read_done(struct io_job *job)
@@ -258,6 +262,18 @@ static void read_free(struct member *member, struct feed_read *read)
     io_free(io, read);
 }
 
+/* Return whether FEED_FAR_BYTES lie behind @offset, if all records are like those of @view. */
+static bool is_far(const struct member *member, const struct segment_view *view, int64_t offset)
+{
+    int64_t records = view->shape.end.offset - view->shape.identity.offset_base;
+    int64_t behind = member->partition->offset_end - offset;
+    ASSERT(records >= 0);
+    ASSERT(behind > 0);
+
+    return view->shape.end.position > 0 &&
+           behind > (int64_t)FEED_FAR_BYTES * records / view->shape.end.position;
+}
+
 /* Begin to read, into a buffer of @bytes, what @message wants for peer @number. */
 static enum pyr_err read_begin(struct member *member,
                                int32_t number,
@@ -269,8 +285,9 @@ static enum pyr_err read_begin(struct member *member,
     ASSERT(!member->feeds[number].read);
     ASSERT(bytes > 0);
 
+    size_t room = (size_t)align_up(bytes, BLOCK_BYTES);
     struct feed_read *read = io_alloc(io, sizeof *read, _Alignof(struct feed_read));
-    uint8_t *data = io_alloc(io, bytes, BLOCK_BYTES);
+    uint8_t *data = io_alloc_raw(io, 2 * room + SEGMENT_STAGE_SLACK_BYTES, BLOCK_BYTES);
     enum pyr_err err = read && data ? PYR_OK : PYR_ERR_NO_MEMORY;
     if (err == PYR_OK) {
         err = segment_log_view_kept(partition->segments, message->as.batches.before.end,
@@ -284,6 +301,9 @@ static enum pyr_err read_begin(struct member *member,
     read->member = member;
     read->message = *message;
     read->buffer = (struct bytes_mut){data, bytes};
+    if (is_far(member, &read->view, message->as.batches.before.end)) {
+        read->stretch = (struct bytes_mut){data + room, room + SEGMENT_STAGE_SLACK_BYTES};
+    }
     read->job = (struct io_job){.run = read_run, .done = read_done, .ctx = read};
     member->feeds[number].read = read;
     member->reads++;

@@ -32,8 +32,10 @@ test('docs', python, args: [cluster_runner, 'docs', meson.project_build_root()],
   env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 test('failover', python, args: [cluster_runner, 'failover', meson.project_build_root()], depends: programs,
   env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
-test('disk', python, args: [cluster_runner, 'disk', meson.project_build_root()], depends: programs,
-  protocol: 'tap', suite: 'cluster', timeout: 300)
+foreach name : ['behind', 'disk']
+  test(name, python, args: [cluster_runner, name, meson.project_build_root()], depends: programs,
+    protocol: 'tap', suite: 'cluster', timeout: 300)
+endforeach
 test('care', python, args: [cluster_runner, 'care', meson.project_build_root()], depends: programs,
   env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 foreach name : ['keys', 'loss', 'mishaps']
