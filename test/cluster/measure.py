@@ -13,7 +13,6 @@ acknowledgement of a later epoch. What would make it a lie: probers that sleep (
 load on the machine, which the page names.
 """
 import argparse
-import concurrent.futures
 import contextlib
 import json
 import mmap
@@ -47,7 +46,8 @@ MANY_PARTITIONS = 1000
 SECONDS_MAX = 60
 GIB, RECORD_BYTES = 1 << 30, 110
 LOADED_SECONDS = 10
-BARE_ROUNDS, BARE_SECONDS, BARE_REST_SECONDS, PIECE_BYTES = 5, 5, 10, 256 << 10
+SETTLE_SECONDS = 10  # For the disk, and for what the leader takes for usual, to get over the gibibyte.
+PIECE_BYTES = 256 << 10
 BUILD = harness.program().parent.parent.parent
 
 
@@ -240,13 +240,6 @@ def calm(options):
             f"the longest pause between two was {1000 * longest:.0f} ms")
 
 
-def paced(environment, folder, seconds):
-    """Return the figure of 100,000 records/s for so long."""
-    done = subprocess.run([BUILD / "bench" / "bench_node", "--case=100,000 records/s by batches of 100", f"--seconds={seconds}",
-                           f"--folder={folder}"], env={**os.environ, **environment}, stdout=subprocess.PIPE, text=True, check=True)
-    return json.loads(done.stdout)
-
-
 def end_at(cluster, number, log):
     """Return where @log ends at node @number; 0 while it does not say."""
     with contextlib.suppress(OSError, wire.WireError), cluster.connect(number, CONNECT_TIMEOUT_S) as client:
@@ -263,6 +256,11 @@ def lead_move(cluster, topic):
     return {**row, "leader": first}
 
 
+def first_segment(cluster, row):
+    """Return the path of the oldest .log that the leader of @row has."""
+    return min(cluster.nodes[row["leader"]].data.glob(f"{nodes.TOPIC}-0/*.log"))
+
+
 @contextlib.contextmanager
 def behind(options):
     """Yield (cluster, the partition's row, a node that is stopped and lacks 1 GiB of it, the speed of a synced copy)."""
@@ -277,7 +275,7 @@ def behind(options):
         nodes.append(BUILD, leader.client, GIB // RECORD_BYTES)
         os.sync()
         begun = time.monotonic()
-        with open(shutil.copy(min(leader.data.glob(f"{nodes.TOPIC}-0/*.log")), cluster.folder), "rb") as copy:
+        with open(shutil.copy(first_segment(cluster, row), cluster.folder), "rb") as copy:
             os.fsync(copy.fileno())
             copied = os.fstat(copy.fileno()).st_size / (time.monotonic() - begun)
         yield cluster, row, away, copied
@@ -293,6 +291,11 @@ def fed(cluster, row, away, copied, goes_on=lambda: True):
         time.sleep(0.2)
         reached = end_at(cluster, away, row["log"])
     speed = (reached - first) * RECORD_BYTES / (time.monotonic() - begun)
+    return share(speed, copied)
+
+
+def share(speed, copied):
+    """Return words for @speed beside that of a copy."""
     return f"{speed / 1e6:.0f} MB/s, {speed / copied:.2f} of a synced copy's {copied / 1e6:.0f}"
 
 
@@ -305,58 +308,59 @@ def catch_up(options):
 def catch_up_loaded(options):
     """the same, while 100,000 records/s go on | half the speed of a copy, p99 up by a quarter at most"""
     with behind(options) as stage:
-        return fed_under_load(*stage)
+        return under_load(stage, fed)
 
 
 def catch_up_apart(options):
     """the same, and the follower's files lie in memory, for a disk of its own | likewise"""
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as folder, behind(options) as (cluster, row, away, copied):
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as folder, behind(options) as stage:
+        cluster, _, away, _ = stage
         data = cluster.nodes[away].data
         data.symlink_to(shutil.move(data, folder))
         os.sync()
-        return fed_under_load(cluster, row, away, copied)
+        return under_load(stage, fed)
 
 
 def catch_up_bare(options):
-    """nobody catches up, and a plain program writes beside that load at half the speed of a copy | what the machine allows"""
-    with behind(options) as (cluster, row, _, copied), concurrent.futures.ThreadPoolExecutor() as pool:
-        load = (nodes.environment_of(cluster, row), cluster.folder, BARE_SECONDS)
-        alone, beside, speeds = [], [], []
-        first = ticks()
-        for _ in range(BARE_ROUNDS):
-            time.sleep(BARE_REST_SECONDS)
-            alone.append(paced(*load)["p99"] / 1000)
-            during = pool.submit(paced, *load)
-            speeds.append(written(cluster.folder / "bare", copied / 2, during.running))
-            beside.append(during.result()["p99"] / 1000)
-        _, stolen, whole = (now - then for now, then in zip(ticks(), first))
-    return (f"{statistics.median(speeds) / 1e6:.0f} MB/s, {statistics.median(speeds) / copied:.2f} of a synced copy's {copied / 1e6:.0f}; "
-            f"p99 in turns, alone {' '.join(f'{ms:.1f}' for ms in alone)} ms and beside it {' '.join(f'{ms:.1f}' for ms in beside)}; "
-            f"the host took {100 * stolen / whole:.0f} % of the processors")
+    """nobody catches up, and a plain program copies beside that load at half the speed of a copy | what one disk allows"""
+    with behind(options) as stage:
+        return under_load(stage, copied_plainly)
 
 
-def written(path, speed, goes_on):
-    """Append to @path directly and durably, in pieces as a follower gets them, at @speed while @goes_on says; return how fast."""
+def copied_plainly(cluster, row, _, copied, goes_on):
+    """Do the least that catching up takes, at half of @copied: read the leader's segment in pieces, and write each once, durably."""
     piece, begun, count = mmap.mmap(-1, PIECE_BYTES), time.monotonic(), 0
-    piece.write(os.urandom(PIECE_BYTES))
-    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_DIRECT | os.O_DSYNC), "wb", buffering=0) as file:
-        while count == 0 or goes_on():
+    with open(os.open(first_segment(cluster, row), os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as source, \
+            open(os.open(cluster.folder / "bare", os.O_WRONLY | os.O_CREAT | os.O_DIRECT | os.O_DSYNC), "wb", buffering=0) as file:
+        while goes_on() and source.readinto(piece) == PIECE_BYTES:
             count += file.write(piece)
-            time.sleep(max(0, begun + count / speed - time.monotonic()))
-    return count / (time.monotonic() - begun)
+            time.sleep(max(0, begun + 2 * count / copied - time.monotonic()))
+    return share(count / (time.monotonic() - begun), copied)
 
 
-def fed_under_load(cluster, row, away, copied):
-    """As fed, while 100,000 records/s go on; and how long these take, before and meanwhile."""
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        load = (nodes.environment_of(cluster, row), cluster.folder, LOADED_SECONDS)
-        paced(*load)  # The disk is still busy with the gibibyte.
-        before = paced(*load)
-        during = pool.submit(paced, *load)
-        time.sleep(1.5)  # Until the load has warmed its memory, and begins.
-        speed = fed(cluster, row, away, copied, during.running)
-        return f"{speed}; " + ", ".join(f"{key} {before[key] / 1000:.1f} ms before and {during.result()[key] / 1000:.1f} meanwhile"
-                                        for key in ("p50", "p99"))
+def under_load(stage, work):
+    """Return what @work says of @stage while 100,000 records/s go on; and how long these take, before and meanwhile.
+
+    Each second has its 99th percentile. Their median is the figure, since a disk that stands still once decides that of
+    all together, with or without @work; the worst is told beside it.
+    """
+    cluster, row, *_ = stage
+    report = cluster.folder / "load.json"
+    with subprocess.Popen([harness.program().with_name("pyralog-load"), f"--cluster={cluster.nodes[row['leader']].client}",
+                           f"--topic={nodes.TOPIC}", "--rate=100000", "--batch=100", "--threads=4", f"--report={report}",
+                           f"--duration={SETTLE_SECONDS + 2 * LOADED_SECONDS}s"], stdout=subprocess.DEVNULL) as load:
+        begun = SETTLE_SECONDS + LOADED_SECONDS
+        time.sleep(begun)
+        since = time.monotonic()
+        speed = work(*stage, lambda: load.poll() is None)
+        ended = begun + max(1, round(time.monotonic() - since))
+    if load.returncode != 0:
+        raise harness.Trouble(f"pyralog-load ended with {load.returncode}")
+    seconds = [second["p99_ns"] / 1e6 for second in json.loads(report.read_text())["append"]["over_time"]]
+    before, during = seconds[SETTLE_SECONDS:begun], seconds[begun:ended]
+    usual, now = statistics.median(before), statistics.median(during)
+    return (f"{speed}; p99 {usual:.2f} ms before and {now:.2f} meanwhile, {now / usual:.2f} times; "
+            f"in the worst second {max(before):.1f} and {max(during):.1f}")
 
 
 def cpu_seconds(process):
