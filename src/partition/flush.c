@@ -6,6 +6,7 @@
  * oldest byte has been there for the buffer time, when enough has gathered for a good write, when
  * someone waits for room, or when a checkpoint wants it. A good write waits while a burst goes on
  * and the cache has room: nobody waits for it, but for the journal, and the two share one device.
+ * Catching up is no burst: it goes on for long, and what gathered would hit the device at once.
  * What is written stays in the cache for readers until its memory is needed.
  *
  *      dirty list:   [oldest] [..] [..]        (dirty.c)
@@ -336,7 +337,8 @@ static bool flush_gives_way(const struct partition *partition, uint64_t now_ns)
     ASSERT(shard->cache.bytes_unwritten <= shard->cache.bytes);
 
     uint64_t burst_ns = shard->cache.bytes_unwritten / FLUSH_BURST_BYTES_PER_US * NS_PER_US;
-    return now_ns < shard->appended_ns + FLUSH_QUIET_NS &&
+    return partition->offset_end >= partition->offset_awaited &&
+           now_ns < shard->appended_ns + FLUSH_QUIET_NS &&
            now_ns < partition->dirty_since_ns + burst_ns &&
            shard->cache.bytes_unwritten <= shard->cache.bytes_max / FLUSH_GIVES_WAY_SHARE;
 }

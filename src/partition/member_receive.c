@@ -38,6 +38,18 @@ static enum pyr_err letter_check(const struct member *member,
                                   reterr);
 }
 
+/* Note how far there is to go, if @message is a piece for somebody who is behind. */
+static void behind_note(struct partition *partition, const struct replica_message *message)
+{
+    const struct replica_batches *said = &message->as.batches;
+    ASSERT(partition->is_replicated);
+    ASSERT(message->kind < REPLICA_MESSAGE_KINDS);
+
+    if (message->kind == REPLICA_APPEND && said->offset_end > said->before.end) {
+        partition->offset_awaited = said->committed > said->offset_end ? said->committed : 0;
+    }
+}
+
 enum pyr_err member_receive(struct member *member,
                             const struct member_letter *letter,
                             struct pyr_error *reterr)
@@ -91,6 +103,7 @@ enum pyr_err member_receive(struct member *member,
         member->counts.letters_busy++;
         return err;
     }
+    behind_note(member->partition, &letter->message);
     member_read_answer(member, letter);
     member_tell(member,
                 (struct replica_event){.kind = REPLICA_EVENT_MESSAGE,

@@ -203,6 +203,7 @@ struct partition {
     struct partition *dirty_prev;
     struct partition *dirty_next;
     uint64_t dirty_since_ns; /* When the oldest unwritten byte came. */
+    int64_t offset_awaited;  /* Committed elsewhere, said a leader who fed less: it catches up. */
     bool is_dirty;
     bool is_large; /* Enough has gathered for a good write. */
     bool goes_on;  /* The last one ended with its segment: the rest follows at once. */

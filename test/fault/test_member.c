@@ -366,14 +366,18 @@ static uint64_t rests_of_return(bool is_loaded)
     }
 
     members_start(late);
+    bool knew_it = false;
     for (int round = 0; members.nodes[late].log->offset_end < MISSED; round++) {
         assert_true(round < MEMBERS_ROUNDS_MAX);
+        knew_it |= members.nodes[late].log->offset_awaited >= MISSED;
         if (is_loaded && member_fate(members.nodes[lead].member, &proposal) != MEMBER_FATE_OPEN) {
             assert_int_equal(members_append(lead, 0, &proposal), PYR_OK);
         }
         members_turn();
     }
     members_level_wait();
+    CHECK(knew_it);
+    CHECK_INT(members.nodes[late].log->offset_awaited, 0);
     uint64_t rests = member_counts(members.nodes[lead].member)->rests;
     members_end();
     return rests;

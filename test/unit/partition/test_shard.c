@@ -143,8 +143,8 @@ TEST(partition_flush, writes_within_the_buffer_time)
 enum { BURST_BYTES = 900 << 10 };
 
 /* Return how long a burst waits for its write, in a cache of @cache_bytes, while a few
- * more records come for @going_ns. */
-static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns)
+ * more records come for @going_ns. Elsewhere the log is committed up to @offset_awaited. */
+static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns, int64_t offset_awaited)
 {
     struct sim_disk *disk = sim_disk_create();
     struct shard_life life;
@@ -160,6 +160,7 @@ static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns)
         turn_many(&life, 2);
     }
     int64_t written = log->offset_written;
+    log->offset_awaited = offset_awaited;
     log->is_large = true; /* As if that were enough for a good write, and had come just now. */
     log->dirty_since_ns = io_now_mono_ns(life.io);
 
@@ -184,14 +185,20 @@ TEST(partition_flush, gives_way_while_a_burst_goes_on)
 {
     const uint64_t burst_ns = (uint64_t)BURST_BYTES / FLUSH_BURST_BYTES_PER_US * 1000;
 
-    uint64_t until_quiet_ns = burst_wait_ns(16 << 20, FLUSH_QUIET_NS);
-    uint64_t until_slow_ns = burst_wait_ns(16 << 20, UINT64_MAX);
+    uint64_t until_quiet_ns = burst_wait_ns(16 << 20, FLUSH_QUIET_NS, 0);
+    uint64_t until_slow_ns = burst_wait_ns(16 << 20, UINT64_MAX, 0);
     uint64_t until_full_ns =
-        burst_wait_ns((uint64_t)(FLUSH_GIVES_WAY_SHARE - 1) * BURST_BYTES, UINT64_MAX);
+        burst_wait_ns((uint64_t)(FLUSH_GIVES_WAY_SHARE - 1) * BURST_BYTES, UINT64_MAX, 0);
 
     CHECK(until_quiet_ns > FLUSH_QUIET_NS && until_quiet_ns < burst_ns);
     CHECK(until_slow_ns >= burst_ns && until_slow_ns < burst_ns + FLUSH_QUIET_NS);
     CHECK(until_full_ns < FLUSH_QUIET_NS);
+}
+
+/* What a follower is fed is written as it comes, however fast that is. */
+TEST(partition_flush, lets_nothing_gather_while_a_log_catches_up)
+{
+    CHECK(burst_wait_ns(16 << 20, UINT64_MAX, INT64_MAX) < FLUSH_QUIET_NS);
 }
 
 /* An append that writes back can be given the error that was the sync's: until it is over, a sync
