@@ -8,7 +8,7 @@
  *              it.
  * Opening:  1. run, checkpoint   2. each file is synced, then its headers are read
  *           3. memory. Nothing has been changed but half-made files that were removed.
- * Starting: 1. one-sided headers of the chain's files are healed   2. the run is raised (WAL-7)
+ * Starting: 1. one-sided headers are healed, of spares too   2. the run is raised (WAL-7)
  *           3. files behind the end of the chain become spares
  */
 #include <errno.h>
@@ -522,14 +522,14 @@ static enum pyr_err files_settle(struct wal *wal, struct pyr_error *reterr)
     uint64_t generation = wal_generation_of(&wal->identity, wal->link.position);
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
-        if (file->state == WAL_FILE_USED && file->generation > generation) {
-            /* What it holds is of lower runs from now on. */
-            file->state = file->headers_bad > 0 ? WAL_FILE_FREE : WAL_FILE_READY;
-        }
+        /* A spare too: passed over, the next replay would still look for the chain in it. */
         bool is_ill = file->state == WAL_FILE_USED && file->headers_bad > 0;
         enum pyr_err err = is_ill ? wal_files_heal(&wal->files, file, reterr) : PYR_OK;
         if (err != PYR_OK) {
             return err;
+        }
+        if (file->state == WAL_FILE_USED && file->generation > generation) {
+            file->state = WAL_FILE_READY; /* What it holds is of lower runs from now on. */
         }
     }
     wal->active = wal_files_find(&wal->files, generation);

@@ -361,6 +361,44 @@ TEST(replay, heals_one_file_header_and_reports_two)
     journal_case_deinit(&c);
 }
 
+/* Append until the journal is in its file of @generation, by one flush; return where that ends. */
+static uint64_t fill_up_to(struct journal_case *c, uint64_t generation)
+{
+    uint64_t position = 0;
+    while (position < generation * CASE_FILE_BYTES) {
+        journal_case_settle(c);
+        position = journal_case_append(c, "x", 14000);
+        journal_case_wait(c, position);
+    }
+    return position;
+}
+
+/* A spare with one bad header is in its place in the order of files. If it were passed over while
+ * others are recycled, the next replay would end in it, and lose what was written behind. */
+TEST(replay, goes_on_through_a_spare_with_one_bad_header)
+{
+    struct journal_case c;
+    journal_case_init(&c);
+    c.options.files_max = 8;
+    journal_case_start(&c);
+    uint64_t position = fill_up_to(&c, 4);
+    journal_case_settle(&c);
+    journal_case_checkpoint(&c, "three files are free", position);
+    journal_case_kill(&c);
+    journal_case_flip(&c, "00000004.wal", BLOCK_BYTES + 10, 0);
+    journal_case_start(&c);
+    size_t before = c.replayed_count;
+    uint64_t number = c.number;
+
+    (void)fill_up_to(&c, 5);
+    uint64_t appended = c.number - number;
+    journal_case_kill(&c);
+    journal_case_start(&c);
+
+    CHECK_INT(c.replayed_count, before + appended);
+    journal_case_deinit(&c);
+}
+
 /* A missing file of the chain is missed, not skipped. */
 TEST(replay, misses_a_file_of_the_chain)
 {
