@@ -214,6 +214,22 @@ TEST(world, keeps_what_was_mended_of_disks)
     }
 }
 
+/* Likewise, as they are drawn today. */
+TEST(world, keeps_what_was_mended_lately)
+{
+    static const uint64_t seeds[] = {
+        95255,  /* The judge took a cut of one log for that of another. */
+        105377, /* A spare of the journal with one bad header was passed over: no next start. */
+        133624, /* The same, and what was durable was gone without a word. */
+    };
+
+    for (size_t index = 0; index < sizeof seeds / sizeof seeds[0]; index++) {
+        struct world_options options;
+        world_options_draw(seeds[index], &options);
+        (void)run(&options);
+    }
+}
+
 /* Seeds that were violated once, with more of the trouble that did it. */
 TEST(world, keeps_its_promises_where_it_did_not)
 {
