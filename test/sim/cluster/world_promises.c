@@ -259,11 +259,13 @@ void judge_start(struct world *world, struct world_replica *replica)
                       replica->node + 1, replica->log, core->promise, replica->promise_told);
     }
     int32_t epoch = epoch_in(kept->rows, kept->row_count, kept->durable_end - 1);
-    /* Below the start no epoch is known any more. A failed replica may seem to have been durable
-     * only so far: its last effects are overwritten by those of the node's other logs. */
-    bool is_gone = kept->durable_end <= replica->partition->offset_start;
+    /* What a failed replica had left undone is overwritten by the effects of later steps. So it may
+     * seem durable only up to below its start, or have a table that began anew when its log did
+     * not. Then there is no epoch to compare. */
+    bool has_no_epoch =
+        kept->durable_end <= replica->partition->offset_start || epoch == EPOCH_NONE;
     bool is_there = epochs->offset_end >= kept->durable_end &&
-                    (is_gone || epochs_before(epochs, kept->durable_end) == epoch);
+                    (has_no_epoch || epochs_before(epochs, kept->durable_end) == epoch);
     /* A start that has to walk a whole segment meets old damage, and then knows what it lacks. */
     bool is_known =
         world->nodes[replica->node].was_damaged &&
