@@ -583,5 +583,6 @@ enum pyr_err wal_files_heal(struct wal_files *files,
                              file->slot);
     }
     file->headers_bad = 0;
+    file->is_half = false;
     return PYR_OK;
 }

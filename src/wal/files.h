@@ -105,7 +105,7 @@ uint32_t wal_files_count(const struct wal_files *files, enum wal_file_state stat
 /** Write the name of the file in @slot, with its folder, to @path. */
 void wal_files_path(const struct wal_files *files, uint32_t slot, char path[PATH_BYTES_MAX]);
 
-/** Write both headers of @file anew, durably, where one was found bad. Blocks. */
+/** Write both headers of @file anew, durably, where one was found bad or old. Blocks. */
 MUST_CHECK enum pyr_err wal_files_heal(struct wal_files *files,
                                        struct wal_file *file,
                                        struct pyr_error *reterr);

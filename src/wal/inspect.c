@@ -42,7 +42,7 @@ static void files_classify(struct wal_inspect *inspect)
         wal_generation_of(&inspect->files.identity, inspect->checkpoint.resume.position);
     for (uint32_t index = 0; index < inspect->files.count; index++) {
         struct wal_file *file = &inspect->files.rows[index];
-        bool is_free = file->generation < generation || file->is_half;
+        bool is_free = file->generation < generation;
         if (file->state != WAL_FILE_DAMAGED) {
             file->state = is_free ? WAL_FILE_FREE : WAL_FILE_USED;
         }

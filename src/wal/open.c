@@ -340,8 +340,7 @@ static enum pyr_err files_classify(struct wal *wal, struct pyr_error *reterr)
     uint64_t generation = wal_generation_of(&wal->identity, wal->resume.position);
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
-        bool is_free = file->generation < generation || file->is_half;
-        file->state = is_free ? WAL_FILE_FREE : WAL_FILE_USED;
+        file->state = file->generation < generation ? WAL_FILE_FREE : WAL_FILE_USED;
     }
     const struct wal_file *first = wal_files_find(&wal->files, generation);
     if (!first || first->state == WAL_FILE_FREE) {
@@ -523,7 +522,7 @@ static enum pyr_err files_settle(struct wal *wal, struct pyr_error *reterr)
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         /* A spare too: passed over, the next replay would still look for the chain in it. */
-        bool is_ill = file->state == WAL_FILE_USED && file->headers_bad > 0;
+        bool is_ill = file->state == WAL_FILE_USED && (file->headers_bad > 0 || file->is_half);
         enum pyr_err err = is_ill ? wal_files_heal(&wal->files, file, reterr) : PYR_OK;
         if (err != PYR_OK) {
             return err;

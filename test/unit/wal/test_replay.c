@@ -399,6 +399,39 @@ TEST(replay, goes_on_through_a_spare_with_one_bad_header)
     journal_case_deinit(&c);
 }
 
+/* So is a file that a crash left half recycled: damage to its older header would make it look like
+ * any other. */
+TEST(replay, goes_on_through_a_file_that_was_half_recycled)
+{
+    struct journal_case c;
+    journal_case_init(&c);
+    c.options.files_max = 8;
+    journal_case_start(&c);
+    uint64_t position = fill_up_to(&c, 4);
+    journal_case_settle(&c);
+    journal_case_checkpoint(&c, "three files are free", position);
+    journal_case_kill(&c);
+    static uint8_t block[BLOCK_BYTES];
+    struct wal_file_header header;
+    journal_case_read(&c, "00000004.wal", BLOCK_BYTES, (struct bytes_mut){block, sizeof block});
+    CHECK_INT(wal_file_header_decode(block, &header), WAL_HEADER_GOOD);
+    header.generation = 1;
+    wal_file_header_encode(&header, block);
+    journal_case_damage(&c, "00000004.wal", BLOCK_BYTES, (struct bytes){block, sizeof block});
+    journal_case_start(&c);
+    size_t before = c.replayed_count;
+    uint64_t number = c.number;
+
+    (void)fill_up_to(&c, 5);
+    uint64_t appended = c.number - number;
+    journal_case_kill(&c);
+    journal_case_flip(&c, "00000004.wal", BLOCK_BYTES + 10, 0);
+    journal_case_start(&c);
+
+    CHECK_INT(c.replayed_count, before + appended);
+    journal_case_deinit(&c);
+}
+
 /* A missing file of the chain is missed, not skipped. */
 TEST(replay, misses_a_file_of_the_chain)
 {
