@@ -35,15 +35,27 @@ static int64_t cut_end(const struct replica_effect *effects, uint32_t count, int
     return end;
 }
 
-/* Return up to where the table of epochs says what the log holds: where effects wait, a cut may be
- * among them that the table has had. The last effects of a replica that failed may not have been
- * carried out at all. */
-static int64_t table_end(const struct member *member)
+/* Set @kept to what @replica, which is up, has on stable storage. Where effects wait, a cut may be
+ * among them that the core's table has had already. The last effects of a replica that has failed
+ * may not have been carried out at all: there the log itself is asked. */
+static void kept_take(const struct world_replica *replica, struct world_kept *kept)
 {
-    int64_t end = cut_end(&member->rest[member->rest_first], member->rest_count, INT64_MAX);
-    const struct replica *core = &member->replica;
-    return member_health(member, NULL) == PYR_OK ? end
-                                                 : cut_end(core->effects, core->effect_count, end);
+    const struct member *member = replica->member;
+    struct epoch_table epochs = member->replica.epochs;
+    struct epoch_row *rows = NULL;
+    if (member_health(member, NULL) != PYR_OK) {
+        epochs = (struct epoch_table){.count_max = member_epochs_count(replica->partition)};
+        epochs.rows = rows = calloc(epochs.count_max, sizeof *rows);
+        ASSERT(rows);
+        member_epochs_fill(replica->partition, &epochs);
+    }
+    kept->row_count = epochs.count < EPOCH_ROWS_MAX ? epochs.count : EPOCH_ROWS_MAX;
+    memcpy(kept->rows, epochs.rows + (epochs.count - kept->row_count),
+           kept->row_count * sizeof kept->rows[0]);
+    kept->durable_end = cut_end(&member->rest[member->rest_first], member->rest_count,
+                                partition_durable_end(replica->partition));
+    kept->promise_durable = partition_promise_durable(replica->partition);
+    free(rows);
 }
 
 static bool has_kept(const struct world_kept *kept, int32_t epoch, int64_t offset_end)
@@ -67,10 +79,9 @@ struct world_holders judge_holders(struct world *world,
             has_it = has_kept(&replica->kept, epoch, offset_end);
         }
         if (is_there && !has_it) {
-            const struct replica *core = member_replica(replica->member);
-            has_it = partition_durable_end(replica->partition) >= offset_end &&
-                     table_end(replica->member) >= offset_end &&
-                     epochs_before(&core->epochs, offset_end) == epoch;
+            struct world_kept now;
+            kept_take(replica, &now);
+            has_it = has_kept(&now, epoch, offset_end);
         }
         holders.nodes |= (uint32_t)has_it << number;
     }
@@ -259,13 +270,8 @@ void judge_start(struct world *world, struct world_replica *replica)
                       replica->node + 1, replica->log, core->promise, replica->promise_told);
     }
     int32_t epoch = epoch_in(kept->rows, kept->row_count, kept->durable_end - 1);
-    /* What a failed replica had left undone is overwritten by the effects of later steps. So it may
-     * seem durable only up to below its start, or have a table that began anew when its log did
-     * not. Then there is no epoch to compare. */
-    bool has_no_epoch =
-        kept->durable_end <= replica->partition->offset_start || epoch == EPOCH_NONE;
     bool is_there = epochs->offset_end >= kept->durable_end &&
-                    (has_no_epoch || epochs_before(epochs, kept->durable_end) == epoch);
+                    epochs_before(epochs, kept->durable_end) == epoch;
     /* A start that has to walk a whole segment meets old damage, and then knows what it lacks. */
     bool is_known =
         world->nodes[replica->node].was_damaged &&
@@ -285,15 +291,7 @@ void judge_crash(struct world_replica *replica)
     if (replica->world->nodes[replica->node].is_rolled_back && !takes_part) {
         return; /* What it had before is what counts. */
     }
-    uint32_t count = core->epochs.count < EPOCH_ROWS_MAX ? core->epochs.count : EPOCH_ROWS_MAX;
-    struct world_kept *kept = &replica->kept;
-    memcpy(kept->rows, core->epochs.rows + (core->epochs.count - count),
-           count * sizeof kept->rows[0]);
-    kept->row_count = count;
-    int64_t end = table_end(replica->member);
-    kept->durable_end = partition_durable_end(replica->partition);
-    kept->durable_end = end < kept->durable_end ? end : kept->durable_end;
-    kept->promise_durable = partition_promise_durable(replica->partition);
+    kept_take(replica, &replica->kept);
 }
 
 /* -- Leases -- */
