@@ -150,6 +150,7 @@ static void core_init(struct member *member, uint32_t rows)
         .progress = member->progress,
         .progress_max = member->peers_max,
         .asks_first = true,
+        .has_company = options->has_company,
         .had = partition->had,
         .is_suspect = partition->haste.is_wanted,
     };

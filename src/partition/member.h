@@ -77,6 +77,8 @@ struct member_options {
                                default. */
     uint64_t fold_save_bytes; /* Bytes of batches from one snapshot of the fold to the next; 0: the
                                  default. */
+    bool has_company; /* There are other nodes: the log may have members that this disk has never
+                         heard of (replication/recall.c). */
     /** Send @letter to @to; it may be lost. Called from within the calls below, and calls none of
      * them, of no member of this shard. */
     void (*send)(void *ctx, const struct quorum_member *to, const struct member_letter *letter);

@@ -58,6 +58,10 @@
  *     disk        ... A, B, C -> B, C ... B, C | not known to be committed, or known from A
  *     B asks      A and C; only C decides       `is_ending` of the event that tells who they are
  *
+ * The only voter of a log has nobody to ask, but its disk may be from before others came. If it has
+ * ever promised anything, and there are other nodes, it listens for RECALL_LATE timeouts: a leader
+ * of today sends it batches meanwhile, and is asked.
+ *
  * Who knows what it lacks, since a start had to leave a damaged segment out, is not stopped: it had
  * that much (`had`), and goes by it in votes and reads until it is there again, however long that
  * takes. A leader that has lived on is told how far its log is now, and sends the rest again.
@@ -129,7 +133,11 @@ static bool is_enough(const struct replica *replica, uint64_t now_ns)
 
     bool is_late = waited_ns >= RECALL_LATE * replica->timeout_ns;
     bool is_very_late = waited_ns >= RECALL_VERY_LATE * replica->timeout_ns;
-    bool has_all = !replica->is_behind || replica->has_heard_leader || MUTANT(recall_by_old_config);
+    bool is_sole = replica->set.member_count == 1 && replica->number == 0;
+    bool listens = is_sole && replica->has_company && replica->remembered.epoch != EPOCH_NONE &&
+                   !MUTANT(sole_voter_leads_at_once);
+    bool is_behind = replica->is_behind && !MUTANT(recall_by_old_config);
+    bool has_all = !(is_behind || listens) || replica->has_heard_leader;
     return (has_all && quorum_all_answered(&replica->set, replica->answers)) ||
            (is_late && has_quorum(replica)) || (is_very_late && replica->has_heard);
 }

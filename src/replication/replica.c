@@ -123,6 +123,7 @@ void replica_init(struct replica *replica, const struct replica_start *start)
         .candidate = QUORUM_NO_MEMBER,
         .successor = QUORUM_NO_MEMBER,
         .opening = -1,
+        .has_company = start->has_company,
         .config_end = start->config_end,
         .progress = start->progress,
         .progress_max = start->progress_max,

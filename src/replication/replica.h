@@ -103,6 +103,7 @@ struct replica_start {
     uint64_t now_ns;
     struct quorum_position had; /* The log once reached this, and may lack some of it; end 0: no. */
     bool asks_first;            /* Others whether the disk has forgotten something, see recall.c. */
+    bool has_company;           /* There are other nodes, whether they are members or not. */
     bool is_suspect; /* It may have told from memory what it has no more, see suspect.c. */
 
     /* Memory, borrowed for the replica's life. */
@@ -255,6 +256,7 @@ struct replica {
 
     /* After the start. */
     bool is_asking;                    /* It takes no part yet. */
+    bool has_company;                  /* As in struct replica_start. */
     struct quorum_position remembered; /* The promise and the log's end, then. */
     struct quorum_position had;        /* As in struct replica_start. */
     struct quorum_position furthest;   /* Of the logs that others told of then, or since. */

@@ -221,7 +221,9 @@ TEST(world, keeps_what_was_mended_lately)
         95255,  /* The judge took a cut of one log for that of another. */
         105377, /* A spare of the journal with one bad header was passed over: no next start. */
         133624, /* The same, and what was durable was gone without a word. */
+        161446, /* A disk from when its node was the only voter, beside learners, took part. */
         171669, /* The judge believed that a failed replica had emptied its log. */
+        172625, /* As 161446, without learners. */
     };
 
     for (size_t index = 0; index < sizeof seeds / sizeof seeds[0]; index++) {

@@ -124,6 +124,7 @@ static bool members_open(struct world *world, struct world_node *node, struct py
                                                .seed = prng_next(&world->node_prng),
                                                .start_wait_ns = world->options->start_wait_ns,
                                                .fold_save_bytes = world->options->fold_bytes,
+                                               .has_company = world->options->nodes > 1,
                                                .send = letter_send,
                                                .ctx = replica,
                                                .heard_ns = asks ? heard_ns : NULL,

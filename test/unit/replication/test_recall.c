@@ -345,6 +345,48 @@ TEST(recall, asks_those_who_came_after_a_log_of_one)
     CHECK_INT(starting.replica.role, REPLICA_CANDIDATE);
 }
 
+/* Start B, by its disk the only voter of its log, as one of several nodes. */
+static void starting_begin_sole(struct starting *starting)
+{
+    starting_begin(starting);
+    static struct quorum_config alone = {
+        .rules = {.voter_count = 1, .write_quorum = 1, .read_quorum = 1}};
+    alone.voters[0] = starting->config.voters[1];
+    starting_begin_with(starting, &alone, 1);
+    starting->replica.has_company = true;
+    pass(starting, 0);
+}
+
+/* Its disk may be from before others came. Then their leader speaks to it, and knows. */
+TEST(recall, listens_where_it_was_the_only_voter)
+{
+    static struct starting starting;
+    starting_begin_sole(&starting);
+    pass(&starting, 3 * TIMEOUT_NS);
+    CHECK(starting.replica.is_asking);
+
+    const struct replica_message batches = {.kind = REPLICA_APPEND,
+                                            .epoch = epoch_at(3),
+                                            .promise = epoch_at(3)};
+    hear(&starting, 0, &batches);
+    CHECK_INT(starting.effects[0].message.kind, REPLICA_TAIL);
+    answer(&starting, 0, epoch_at(3), LONGER);
+    CHECK_INT(starting.replica.role, REPLICA_STOPPED);
+}
+
+TEST(recall, leads_alone_when_nobody_has_spoken)
+{
+    static struct starting starting;
+    starting_begin_sole(&starting);
+    pass(&starting, 4 * TIMEOUT_NS);
+    CHECK_INT(starting.replica.role, REPLICA_CANDIDATE);
+
+    starting_begin_sole(&starting);
+    starting.replica.remembered.epoch = EPOCH_NONE; /* A new log does not wait. */
+    pass(&starting, TIMEOUT_NS / 8);
+    CHECK_INT(starting.replica.role, REPLICA_CANDIDATE);
+}
+
 /* All whom B knows have left the log, and are gone. Those who came after them cannot elect a leader
  * without B: it asks the one that wants to lead, and helps it after a while. */
 TEST(recall, asks_who_wants_to_lead_by_newer_members)
