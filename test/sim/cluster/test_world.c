@@ -218,6 +218,7 @@ TEST(world, keeps_what_was_mended_of_disks)
 TEST(world, keeps_what_was_mended_lately)
 {
     static const uint64_t seeds[] = {
+        26803,  /* The judge found no copy of a batch that was 64 epochs old. */
         95255,  /* The judge took a cut of one log for that of another. */
         105377, /* A spare of the journal with one bad header was passed over: no next start. */
         133624, /* The same, and what was durable was gone without a word. */

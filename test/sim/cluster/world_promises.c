@@ -35,27 +35,29 @@ static int64_t cut_end(const struct replica_effect *effects, uint32_t count, int
     return end;
 }
 
-/* Set @kept to what @replica, which is up, has on stable storage. Where effects wait, a cut may be
- * among them that the core's table has had already. The last effects of a replica that has failed
- * may not have been carried out at all: there the log itself is asked. */
-static void kept_take(const struct world_replica *replica, struct world_kept *kept)
+/* Return up to where @replica, which is up, is durable and its table of epochs says what it holds:
+ * where effects wait, a cut may be among them that the table has had already. */
+static int64_t durable_end_of(const struct world_replica *replica)
 {
     const struct member *member = replica->member;
-    struct epoch_table epochs = member->replica.epochs;
-    struct epoch_row *rows = NULL;
-    if (member_health(member, NULL) != PYR_OK) {
-        epochs = (struct epoch_table){.count_max = member_epochs_count(replica->partition)};
-        epochs.rows = rows = calloc(epochs.count_max, sizeof *rows);
-        ASSERT(rows);
-        member_epochs_fill(replica->partition, &epochs);
+    return cut_end(&member->rest[member->rest_first], member->rest_count,
+                   partition_durable_end(replica->partition));
+}
+
+/* Return the epochs of @replica, which is up. The last effects of one that has failed may not have
+ * been carried out at all: there the log itself is asked. Gives: free of *@ret_rows. */
+static struct epoch_table epochs_of(const struct world_replica *replica,
+                                    struct epoch_row **ret_rows)
+{
+    *ret_rows = NULL;
+    if (member_health(replica->member, NULL) == PYR_OK) {
+        return member_replica(replica->member)->epochs;
     }
-    kept->row_count = epochs.count < EPOCH_ROWS_MAX ? epochs.count : EPOCH_ROWS_MAX;
-    memcpy(kept->rows, epochs.rows + (epochs.count - kept->row_count),
-           kept->row_count * sizeof kept->rows[0]);
-    kept->durable_end = cut_end(&member->rest[member->rest_first], member->rest_count,
-                                partition_durable_end(replica->partition));
-    kept->promise_durable = partition_promise_durable(replica->partition);
-    free(rows);
+    struct epoch_table epochs = {.count_max = member_epochs_count(replica->partition)};
+    epochs.rows = *ret_rows = calloc(epochs.count_max, sizeof *epochs.rows);
+    ASSERT(epochs.rows);
+    member_epochs_fill(replica->partition, &epochs);
+    return epochs;
 }
 
 static bool has_kept(const struct world_kept *kept, int32_t epoch, int64_t offset_end)
@@ -79,9 +81,11 @@ struct world_holders judge_holders(struct world *world,
             has_it = has_kept(&replica->kept, epoch, offset_end);
         }
         if (is_there && !has_it) {
-            struct world_kept now;
-            kept_take(replica, &now);
-            has_it = has_kept(&now, epoch, offset_end);
+            struct epoch_row *rows;
+            const struct epoch_table epochs = epochs_of(replica, &rows);
+            has_it = durable_end_of(replica) >= offset_end &&
+                     epochs_before(&epochs, offset_end) == epoch;
+            free(rows);
         }
         holders.nodes |= (uint32_t)has_it << number;
     }
@@ -291,7 +295,15 @@ void judge_crash(struct world_replica *replica)
     if (replica->world->nodes[replica->node].is_rolled_back && !takes_part) {
         return; /* What it had before is what counts. */
     }
-    kept_take(replica, &replica->kept);
+    struct epoch_row *rows;
+    const struct epoch_table epochs = epochs_of(replica, &rows);
+    struct world_kept *kept = &replica->kept;
+    kept->row_count = epochs.count < EPOCH_ROWS_MAX ? epochs.count : EPOCH_ROWS_MAX;
+    memcpy(kept->rows, epochs.rows + (epochs.count - kept->row_count),
+           kept->row_count * sizeof kept->rows[0]);
+    kept->durable_end = durable_end_of(replica);
+    kept->promise_durable = partition_promise_durable(replica->partition);
+    free(rows);
 }
 
 /* -- Leases -- */
