@@ -46,6 +46,7 @@ MANY_PARTITIONS = 1000
 SECONDS_MAX = 60
 GIB, RECORD_BYTES = 1 << 30, 110
 LOADED_SECONDS = 10
+LOOK_SECONDS = 0.2
 SETTLE_SECONDS = 10  # For the disk, and for what the leader takes for usual, to get over the gibibyte.
 PIECE_BYTES = 256 << 10
 BUILD = harness.program().parent.parent.parent
@@ -288,7 +289,7 @@ def fed(cluster, row, away, copied, goes_on=lambda: True):
     first = harness.wait_for("it has its log", lambda: end_at(cluster, away, row["log"]))
     begun, reached = time.monotonic(), first
     while reached < end and goes_on():
-        time.sleep(0.2)
+        time.sleep(LOOK_SECONDS)
         reached = end_at(cluster, away, row["log"])
     speed = (reached - first) * RECORD_BYTES / (time.monotonic() - begun)
     return share(speed, copied)
@@ -330,10 +331,14 @@ def catch_up_bare(options):
 def copied_plainly(cluster, row, _, copied, goes_on):
     """Do the least that catching up takes, at half of @copied: read the leader's segment in pieces, and write each once, durably."""
     piece, begun, count = mmap.mmap(-1, PIECE_BYTES), time.monotonic(), 0
+    looks = 0
     with open(os.open(first_segment(cluster, row), os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as source, \
             open(os.open(cluster.folder / "bare", os.O_WRONLY | os.O_CREAT | os.O_DIRECT | os.O_DSYNC), "wb", buffering=0) as file:
         while goes_on() and source.readinto(piece) == PIECE_BYTES:
             count += file.write(piece)
+            if time.monotonic() > begun + looks * LOOK_SECONDS:
+                looks += 1
+                end_at(cluster, row["leader"], row["log"])
             time.sleep(max(0, begun + 2 * count / copied - time.monotonic()))
     return share(count / (time.monotonic() - begun), copied)
 
@@ -350,7 +355,10 @@ def under_load(stage, work):
                            f"--topic={nodes.TOPIC}", "--rate=100000", "--batch=100", "--threads=4", f"--report={report}",
                            f"--duration={SETTLE_SECONDS + 2 * LOADED_SECONDS}s"], stdout=subprocess.DEVNULL) as load:
         begun = SETTLE_SECONDS + LOADED_SECONDS
-        time.sleep(begun)
+        until = time.monotonic() + begun
+        while time.monotonic() < until:  # As while somebody is fed: to look takes a processor, too.
+            time.sleep(LOOK_SECONDS)
+            end_at(cluster, row["leader"], row["log"])
         since = time.monotonic()
         speed = work(*stage, lambda: load.poll() is None)
         ended = begun + max(1, round(time.monotonic() - since))
