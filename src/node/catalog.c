@@ -227,6 +227,13 @@ void catalog_answer(struct office *office,
     ASSERT(request->kind == WIRE_METADATA);
 
     struct station *station = office->station;
+    if (station->node->identity->is_adrift) { /* NOD-6: it would tell of the past for ever. */
+        const struct pyr_error error = {
+            .code = PYR_ERR_BUSY,
+            .message = "this node's disk has forgotten something of the metadata; ask another"};
+        request_refuse(station, request, &error, (struct node_id){0});
+        return;
+    }
     struct rows rows = {.node_count = cluster_meta_counts(office->meta).nodes};
     /* What is there would be missing: also where a node has come back with an empty folder. */
     if (cluster_meta_end(office->meta) < office->known_end || rows.node_count == 0) {

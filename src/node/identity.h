@@ -18,7 +18,7 @@
  *   NID-1  a node that belongs to a formed cluster never belongs to another one
  *   NID-2  no two starts of one storage have the same incarnation
  *
- * Threads: one changes it. Others may read state and incarnation, and all once it is formed.
+ * Threads: one changes it. Others may read what is atomic, and all once it is formed.
  * Reference: docs/formats/node.md.
  */
 #ifndef NODE_IDENTITY_H
@@ -36,6 +36,7 @@ enum identity_state {
 struct identity {
     _Atomic enum identity_state state;
     _Atomic uint64_t incarnation;
+    _Atomic bool is_adrift; /* Its copy of the metadata has stopped (NOD-6). Of this start only. */
     bool has_company; /* It has run with other nodes, whether those formed the cluster or not. */
     struct cluster_id cluster;
     struct storage_id proposer; /* Whose proposal it is. */

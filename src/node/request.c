@@ -237,6 +237,26 @@ static const struct log_id *request_log(const struct wire_message *message)
     }
 }
 
+/* Return why @resident serves nobody any more, or PYR_OK. The only voter of a log hears from no
+ * peer that the log has moved away since its disk was as it is; only the metadata could say so. */
+static enum pyr_err stopped_why(const struct resident *resident, struct pyr_error *reterr)
+{
+    const struct replica *replica = member_replica(resident->member);
+    ASSERT(replica->set.member_count > 0);
+
+    if (replica->role == REPLICA_STOPPED) {
+        return member_health(resident->member, reterr);
+    }
+    if (replica->set.member_count == 1 &&
+        resident->station->node->identity->is_adrift) { /* NOD-6 */
+        return err_set(reterr, PYR_ERR_NOT_LEADER,
+                       "log '%s': this disk has forgotten something of the cluster's metadata, so "
+                       "the log may be elsewhere by now; see 'pyralog why'",
+                       resident->partition->name);
+    }
+    return PYR_OK;
+}
+
 /* Refuse @request if @resident has stopped for good, and return whether it was. Its trouble is not
  * the client's, who is served by the other replicas; only what it has may still be read. */
 static bool stopped_refuse(struct resident *resident,
@@ -248,8 +268,7 @@ static bool stopped_refuse(struct resident *resident,
 
     bool is_its_own = request->kind == WIRE_VOTERS_BURY ||
                       (request->kind == WIRE_FETCH && message->as.fetch.level == WIRE_LEVEL_LOCAL);
-    if (member_replica(resident->member)->role != REPLICA_STOPPED || is_its_own ||
-        member_health(resident->member, &error) == PYR_OK) {
+    if (is_its_own || stopped_why(resident, &error) == PYR_OK) {
         return false;
     }
     (void)err_recode(&error, PYR_ERR_NOT_LEADER);

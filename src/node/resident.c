@@ -200,6 +200,18 @@ static void suspect_tell(struct resident *resident)
     resident->is_suspect = is_suspect;
 }
 
+/* Let all stations know if @resident, which has failed, was the metadata and stopped (NOD-6). */
+static void adrift_note(const struct resident *resident)
+{
+    const struct station *station = resident->station;
+    ASSERT(resident->has_failed);
+
+    bool is_metadata = station->office && station->office->log == resident;
+    if (is_metadata && member_replica(resident->member)->role == REPLICA_STOPPED) {
+        station->node->identity->is_adrift = true;
+    }
+}
+
 /* As member_options.changed: its role, its promise, or what is committed. */
 static void resident_changed(void *ctx)
 {
@@ -211,6 +223,7 @@ static void resident_changed(void *ctx)
         if (!resident->has_failed && member_health(resident->member, &error) != PYR_OK) {
             resident->has_failed = true;
             station_tell(resident->station, "replica_failed", "%s", error.message);
+            adrift_note(resident);
         }
         mends_tell(resident);
         suspect_tell(resident);

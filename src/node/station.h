@@ -31,6 +31,8 @@
  *   NOD-3  nothing is acknowledged as committed that is not
  *   NOD-4  a replica is opened only for a log id and a storage identity that the metadata name
  *   NOD-5  a replica takes part as who it was made for: this disk, and this stay (cluster/moves.h)
+ *   NOD-6  a node whose copy of the metadata has stopped tells of no topics, and serves no log of
+ *          which it is the only voter
  *
  * Threads: one owner.   Memory: what grows has a bound in base/limits.h; frames are the world's.
  * Reference: docs/design/node.md.

@@ -4,6 +4,7 @@ import contextlib
 import json
 import shutil
 import subprocess
+import time
 import unittest
 from pathlib import Path
 
@@ -13,6 +14,7 @@ import wire
 
 SECONDS_MAX = 120
 PARTITIONS = 6
+TRIES_SECONDS = 4  # More than a replica that is alone waits after a start.
 RECORDS = 300  # Before the loss, and after it.
 
 
@@ -86,6 +88,58 @@ class Disk(unittest.TestCase):
         # A node whose metadata has stopped may never open the replica. At either answer a client asks another.
         self.assertIn(wire.TABLES.errors[fields["error"]], ("PYR_ERR_NOT_LEADER", "PYR_ERR_NOT_FOUND"))
         harness.wait_for("its status says so", lambda: any(row["is_suspect"] for row in self.cluster.nodes[3].status()["partitions"]))
+
+    def holders(self):
+        """Return the nodes that hold the partition."""
+        return [replica["node"] for replica in clients.find_partition(self.cluster, "orders", 0)["replicas"]]
+
+    def put_back_alone(self, change):
+        """Put back the folder of a node to when it had the only copy, after @change of (the partition's row, that node): it takes nothing."""
+        self.assertEqual(self.run_one("topic", "create", "--replicas=1", "orders").returncode, 0)
+        self.produce(0)
+        row, (number,) = clients.find_partition(self.cluster, "orders", 0), self.holders()
+        data = Path(self.cluster.nodes[number].data)
+        self.cluster.stop(number)
+        older = shutil.copytree(data, data.with_name("older"))
+        self.cluster.launch(number)
+        change(row, number)
+        self.produce(RECORDS)
+        self.lose_disk(number)
+        shutil.copytree(older, data)
+        self.cluster.launch(number)
+
+        answers, until = set(), time.monotonic() + SECONDS_MAX
+        while time.monotonic() < until:
+            with contextlib.suppress(OSError, wire.WireError), self.cluster.connect(number) as client:
+                fields, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), timeout_ms=200, log=row["log"], acks=clients.ACKS_ALL,
+                                       token=-1, expected_end=-1)
+                answers.add(wire.TABLES.errors[fields["error"]])
+                until = min(until, time.monotonic() + TRIES_SECONDS)
+            time.sleep(0.01)
+
+        self.assertTrue(answers)
+        self.assertNotIn("PYR_OK", answers)  # NOD-6
+        self.produce(2 * RECORDS)
+        read = self.run_one("consume", "--json", "orders")
+        self.assertEqual([int(json.loads(line)["value"]) for line in read.stdout.splitlines()], list(range(3 * RECORDS)))
+
+    def test_older_folder_of_the_only_copy(self):
+        """disk: a folder from when its node had the only copy does not lead beside the three of today"""
+        def grow(_, __):
+            self.assertEqual(self.run_one("topic", "alter", "--replicas=3", "orders").returncode, 0)
+            harness.wait_for("all nodes have a copy", lambda: len(self.holders()) == 3 and self.is_whole(), SECONDS_MAX)
+        self.put_back_alone(grow)
+
+    def test_older_folder_of_a_copy_that_left(self):
+        """disk: nor beside another node to which that copy has moved"""
+        def move(row, number):
+            def has_moved():
+                for node in self.cluster.nodes:
+                    with contextlib.suppress(OSError, wire.WireError), self.cluster.connect(node) as client:
+                        client.ask("PARTITION_MOVE", log=row["log"], moves=row["moves"], nodes=[{"node": number % 3 + 1}], timeout_ms=1000)
+                return not (Path(self.cluster.nodes[number].data) / "orders-0").exists()
+            harness.wait_for("the copy has moved", has_moved, SECONDS_MAX)
+        self.put_back_alone(move)
 
     def test_repaired_journal(self):
         """disk: a node whose journal was repaired does not help one that lacks records into the lead"""
