@@ -373,29 +373,45 @@ static uint64_t fill_up_to(struct journal_case *c, uint64_t generation)
     return position;
 }
 
+/* The next spare of a journal that spare_leave has left. */
+#define SPARE_NAME "00000004.wal"
+
+/* Leave a journal by a kill, with three files that are free. */
+static void spare_leave(struct journal_case *c)
+{
+    journal_case_init(c);
+    c->options.files_max = 8;
+    journal_case_start(c);
+    uint64_t position = fill_up_to(c, 4);
+    journal_case_settle(c);
+    journal_case_checkpoint(c, "three files are free", position);
+    journal_case_kill(c);
+}
+
+/* Start, append into the next file and kill; return how many entries a replay has to give. */
+static uint64_t spare_reach(struct journal_case *c)
+{
+    journal_case_start(c);
+    size_t before = c->replayed_count;
+    uint64_t number = c->number;
+    (void)fill_up_to(c, 5);
+    uint64_t appended = c->number - number;
+    journal_case_kill(c);
+    return before + appended;
+}
+
 /* A spare with one bad header is in its place in the order of files. If it were passed over while
  * others are recycled, the next replay would end in it, and lose what was written behind. */
 TEST(replay, goes_on_through_a_spare_with_one_bad_header)
 {
     struct journal_case c;
-    journal_case_init(&c);
-    c.options.files_max = 8;
-    journal_case_start(&c);
-    uint64_t position = fill_up_to(&c, 4);
-    journal_case_settle(&c);
-    journal_case_checkpoint(&c, "three files are free", position);
-    journal_case_kill(&c);
-    journal_case_flip(&c, "00000004.wal", BLOCK_BYTES + 10, 0);
-    journal_case_start(&c);
-    size_t before = c.replayed_count;
-    uint64_t number = c.number;
+    spare_leave(&c);
+    journal_case_flip(&c, SPARE_NAME, BLOCK_BYTES + 10, 0);
 
-    (void)fill_up_to(&c, 5);
-    uint64_t appended = c.number - number;
-    journal_case_kill(&c);
+    uint64_t count = spare_reach(&c);
     journal_case_start(&c);
 
-    CHECK_INT(c.replayed_count, before + appended);
+    CHECK_INT(c.replayed_count, count);
     journal_case_deinit(&c);
 }
 
@@ -404,31 +420,20 @@ TEST(replay, goes_on_through_a_spare_with_one_bad_header)
 TEST(replay, goes_on_through_a_file_that_was_half_recycled)
 {
     struct journal_case c;
-    journal_case_init(&c);
-    c.options.files_max = 8;
-    journal_case_start(&c);
-    uint64_t position = fill_up_to(&c, 4);
-    journal_case_settle(&c);
-    journal_case_checkpoint(&c, "three files are free", position);
-    journal_case_kill(&c);
+    spare_leave(&c);
     static uint8_t block[BLOCK_BYTES];
     struct wal_file_header header;
-    journal_case_read(&c, "00000004.wal", BLOCK_BYTES, (struct bytes_mut){block, sizeof block});
+    journal_case_read(&c, SPARE_NAME, BLOCK_BYTES, (struct bytes_mut){block, sizeof block});
     CHECK_INT(wal_file_header_decode(block, &header), WAL_HEADER_GOOD);
     header.generation = 1;
     wal_file_header_encode(&header, block);
-    journal_case_damage(&c, "00000004.wal", BLOCK_BYTES, (struct bytes){block, sizeof block});
-    journal_case_start(&c);
-    size_t before = c.replayed_count;
-    uint64_t number = c.number;
+    journal_case_damage(&c, SPARE_NAME, BLOCK_BYTES, (struct bytes){block, sizeof block});
 
-    (void)fill_up_to(&c, 5);
-    uint64_t appended = c.number - number;
-    journal_case_kill(&c);
-    journal_case_flip(&c, "00000004.wal", BLOCK_BYTES + 10, 0);
+    uint64_t count = spare_reach(&c);
+    journal_case_flip(&c, SPARE_NAME, BLOCK_BYTES + 10, 0);
     journal_case_start(&c);
 
-    CHECK_INT(c.replayed_count, before + appended);
+    CHECK_INT(c.replayed_count, count);
     journal_case_deinit(&c);
 }
 
