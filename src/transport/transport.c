@@ -450,9 +450,13 @@ void transport_destroy(struct transport *transport)
 
 int transport_borrow(struct transport *transport)
 {
-    ASSERT(!transport->is_stopping);
+    ASSERT(transport);
 
-    return transport->poller ? poller_borrow(transport->poller) : -1;
+    /* Under the lock, so that a stop either comes first or takes the work back. */
+    (void)pthread_mutex_lock(&transport->lock);
+    int fd = transport->poller && !transport->is_stopping ? poller_borrow(transport->poller) : -1;
+    (void)pthread_mutex_unlock(&transport->lock);
+    return fd;
 }
 
 bool transport_turn(struct transport *transport)

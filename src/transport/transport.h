@@ -297,7 +297,7 @@ bool transport_peer_is_gone(struct transport *transport, struct node_id node);
  * Have the caller's thread read what arrives by plain sockets, and call the callbacks, instead of a
  * thread of the transport's: for who has nothing else to do than to wait for frames, so that there
  * is no other thread to be woken for each. From now on it calls transport_turn whenever the
- * descriptor that is returned can be read. -1: there are no such sockets.
+ * descriptor that is returned can be read. -1: there are no such sockets, or the transport stops.
  */
 int transport_borrow(struct transport *transport);
 

@@ -408,13 +408,20 @@ TEST(flush, by_two_threads_forgets_no_frame)
     side_destroy(node);
 }
 
+struct reader {
+    struct side *side;
+    pthread_barrier_t borrowed;
+};
+
 /* A thread that reads for a transport, as that of a node's only shard does. */
 static void *reader_run(void *ctx)
 {
-    struct side *side = ctx;
-    struct pollfd row = {.fd = transport_borrow(side->transport), .events = POLLIN};
+    struct reader *reader = ctx;
+    struct transport *transport = reader->side->transport;
+    struct pollfd row = {.fd = transport_borrow(transport), .events = POLLIN};
 
-    while (row.fd >= 0 && transport_turn(side->transport)) {
+    (void)pthread_barrier_wait(&reader->borrowed);
+    while (row.fd >= 0 && transport_turn(transport)) {
         CHECK(poll(&row, 1, 100) >= 0); /* That it is no reader any more it hears at a turn. */
     }
     return NULL;
@@ -426,13 +433,16 @@ TEST(transport, is_read_by_a_thread_that_borrows_the_work)
     struct side *node = side_create(&defaults);
     struct side *client = side_create(&defaults);
     uint64_t frame_count = case_scale(2000);
-    pthread_t reader;
+    struct reader reader = {.side = node};
+    pthread_t thread;
+    (void)pthread_barrier_init(&reader.borrowed, NULL, 2);
     node->is_echo = true;
     const char *address = side_listen(node, TRANSPORT_CLIENT);
     struct connection_id early = side_connect(client, address);
 
     answer(client, early, 100, 1, PYR_OK);
-    CHECK_INT(pthread_create(&reader, NULL, reader_run, node), 0);
+    CHECK_INT(pthread_create(&thread, NULL, reader_run, &reader), 0);
+    (void)pthread_barrier_wait(&reader.borrowed);
     struct connection_id late = side_connect(client, address);
     for (uint64_t i = 2; i <= frame_count; i++) {
         answer(client, i % 2 == 0 ? late : early, 100 + i % 5000, i, PYR_OK);
@@ -441,9 +451,21 @@ TEST(transport, is_read_by_a_thread_that_borrows_the_work)
     side_wait(client, SIDE_FRAMES, frame_count);
     CHECK_INT(node->damages + client->damages, 0);
     transport_stop(node->transport);
-    CHECK_INT(pthread_join(reader, NULL), 0);
+    CHECK_INT(pthread_join(thread, NULL), 0);
     side_wait(client, SIDE_CLOSED, 2);
+    (void)pthread_barrier_destroy(&reader.borrowed);
     side_destroy(client);
+    side_destroy(node);
+}
+
+/* A thread may get its first turn so late that another has given up waiting for it. */
+TEST(transport, lends_no_work_once_it_stops)
+{
+    struct side *node = side_create(&defaults);
+    (void)side_listen(node, TRANSPORT_CLIENT);
+
+    transport_stop(node->transport);
+    CHECK_INT(transport_borrow(node->transport), -1);
     side_destroy(node);
 }
 
