@@ -255,6 +255,16 @@ TEST(world, keeps_its_promises_where_it_did_not)
     }
 }
 
+/* Seed 20 draws old nodes, which cannot say what they have heard of a disk. */
+TEST(world, does_without_old_nodes_where_disks_are_to_forget)
+{
+    struct world_options options;
+    world_options_draw(20, &options);
+    options.weights[WORLD_FAULT_roll_back] = 8;
+
+    (void)run(&options);
+}
+
 /* Without this, no violation could be looked at twice. */
 TEST(world, repeats_a_seed_event_for_event)
 {

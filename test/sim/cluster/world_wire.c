@@ -21,11 +21,24 @@ enum { VERSION_OLD = 1 };
 
 ASSERT_STATIC(WIRE_VERSION == 9, "think about what old nodes speak");
 
+/* Return whether old nodes can do all that @options ask for. What is drawn leaves them room; what
+ * somebody has typed may not, and then all nodes are new. */
+static bool suits_old_nodes(const struct world_options *options)
+{
+    const uint32_t *weights = options->weights;
+    bool forgets = weights[WORLD_FAULT_roll_back] > 0 || weights[WORLD_FAULT_damage] > 0 ||
+                   weights[WORLD_FAULT_empty_disk] > 0 || weights[WORLD_FAULT_lost_write] > 0 ||
+                   weights[WORLD_FAULT_stray_write] > 0 || weights[WORLD_FAULT_helix] > 0;
+    bool loses_begin = options->retention_bytes > 0 || options->retention_ns > 0 ||
+                       options->deletes > 0 || options->keys > 0;
+    return !forgets && !loses_begin && options->sync_ns == 0;
+}
+
 static uint8_t version_of(const struct world *world, int32_t node)
 {
     uint64_t seed = world->options->seed;
     bool is_old = seed % SEEDS_PER_MIXED == 0 && (seed / SEEDS_PER_MIXED >> node & 1) != 0;
-    return is_old ? VERSION_OLD : WIRE_VERSION;
+    return is_old && suits_old_nodes(world->options) ? VERSION_OLD : WIRE_VERSION;
 }
 
 /* Write @message to the memory of @copy, which grows for it. Return the frame. */
