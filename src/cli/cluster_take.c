@@ -144,6 +144,7 @@ static void replica_take(const cJSON *row, struct view_replica *replica)
     replica->is_suspect = number_of(row, "suspect") > 0;
     replica->awaited.value = (int32_t)number_of(row, "awaits");
     replica->is_changing = number_of(row, "changes") > 0;
+    replica->is_unconfirmed = number_of(row, "unconfirmed") > 0;
     replica->role = role_of(row);
     replica->leader.value = (int32_t)number_of(row, "leader");
     replica->epoch = (int32_t)number_of(row, "epoch");

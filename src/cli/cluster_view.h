@@ -79,6 +79,7 @@ struct view_replica {
     bool is_joining;  /* It is brought level, and does not count yet. */
     bool is_suspect;  /* It may have lost what it acknowledged from memory, and has no vote yet. */
     bool is_changing; /* It goes by the old members and the new ones at once. */
+    bool is_unconfirmed; /* It is the only one, and waits for the metadata to say so. */
     enum view_role role;
     struct node_id leader;  /* Whom it follows; 0: nobody. */
     struct node_id awaited; /* Whose word a suspect waits for; 0: nobody's. */

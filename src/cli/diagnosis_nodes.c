@@ -378,7 +378,9 @@ static void tell_lag(const struct diagnosis *diagnosis,
         "than what comes in: see iostat -x 1 there, and pyralog top.");
 }
 
-/* -- Missing -- */
+/* -- Copies that are missing, or not served -- */
+
+enum { COPIES_BYTES_MAX = LOG_NAME_BYTES_MAX + 48 }; /* Of what put_copies puts. */
 
 /* Return whether @replica is not on its node, though that says what it has: now and at the look
  * before. What is on its way there is not missed: others have it until it has arrived. */
@@ -391,34 +393,45 @@ static bool is_missing(const struct diagnosis *diagnosis, const struct view_repl
            !before->has_answer;
 }
 
-/* Tell of the copies that @node should have, and has not. */
-static void tell_missing(const struct diagnosis *diagnosis,
-                         const struct view_node *node,
-                         struct findings *findings)
+/* Put for which partitions the copy on @node @is_so: "orders-0 and of 2 other partitions". Return
+ * whether there are any. */
+static bool put_copies(const struct diagnosis *diagnosis,
+                       const struct view_node *node,
+                       bool (*is_so)(const struct diagnosis *, const struct view_replica *),
+                       struct text *text)
 {
-    const struct view_partition *first = NULL;
     uint32_t count = 0;
     ASSERT(node->is_up);
     for (uint32_t index = 0; index < diagnosis->count && node->shards_silent == 0; index++) {
         const struct view_partition *partition =
             &diagnosis->now->partitions[diagnosis->first + index];
         const struct view_replica *replica = view_replica(partition, node->row->node);
-        if (replica && is_missing(diagnosis, replica)) {
-            first = first ? first : partition;
-            count++;
+        if (replica && is_so(diagnosis, replica) && count++ == 0) {
+            text_put(text, partition->name);
         }
     }
-    if (count == 0) {
-        return;
-    }
-    struct finding *finding = finding_add(findings, "copy_missing");
-    struct text what = text_of(finding->what, sizeof finding->what);
-    text_format(&what, "Node %" PRId32 " has no copy of %s", node->row->node.value, first->name);
     if (count > 1) {
-        text_format(&what, " and of %" PRIu32 " other partition%s", count - 1,
+        text_format(text, " and of %" PRIu32 " other partition%s", count - 1,
                     count == 2 ? "" : "s");
     }
-    text_put(&what, ", and should have.");
+    return count > 0;
+}
+
+/* Tell of the copies that @node should have, and has not. */
+static void tell_missing(const struct diagnosis *diagnosis,
+                         const struct view_node *node,
+                         struct findings *findings)
+{
+    char room[COPIES_BYTES_MAX];
+    struct text copies = text_of(room, sizeof room);
+    if (!put_copies(diagnosis, node, is_missing, &copies)) {
+        return;
+    }
+    ASSERT(!copies.is_cut);
+    struct finding *finding = finding_add(findings, "copy_missing");
+    (void)snprintf(finding->what, sizeof finding->what,
+                   "Node %" PRId32 " has no copy of %s, and should have.", node->row->node.value,
+                   room);
     (void)snprintf(
         finding->why, sizeof finding->why,
         "It is being made, or cannot be: then the node's log says why (replica_failed).");
@@ -427,6 +440,35 @@ static void tell_missing(const struct diagnosis *diagnosis,
         "Ask again in some seconds, and do not take another node away before. If it stays "
         "so, look at the log of node %" PRId32 ".",
         node->row->node.value);
+}
+
+static bool is_unconfirmed(const struct diagnosis *diagnosis, const struct view_replica *replica)
+{
+    ASSERT(diagnosis->now != NULL);
+    return replica->is_unconfirmed;
+}
+
+/* Tell of the only copies that @node has, and does not serve yet. */
+static void tell_unconfirmed(const struct diagnosis *diagnosis,
+                             const struct view_node *node,
+                             struct findings *findings)
+{
+    char room[COPIES_BYTES_MAX];
+    struct text copies = text_of(room, sizeof room);
+    if (!put_copies(diagnosis, node, is_unconfirmed, &copies)) {
+        return;
+    }
+    ASSERT(!copies.is_cut);
+    struct finding *finding = finding_add(findings, "copy_unconfirmed");
+    (void)snprintf(finding->what, sizeof finding->what,
+                   "Node %" PRId32 " does not serve its only copy of %s.", node->row->node.value,
+                   room);
+    (void)snprintf(finding->why, sizeof finding->why,
+                   "Since its start it has not heard from the cluster's metadata that the copy is "
+                   "still its own: its folder could be one of an earlier day.");
+    (void)snprintf(finding->next, sizeof finding->next,
+                   "See that most nodes run, and that it reaches them. If they do, pyralog why "
+                   "without a name says what is wrong with the metadata.");
 }
 
 /* -- All -- */
@@ -446,6 +488,7 @@ void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings
         }
         tell_shards(node, findings);
         tell_missing(diagnosis, node, findings);
+        tell_unconfirmed(diagnosis, node, findings);
         bool is_deaf = tell_deaf(view, node, findings);
         tell_disk(diagnosis, node, findings);
         tell_cache(node, findings);

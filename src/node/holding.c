@@ -137,7 +137,7 @@ static enum pyr_err stay_prepare(struct station *station,
     bool is_there = partition && log_id_equal(&partition->id, &note->log);
     ASSERT(note->kind == NOTE_HOLD);
 
-    *ret_is_due = note->making || note->may_make ||
+    *ret_is_due = note->making || note->is_current ||
                   (is_there && partition->stay == note->options.stay); /* OFC-3 */
     if (is_there && partition->stay > note->options.stay) {
         *ret_is_due = false;
@@ -177,6 +177,9 @@ static enum pyr_err note_hold(struct station *station,
     }
     if (err == PYR_OK && !resident) {
         err = resident_open(station, note->name, &note->options, &note->config, &resident, reterr);
+    }
+    if (err == PYR_OK && note->is_current) {
+        resident->is_confirmed = true; /* NOD-7 */
     }
     if (err == PYR_OK && note->has_wish) {
         membership_want(resident, &note->wanted, note->move);

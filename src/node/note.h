@@ -39,7 +39,7 @@ struct station_note {
     struct quorum_config config; /* The first one; the log may have a newer. */
     struct quorum_config wanted; /* Who should hold it, */
     bool has_wish;               /* if others did at first. */
-    bool may_make;               /* It may be made if it is not there. */
+    bool is_current;             /* Not of the past: it may be made if it is not there. */
     struct opening *making;      /* Its log, under way; else NULL. */
 
     /* LEADS. */

@@ -174,7 +174,7 @@ static void hold_fill(const struct office *office,
     memcpy(note->wanted.voters, partition->replicas, sizeof partition->replicas);
     note->has_wish = is_moved(topic, partition) && office->is_current;
     note->move = cluster_partition_is_moving(partition) ? partition->moves : 0;
-    note->may_make = office->is_current; /* OFC-3 */
+    note->is_current = office->is_current; /* OFC-3 */
 }
 
 /* Make the note that tells a station to hold @partition, of @topic, as @holder, or not to; NULL:

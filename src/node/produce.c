@@ -306,6 +306,7 @@ void control_begin(struct resident *resident, struct request *request)
 void produce_begin(struct resident *resident, struct request *request)
 {
     ASSERT(request->kind == WIRE_PRODUCE);
+    ASSERT(!resident_is_unconfirmed(resident)); /* NOD-7 */
 
     struct station *station = resident->station;
     const struct wire_produce *asked = &request->as.produce.asked;

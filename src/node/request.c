@@ -237,7 +237,7 @@ static const struct log_id *request_log(const struct wire_message *message)
     }
 }
 
-/* Return why @resident serves nobody any more, or PYR_OK. The only voter of a log hears from no
+/* Return why @resident serves nobody, or PYR_OK. The only voter of a log hears from no
  * peer that the log has moved away since its disk was as it is; only the metadata could say so. */
 static enum pyr_err stopped_why(const struct resident *resident, struct pyr_error *reterr)
 {
@@ -254,10 +254,16 @@ static enum pyr_err stopped_why(const struct resident *resident, struct pyr_erro
                        "the log may be elsewhere by now; see 'pyralog why'",
                        resident->partition->name);
     }
+    if (resident_is_unconfirmed(resident)) { /* NOD-7 */
+        return err_set(reterr, PYR_ERR_NOT_LEADER,
+                       "log '%s': this node has not heard since its start that the only copy is "
+                       "still its own; see 'pyralog why'",
+                       resident->partition->name);
+    }
     return PYR_OK;
 }
 
-/* Refuse @request if @resident has stopped for good, and return whether it was. Its trouble is not
+/* Refuse @request if @resident serves nobody, and return whether it was. Its trouble is not
  * the client's, who is served by the other replicas; only what it has may still be read. */
 static bool stopped_refuse(struct resident *resident,
                            struct request *request,

@@ -200,14 +200,21 @@ static void suspect_tell(struct resident *resident)
     resident->is_suspect = is_suspect;
 }
 
+static bool is_metadata(const struct resident *resident)
+{
+    const struct office *office = resident->station->office;
+    ASSERT(resident->member);
+
+    return office && office->log == resident;
+}
+
 /* Let all stations know if @resident, which has failed, was the metadata and stopped (NOD-6). */
 static void adrift_note(const struct resident *resident)
 {
     const struct station *station = resident->station;
     ASSERT(resident->has_failed);
 
-    bool is_metadata = station->office && station->office->log == resident;
-    if (is_metadata && member_replica(resident->member)->role == REPLICA_STOPPED) {
+    if (is_metadata(resident) && member_replica(resident->member)->role == REPLICA_STOPPED) {
         station->node->identity->is_adrift = true;
     }
 }
@@ -260,6 +267,16 @@ static void resident_list(struct resident *resident)
     station->all = resident;
     station->resident_count++;
     resident_wake(resident);
+}
+
+bool resident_is_unconfirmed(const struct resident *resident)
+{
+    const struct station *station = resident->station;
+    const struct quorum_set *set = &member_replica(resident->member)->set;
+    ASSERT(set->member_count > 0);
+
+    return !resident->is_confirmed && set->member_count == 1 && station->node->seat_count > 1 &&
+           !is_metadata(resident);
 }
 
 enum pyr_err resident_open(struct station *station,

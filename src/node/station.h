@@ -33,6 +33,8 @@
  *   NOD-5  a replica takes part as who it was made for: this disk, and this stay (cluster/moves.h)
  *   NOD-6  a node whose copy of the metadata has stopped tells of no topics, and serves no log of
  *          which it is the only voter
+ *   NOD-7  in a cluster the only voter of a log serves it only once metadata that are current have
+ *          said, since this start, that it belongs here
  *
  * Threads: one owner.   Memory: what grows has a bound in base/limits.h; frames are the world's.
  * Reference: docs/design/node.md.

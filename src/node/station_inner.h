@@ -101,6 +101,8 @@ struct resident {
     bool is_leaving; /* Its topic was deleted: it is to be closed, and removed if the node says so.
                       */
 
+    bool is_confirmed; /* Since this start, current metadata have said that it belongs here. */
+
     /* It has news or something to wait for: looked at in each step. */
     bool is_busy;
     struct resident *busy_next;
@@ -343,6 +345,9 @@ MUST_CHECK enum pyr_err resident_append(struct resident *resident,
 
 /** Return whom @resident follows, or itself where it leads; 0: nobody is known. */
 struct node_id resident_leader(const struct resident *resident);
+
+/** Return whether @resident, the only voter of its log, waits to hear that it still is (NOD-7). */
+bool resident_is_unconfirmed(const struct resident *resident);
 
 /** Look at @resident: what came, what is settled. Return whether it wants another look. */
 bool resident_look(struct resident *resident);

@@ -160,6 +160,9 @@ static void put_resident(const struct resident *resident, struct text *text)
     if (replica_is_suspect(replica)) {
         text_put(text, ",\"suspect\":1");
     }
+    if (resident_is_unconfirmed(resident)) {
+        text_put(text, ",\"unconfirmed\":1");
+    }
     uint32_t unheard = replica_unheard(replica);
     uint32_t awaited = unheard != 0 ? unheard : replica_awaited(replica);
     if (awaited != 0) {

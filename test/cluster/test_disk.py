@@ -37,6 +37,11 @@ class Disk(unittest.TestCase):
         done = self.run_one("produce", "orders", input=lines)
         self.assertEqual(done.returncode, 0, done.stderr)
 
+    def check_rounds(self, count):
+        """Check that the only partition has the numbers of @count rounds of produce, in their order."""
+        read = self.run_one("consume", "--json", "orders")
+        self.assertEqual([int(json.loads(line)["value"]) for line in read.stdout.splitlines()], list(range(count * RECORDS)))
+
     def is_whole(self):
         """Return whether any one node can be taken away without harm."""
         return self.run_one("cluster", "check").returncode == 0
@@ -93,6 +98,19 @@ class Disk(unittest.TestCase):
         """Return the nodes that hold the partition."""
         return [replica["node"] for replica in clients.find_partition(self.cluster, "orders", 0)["replicas"]]
 
+    def answers_to_appends(self, number, log):
+        """Return how node @number answers appends to @log, for longer than it would wait after a start."""
+        answers, until = set(), time.monotonic() + SECONDS_MAX
+        while time.monotonic() < until:
+            with contextlib.suppress(OSError, wire.WireError), self.cluster.connect(number) as client:
+                fields, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), timeout_ms=200, log=log, acks=clients.ACKS_ALL,
+                                       token=-1, expected_end=-1)
+                answers.add(wire.TABLES.errors[fields["error"]])
+                until = min(until, time.monotonic() + TRIES_SECONDS)
+            time.sleep(0.01)
+        self.assertTrue(answers)
+        return answers
+
     def put_back_alone(self, change):
         """Put back the folder of a node to when it had the only copy, after @change of (the partition's row, that node): it takes nothing."""
         self.assertEqual(self.run_one("topic", "create", "--replicas=1", "orders").returncode, 0)
@@ -108,20 +126,9 @@ class Disk(unittest.TestCase):
         shutil.copytree(older, data)
         self.cluster.launch(number)
 
-        answers, until = set(), time.monotonic() + SECONDS_MAX
-        while time.monotonic() < until:
-            with contextlib.suppress(OSError, wire.WireError), self.cluster.connect(number) as client:
-                fields, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), timeout_ms=200, log=row["log"], acks=clients.ACKS_ALL,
-                                       token=-1, expected_end=-1)
-                answers.add(wire.TABLES.errors[fields["error"]])
-                until = min(until, time.monotonic() + TRIES_SECONDS)
-            time.sleep(0.01)
-
-        self.assertTrue(answers)
-        self.assertNotIn("PYR_OK", answers)  # NOD-6
+        self.assertNotIn("PYR_OK", self.answers_to_appends(number, row["log"]))  # NOD-6
         self.produce(2 * RECORDS)
-        read = self.run_one("consume", "--json", "orders")
-        self.assertEqual([int(json.loads(line)["value"]) for line in read.stdout.splitlines()], list(range(3 * RECORDS)))
+        self.check_rounds(3)
 
     def test_older_folder_of_the_only_copy(self):
         """disk: a folder from when its node had the only copy does not lead beside the three of today"""
@@ -140,6 +147,25 @@ class Disk(unittest.TestCase):
                 return not (Path(self.cluster.nodes[number].data) / "orders-0").exists()
             harness.wait_for("the copy has moved", has_moved, SECONDS_MAX)
         self.put_back_alone(move)
+
+    def test_only_copy_that_starts_cut_off(self):
+        """disk: a node that starts and hears nobody cannot tell that its folder is of today, and its only copy waits until it can"""
+        self.assertEqual(self.run_one("topic", "create", "--replicas=1", "orders").returncode, 0)
+        self.produce(0)
+        row, (number,) = clients.find_partition(self.cluster, "orders", 0), self.holders()
+        others = [other for other in self.cluster.nodes if other != number]
+        for other in others:
+            self.cluster.kill(other)
+        self.produce(RECORDS)  # Who was told once goes on without the metadata.
+        self.cluster.stop(number)
+        self.cluster.launch(number)
+
+        self.assertNotIn("PYR_OK", self.answers_to_appends(number, row["log"]))  # NOD-7
+        findings = json.loads(self.run_one("why", "--json", "orders").stdout)["findings"]
+        self.assertIn("copy_unconfirmed", [finding["kind"] for finding in findings])
+        self.cluster.launch(others[0])
+        self.produce(2 * RECORDS)
+        self.check_rounds(3)
 
     def test_repaired_journal(self):
         """disk: a node whose journal was repaired does not help one that lacks records into the lead"""
