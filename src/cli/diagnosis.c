@@ -376,9 +376,9 @@ static void tell_leaderless(const struct view *view,
     text_format(&why, "An election takes %" PRIu32 " of %" PRIu32 " copies; ", needed,
                 partition->row->replica_count);
     if (serving < needed) {
-        text_put(&why, "only ");
+        text_put(&why, serving > 0 ? "only " : "");
         put_homes(view, partition, true, &why);
-        text_put(&why, serving == 1 ? " is there." : " are there.");
+        text_put(&why, serving > 1 ? " are there." : " is there.");
         put_revive(view, partition, needed - serving, &next);
         if (put_emptied(partition, &why)) {
             text_put(&next, " If the old disks are gone for ever: pyralog cluster elect.");
