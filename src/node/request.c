@@ -237,9 +237,12 @@ static const struct log_id *request_log(const struct wire_message *message)
     }
 }
 
-/* Return why @resident serves nobody, or PYR_OK. The only voter of a log hears from no
- * peer that the log has moved away since its disk was as it is; only the metadata could say so. */
-static enum pyr_err stopped_why(const struct resident *resident, struct pyr_error *reterr)
+/* Return why @resident serves no request of @kind, or PYR_OK. The only voter of a log hears from no
+ * peer that the log has moved away since its disk was as it is; only the metadata could say so.
+ * While it waits for them it tells offsets, as any follower does: local readers begin by those. */
+static enum pyr_err stopped_why(const struct resident *resident,
+                                enum wire_kind kind,
+                                struct pyr_error *reterr)
 {
     const struct replica *replica = member_replica(resident->member);
     ASSERT(replica->set.member_count > 0);
@@ -254,7 +257,7 @@ static enum pyr_err stopped_why(const struct resident *resident, struct pyr_erro
                        "the log may be elsewhere by now; see 'pyralog why'",
                        resident->partition->name);
     }
-    if (resident_is_unconfirmed(resident)) { /* NOD-7 */
+    if (resident_is_unconfirmed(resident) && kind != WIRE_FIND_OFFSET) { /* NOD-7 */
         return err_set(reterr, PYR_ERR_NOT_LEADER,
                        "log '%s': this node has not heard since its start that the only copy is "
                        "still its own; see 'pyralog why'",
@@ -274,7 +277,7 @@ static bool stopped_refuse(struct resident *resident,
 
     bool is_its_own = request->kind == WIRE_VOTERS_BURY ||
                       (request->kind == WIRE_FETCH && message->as.fetch.level == WIRE_LEVEL_LOCAL);
-    if (is_its_own || stopped_why(resident, &error) == PYR_OK) {
+    if (is_its_own || stopped_why(resident, request->kind, &error) == PYR_OK) {
         return false;
     }
     (void)err_recode(&error, PYR_ERR_NOT_LEADER);

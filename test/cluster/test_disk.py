@@ -37,9 +37,9 @@ class Disk(unittest.TestCase):
         done = self.run_one("produce", "orders", input=lines)
         self.assertEqual(done.returncode, 0, done.stderr)
 
-    def check_rounds(self, count):
+    def check_rounds(self, count, *options):
         """Check that the only partition has the numbers of @count rounds of produce, in their order."""
-        read = self.run_one("consume", "--json", "orders")
+        read = self.run_one("consume", "--json", *options, "orders")
         self.assertEqual([int(json.loads(line)["value"]) for line in read.stdout.splitlines()], list(range(count * RECORDS)))
 
     def is_whole(self):
@@ -163,6 +163,7 @@ class Disk(unittest.TestCase):
         self.assertNotIn("PYR_OK", self.answers_to_appends(number, row["log"]))  # NOD-7
         findings = json.loads(self.run_one("why", "--json", "orders").stdout)["findings"]
         self.assertIn("copy_unconfirmed", [finding["kind"] for finding in findings])
+        self.check_rounds(2, "--level=local", "--follow", f"--count={2 * RECORDS}")
         self.cluster.launch(others[0])
         self.produce(2 * RECORDS)
         self.check_rounds(3)
