@@ -140,11 +140,18 @@ def turns_away(cluster):
 key("storage.backend", "posix", beside={"storage.backend": "uring"})(says("backend=posix"))
 key("storage.must_exist", True)(says("pyralog: serve: .*data"))
 key("storage.shards", 2, beside={"storage.shards": 1})(has_files("data/wal/*", 2))
-key("storage.wal.files_max", 64)(has_files("data/wal/*/00000008.wal", kib=8 * KIB))
 key("storage.segment_config.max_size", 16 * KIB)(has_files("data/t-0/*.log", 3, kib=10, times=5))
 for refused, to in (("storage.segment_config.use_mmap", True), ("storage.segment_config.sync_on_write", True),
                     ("topics.defaults.hand_over_at_once", True), ("topics.defaults.compression", "lz4")):
     key(refused, to, beside={"storage.cache_config.enabled": False, "topics.defaults.sync": "os"})(says(f"{refused}.*: a node "))
+
+
+@key("storage.wal.files_max", 64)
+def has_more_files(cluster):
+    """More than BASE allows, and the two in reserve. It appends again and again: a checkpoint may free files before the next is made."""
+    node = begin(cluster)
+    most = BASE["storage.wal.files_max"] + 2
+    return lambda: append(cluster, 8 * KIB) and any(len(list(shard.glob("*.wal"))) > most for shard in node.data.glob("wal/*"))
 
 
 @key("storage.wal.file_bytes", 2 * MIB)
