@@ -380,8 +380,6 @@ static void tell_lag(const struct diagnosis *diagnosis,
 
 /* -- Copies that are missing, or not served -- */
 
-enum { COPIES_BYTES_MAX = LOG_NAME_BYTES_MAX + 48 }; /* Of what put_copies puts. */
-
 /* Return whether @replica is not on its node, though that says what it has: now and at the look
  * before. What is on its way there is not missed: others have it until it has arrived. */
 static bool is_missing(const struct diagnosis *diagnosis, const struct view_replica *replica)
@@ -393,82 +391,88 @@ static bool is_missing(const struct diagnosis *diagnosis, const struct view_repl
            !before->has_answer;
 }
 
-/* Put for which partitions the copy on @node @is_so: "orders-0 and of 2 other partitions". Return
- * whether there are any. */
-static bool put_copies(const struct diagnosis *diagnosis,
-                       const struct view_node *node,
-                       bool (*is_so)(const struct diagnosis *, const struct view_replica *),
-                       struct text *text)
-{
-    uint32_t count = 0;
-    ASSERT(node->is_up);
-    for (uint32_t index = 0; index < diagnosis->count && node->shards_silent == 0; index++) {
-        const struct view_partition *partition =
-            &diagnosis->now->partitions[diagnosis->first + index];
-        const struct view_replica *replica = view_replica(partition, node->row->node);
-        if (replica && is_so(diagnosis, replica) && count++ == 0) {
-            text_put(text, partition->name);
-        }
-    }
-    if (count > 1) {
-        text_format(text, " and of %" PRIu32 " other partition%s", count - 1,
-                    count == 2 ? "" : "s");
-    }
-    return count > 0;
-}
-
-/* Tell of the copies that @node should have, and has not. */
-static void tell_missing(const struct diagnosis *diagnosis,
-                         const struct view_node *node,
-                         struct findings *findings)
-{
-    char room[COPIES_BYTES_MAX];
-    struct text copies = text_of(room, sizeof room);
-    if (!put_copies(diagnosis, node, is_missing, &copies)) {
-        return;
-    }
-    ASSERT(!copies.is_cut);
-    struct finding *finding = finding_add(findings, "copy_missing");
-    (void)snprintf(finding->what, sizeof finding->what,
-                   "Node %" PRId32 " has no copy of %s, and should have.", node->row->node.value,
-                   room);
-    (void)snprintf(
-        finding->why, sizeof finding->why,
-        "It is being made, or cannot be: then the node's log says why (replica_failed).");
-    (void)snprintf(
-        finding->next, sizeof finding->next,
-        "Ask again in some seconds, and do not take another node away before. If it stays "
-        "so, look at the log of node %" PRId32 ".",
-        node->row->node.value);
-}
-
 static bool is_unconfirmed(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
     ASSERT(diagnosis->now != NULL);
     return replica->is_unconfirmed;
 }
 
-/* Tell of the only copies that @node has, and does not serve yet. */
-static void tell_unconfirmed(const struct diagnosis *diagnosis,
-                             const struct view_node *node,
-                             struct findings *findings)
+/* Something that copies on a node can suffer from, and how it is told. */
+struct ailment {
+    const char *kind;
+    bool (*has_it)(const struct diagnosis *diagnosis, const struct view_replica *replica);
+    const char *before; /* The names of the partitions, */
+    const char *behind; /* and the end of that sentence. */
+    const char *why;
+};
+
+/* Add the finding that copies on @node have @ailment, but for what to do next. NULL: none has. */
+static struct finding *tell_copies(const struct diagnosis *diagnosis,
+                                   const struct view_node *node,
+                                   const struct ailment *ailment,
+                                   struct findings *findings)
 {
-    char room[COPIES_BYTES_MAX];
-    struct text copies = text_of(room, sizeof room);
-    if (!put_copies(diagnosis, node, is_unconfirmed, &copies)) {
-        return;
+    const struct view_partition *first = NULL;
+    uint32_t count = 0;
+    ASSERT(node->is_up);
+    for (uint32_t index = 0; index < diagnosis->count && node->shards_silent == 0; index++) {
+        const struct view_partition *partition =
+            &diagnosis->now->partitions[diagnosis->first + index];
+        const struct view_replica *replica = view_replica(partition, node->row->node);
+        if (replica && ailment->has_it(diagnosis, replica)) {
+            first = first ? first : partition;
+            count++;
+        }
     }
-    ASSERT(!copies.is_cut);
-    struct finding *finding = finding_add(findings, "copy_unconfirmed");
-    (void)snprintf(finding->what, sizeof finding->what,
-                   "Node %" PRId32 " does not serve its only copy of %s.", node->row->node.value,
-                   room);
-    (void)snprintf(finding->why, sizeof finding->why,
-                   "Since its start it has not heard from the cluster's metadata that the copy is "
-                   "still its own: its folder could be one of an earlier day.");
-    (void)snprintf(finding->next, sizeof finding->next,
-                   "See that most nodes run, and that it reaches them. If they do, pyralog why "
-                   "without a name says what is wrong with the metadata.");
+    if (!first) {
+        return NULL;
+    }
+    struct finding *finding = finding_add(findings, ailment->kind);
+    struct text what = text_of(finding->what, sizeof finding->what);
+    text_format(&what, "Node %" PRId32 " %s %s", node->row->node.value, ailment->before,
+                first->name);
+    if (count > 1) {
+        text_format(&what, " and of %" PRIu32 " other partition%s", count - 1,
+                    count == 2 ? "" : "s");
+    }
+    text_put(&what, ailment->behind);
+    (void)snprintf(finding->why, sizeof finding->why, "%s", ailment->why);
+    return finding;
+}
+
+/* Tell of the copies that @node should have and has not, and of those that it does not serve. */
+static void tell_ailments(const struct diagnosis *diagnosis,
+                          const struct view_node *node,
+                          struct findings *findings)
+{
+    static const struct ailment missing = {
+        .kind = "copy_missing",
+        .has_it = is_missing,
+        .before = "has no copy of",
+        .behind = ", and should have.",
+        .why = "It is being made, or cannot be: then the node's log says why (replica_failed)."};
+    static const struct ailment unconfirmed = {
+        .kind = "copy_unconfirmed",
+        .has_it = is_unconfirmed,
+        .before = "does not serve its only copy of",
+        .behind = ".",
+        .why = "Since its start it has not heard from the cluster's metadata that the copy is "
+               "still its own: its folder could be one of an earlier day."};
+    ASSERT(node->row != NULL);
+    struct finding *finding = tell_copies(diagnosis, node, &missing, findings);
+    if (finding) {
+        (void)snprintf(
+            finding->next, sizeof finding->next,
+            "Ask again in some seconds, and do not take another node away before. If it stays "
+            "so, look at the log of node %" PRId32 ".",
+            node->row->node.value);
+    }
+    finding = tell_copies(diagnosis, node, &unconfirmed, findings);
+    if (finding) {
+        (void)snprintf(finding->next, sizeof finding->next,
+                       "See that most nodes run, and that it reaches them. If they do, pyralog why "
+                       "without a name says what is wrong with the metadata.");
+    }
 }
 
 /* -- All -- */
@@ -487,8 +491,7 @@ void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings
             continue;
         }
         tell_shards(node, findings);
-        tell_missing(diagnosis, node, findings);
-        tell_unconfirmed(diagnosis, node, findings);
+        tell_ailments(diagnosis, node, findings);
         bool is_deaf = tell_deaf(view, node, findings);
         tell_disk(diagnosis, node, findings);
         tell_cache(node, findings);
