@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Pyralog. Floors, lowest first; a room links only against the floors below it (docs/architecture.md).
+# Pyralog. Floors, lowest first; a module links only against the floors below it (docs/architecture.md).
 # libdir: without dpkg-dev meson takes lib64, where neither Debian's linker nor pkg-config looks.
 project('pyralog', 'c',
   version: '0.1.0',

@@ -20,7 +20,7 @@
 #include "base/limits.h"
 #include "base/parse.h"
 #include "base/prng.h"
-#include "base/text.h"
+#include "base/strbuf.h"
 #include "io/io.h"
 
 enum { LINE_BYTES_MAX = 2048, OPEN_FOLDERS = 16, EXIT_USAGE = 2 };

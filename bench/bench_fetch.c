@@ -18,8 +18,8 @@
 #include "base/assert.h"
 #include "base/prng.h"
 #include "bench.h"
-#include "client/produce.h"
-#include "client/reader.h"
+#include "client/consumer/fetcher.h"
+#include "client/producer/partition_producer.h"
 #include "io/io.h"
 
 enum {

@@ -6,7 +6,7 @@
  * asked twice in a run (bench/trial.h), of fresh stores that differ in this option and nothing
  * else; what both have beyond the defaults (smaller segments, so that there is something to roll
  * in a second) is in the table below. A case is called "<option> = <value>: <what is measured>", so
- * that bench/run --page can make the table of docs/tuning.md of it.
+ * that bench/run --page can make the table of docs/guides/tuning.md of it.
  *
  * What would make it a lie: half a second a figure. This says which way an option works and about
  * how far; what the log can do at best is for the other programs.

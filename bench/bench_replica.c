@@ -10,14 +10,14 @@
  *
  * What would make it a lie: an append that is not committed by itself (checked at the end: as many
  * commits as appends), a message that is not made (every one goes through the core's own effects),
- * an event that no node tells like this (partition/member.c and feed.c tell these).
+ * an event that no node tells like this (partition/replica/replica.c and feed.c tell these).
  */
 #include <string.h>
 
 #include "base/assert.h"
 #include "bench.h"
 #include "quorum/epoch.h"
-#include "replication/replica.h"
+#include "replication/consensus.h"
 
 enum { REPLICAS = 3, EPOCH_ROWS = 4, ROUND_STEPS = 1000, WAITS_MAX = 256 };
 

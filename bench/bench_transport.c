@@ -24,7 +24,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/limits.h"
 #include "bench.h"
 #include "io/io.h"

@@ -10,7 +10,7 @@
  *   copied into a segment's buffer    one of reading, one of writing (likewise)
  *
  * Doing just that, on one thread, with nothing stored and no log around it, is the memory-copy
- * budget. The page cache has no part in it: large batches go past it (segment/stream).
+ * budget. The page cache has no part in it: large batches go past it (segment/write_buffer).
  *
  * Threads: one owner.
  */

@@ -13,7 +13,7 @@
 #include <time.h>
 
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "team.h"
 
 enum { THREADS = 2, CROWD = 64, SLICE = 12800, MIXED = 5 };

@@ -14,7 +14,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "test" / "cluster"))
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "test" / "harness"))
 import clients  # noqa: E402
 import harness  # noqa: E402
 

@@ -3,10 +3,10 @@
  * bench/paper - what does placement in groups buy a large cluster, and what does it cost?
  *
  * Method: 100,000 partitions of three replicas are placed on 1,000 nodes in 20 racks, on paper:
- * once by src/cluster/placement for several scatter widths, once at random (over racks too). Then
+ * once by src/metadata/placement for several scatter widths, once at random (over racks too). Then
  * nodes die: three, or ten, drawn at random a million times; a partition is lost if all of its
  * nodes are among them. Everything but the time, which is the processor's, follows from the seed.
- * It prints the table of docs/design/placement.md:
+ * It prints the table of docs/internals/placement.md:
  *
  *     bench/paper
  *
@@ -20,7 +20,7 @@
 #include <time.h>
 
 #include "bench.h"
-#include "cluster/placement.h"
+#include "metadata/placement.h"
 
 enum {
     NODES = 1000,

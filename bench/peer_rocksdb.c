@@ -15,7 +15,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/limits.h"
 #include "bench.h"
 #include "team.h"

@@ -43,7 +43,7 @@ ROCKSDB_1 = ("peer_rocksdb", "always, 1 thread, 100 B")
 ROCKSDB_64 = ("peer_rocksdb", "always, 64 threads, 100 B")
 ROCKSDB_BATCHES = ("peer_rocksdb", "always, batches of 1000, 100 B")
 
-# What each option does (docs/tuning.md): "<option> = <value>: <what is measured>".
+# What each option does (docs/guides/tuning.md): "<option> = <value>: <what is measured>".
 KEYS = [
     "backend = posix: append",
     "backend = posix: append by 64 threads",

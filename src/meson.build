@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# One static library per room; each room's meson.build declares <room>_dep, which carries what it links against.
+# One static library per module; each module's meson.build declares <module>_dep, which carries what it links against.
 # cli/, the programs, comes after test/sim (see the root's meson.build).
 subdir('base')
 subdir('record')
@@ -7,17 +7,19 @@ subdir('quorum')
 subdir('wire')
 subdir('config')
 subdir('io')
-subdir('board')
+subdir('stats')
 subdir('replication')
 subdir('transport')
 subdir('wal')
 subdir('segment')
 subdir('partition')
 subdir('kv')
-subdir('cluster')
+subdir('metadata')
 subdir('group')
 subdir('node')
 subdir('client')
 subdir('embed')
 subdir('server')
 subdir('lib')
+subdir('cli/common')
+subdir('load')

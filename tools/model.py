@@ -8,7 +8,7 @@
 A `safe` case must end with no error and nothing left out: a search cut short by depth or memory has
 failed. A `mistake` case has one rule of the protocol broken and must find a counterexample; a
 `reach` case names a situation that the search must meet, since a model in which nothing happens is
-safe too. PYRALOG_TEST_LENGTH=long adds larger bounds. docs/design/model.md says how to read it all.
+safe too. PYRALOG_TEST_LENGTH=long adds larger bounds. docs/internals/model.md says how to read it all.
 """
 import argparse
 import os

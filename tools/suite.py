@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """tools/suite.py - run the parts of the test suite and count their cases.
 
-The parts stand in one table, in docs/testing.md: name, shortest length of run that includes it,
+The parts stand in one table, in docs/internals/testing.md: name, shortest length of run that includes it,
 planned seconds, command. A command is one of
 
     build KIND [SUITE,...]       set up build/KIND from tools/meson/KIND.ini and compile it, or only
@@ -104,7 +104,7 @@ class Part:
 
 
 def read_parts(text):
-    """Return the parts in the table of docs/testing.md."""
+    """Return the parts in the table of docs/internals/testing.md."""
     parts = []
     in_table = False
     for line in text.splitlines():
@@ -115,10 +115,10 @@ def read_parts(text):
             break
         elif in_table and not set(cells[0]) <= {"-", ":"}:
             if len(cells) < 4 or cells[1] not in LENGTHS or not cells[2].isdigit():
-                raise ValueError(f"docs/testing.md: bad row of the table of parts: {line}")
+                raise ValueError(f"docs/internals/testing.md: bad row of the table of parts: {line}")
             parts.append(Part(cells[0], cells[1], int(cells[2]), cells[3].strip("`")))
     if not parts:
-        raise ValueError("docs/testing.md: no table of parts")
+        raise ValueError("docs/internals/testing.md: no table of parts")
     return parts
 
 
@@ -396,7 +396,7 @@ class Suite:
             covered = {suite for part in parts if part.needs() for suite in part.words[2].split(",")}
             for row in json.loads(table.read_text()):
                 if not covered & {suite.split(":")[-1] for suite in row["suite"]}:
-                    text = f"{row['name']}: no part of docs/testing.md runs its suites {row['suite']}"
+                    text = f"{row['name']}: no part of docs/internals/testing.md runs its suites {row['suite']}"
                     tally.failed.append((text, ""))
         return tally
 
@@ -542,7 +542,7 @@ def main():
     parser.add_argument("--setup-seconds", type=float, default=0, help=argparse.SUPPRESS)
     parser.set_defaults(length="default")
     options = parser.parse_args()
-    table = read_parts((ROOT / "docs/testing.md").read_text())
+    table = read_parts((ROOT / "docs/internals/testing.md").read_text())
     parts = choose(table, options.length, options.part)
     if options.list:
         for part in parts:

@@ -5,7 +5,7 @@
 #
 #   tools/test.sh [--fast | --long] [--part NAME]... [--list]
 #
-# The parts, their plans and how to add one: docs/testing.md.
+# The parts, their plans and how to add one: docs/internals/testing.md.
 set -u
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd) || exit 1
 start=$(date +%s%N)

@@ -4,7 +4,7 @@
 
     tools/tidy.py [--root DIR] [PATH]...   print "path:line: rule Rnn: message, do this instead"
     tools/tidy.py --tap                    the same as TAP, one case a rule, for the suite
-    tools/tidy.py --write                  write docs/invariants.md anew
+    tools/tidy.py --write                  write docs/internals/invariants.md anew
 
 PATHs limit what is printed to files below them. The exit status is 1 if anything was found. The
 rules stand in tools/tidy/, one file per group; CONTRIBUTING.md sums them up.

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "peers/stream.h"
 
 enum {

@@ -129,7 +129,7 @@ struct pyr_receipt {
     uint32_t partition;      /* Of the topic. */
 };
 
-/* What an acknowledged append has reached (docs/durability.md has the whole table). */
+/* What an acknowledged append has reached (docs/guides/durability.md has the whole table). */
 enum pyr_sync {
     PYR_SYNC_ALWAYS = 0,  /* Stable storage. Survives a power cut. */
     PYR_SYNC_BATCH = 1,   /* Memory; stable storage at most sync_interval_ms later. */

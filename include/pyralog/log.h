@@ -52,8 +52,7 @@ struct pyr_store_options {
     uint64_t scrub_bytes_per_s;  /* The pace of the background scrub; 0: none. */
     uint64_t scrub_interval_ms;  /* From the beginning of a pass of it to that of the next. */
     bool accept_clock_step; /* Confirm a step of the wall clock that retention holds back for. */
-    uint32_t
-        shards; /* Journals, each with its share of the logs; 0: as many as the store has, 1
+    uint32_t shards; /* Journals, each with its share of the logs; 0: as many as the store has, 1
                    for a new one. Another number than it has changes that, see pyr_store_open. */
 };
 

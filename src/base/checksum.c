@@ -18,7 +18,7 @@
 #include <xxhash.h>
 
 #include "base/assert.h"
-#include "base/codec.h"
+#include "base/endian.h"
 
 /* The Castagnoli polynomial 0x1EDC6F41 with its bits reflected, as the whole computation is. */
 #define POLYNOMIAL 0x82F63B78U

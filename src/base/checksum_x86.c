@@ -9,7 +9,7 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 
 /* ISA-L counts in int, so that a longer input goes piece by piece. */
 #define FOLD_BYTES_MAX (UINT64_C(1) << 30)

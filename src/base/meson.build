@@ -5,8 +5,8 @@ base_sources = files(
   'histogram.c',
   'parse.c',
   'prng.c',
-  'ring.c',
-  'text.c',
+  'mpsc_queue.c',
+  'strbuf.c',
   'trace.c',
   'varint.c')
 base_sources += host_machine.cpu_family() == 'x86_64' ? files('checksum_x86.c') : files('checksum_other.c')

@@ -9,7 +9,7 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
-#include "base/text.h"
+#include "base/strbuf.h"
 
 struct unit {
     const char *name;

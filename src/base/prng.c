@@ -5,7 +5,7 @@
 #include "base/prng.h"
 
 #include "base/assert.h"
-#include "base/codec.h"
+#include "base/endian.h"
 
 __extension__ typedef unsigned __int128 prng_u128;
 

@@ -8,7 +8,7 @@
 #ifndef CLI_COMMANDS_H
 #define CLI_COMMANDS_H
 
-#include "cli/args.h"
+#include "cli/common/args.h"
 
 /* The commands, by noun. */
 extern const struct args_command topic_create_command;

@@ -9,8 +9,8 @@
 
 #include "base/assert.h"
 #include "cli/commands.h"
-#include "cli/load_options.h"
-#include "cli/sim_options.h"
+#include "load/options.h"
+#include "test/sim/runner/options.h"
 
 /* Print the options of @command as words. */
 static void print_options(const struct args_command *command, FILE *out)

@@ -8,8 +8,8 @@
 
 #include "base/assert.h"
 #include "cli/commands.h"
-#include "cli/typed_config.h"
-#include "config/pages.h"
+#include "cli/common/config_args.h"
+#include "config/docgen.h"
 
 enum { PAGE_BYTES = 1 << 17 };
 

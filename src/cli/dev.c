@@ -11,10 +11,10 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "cli/cluster_reach.h"
 #include "cli/commands.h"
-#include "cli/second.h"
-#include "server/ensemble.h"
+#include "cli/common/connect.h"
+#include "cli/common/force_exit.h"
+#include "server/dev_cluster.h"
 
 struct dev_options {
     const char *folder;

@@ -13,10 +13,10 @@
 
 #include "base/assert.h"
 #include "cli/commands.h"
-#include "cli/second.h"
-#include "cli/typed_config.h"
-#include "config/settle.h"
-#include "server/notify.h"
+#include "cli/common/config_args.h"
+#include "cli/common/force_exit.h"
+#include "config/validate.h"
+#include "server/sd_notify.h"
 #include "server/server.h"
 #include "server/signals.h"
 

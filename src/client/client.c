@@ -15,7 +15,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "client/inner.h"
+#include "client/internal.h"
 
 #define NS_PER_S UINT64_C(1000000000)
 

@@ -34,7 +34,7 @@
  *
  * Threads: every call from any thread. `done` is called by threads that serve all connections: it
  * may start further calls, and must not wait.   Memory: bounded by client_options.
- * Reference: docs/formats/wire.md.
+ * Reference: docs/reference/formats/wire.md.
  */
 #ifndef CLIENT_CLIENT_H
 #define CLIENT_CLIENT_H

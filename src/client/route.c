@@ -6,7 +6,7 @@
  * of them leads, or knows who does. So it goes, too, if the leader says nothing any more. Changes
  * of topics go to the controller in the same way, and to all nodes in turn until one names it.
  */
-#include "client/inner.h"
+#include "client/internal.h"
 
 /* Return the link by which @call goes to a replica while no leader is known. */
 static struct client_link *replica_link(struct client *client,

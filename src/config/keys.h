@@ -6,7 +6,7 @@
  *
  * One line of keys.def makes a field, and a row here that says where the field lies and what it may
  * be. Everything else (parser, overrides, schema, pages) goes through rows, and knows no key by
- * name; tests bring a table of their own for types that no key uses yet. Only config/settle names
+ * name; tests bring a table of their own for types that no key uses yet. Only config/validate names
  * keys, since it holds them against one another.
  *
  *   "storage.wal.files_max" -> row {type NUMBER, 2 to 1024, default 16} ->
@@ -27,7 +27,7 @@
 
 #include "base/bytes.h"
 #include "base/limits.h"
-#include "base/text.h"
+#include "base/strbuf.h"
 
 /* What a value is. */
 enum config_type {

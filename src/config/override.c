@@ -112,7 +112,7 @@ static void variable_take(struct config_target *target,
     if (best <= DISTANCE_MAX) {
         text_format(&where, "; did you mean '%s'?", best_room);
     } else {
-        text_put(&where, "; docs/configuration.md has all keys");
+        text_put(&where, "; docs/reference/configuration.md has all keys");
     }
     config_problem_add(problems, &where);
 }
@@ -165,7 +165,7 @@ void config_override(struct config_target *target,
         text_put_bytes(&where, nearest);
         text_put(&where, "'?");
     } else {
-        text_put(&where, ": unknown key; docs/configuration.md has all keys");
+        text_put(&where, ": unknown key; docs/reference/configuration.md has all keys");
     }
     config_problem_add(problems, &where);
 }

@@ -12,8 +12,8 @@
 #ifndef CONFIG_OVERRIDE_H
 #define CONFIG_OVERRIDE_H
 
+#include "config/errors.h"
 #include "config/keys.h"
-#include "config/problems.h"
 
 /** Put the name of the variable of @key. */
 void config_put_variable(const struct config_key *key, struct text *text);

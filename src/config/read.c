@@ -84,7 +84,7 @@ static void problem_unknown(struct reader *reader, const struct config_place *pl
         text_put_bytes(&what, nearest);
         text_put(&what, is_same ? "'" : "'?");
     } else {
-        text_put(&what, "; docs/configuration.md has all keys");
+        text_put(&what, "; docs/reference/configuration.md has all keys");
     }
     problem_at(reader, place->key, &what);
 }

@@ -18,9 +18,9 @@
 #define CONFIG_READ_H
 
 #include "base/err.h"
+#include "config/errors.h"
+#include "config/json_scan.h"
 #include "config/keys.h"
-#include "config/problems.h"
-#include "config/scan.h"
 
 /**
  * Read @input, the file called @file_name, into @target, and add what is wrong to @problems.

@@ -14,7 +14,7 @@
 
 #include "base/assert.h"
 #include "embed/log.h"
-#include "record/given.h"
+#include "record/public_record.h"
 
 int64_t log_offset_next(const struct pyr_log *log)
 {

@@ -25,7 +25,7 @@
 #include <pyralog/kv.h>
 
 #include "embed/log.h"
-#include "kv/second.h"
+#include "kv/secondary_index.h"
 #include "kv/table.h"
 
 struct pyr_kv {
@@ -41,13 +41,13 @@ struct pyr_kv {
     uint64_t refused;
     pthread_mutex_t lock; /* Guards the writer's side of the table, and the seats. */
 
-    /* Indexes by a field, see kv_indexes.c. */
+    /* Indexes by a field, see kv_secondary.c. */
     struct kv_second seconds[KV_FIELDS_MAX];
     const char *names[KV_FIELDS_MAX];
     uint32_t second_count;
     char *texts; /* Their names and fields. */
 
-    /* Saving, see kv_save.c. The numbers by the lock. */
+    /* Saving, see kv_snapshot.c. The numbers by the lock. */
     pthread_mutex_t save_lock; /* One save at a time. */
     int64_t offset_start;      /* The log's, when the table was folded. */
     bool is_whole;             /* Every record of the log since then came through the table. */

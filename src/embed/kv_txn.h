@@ -27,7 +27,7 @@
 #define EMBED_KV_TXN_H
 
 #include "embed/kv.h"
-#include "kv/map.h"
+#include "kv/skiplist.h"
 
 /* A range that a transaction has read. */
 struct kv_span {

@@ -17,7 +17,7 @@
 
 #include "base/assert.h"
 #include "embed/kv.h"
-#include "kv/map.h"
+#include "kv/skiplist.h"
 
 #define NS_A_MS UINT64_C(1000000)
 

@@ -7,9 +7,9 @@
 #include <time.h>
 
 #include "base/assert.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "embed/kv_txn.h"
-#include "record/walk.h"
+#include "record/iterator.h"
 
 enum {
     TTL_TEXT_BYTES = 24,

@@ -24,7 +24,7 @@
 #ifndef EMBED_LOG_H
 #define EMBED_LOG_H
 
-#include "embed/pack.h"
+#include "embed/compress.h"
 #include "embed/store.h"
 #include "record/builder.h"
 

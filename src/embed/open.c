@@ -16,7 +16,7 @@
 
 #include "base/assert.h"
 #include "embed/log.h"
-#include "io/fork_mark.h"
+#include "io/fork_guard.h"
 
 /* -- Options -- */
 

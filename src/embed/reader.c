@@ -27,7 +27,7 @@
 #include "base/assert.h"
 #include "embed/log.h"
 #include "record/compress.h"
-#include "record/given.h"
+#include "record/public_record.h"
 #include "segment/read.h"
 
 /* Files that are not there are asked for again so many times in a row: a segment may have been

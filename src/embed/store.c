@@ -14,7 +14,7 @@
 
 #include "base/assert.h"
 #include "embed/log.h"
-#include "io/fork_mark.h"
+#include "io/fork_guard.h"
 
 void store_lock(struct pyr_store *store)
 {

@@ -39,7 +39,7 @@
 
 #include "pyralog.h"
 
-#include "partition/shard.h"
+#include "partition/shard/shard.h"
 
 struct pyr_log;
 
@@ -74,7 +74,7 @@ struct waiter {
 struct pyr_store {
     struct io *io;
     struct io_loop *loop;
-    struct shard **shards; /* As many as the folder says; see shards.c. */
+    struct shard **shards; /* As many as the folder says; see store_shards.c. */
     uint32_t shard_count;
     struct folder folder;
     struct pyr_recovery recovery;

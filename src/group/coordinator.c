@@ -2,14 +2,14 @@
 /*
  * group/coordinator - what members ask, and what they are told.
  *
- * Each call finds the member, judges its generation, and lets round.c go on with what follows.
+ * Each call finds the member, judges its generation, and lets rebalance.c go on with what follows.
  */
 #include "group/coordinator.h"
 
 #include <string.h>
 
 #include "base/mutant.h"
-#include "group/coordinator_inner.h"
+#include "group/internal.h"
 
 /* What `names` has under a group's name. */
 struct group_place {

@@ -33,7 +33,7 @@
  *
  * Threads: the partition's owner. No clock: times are arguments, monotonic ones.   Memory: of
  * io_alloc, within GROUP_BYTES_MAX a group and OFFSETS_BYTES_MAX in all.
- * Reference: docs/formats/offsets.md.
+ * Reference: docs/reference/formats/offsets.md.
  */
 #ifndef GROUP_COORDINATOR_H
 #define GROUP_COORDINATOR_H

@@ -11,9 +11,9 @@
 
 #include <string.h>
 
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/mutant.h"
-#include "group/coordinator_inner.h"
+#include "group/internal.h"
 
 enum {
     VERSION = 1,

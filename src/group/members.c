@@ -7,8 +7,8 @@
  */
 #include <string.h>
 
-#include "base/codec.h"
-#include "group/coordinator_inner.h"
+#include "base/endian.h"
+#include "group/internal.h"
 
 /* -- Waiting -- */
 

@@ -15,10 +15,10 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "group/group_record.h"
+#include "kv/local_table.h"
 #include "kv/replay.h"
-#include "kv/rows.h"
 #include "record/partitioner.h"
 
 enum {

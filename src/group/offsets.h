@@ -24,13 +24,13 @@
  *
  * Threads: the partition's owner. No clock: times are arguments.   Memory: at most four times
  * OFFSETS_BYTES_MAX, and commits that need more are refused beyond the first quarter.
- * Reference: docs/formats/offsets.md.
+ * Reference: docs/reference/formats/offsets.md.
  */
 #ifndef GROUP_OFFSETS_H
 #define GROUP_OFFSETS_H
 
-#include "cluster/facts.h"
-#include "kv/map.h"
+#include "kv/skiplist.h"
+#include "metadata/records.h"
 
 /* The topic that keeps them. */
 #define OFFSETS_TOPIC "__offsets"

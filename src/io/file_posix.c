@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/file_posix - blocking file calls on a real kernel: data. Names and folders: io/folder_posix.
+ * io/file_posix - blocking file calls on a real kernel: data. Names and folders: io/dir_posix.
  */
 #include "io/file_posix.h"
 

@@ -19,7 +19,7 @@
 #ifndef IO_FILE_POSIX_H
 #define IO_FILE_POSIX_H
 
-#include "io/kernel.h"
+#include "io/system.h"
 
 struct file_posix {
     struct io_file base;

@@ -15,8 +15,8 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
-#include "io/kernel.h"
 #include "io/ops.h"
+#include "io/system.h"
 #include "io/testing.h"
 
 /* One step of splitmix64: a full-period generator that needs no warm-up, so that neighbouring seeds

@@ -22,7 +22,7 @@
  *      io_loop_dispatch()  -> op->complete(op), timer->fire(timer), job->done(job)
  *
  * Errors are errno values (0 is success) and are never swallowed. A transfer may be short:
- * `count_done` says how much; io/transfer resumes it.
+ * `count_done` says how much; io/full_io resumes it.
  *
  * Invariants:
  *   IO-1  every submitted op completes exactly once, and only inside io_loop_dispatch()

@@ -5,7 +5,7 @@
  * Part of the path:  any thread: io_mailbox_post -> [ring] -> io_loop_dispatch -> receive(letter)
  *
  * A letter is a pointer whose meaning is the user's; posting one gives it away, receiving takes it.
- * The queue is base/ring; its own wake flag is not used, since a loop sleeps for other reasons too
+ * The queue is base/mpsc_queue; its own wake flag is not used, since a loop sleeps for other reasons too
  * and has one flag for all of them (io/loop.h). A full box refuses (back-pressure); nothing is
  * dropped. The loop is woken only if it sleeps.
  *
@@ -18,7 +18,7 @@
 #ifndef IO_MAILBOX_H
 #define IO_MAILBOX_H
 
-#include "base/ring.h"
+#include "base/mpsc_queue.h"
 #include "io/io.h"
 
 struct io_mailbox {

@@ -15,7 +15,7 @@
  * it.
  *
  * What the kernel may do to us, and what happens then:
- *   short transfer        -> reported as such; io/transfer resumes it at a block boundary
+ *   short transfer        -> reported as such; io/full_io resumes it at a block boundary
  *   ECANCELED             -> the thread that submitted has ended and took its operations along, or
  *                            the ring is shared with one that did; nothing was reported, and the
  *                            same bytes go to the same place: issued again

@@ -4,7 +4,7 @@
  *
  * Part of the path:  table -> index -> [bucket] -> entry
  *
- * Here and not in kv/index since it is compiled into its callers: a processor looks some 250
+ * Here and not in kv/hash_index since it is compiled into its callers: a processor looks some 250
  * instructions ahead, and while one search waits for memory it goes on with the next if that is
  * within sight. A call or two more on the way cost nothing by themselves, and half of the speed.
  *
@@ -24,7 +24,7 @@
 #define KV_BUCKET_H
 
 #include "kv/entry.h"
-#include "kv/pool.h"
+#include "kv/slab.h"
 
 #define KV_PLACES       7
 #define KV_BUCKETS      1024
@@ -57,7 +57,7 @@ struct kv_directory {
     /* Behind them a byte for each: how many bits its keys have in common. The writer's. */
 };
 
-/* Kept by kv/index; fields are private but for count. */
+/* Kept by kv/hash_index; fields are private but for count. */
 struct kv_index {
     _Atomic(struct kv_directory *) directory;
     struct kv_pool *pool;

@@ -3,7 +3,7 @@
  * kv/cache - what a table lets go of by itself: values whose time is over, and what a cache has no
  * room for. And memory that is made ready.
  *
- * The entries of a cache lie in pages, in the order in which they came (kv/pages). The oldest page
+ * The entries of a cache lie in pages, in the order in which they came (kv/cache_pages). The oldest page
  * is gone through, and what somebody has asked for since it came, or was met here last, is moved to
  * the newest page and has to be asked for again; of the rest the keys are to be deleted. That is
  * done by who has the log, with records like any other: so whoever folds the log comes to the same.
@@ -21,7 +21,7 @@
  */
 #include "base/mutant.h"
 #include "kv/hash.h"
-#include "kv/table_inner.h"
+#include "kv/internal.h"
 
 enum {
     AIM_LEAST_SHARE = 4,

@@ -8,7 +8,7 @@
  *
  * An entry never changes but in two fields, once each: it gets its version when the log has given
  * it an offset, and loses what is older when nobody can ask for that any more. So who has found one
- * can read it without a lock for as long as it is held (kv/epoch). In a cache, readers also count
+ * can read it without a lock for as long as it is held (kv/reclaim). In a cache, readers also count
  * there how often they have asked for it.
  *
  * What a search compares is in front and close together, so that it mostly lies in one line of the

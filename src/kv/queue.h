@@ -13,7 +13,7 @@
 #ifndef KV_QUEUE_H
 #define KV_QUEUE_H
 
-#include "kv/pool.h"
+#include "kv/slab.h"
 
 struct kv_queue_block;
 

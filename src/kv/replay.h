@@ -28,8 +28,8 @@
 #ifndef KV_REPLAY_H
 #define KV_REPLAY_H
 
-#include "kv/map.h"
-#include "record/walk.h"
+#include "kv/skiplist.h"
+#include "record/iterator.h"
 
 /* A place in batches. Fields are private. */
 struct kv_replay {

@@ -5,7 +5,7 @@
  * The order holds the newest entry of each key. One that the reader does not see yet, or whose key
  * is gone, is stepped past within the same look.
  */
-#include "kv/table_inner.h"
+#include "kv/internal.h"
 
 /* Return the version below @limit of the first key from @cursor on that has one. */
 static const struct kv_entry *see(const struct kv_table *table,

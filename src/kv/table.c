@@ -8,7 +8,7 @@
 
 #include "base/mutant.h"
 #include "kv/hash.h"
-#include "kv/table_inner.h"
+#include "kv/internal.h"
 
 enum {
     /* What staging one may: parts of the index that are divided, directories, nodes. */

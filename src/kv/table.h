@@ -27,16 +27,16 @@
  *
  * Threads: the writer's calls by one thread at a time; the readers' by any, each with its seat.
  * Memory: all from one pool, whose limit is the table's.
- * Reference: docs/design/kv.md.
+ * Reference: docs/internals/kv.md.
  */
 #ifndef KV_TABLE_H
 #define KV_TABLE_H
 
 #include "base/err.h"
 #include "kv/entry.h"
-#include "kv/epoch.h"
-#include "kv/order.h"
+#include "kv/ordered_index.h"
 #include "kv/queue.h"
+#include "kv/reclaim.h"
 
 struct kv_table;
 

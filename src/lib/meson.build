@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The library as programs get it: all rooms up to embed, and the client of a cluster, in one shared object and in one archive,
 # both with the pyr_ names as their only global ones.
-library_rooms = [base_lib, record_lib, quorum_lib, io_lib, replication_lib, wal_lib, segment_lib, partition_lib,
+library_modules = [base_lib, record_lib, quorum_lib, io_lib, replication_lib, wal_lib, segment_lib, partition_lib,
   kv_lib, embed_lib, wire_lib, transport_lib, transport_no_nng_lib, client_lib]
 library_requires = [dep_uring, dep_lz4, dep_isal, dep_zlib]
 library_flags = ['-pthread']
@@ -12,14 +12,14 @@ if dep_snappy.found()
   library_flags += '-lsnappy'
 endif
 
-pyralog_shared = shared_library('pyralog', link_whole: library_rooms,
+pyralog_shared = shared_library('pyralog', link_whole: library_modules,
   dependencies: library_requires + [dep_threads, dep_snappy],
   link_args: '-Wl,--version-script=' + meson.current_source_dir() / 'pyralog.map',
   link_depends: 'pyralog.map', version: meson.project_version(), soversion: '0', install: true)
 
-# An archive of archives would leave every room's names in sight of the program that links it. A cross
+# An archive of archives would leave every module's names in sight of the program that links it. A cross
 # file names the tools that know the host's objects.
-pyralog_static = custom_target('pyralog_static', input: library_rooms, output: 'libpyralog.a',
+pyralog_static = custom_target('pyralog_static', input: library_modules, output: 'libpyralog.a',
   command: [find_program('join.sh'), '@OUTPUT@', '@INPUT@', '--', cc.cmd_array()],
   env: {'OBJCOPY': find_program('objcopy').full_path(), 'AR': find_program('ar').full_path()},
   build_by_default: true, install: true, install_dir: get_option('libdir'))

@@ -10,9 +10,9 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
-#include "base/codec.h"
-#include "io/transfer.h"
-#include "node/office.h"
+#include "base/endian.h"
+#include "io/full_io.h"
+#include "node/controller/metadata_manager.h"
 #include "segment/writer.h"
 
 #define FILE_NAME "pyralog.node"

@@ -9,7 +9,7 @@
  *      "PNOD"  version (2)  state (1)  company (1)  incarnation (8)  cluster id (16)
  *      proposer's storage (16)  seats (4): node (4), storage (16) each          CRC32C (4)
  *
- * Which cluster a node belongs to is decided once, see formation.h. The incarnation counts the
+ * Which cluster a node belongs to is decided once, see controller/bootstrap.h. The incarnation counts the
  * starts, and is durable before anybody hears of it: so that peers tell an old start from a new
  * one. A node that joins a cluster which was formed without this storage counts on from a number
  * that no former life of it has had.
@@ -19,13 +19,13 @@
  *   NID-2  no two starts of one storage have the same incarnation
  *
  * Threads: one changes it. Others may read what is atomic, and all once it is formed.
- * Reference: docs/formats/node.md.
+ * Reference: docs/reference/formats/node.md.
  */
 #ifndef NODE_IDENTITY_H
 #define NODE_IDENTITY_H
 
-#include "cluster/facts.h"
-#include "partition/folder.h"
+#include "metadata/records.h"
+#include "partition/datadir/datadir.h"
 
 enum identity_state {
     IDENTITY_BLANK,    /* Of no cluster. */

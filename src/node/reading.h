@@ -13,7 +13,7 @@
 #ifndef NODE_READING_H
 #define NODE_READING_H
 
-#include "node/station_inner.h"
+#include "node/internal.h"
 #include "segment/read.h"
 
 struct reading {

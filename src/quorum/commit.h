@@ -13,7 +13,7 @@
  *     C            durable  |--------|----|--|       commit end = 7
  *
  * Below it every later leader has everything: each election quorum holds one of those W voters, and
- * a candidate behind that voter's log is refused by it (quorum/position.h).
+ * a candidate behind that voter's log is refused by it (quorum/log_position.h).
  *
  * That argument needs the entry's epoch to be the leader's own. An entry of an older epoch may lie
  * on W voters and still be cut, by a candidate whose log ends in a newer epoch that these voters
@@ -40,7 +40,7 @@
  *
  * So an unclean election loses what was only acknowledged, and nothing that anybody has read, kept
  * or built on. Elsewhere N - E + 1 is W, and the two are one, unless a topic is answered from
- * memory (partition/haste.c).
+ * memory (partition/replica/relaxed_ack.c).
  *
  * Ends are exclusive, the offset behind the last durable record; -1 stands for a voter of which
  * nothing is known in this epoch.
@@ -60,7 +60,7 @@
 
 #include <stdint.h>
 
-#include "quorum/set.h"
+#include "quorum/joint.h"
 
 /* The end of a voter of which nothing is known. */
 #define QUORUM_END_UNKNOWN INT64_C(-1)

@@ -30,7 +30,7 @@
 #include "base/err.h"
 #include "base/limits.h"
 #include "base/node_id.h"
-#include "quorum/rules.h"
+#include "quorum/sizes.h"
 
 /* A replica's identity. */
 struct quorum_member {

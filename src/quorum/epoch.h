@@ -39,7 +39,7 @@
 #include "base/err.h"
 #include "base/limits.h"
 #include "base/node_id.h"
-#include "base/text.h"
+#include "base/strbuf.h"
 
 /* Nobody's: before the first. Lower than every valid epoch. */
 #define EPOCH_NONE 0

@@ -37,7 +37,7 @@
 
 #include <stdint.h>
 
-#include "quorum/set.h"
+#include "quorum/joint.h"
 
 /**
  * Return the send time since which the leader's lease is confirmed; 0 if it is not.

@@ -43,7 +43,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "quorum/set.h"
+#include "quorum/joint.h"
 
 /* A voter's answer, in ascending order of what stands if it gives several. */
 enum quorum_answer {

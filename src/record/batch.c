@@ -13,7 +13,7 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/limits.h"
 
 ASSERT_STATIC(BATCH_BYTES_MAX <= INT32_MAX, "a batch's length fits into its signed field");

@@ -43,7 +43,7 @@
  *   REC-2  Setting offset and epoch changes no byte under the crc.
  *
  * Threads: pure functions over the caller's memory.
- * Reference: docs/formats/batch.md.
+ * Reference: docs/reference/formats/batch.md.
  */
 #ifndef RECORD_BATCH_H
 #define RECORD_BATCH_H
@@ -188,7 +188,7 @@ MUST_CHECK enum pyr_err batch_header_read(struct bytes data,
  * Check the checksum and the structure of the batch at the front of @data.
  *
  * @header comes from batch_header_read over the same @data. Borrows both. The records themselves
- * are for record/walk.
+ * are for record/iterator.
  * PYR_ERR_CORRUPT: the checksum does not match.
  * PYR_ERR_INVALID: counts or offsets contradict each other, or a reserved bit is set.
  * PYR_ERR_UNSUPPORTED: codecs 5 to 7, which do not exist.

@@ -24,7 +24,7 @@
  *          was.
  *
  * Threads: the builder belongs to one thread.   Memory: the caller's, from init to seal.
- * Reference: docs/formats/batch.md.
+ * Reference: docs/reference/formats/batch.md.
  */
 #ifndef RECORD_BUILDER_H
 #define RECORD_BUILDER_H

@@ -11,7 +11,7 @@
 #include <zlib.h>
 
 #include "base/assert.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/limits.h"
 #include "record/codec_table.h"
 #include "record/compress.h"

@@ -16,7 +16,7 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/limits.h"
 #include "record/codec_table.h"
 #include "record/compress.h"

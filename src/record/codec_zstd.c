@@ -12,7 +12,7 @@
 #include <zstd_errors.h>
 
 #include "base/assert.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "record/codec_table.h"
 #include "record/compress.h"
 

@@ -28,7 +28,7 @@
  *          if it used every byte of the input.
  *
  * Threads: pure functions; a workspace serves one call at a time.
- * Reference: docs/formats/batch.md; LZ4 frame format 1.6.
+ * Reference: docs/reference/formats/batch.md; LZ4 frame format 1.6.
  */
 #ifndef RECORD_COMPRESS_H
 #define RECORD_COMPRESS_H

@@ -4,8 +4,8 @@
  */
 #include "record/control.h"
 
-#include "base/codec.h"
-#include "record/walk.h"
+#include "base/endian.h"
+#include "record/iterator.h"
 
 enum {
     CONTROL_VERSION = 0,

@@ -17,7 +17,7 @@
  *   103   gap: a range was lost      first offset (8), end (8), epoch of the last batch (4)
  *   104   the log's start            offset (8): what lies below may be removed once this is
  * committed 105   configuration              who votes and who learns, by which rules:
- * partition/membership.h
+ * partition/state/config_history.h
  *
  * What is of another type, of a later version or of another length is none of ours, and is passed
  * over: a log outlives the program that wrote it.
@@ -25,7 +25,7 @@
  * Invariants:
  *   REC-9  What control_build wrote, control_read gives back
  *
- * Threads: pure functions over the caller's memory.   Reference: docs/formats/control.md.
+ * Threads: pure functions over the caller's memory.   Reference: docs/reference/formats/control.md.
  */
 #ifndef RECORD_CONTROL_H
 #define RECORD_CONTROL_H

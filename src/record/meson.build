@@ -1,15 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 record_sources = files(
-  'adaptive.c',
+  'adaptive_compress.c',
   'batch.c',
   'builder.c',
   'codec_gzip.c',
   'codec_lz4.c',
   'compress.c',
   'control.c',
-  'given.c',
+  'public_record.c',
   'partitioner.c',
-  'walk.c')
+  'iterator.c')
 record_dependencies = [base_dep, dep_lz4, dep_zlib]
 
 # The decoder of zstd is placed into our memory by calls that its header calls static; without them there is none.

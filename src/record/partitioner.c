@@ -7,7 +7,7 @@
 #include "record/partitioner.h"
 
 #include "base/assert.h"
-#include "base/codec.h"
+#include "base/endian.h"
 
 #define MURMUR_SEED   UINT32_C(0x9747b28c)
 #define MURMUR_FACTOR UINT32_C(0x5bd1e995)

@@ -18,7 +18,7 @@
  * of max(E, W) voters: with W = 4 of 5 two voters can elect, but a leader that reaches only those
  * can never commit, and would only take the place of one that can.
  */
-#include "replication/inner.h"
+#include "replication/internal.h"
 
 /* Pre-votes that follow soon on a refused one, until a leader is there. Each comes a slot later
  * than the one before: together they take the time for which others may bear a silence, and a node

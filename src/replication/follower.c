@@ -26,7 +26,7 @@
  * and nobody needs it for anything any more (decisions/0010). What is below the own floor is alike
  * with every leader's log, for the same reason.
  */
-#include "replication/inner.h"
+#include "replication/internal.h"
 
 static bool place_is_there(const struct replica *replica, struct quorum_position before)
 {

@@ -32,7 +32,7 @@
  * appended. It leads on, without counting itself, until that is committed, and then tells the voter
  * that has most to stand.
  */
-#include "replication/inner.h"
+#include "replication/internal.h"
 
 void leader_begin(struct replica *replica, uint64_t now_ns)
 {
@@ -151,7 +151,7 @@ int64_t replica_held_end(const struct replica *replica)
     ASSERT(replica->held <= replica->epochs.offset_end);
     ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
 
-    /* After a crash it has to know whom to ask, and others that they can ask it (suspect.c). */
+    /* After a crash it has to know whom to ask, and others that they can ask it (recovering.c). */
     bool is_settled = replica->role == REPLICA_LEADER && replica->held > replica->committed &&
                       replica->number != QUORUM_NO_MEMBER && replica->set.half_count == 1 &&
                       replica->committed >= replica->config_end &&

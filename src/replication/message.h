@@ -10,8 +10,8 @@
  *                                                             where our logs may part
  *     HEAD        what you lack is gone: begin anew where my log does
  *     HAND_OVER   stand at once, you are level
- *     TAIL        how far is your log?        TAIL_ANSWER     for quorum reads (reads.h), and what
- *                                                             the asker has told (recall.c)
+ *     TAIL        how far is your log?        TAIL_ANSWER     for quorum reads (quorum_read.h), and what
+ *                                                             the asker has told (rollback_check.c)
  *     MEND        what stands there?          MEND_ANSWER     for a disk that is damaged there
  *
  * Every message says whose it is down to the storage and the run of the process, and which log it
@@ -27,7 +27,7 @@
 
 #include "base/log_id.h"
 #include "quorum/config.h"
-#include "quorum/position.h"
+#include "quorum/log_position.h"
 
 enum replica_message_kind {
     REPLICA_MESSAGE_NONE,
@@ -107,8 +107,8 @@ struct replica_tail {
 
 /* MEND and MEND_ANSWER: committed batches, for a replica whose disk is damaged there. Its segment
  * knows which bytes it had, so that anybody may answer and nothing is fenced
- * (partition/member_mend). An answer with nothing between its offsets has what the log says by now,
- * as a HEAD: for who does not know its members, and asks for what is gone (partition/member_blind).
+ * (partition/replica/repair). An answer with nothing between its offsets has what the log says by now,
+ * as a HEAD: for who does not know its members, and asks for what is gone (partition/replica/repair_config).
  */
 struct replica_mend {
     int64_t offset;     /* From the batch that begins here on, */

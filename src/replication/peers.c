@@ -21,10 +21,10 @@
  * place.
  *
  * A new configuration renumbers. What a leader knows of a peer goes with the peer; of a new one it
- * knows nothing, and asks. So does what anybody was told of the peer's disk (recall.c): who is no
+ * knows nothing, and asks. So does what anybody was told of the peer's disk (rollback_check.c): who is no
  * peer any more may delete what it had, and be one again later.
  */
-#include "replication/inner.h"
+#include "replication/internal.h"
 
 /* Set the numbers by @config and @next. */
 static void number_all(struct replica *replica,

@@ -7,7 +7,7 @@
  *                            v        alike at `next`
  *        not there: --->  PROBING  --------------------> STREAMING --+
  *        try below the       ^                             |         | batches, up to a window,
- *        fork (epochs.h)     +-------- not there ----------+ <-------+ without waiting
+ *        fork (epoch_cache.h)     +-------- not there ----------+ <-------+ without waiting
  *
  * A probe is an APPEND without batches: is the batch before `next` in your log? While it is out,
  * nothing else goes, so that a follower that is far off costs one small message a try. A stream
@@ -22,7 +22,7 @@
  * Nothing is sent from below the log's floor. Who does not have even that place is told to begin
  * there (HEAD), and is asked again like anybody else until it has.
  */
-#include "replication/inner.h"
+#include "replication/internal.h"
 
 static void flights_clear(struct replica_progress *progress)
 {

@@ -18,7 +18,7 @@
  * nobody for a minimum timeout after they heard it; and a replica that has just started may have
  * confirmed such a lease before it fell (RPL-7).
  */
-#include "replication/inner.h"
+#include "replication/internal.h"
 
 /* Return whether a live leader may be relying on this voter's silence. */
 static bool is_bound(const struct replica *replica, uint64_t now_ns)

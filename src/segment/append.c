@@ -14,7 +14,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
-#include "segment/state.h"
+#include "segment/internal.h"
 #include "segment/writer.h"
 
 /* -- Plan -- */

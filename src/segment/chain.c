@@ -9,7 +9,7 @@
 #include "segment/chain.h"
 
 #include "base/assert.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "record/batch.h"
 
 /* Decode what the step needs. Only the header is at hand, so record/batch's reader, which wants the

@@ -20,12 +20,12 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "io/transfer.h"
-#include "segment/points.h"
+#include "io/full_io.h"
+#include "segment/compact_filter.h"
+#include "segment/digest_index.h"
+#include "segment/internal.h"
 #include "segment/read.h"
 #include "segment/remove.h"
-#include "segment/rewrite.h"
-#include "segment/state.h"
 #include "segment/writer.h"
 
 enum phase {

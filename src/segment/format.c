@@ -12,7 +12,7 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 
 #define DIGEST_MAGIC        "PYRDIGST"
 #define DIGEST_VERSION      1

@@ -54,7 +54,7 @@
  *   SEG-1  A point is believed only if its check, seeded with log id, base offset and its slot in
  *          the file, matches: a point of another file or place is no point.
  *
- * Threads: pure functions.   Reference: docs/formats/segment.md.
+ * Threads: pure functions.   Reference: docs/reference/formats/segment.md.
  */
 #ifndef SEGMENT_FORMAT_H
 #define SEGMENT_FORMAT_H
@@ -86,9 +86,9 @@ enum {
 #define SEGMENT_METADATA_FILE_NAME "partition.metadata"
 #define SEGMENT_PREPARED_FILE_NAME "next.prepared"
 #define SEGMENT_QUARANTINE_NAME    "quarantine"
-#define SEGMENT_DELETED_FILE_NAME  "deleted.state" /* The owner's; see partition/deleted.h. */
-#define SEGMENT_FOLD_FILE_NAME     "fold"          /* Likewise; see partition/fold.h. */
-#define SEGMENT_TABLE_FILE_NAME    "table"         /* Likewise; see kv/saved.h. */
+#define SEGMENT_DELETED_FILE_NAME  "deleted.state" /* The owner's; see partition/datadir/trash.h. */
+#define SEGMENT_FOLD_FILE_NAME     "fold"          /* Likewise; see partition/state/state.h. */
+#define SEGMENT_TABLE_FILE_NAME    "table"         /* Likewise; see kv/snapshot_format.h. */
 #define SEGMENT_NEW_SUFFIX         ".new" /* A small file being written, before its rename. */
 
 /* The files of one segment. */

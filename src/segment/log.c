@@ -10,7 +10,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
-#include "segment/state.h"
+#include "segment/internal.h"
 
 /* -- The list -- */
 

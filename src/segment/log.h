@@ -35,13 +35,13 @@
  *   SEG-7  Segments are in order: each begins at the offset and digest where the one before ends.
  *   SEG-8  The synced end never passes the end, nor a segment that is FULL.
  *
- * Threads: as above.   Memory: io_alloc.   Reference: docs/design/segment.md.
+ * Threads: as above.   Memory: io_alloc.   Reference: docs/internals/segment.md.
  */
 #ifndef SEGMENT_LOG_H
 #define SEGMENT_LOG_H
 
 #include "io/io.h"
-#include "segment/files.h"
+#include "segment/file_cache.h"
 #include "segment/segment.h"
 
 struct segment_log;
@@ -50,7 +50,7 @@ struct segment_stage;
 /* Runs a piece of work that reads mapped memory. The owner of the process may install a SIGBUS
  * handler and give this: it calls @work(@arg) and returns 0, or EIO if a mapped page could not be
  * read. That is the node, whose process is its own. The embedded log is a guest, installs nothing
- * and gives none: there a fault in a mapping is the program's (docs/durability.md). */
+ * and gives none: there a fault in a mapping is the program's (docs/guides/durability.md). */
 struct segment_guard {
     int (*run)(const struct segment_guard *guard, void (*work)(void *arg), void *arg);
 };

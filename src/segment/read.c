@@ -20,11 +20,11 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
-#include "io/transfer.h"
+#include "io/full_io.h"
 #include "record/batch.h"
 #include "segment/chain.h"
-#include "segment/points.h"
-#include "segment/stage.h"
+#include "segment/digest_index.h"
+#include "segment/direct_reader.h"
 
 enum { WINDOW_BYTES = 4096 };
 

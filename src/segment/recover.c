@@ -23,7 +23,7 @@
  *   SEG-10  No batch below the claimed end is cut, and none beyond it is taken over unless the
  *           claim allows a scan.
  *
- * Threads: one.   Reference: docs/design/segment.md.
+ * Threads: one.   Reference: docs/internals/segment.md.
  *
  * Length: one order of steps, which a reader of a recovery wants on one page.
  */
@@ -32,10 +32,10 @@
 #include <stdio.h>
 
 #include "base/assert.h"
-#include "io/transfer.h"
-#include "segment/rebuild.h"
+#include "io/full_io.h"
+#include "segment/internal.h"
+#include "segment/rebuild_index.h"
 #include "segment/remove.h"
-#include "segment/state.h"
 #include "segment/tail.h"
 #include "segment/writer.h"
 

@@ -18,8 +18,8 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "segment/rebuild.h"
-#include "segment/state.h"
+#include "segment/internal.h"
+#include "segment/rebuild_index.h"
 
 /* How many names quarantine tries for one file. */
 enum { QUARANTINE_TRIES = 1000, NAME_BYTES = 300 };

@@ -10,8 +10,8 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
-#include "segment/rebuild.h"
-#include "segment/state.h"
+#include "segment/internal.h"
+#include "segment/rebuild_index.h"
 
 enum pyr_err segment_scrub_init(struct segment_scrub *scrub, struct io *io, size_t stretch_bytes)
 {

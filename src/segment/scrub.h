@@ -21,9 +21,9 @@
 #ifndef SEGMENT_SCRUB_H
 #define SEGMENT_SCRUB_H
 
+#include "segment/direct_reader.h"
 #include "segment/log.h"
 #include "segment/read.h"
-#include "segment/stage.h"
 
 /* One scrub; of one log at a time. */
 struct segment_scrub {

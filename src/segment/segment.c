@@ -5,7 +5,7 @@
 #include "segment/segment.h"
 
 #include "base/assert.h"
-#include "segment/files.h"
+#include "segment/file_cache.h"
 
 static const char *const state_names[SEGMENT_STATE_COUNT] = {
     [SEGMENT_STATE_OPEN] = "OPEN",       [SEGMENT_STATE_FULL] = "FULL",

@@ -20,7 +20,7 @@
  */
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "segment/state.h"
+#include "segment/internal.h"
 #include "segment/tail.h"
 #include "segment/writer.h"
 

@@ -6,10 +6,10 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
-#include "base/codec.h"
-#include "io/transfer.h"
-#include "segment/files.h"
-#include "segment/rebuild.h"
+#include "base/endian.h"
+#include "io/full_io.h"
+#include "segment/file_cache.h"
+#include "segment/rebuild_index.h"
 
 #define TAIL_MAGIC "PYRTAIL1"
 

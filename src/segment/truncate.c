@@ -16,9 +16,9 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "segment/rebuild.h"
+#include "segment/internal.h"
+#include "segment/rebuild_index.h"
 #include "segment/remove.h"
-#include "segment/state.h"
 #include "segment/tail.h"
 #include "segment/writer.h"
 

@@ -13,7 +13,7 @@
 
 #include "base/assert.h"
 #include "segment/read.h"
-#include "segment/rebuild.h"
+#include "segment/rebuild_index.h"
 
 /* The pass over a folder. */
 struct pass {

@@ -6,7 +6,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "io/transfer.h"
+#include "io/full_io.h"
 #include "record/batch.h"
 
 enum {

@@ -5,7 +5,7 @@
  * Part of the path:  append, compact, recover -> [writer] -> files
  *
  * The writer walks the batches that it is given, adds each to the shape, and gathers three things:
- * the batches themselves (segment/stream), the points, and Kafka's index entries. Recovery uses it
+ * the batches themselves (segment/write_buffer), the points, and Kafka's index entries. Recovery uses it
  * without the first, to make the side files of a .log that is there.
  *
  * Threads: one.   Memory: buffers from io_alloc, from open to close.
@@ -14,7 +14,7 @@
 #define SEGMENT_WRITER_H
 
 #include "segment/chain.h"
-#include "segment/stream.h"
+#include "segment/write_buffer.h"
 
 /* One writer. Fields are its own. */
 struct segment_writer {

@@ -10,7 +10,7 @@
  *
  * libmicrohttpd serves them on a thread of its own. Connections are bounded in number, in memory
  * and in time, so that a scraper that forgets to read costs nothing but its place. Pages are made
- * of the board (board/board.h): no request reaches a shard.
+ * of the board (stats/snapshot.h): no request reaches a shard.
  *
  * Threads: http_open and http_close one; the options' calls come from the server's own thread.
  * Memory: a page at a time, HTTP_PAGE_BYTES_MAX at most.
@@ -19,7 +19,7 @@
 #define SERVER_HTTP_H
 
 #include "io/io.h"
-#include "server/pages.h"
+#include "server/endpoints.h"
 
 struct http;
 

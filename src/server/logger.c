@@ -27,9 +27,9 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "base/ring.h"
-#include "base/text.h"
-#include "io/kernel.h"
+#include "base/mpsc_queue.h"
+#include "base/strbuf.h"
+#include "io/system.h"
 
 #define NS_PER_S     UINT64_C(1000000000)
 #define MS_PER_S     1000

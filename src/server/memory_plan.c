@@ -7,7 +7,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
-#include "board/board.h"
+#include "stats/snapshot.h"
 
 /* Views of a board's slot, and the numbers that its shard counts into. */
 #define BOARD_COPIES 4U

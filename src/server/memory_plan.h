@@ -19,7 +19,7 @@
 
 #include "base/err.h"
 #include "config/keys.h"
-#include "server/host.h"
+#include "server/resources.h"
 
 /* One pool, cache or window, or all of their kind. */
 struct memory_pool {

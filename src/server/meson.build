@@ -2,23 +2,23 @@
 # The dashboard as bytes in the program.
 server_dashboard = custom_target('dashboard', input: ['dashboard.py', 'dashboard.html'], output: 'dashboard.c',
   command: [python, '@INPUT@', '@OUTPUT@'])
-server_deps = [base_dep, io_dep, board_dep, config_dep, wire_dep, transport_dep, partition_dep, node_dep,
+server_deps = [base_dep, io_dep, stats_dep, config_dep, wire_dep, transport_dep, partition_dep, node_dep,
   dep_threads, dep_microhttpd]
 server_lib = static_library('server', files(
-  'ensemble.c',
-  'host.c',
+  'dev_cluster.c',
+  'resources.c',
   'http.c',
   'logger.c',
   'memory_plan.c',
   'metrics.c',
-  'network.c',
-  'notify.c',
-  'port.c',
+  'dispatch.c',
+  'sd_notify.c',
+  'free_port.c',
   'server.c',
-  'settings.c',
+  'load_config.c',
   'signals.c',
   'status.c',
-  'worker.c'), server_dashboard,
+  'shard_thread.c'), server_dashboard,
   include_directories: includes, implicit_include_directories: false,
   dependencies: server_deps, gnu_symbol_visibility: 'hidden')
 server_dep = declare_dependency(link_with: server_lib, include_directories: includes,

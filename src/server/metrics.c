@@ -8,7 +8,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
-#include "server/pages.h"
+#include "server/endpoints.h"
 
 #define NS_PER_S 1e9
 

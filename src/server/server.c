@@ -12,13 +12,13 @@
 
 #include "base/assert.h"
 #include "config/nodes.h"
-#include "io/kernel.h"
-#include "partition/reshard.h"
+#include "io/system.h"
+#include "partition/datadir/reshard.h"
+#include "server/dispatch.h"
+#include "server/free_port.h"
 #include "server/http.h"
+#include "server/load_config.h"
 #include "server/memory_plan.h"
-#include "server/network.h"
-#include "server/port.h"
-#include "server/settings.h"
 
 #define NS_PER_MS UINT64_C(1000000)
 #define NS_PER_S  UINT64_C(1000000000)

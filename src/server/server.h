@@ -21,8 +21,8 @@
 #define SERVER_SERVER_H
 
 #include "config/keys.h"
-#include "server/host.h"
 #include "server/logger.h"
+#include "server/resources.h"
 
 struct server;
 

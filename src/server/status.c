@@ -11,7 +11,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
-#include "server/pages.h"
+#include "server/endpoints.h"
 
 #define NS_PER_US 1e3
 #define NS_PER_MS 1e6

@@ -11,8 +11,8 @@
 #include <stdio.h>
 
 #include "base/assert.h"
-#include "base/codec.h"
-#include "transport/inner.h"
+#include "base/endian.h"
+#include "transport/internal.h"
 
 #define NS_PER_MS UINT64_C(1000000)
 

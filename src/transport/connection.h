@@ -32,8 +32,8 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "transport/inbox.h"
-#include "transport/outbox.h"
+#include "transport/frame_reader.h"
+#include "transport/send_queue.h"
 #include "transport/stream.h"
 
 #define CONNECTION_REASON_BYTES 128

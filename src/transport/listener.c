@@ -7,7 +7,7 @@
  * once would be a loop that takes a whole core.
  */
 #include "base/assert.h"
-#include "transport/inner.h"
+#include "transport/internal.h"
 
 static struct listener *listener_of(struct transport *transport, enum transport_kind kind)
 {

@@ -2,14 +2,14 @@
 transport_lib = static_library('transport',
   'address.c',
   'connection.c',
-  'inbox.c',
-  'keeper.c',
+  'frame_reader.c',
+  'housekeeper.c',
   'listener.c',
-  'outbox.c',
+  'send_queue.c',
   'peers.c',
   'poller.c',
-  'pool.c',
-  'silence.c',
+  'buffer_pool.c',
+  'idle_timeout.c',
   'socket_address.c',
   'socket_dial.c',
   'socket_stream.c',
@@ -17,11 +17,11 @@ transport_lib = static_library('transport',
   'transport.c',
   implicit_include_directories: false, include_directories: includes,
   dependencies: [base_dep, io_dep, dep_threads], pic: true, gnu_symbol_visibility: 'hidden')
-# By itself: the library for programs takes no_nng.c in its place.
+# By itself: the library for programs takes nng_stub.c in its place.
 transport_nng_lib = static_library('transport_nng', 'nng_stream.c',
   implicit_include_directories: false, include_directories: includes,
   dependencies: [base_dep, io_dep, dep_nng], pic: true, gnu_symbol_visibility: 'hidden')
-transport_no_nng_lib = static_library('transport_no_nng', 'no_nng.c',
+transport_no_nng_lib = static_library('transport_no_nng', 'nng_stub.c',
   implicit_include_directories: false, include_directories: includes,
   dependencies: [base_dep, io_dep], pic: true, gnu_symbol_visibility: 'hidden')
 transport_dep = declare_dependency(link_with: [transport_lib, transport_nng_lib], include_directories: includes,

@@ -17,7 +17,7 @@
  */
 #include "base/assert.h"
 #include "io/io.h"
-#include "transport/inner.h"
+#include "transport/internal.h"
 
 #define NS_PER_MS UINT64_C(1000000)
 

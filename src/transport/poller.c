@@ -14,7 +14,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "io/io.h"
-#include "io/kernel.h"
+#include "io/system.h"
 
 /* The bits of a watch's word. What is ready has those of enum watch_what, what is wanted the same,
  * further left. */

@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "io/kernel.h"
+#include "io/system.h"
 #include "transport/address.h"
 #include "transport/socket_address.h"
 

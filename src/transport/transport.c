@@ -13,9 +13,9 @@
 #include <time.h>
 
 #include "base/assert.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "io/io.h"
-#include "transport/inner.h"
+#include "transport/internal.h"
 
 #define NS_PER_S  UINT64_C(1000000000)
 #define NS_PER_MS UINT64_C(1000000)

@@ -10,8 +10,8 @@
 #include "wal/checkpoint.h"
 
 #include "base/assert.h"
-#include "base/codec.h"
-#include "wal/journal.h"
+#include "base/endian.h"
+#include "wal/internal.h"
 
 /* A landmark is set when this share of a file was written since the last. */
 enum { LANDMARKS_PER_FILE = 64 };

@@ -32,7 +32,7 @@
 #define WAL_CHECKPOINT_H
 
 #include "io/io.h"
-#include "wal/twin.h"
+#include "wal/dual_copy_file.h"
 
 #define WAL_CHECKPOINT_HEADER_BYTES 64
 #define WAL_RUN_BYTES               24

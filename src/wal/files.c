@@ -13,7 +13,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "wal/disk.h"
+#include "wal/read_exact.h"
 
 enum { SLOT_DIGITS = 8 };
 

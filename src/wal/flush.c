@@ -12,7 +12,7 @@
  * written with the durable flag makes itself durable, nothing before it; behind one written without
  * the flag the durable position waits for a sync (sync.c).
  *
- * Failure modes: error of a write or sync -> wal_fail; a short write is resumed by io/transfer
+ * Failure modes: error of a write or sync -> wal_fail; a short write is resumed by io/full_io
  * before anything is reported
  *
  * Threads: the journal's owner; completions arrive inside io_loop_dispatch().
@@ -22,7 +22,7 @@
 #include "base/assert.h"
 #include "base/histogram.h"
 #include "base/mutant.h"
-#include "wal/journal.h"
+#include "wal/internal.h"
 
 /* -- The order and the pool -- */
 

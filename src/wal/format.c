@@ -9,7 +9,7 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/mutant.h"
 
 enum {

@@ -45,7 +45,7 @@
  *   WALF-2  A flush header is valid only at the position, and in the generation, that it names.
  *   WALF-3  An entry's checksum holds only at its place in its flush.
  *
- * When you change a field, also change docs/formats/wal.md, the golden test and the version.
+ * When you change a field, also change docs/reference/formats/wal.md, the golden test and the version.
  * Threads: pure functions.
  */
 #ifndef WAL_FORMAT_H

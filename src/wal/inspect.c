@@ -8,7 +8,7 @@
 
 #include "base/assert.h"
 #include "wal/checkpoint.h"
-#include "wal/disk.h"
+#include "wal/read_exact.h"
 #include "wal/replay.h"
 
 struct wal_inspect {

@@ -15,8 +15,8 @@
 #include <stdio.h>
 
 #include "base/assert.h"
-#include "wal/disk.h"
-#include "wal/journal.h"
+#include "wal/internal.h"
+#include "wal/read_exact.h"
 
 #define NS_PER_MS UINT64_C(1000000)
 

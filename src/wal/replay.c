@@ -7,9 +7,9 @@
 #include <stdio.h>
 
 #include "base/assert.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/mutant.h"
-#include "wal/disk.h"
+#include "wal/read_exact.h"
 
 /* What stands where the next flush should. */
 enum verdict {

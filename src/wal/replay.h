@@ -45,7 +45,7 @@
 #ifndef WAL_REPLAY_H
 #define WAL_REPLAY_H
 
-#include "wal/window.h"
+#include "wal/replay_reader.h"
 
 struct wal_replay_options {
     const struct wal_files *files; /* Borrowed until deinit. */

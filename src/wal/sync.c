@@ -18,7 +18,7 @@
  */
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "wal/journal.h"
+#include "wal/internal.h"
 
 /* Return the file with the lowest generation that this round has still to sync, or NULL. */
 static struct wal_file *sync_next(struct wal *wal)

@@ -17,7 +17,7 @@
 #include "wal/wal.h"
 
 #include "base/assert.h"
-#include "wal/journal.h"
+#include "wal/internal.h"
 
 /* -- State -- */
 

@@ -57,7 +57,7 @@
  *          durable_upto covers.
  *
  * Threads: the owner of the loop, for every call. Memory: all of it is taken in wal_open(), but for
- * a checkpoint's copy of its body. Reference: docs/design/wal.md, docs/formats/wal.md.
+ * a checkpoint's copy of its body. Reference: docs/internals/wal.md, docs/reference/formats/wal.md.
  */
 #ifndef WAL_WAL_H
 #define WAL_WAL_H

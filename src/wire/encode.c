@@ -7,7 +7,7 @@
  */
 #include <string.h>
 
-#include "base/codec.h"
+#include "base/endian.h"
 #include "wire/messages.h"
 #include "wire/schema.h"
 

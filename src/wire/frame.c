@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/limits.h"
 
 enum {

@@ -46,7 +46,7 @@
 #include "base/err.h"
 #include "base/limits.h"
 #include "base/log_id.h"
-#include "base/text.h"
+#include "base/strbuf.h"
 #include "wire/frame.h"
 
 /* How new what is read has to be, as FETCH has it. */

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """pyralog-load against real nodes that fall, fill up or do not answer, and its results as other programs read them.
 
-What is asked of one store in one process is in test_load.c.
+What is asked of one store in one process is in cli/test_load.c.
 """
 import contextlib
 import csv

@@ -16,44 +16,44 @@ test('crash_log', executable('test_crash_log',
   'test_crash_log.c',
   dependencies: [shard_case_dep, cli_dep]), protocol: 'tap', suite: 'fault', timeout: 600)
 
-test('member', executable('test_member',
-  'member_case.c',
-  'test_member.c',
+test('replica', executable('test_replica',
+  'replica_case.c',
+  'test_replica.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
-test('member_config', executable('test_member_config',
-  'member_case.c',
-  'test_member_config.c',
+test('replica_reconfigure', executable('test_replica_reconfigure',
+  'replica_case.c',
+  'test_replica_reconfigure.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
-test('member_judge', executable('test_member_judge',
-  'member_case.c',
-  'test_member_judge.c',
+test('replica_validate', executable('test_replica_validate',
+  'replica_case.c',
+  'test_replica_validate.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
-test('member_mend', executable('test_member_mend',
-  'member_case.c',
-  'test_member_mend.c',
+test('replica_repair', executable('test_replica_repair',
+  'replica_case.c',
+  'test_replica_repair.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
-test('member_heard', executable('test_member_heard',
-  'member_case.c',
-  'test_member_heard.c',
+test('replica_peer_acks', executable('test_replica_peer_acks',
+  'replica_case.c',
+  'test_replica_peer_acks.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
-test('member_lack', executable('test_member_lack',
-  'member_case.c',
-  'test_member_lack.c',
+test('replica_lost_tail', executable('test_replica_lost_tail',
+  'replica_case.c',
+  'test_replica_lost_tail.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
-test('member_start', executable('test_member_start',
-  'member_case.c',
-  'test_member_start.c',
+test('replica_log_start', executable('test_replica_log_start',
+  'replica_case.c',
+  'test_replica_log_start.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
-test('member_carry', executable('test_member_carry',
-  'member_case.c',
-  'test_member_carry.c',
+test('replica_compaction', executable('test_replica_compaction',
+  'replica_case.c',
+  'test_replica_compaction.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
 test('fault', executable('test_fault',
@@ -61,8 +61,8 @@ test('fault', executable('test_fault',
   'test_full.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
-test('shards', executable('test_shards',
-  'test_shards.c',
+test('reshard', executable('test_reshard',
+  'test_reshard.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
 test('damage', executable('test_damage',

@@ -7,14 +7,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/limits.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "partition/reshard.h"
-#include "partition/shard_inner.h"
+#include "partition/datadir/reshard.h"
+#include "partition/shard/internal.h"
 #include "record/builder.h"
-#include "record/walk.h"
+#include "record/iterator.h"
 #include "segment/read.h"
 
 enum {

@@ -18,8 +18,8 @@
 #ifndef FAULT_SHARD_CASE_H
 #define FAULT_SHARD_CASE_H
 
-#include "partition/shard.h"
-#include "sim/sim_io.h"
+#include "partition/shard/shard.h"
+#include "sim/io/io.h"
 
 enum {
     SHARD_CASE_LOGS = 7,

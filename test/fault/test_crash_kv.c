@@ -13,7 +13,7 @@
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "kv/replay.h"
-#include "kv/saved.h"
+#include "kv/snapshot_format.h"
 #include "lib/case.h"
 
 enum {

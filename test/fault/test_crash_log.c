@@ -3,9 +3,9 @@
  * A replicated log, driven as a replica does: promises, batches of rising epochs, cuts, while the
  * log flushes, rolls segments and checkpoints; and every crash point of it.
  *
- * This covers partition/promise.c, partition/follow.c and partition/truncate.c; and of
- * partition/delete.c that a replica is deleted and comes back with what is not committed of it; and
- * cli/offline_log.c, which has to find on each image what a start then finds.
+ * This covers partition/log/epoch.c, partition/log/append_follower.c and partition/log/truncate.c; and of
+ * partition/datadir/delete.c that a replica is deleted and comes back with what is not committed of it; and
+ * cli/log/replay.c, which has to find on each image what a start then finds.
  *
  * Every operation makes a state: which epoch wrote each offset, and the promise. The journal keeps
  * their order, so what a crash leaves is one of these states, whole, and none older than the last
@@ -19,10 +19,10 @@
 
 #include "base/limits.h"
 #include "base/prng.h"
-#include "cli/offline.h"
+#include "cli/log/datadir.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/shard_inner.h"
+#include "partition/shard/internal.h"
 #include "record/builder.h"
 #include "segment/read.h"
 #include "segment/verify.h"

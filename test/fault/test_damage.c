@@ -18,7 +18,7 @@
 
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/shard_inner.h"
+#include "partition/shard/internal.h"
 #include "segment/read.h"
 
 enum {

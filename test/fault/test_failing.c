@@ -19,7 +19,7 @@
 #include "fault/shard_case.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "partition/shard_inner.h"
+#include "partition/shard/internal.h"
 
 enum {
     ROUNDS = 24,
@@ -158,7 +158,7 @@ static bool reads_judge(const struct trial *trial, struct shard_life *life)
 }
 
 /* A full disk fails a shard in one place only: a write of the journal with the durable flag, of
- * which nobody can say whether its sync has failed (docs/durability.md). */
+ * which nobody can say whether its sync has failed (docs/guides/durability.md). */
 static bool failure_is_legal(const struct trial *trial, const struct shard_life *life)
 {
     bool is_full = trial->fault.nth > 0 && trial->fault.error == ENOSPC;

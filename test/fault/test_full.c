@@ -12,7 +12,7 @@
 
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/shard_inner.h"
+#include "partition/shard/internal.h"
 
 enum {
     BLOCKS_MAX = 400,

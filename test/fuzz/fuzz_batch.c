@@ -13,13 +13,13 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/limits.h"
 #include "fuzz/fuzz.h"
 #include "record/batch.h"
 #include "record/builder.h"
 #include "record/compress.h"
-#include "record/walk.h"
+#include "record/iterator.h"
 
 /* Enough for every path, small enough to be fast. */
 enum { UNPACKED_BYTES_MAX = 1 << 20 };

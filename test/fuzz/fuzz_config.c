@@ -11,10 +11,10 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "config/docgen.h"
 #include "config/override.h"
-#include "config/pages.h"
 #include "config/read.h"
-#include "config/settle.h"
+#include "config/validate.h"
 #include "fuzz/fuzz.h"
 
 /* What one reading needs, and leaves. */

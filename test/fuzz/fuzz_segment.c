@@ -12,13 +12,13 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "fuzz/fuzz.h"
 #include "record/builder.h"
 #include "segment/log.h"
 #include "segment/read.h"
 #include "segment/verify.h"
-#include "sim/sim_io.h"
+#include "sim/io/io.h"
 
 enum { CHANGE_BYTES = 5, BATCHES = 40, SEGMENT_BYTES = 9000, ROOM = 1 << 16 };
 

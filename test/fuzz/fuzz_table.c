@@ -9,9 +9,9 @@
 #include <string.h>
 
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "fuzz/fuzz.h"
-#include "kv/saved.h"
+#include "kv/snapshot_format.h"
 
 #define TABLE_BYTES ((uint64_t)2 << 20)
 #define OFFSET_END  1000

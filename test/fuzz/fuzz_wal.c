@@ -13,11 +13,11 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/limits.h"
 #include "fuzz/fuzz.h"
 #include "io/io.h"
-#include "sim/sim_io.h"
+#include "sim/io/io.h"
 #include "wal/checkpoint.h"
 #include "wal/inspect.h"
 

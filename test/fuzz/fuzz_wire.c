@@ -12,7 +12,7 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "fuzz/fuzz.h"
 #include "wire/messages.h"
 

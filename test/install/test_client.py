@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Programs against a real cluster: the examples, those in the headers and in docs/client.md; also while the leader
+"""Programs against a real cluster: the examples, those in the headers and in docs/guides/client.md; also while the leader
 falls."""
 import re
 import subprocess
@@ -7,7 +7,7 @@ import sys
 
 from shared import BUILD, C99, CXX, ROOT, SECONDS_MAX, Case, section_examples
 
-sys.path.insert(0, str(ROOT / "test" / "cluster"))
+sys.path.insert(0, str(ROOT / "test" / "harness"))
 import harness  # noqa: E402
 
 EXAMPLES = BUILD / "examples"
@@ -19,7 +19,7 @@ OPENED = f"""    struct pyr_error error;
         return 1;
     }}
 """
-# What the pieces of docs/client.md print, in their order.
+# What the pieces of docs/guides/client.md print, in their order.
 PRINTED = [
     "hello, with 2 copies\n",
     "",
@@ -63,8 +63,8 @@ class Client(Case):
         return self.run_program([program]).replace("3 copies", "2 copies")
 
     def test_guide_shows_code_that_runs(self):
-        """client: each piece of C in docs/client.md compiles, runs and does what the page says"""
-        pieces = re.findall(r"^```c\n(.*?)^```$", (ROOT / "docs" / "client.md").read_text(), re.M | re.S)
+        """client: each piece of C in docs/guides/client.md compiles, runs and does what the page says"""
+        pieces = re.findall(r"^```c\n(.*?)^```$", (ROOT / "docs" / "guides" / "client.md").read_text(), re.M | re.S)
         self.assertEqual(len(pieces), len(PRINTED))
         for piece, expected in zip(pieces, PRINTED):
             self.assertEqual(self.build_and_run(piece, C99), expected)

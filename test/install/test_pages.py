@@ -68,8 +68,8 @@ class Pages(Case):
             self.assertTrue(any(holds(lines, dedented(piece)) for lines in examples), piece)
 
     def test_durability_page_names_every_policy(self):
-        """pages: docs/durability.md has a row for each policy of the header"""
-        page = (ROOT / "docs" / "durability.md").read_text()
+        """pages: docs/guides/durability.md has a row for each policy of the header"""
+        page = (ROOT / "docs" / "guides" / "durability.md").read_text()
         for name in re.findall(r"\b(PYR_SYNC_\w+) =", HEADER):
             self.assertRegex(page, rf"(?m)^\| `{name}`")
 

@@ -31,7 +31,7 @@
  *   MODEL-6  logs that have an entry in common have all before it in common
  *
  * Defines: N, W, EPOCHS, ENTRIES, CRASHES; SYMMETRY; and the mistakes of test/model/README.md.
- * Reference: docs/design/model.md.
+ * Reference: docs/internals/model.md.
  */
 #ifndef N
 #define N 3

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# One runner program per folder of src/. Add a line here when a room gets its tests.
-foreach room : [
+# One runner program per folder of src/. Add a line here when a module gets its tests.
+foreach module : [
   'base',
   'record',
   'quorum',
@@ -8,19 +8,20 @@ foreach room : [
   'wire',
   'config',
   'io',
-  'board',
+  'stats',
   'wal',
   'segment',
   'transport',
   'partition',
   'kv',
-  'cluster',
+  'metadata',
   'group',
   'node',
   'client',
   'embed',
   'server',
   'cli',
+  'load',
 ]
-  subdir(room)
+  subdir(module)
 endforeach

@@ -85,13 +85,13 @@ class Table(unittest.TestCase):
             suite.read_parts("# no table\n")
 
     def test_real_table(self):
-        """docs/testing.md can be read"""
-        parts = suite.read_parts((suite.ROOT / "docs/testing.md").read_text())
+        """docs/internals/testing.md can be read"""
+        parts = suite.read_parts((suite.ROOT / "docs/internals/testing.md").read_text())
         self.assertEqual(parts[0].name, "set-up")
 
     def test_budget(self):
-        """the plans of docs/testing.md fit into the budget that stands there"""
-        text = (suite.ROOT / "docs/testing.md").read_text()
+        """the plans of docs/internals/testing.md fit into the budget that stands there"""
+        text = (suite.ROOT / "docs/internals/testing.md").read_text()
         fast, default = map(int, re.search(r"^Budget: (\d+) s fast .*?, (\d+) s default", text,
                                            re.M).groups())
         parts = suite.read_parts(text)
@@ -177,7 +177,7 @@ class WholeRun(unittest.TestCase):
         (root / "docs").mkdir()
         (root / "tools").mkdir()
         (root / "tools/suite.py").write_text((TOOLS / "suite.py").read_text())
-        (root / "docs/testing.md").write_text(Table.HEAD + rows)
+        (root / "docs/internals/testing.md").write_text(Table.HEAD + rows)
         environment = {key: value for key, value in os.environ.items() if key != "CI"}
         environment.update(env)
         return root, subprocess.Popen(

@@ -74,7 +74,7 @@ class Planted(unittest.TestCase):
         self.put("src/wal/ring.c", CODE)
         self.put("src/base/assert.h", BASE)
         self.put("src/base/README.md", "# base\n")
-        self.put("src/wal/README.md", "# wal\n\n- ring.h, ring.c: a ring\n")
+        self.put("src/wal/README.md", "# wal\n\n- ring.h, mpsc_queue.c: a ring\n")
         self.put("src/README.md", "# map\n\n- base/\n- wal/\n")
         self.put("test/unit/wal/test_ring.c", TEST)
         self.put("meson.build", HASH_SPDX)
@@ -92,7 +92,7 @@ class Planted(unittest.TestCase):
         self.put(name, text.replace(old, new, 1))
 
     def add(self, text):
-        """Put @text into a function of its own at the end of ring.c."""
+        """Put @text into a function of its own at the end of mpsc_queue.c."""
         self.put("src/wal/ring.c", CODE + "\nstatic void more(void)\n{\n" + text + "\n}\n")
 
     def found(self):
@@ -253,9 +253,9 @@ class Planted(unittest.TestCase):
     def test_readmes(self):
         """a folder's page that is missing, too long, or forgets or repeats a file"""
         self.put("src/wal/README.md", "# wal\n")
-        self.finds("R14", "ring.c 0 times")
-        self.put("src/wal/README.md", "# wal\n\nring.c, ring.c\n")
-        self.finds("R14", "ring.c 2 times")
+        self.finds("R14", "mpsc_queue.c 0 times")
+        self.put("src/wal/README.md", "# wal\n\nring.c, mpsc_queue.c\n")
+        self.finds("R14", "mpsc_queue.c 2 times")
         self.put("src/wal/README.md", "# wal\n\nring.c\n" + "\n" * 60)
         self.finds("R14", "at most 60")
         (self.root / "src/wal/README.md").unlink()
@@ -272,7 +272,7 @@ class Planted(unittest.TestCase):
         """a source file that no test covers, until a test names it"""
         self.put("test/unit/wal/test_ring.c", SPDX + "/*\n * Tests of something.\n */\n")
         (self.root / "test/unit/wal/test_ring.c").rename(self.root / "test/unit/wal/test_all.c")
-        self.finds("R54", "test_ring.c")
+        self.finds("R54", "test_mpsc_queue.c")
         self.put("test/unit/wal/test_all.c", SPDX + "/*\n * Tests of wal/ring.c.\n */\n")
         self.assertEqual([text for text in self.found() if "R54" in text], [])
 

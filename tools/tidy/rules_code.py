@@ -6,9 +6,9 @@ from .source import Problem
 
 # Calls banned everywhere, and what to use instead.
 BANNED = {
-    "sprintf": "snprintf", "vsprintf": "vsnprintf", "strcpy": "a bounded copy (base/text.h)",
-    "strcat": "a bounded copy (base/text.h)", "strncpy": "a bounded copy (base/text.h)",
-    "strncat": "a bounded copy (base/text.h)", "gets": "fgets", "alloca": "a bounded array",
+    "sprintf": "snprintf", "vsprintf": "vsnprintf", "strcpy": "a bounded copy (base/strbuf.h)",
+    "strcat": "a bounded copy (base/strbuf.h)", "strncpy": "a bounded copy (base/strbuf.h)",
+    "strncat": "a bounded copy (base/strbuf.h)", "gets": "fgets", "alloca": "a bounded array",
     "strtok": "a loop over struct bytes", "rand": "base/prng.h", "srand": "base/prng.h",
     "random": "base/prng.h", "drand48": "base/prng.h", "localtime": "gmtime_r",
     "gmtime": "gmtime_r", "ctime": "strftime", "asctime": "strftime", "atoi": "base/parse.h",
@@ -120,7 +120,7 @@ def words(tree):
                 if bad and not is_foreign and name not in seen:
                     seen.add(name)
                     yield Problem(source.path, number, "R18", f"'{name}' says {bad}: say "
-                                  f"{BAD_WORDS[bad]} (docs/glossary.md)")
+                                  f"{BAD_WORDS[bad]} (docs/reference/glossary.md)")
 
 
 def line_comments(tree):

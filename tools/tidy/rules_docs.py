@@ -6,7 +6,7 @@ from .source import Problem
 
 INVARIANT = re.compile(r"^\s*\*\s+([A-Z]{2,8}-\d+)\s\s+(\S.*)$")
 CITATION = re.compile(r"\b[A-Z]{2,8}-\d+\b")
-INVARIANTS_PAGE = "docs/invariants.md"
+INVARIANTS_PAGE = "docs/internals/invariants.md"
 # What a claim of speed looks like in README.md.
 CLAIM = re.compile(r"\d[\d,.]*\s*(records/s|[KMG]i?B/s|GB/s|/s\b|us\b|ms\b|x faster)")
 
@@ -74,7 +74,7 @@ def key(name):
 
 
 def invariants_page(tree):
-    """Return the text that docs/invariants.md must have."""
+    """Return the text that docs/internals/invariants.md must have."""
     names, _ = stated(tree)
     lines = ["# Invariants", "",
              "Made by `tools/tidy.py --write` from the opening comments; each is cited by an "
@@ -89,7 +89,7 @@ def invariants_page(tree):
 
 
 def invariants_current(tree):
-    """R9: docs/invariants.md is what the code says."""
+    """R9: docs/internals/invariants.md is what the code says."""
     if tree.read(INVARIANTS_PAGE) != invariants_page(tree):
         yield Problem(INVARIANTS_PAGE, 1, "R9",
                       "is not what the code says now: run tools/tidy.py --write and commit it")

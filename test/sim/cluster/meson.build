@@ -1,34 +1,29 @@
 # SPDX-License-Identifier: Apache-2.0
-# Whole clusters in one process: the simulator's heart, a program to run seeds by hand, and a test.
-world_lib = static_library('world',
-  'world.c',
-  'world_clients.c',
-  'world_disk.c',
-  'world_faults.c',
-  'world_fold.c',
-  'world_haste.c',
-  'world_helix.c',
-  'world_history.c',
-  'world_image.c',
-  'world_judge.c',
-  'world_members.c',
-  'world_network.c',
-  'world_node.c',
-  'world_options.c',
-  'world_producers.c',
-  'world_promises.c',
-  'world_read.c',
-  'world_reads.c',
-  'world_rest.c',
-  'world_rollback.c',
-  'world_table.c',
-  'world_wire.c',
-  implicit_include_directories: false,
-  dependencies: [kv_dep, letter_dep, partition_dep, replication_dep, sim_dep])
-world_dep = declare_dependency(link_with: world_lib,
-  dependencies: [kv_dep, letter_dep, partition_dep, replication_dep, sim_dep])
-executable('world', 'world_main.c', dependencies: world_dep)
+# Whole nodes in one process, and storms over them.
+cluster_sim_lib = static_library('cluster_sim', 'cluster.c', 'network.c',
+  implicit_include_directories: false, dependencies: [node_dep, sim_dep])
+cluster_sim_dep = declare_dependency(link_with: cluster_sim_lib, dependencies: [node_dep, sim_dep])
+cluster_fuzz_lib = static_library('cluster_fuzz',
+  'fuzz.c',
+  'workload_admin.c',
+  'retry.c',
+  'fault_disk_loss.c',
+  'check_relaxed_ack.c',
+  'check_final.c',
+  'model_metadata.c',
+  'workload_reassign.c',
+  'fault_quorum_loss.c',
+  'workload_produce.c',
+  implicit_include_directories: false, dependencies: cluster_sim_dep)
+cluster_fuzz_dep = declare_dependency(link_with: cluster_fuzz_lib, dependencies: cluster_sim_dep)
+executable('cluster_fuzz', 'main.c', dependencies: cluster_fuzz_dep)
 if dep_cmocka.found()
-  test('world', executable('test_world', 'test_world.c', dependencies: [world_dep, case_dep]),
+  test('groups', executable('test_groups', 'group_clients.c', 'test_groups.c', 'test_group_fuzz.c', 'test_long_poll.c',
+    dependencies: [cluster_sim_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
+  test('cluster_sim', executable('test_cluster_sim', 'client.c', 'test_cluster.c', 'test_relaxed_ack.c', 'test_metadata.c', 'test_reassign.c',
+    dependencies: [cluster_sim_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
+  test('cluster_fuzz', executable('test_cluster_fuzz', 'test_fuzz.c', dependencies: [cluster_fuzz_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
 endif

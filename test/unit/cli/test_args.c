@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/args - the parser and its messages.
+ * cli/common/args - the parser and its messages.
  */
 #include <stdlib.h>
 
-#include "cli/args.h"
+#include "cli/common/args.h"
 #include "lib/case.h"
 
 static const char *const colours[] = {"red", "green"};

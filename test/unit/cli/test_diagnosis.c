@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What cli/diagnosis.c makes of the answers of nodes, in moments that are too short to be met with
+ * What cli/cluster/diagnosis.c makes of the answers of nodes, in moments that are too short to be met with
  * real ones.
  */
 #include <stdio.h>
 
-#include "cli/diagnosis.h"
+#include "cli/cluster/diagnosis.h"
 #include "lib/case.h"
 
 enum { NODES = 3 };

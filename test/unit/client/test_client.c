@@ -3,17 +3,17 @@
  * client/test_client - a client and its cluster: what is done, what is certainly not, and what
  * nobody knows.
  *
- * Covers client/client.c, client/calls.c, client/answers.c, client/route.c, client/links.c,
- * client/topics.c, client/produce.c, client/reader.c and client/place.c.
+ * Covers client/client.c, client/request.c, client/response.c, client/route.c, client/connections.c,
+ * client/metadata.c, client/producer/partition_producer.c, client/consumer/fetcher.c and client/admin/list_offsets.c.
  */
 #include <semaphore.h>
 #include <stdio.h>
 
-#include "client/produce.h"
-#include "client/reader.h"
+#include "client/consumer/fetcher.h"
+#include "client/producer/partition_producer.h"
 #include "lib/case.h"
-#include "partition/folder.h"
-#include "unit/client/fake.h"
+#include "partition/datadir/datadir.h"
+#include "unit/client/fake_node.h"
 
 enum { WAIT_MS = 60000 };
 

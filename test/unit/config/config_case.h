@@ -7,8 +7,8 @@
 #ifndef CONFIG_CONFIG_CASE_H
 #define CONFIG_CONFIG_CASE_H
 
+#include "config/errors.h"
 #include "config/keys.h"
-#include "config/problems.h"
 #include "config/read.h"
 
 /* What the other table describes. */

@@ -4,15 +4,15 @@ test('config', executable('test_config',
   'test_keys.c',
   'test_nodes.c',
   'test_override.c',
-  'test_pages.c',
+  'test_docgen.c',
   'test_read.c',
-  'test_settle.c',
-  'test_settle_node.c',
+  'test_validate.c',
+  'test_validate_node.c',
   'test_value.c',
   include_directories: include_directories('..'), implicit_include_directories: false,
   dependencies: [config_dep, embed_dep, case_dep, dep_cjson]), protocol: 'tap', suite: 'unit')
 
 # The pages made of the table are current, and the shipped files are what the schema allows.
 test('config_pages', import('python').find_installation('python3'),
-  args: [files('pages.py'), 'check', executable('config_pages', 'config_pages.c', dependencies: config_dep)],
+  args: [files('docgen.py'), 'check', executable('config_pages', 'config_docgen.c', dependencies: config_dep)],
   protocol: 'tap', suite: 'unit')

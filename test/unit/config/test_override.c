@@ -3,8 +3,8 @@
  * Who wins, what is refused, and what is left to others.
  */
 #include "config/config_case.h"
+#include "config/docgen.h"
 #include "config/override.h"
-#include "config/pages.h"
 #include "lib/case.h"
 
 static struct config_case one;
@@ -77,8 +77,9 @@ TEST(config_environment, refuses_what_is_wrong_or_unknown_in_its_sections)
          "PYRALOG_STORAGE_MUST_EXIST: found 'yes'; allowed: true or false"},
         {"PYRALOG_STORAGE_SHRADS=1", "PYRALOG_STORAGE_SHRADS: unknown variable; did you mean "
                                      "'PYRALOG_STORAGE_SHARDS'?"},
-        {"PYRALOG_TOPICS_X=1", "PYRALOG_TOPICS_X: unknown variable; docs/configuration.md has all "
-                               "keys"},
+        {"PYRALOG_TOPICS_X=1",
+         "PYRALOG_TOPICS_X: unknown variable; docs/reference/configuration.md has all "
+         "keys"},
         {"PYRALOG_MUTANT=none", NULL},
         {"PYRALOG_STORAGE=1", NULL},
         {"PYRALOG_STORAGE_SHARDS", NULL},
@@ -111,8 +112,8 @@ TEST(config_override, refuses_what_is_wrong_or_unknown)
         {"shards=1", "--set: shards: unknown key; did you mean 'storage.shards'?"},
         {"storage=1", "--set: storage: is a section; allowed: a key of it, as in "
                       "section.key=value"},
-        {"tls.key=1", "--set: tls.key: unknown key; docs/configuration.md has all keys"},
-        {"=1", "--set: : unknown key; docs/configuration.md has all keys"},
+        {"tls.key=1", "--set: tls.key: unknown key; docs/reference/configuration.md has all keys"},
+        {"=1", "--set: : unknown key; docs/reference/configuration.md has all keys"},
         {"topics.defaults.sync=\"os\"", "--set: topics.defaults.sync: found '\"os\"'; allowed: "
                                         "\"always\", \"batch\" or \"os\""},
         {"node.cluster_nodes=[1, 2]",

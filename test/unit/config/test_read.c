@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Files, good and bad: each mistake has its line, its column, its key, and one sentence
- * (config/read.c, config/scan.c, config/problems.c).
+ * (config/read.c, config/json_scan.c, config/errors.c).
  */
 #include <cjson/cJSON.h>
 #include <stdio.h>
@@ -92,13 +92,13 @@ static const struct bad_file bad_files[] = {
     {"{\"write_quorum\": 2}", "c.json:1:2: write_quorum: unknown key; did you mean "
                               "'replication.quorum.write_quorum'?"},
     {"{\"tls\": {\"a\": 1, \"b\": 2}}",
-     "c.json:1:2: tls: unknown key; docs/configuration.md has all keys"},
+     "c.json:1:2: tls: unknown key; docs/reference/configuration.md has all keys"},
     {"{\"storage.shards\": 1}", "c.json:1:2: storage.shards: unknown key; a dot is no part of a "
                                 "name, write sections as objects: 'storage.shards'"},
-    {"{\"\": 1}", "c.json:1:2: unknown key; docs/configuration.md has all keys"},
+    {"{\"\": 1}", "c.json:1:2: unknown key; docs/reference/configuration.md has all keys"},
     {"{\"Storage\": {}}", "c.json:1:2: Storage: unknown key; did you mean 'storage'?"},
     {"{\"x\\ny\\u001b[1m\": 1}",
-     "c.json:1:2: x?y?[1m: unknown key; docs/configuration.md has all keys"},
+     "c.json:1:2: x?y?[1m: unknown key; docs/reference/configuration.md has all keys"},
     {"{\"storage\": {\"shards\": 1,\n \"shards\": 2}}",
      "c.json:2:2: storage.shards: doubled key; it stands in line 1 before, allowed: once"},
     {"{\"storage\": {\"shards\": 1},\n\n \"storage\": {\"must_exist\": true}}",
@@ -240,17 +240,19 @@ TEST(config_read, reports_all_problems_and_keeps_a_bounded_number)
 
     CHECK_INT(one.problems.count, CONFIG_PROBLEMS_MAX + 6);
     CHECK_INT(config_problems_kept(&one.problems), CONFIG_PROBLEMS_MAX);
-    CHECK_TEXT(one.problems.list[CONFIG_PROBLEMS_MAX - 1].message,
-               "c.json:32:1: zzzzzzzzz31: unknown key; docs/configuration.md has all keys");
+    CHECK_TEXT(
+        one.problems.list[CONFIG_PROBLEMS_MAX - 1].message,
+        "c.json:32:1: zzzzzzzzz31: unknown key; docs/reference/configuration.md has all keys");
     CHECK(one.loaded.config.node.must_exist);
     struct pyr_error error = {0};
     CHECK_INT(config_problems_end(&one.problems, &error), PYR_ERR_INVALID);
-    CHECK_TEXT(error.message, "c.json:1:2: zzzzzzzzz0: unknown key; docs/configuration.md has all "
-                              "keys (and 37 more)");
+    CHECK_TEXT(error.message,
+               "c.json:1:2: zzzzzzzzz0: unknown key; docs/reference/configuration.md has all "
+               "keys (and 37 more)");
     one.problems.count = 1;
     CHECK_INT(config_problems_end(&one.problems, &error), PYR_ERR_INVALID);
     CHECK_TEXT(error.message,
-               "c.json:1:2: zzzzzzzzz0: unknown key; docs/configuration.md has all keys");
+               "c.json:1:2: zzzzzzzzz0: unknown key; docs/reference/configuration.md has all keys");
     one.problems.count = 0;
     CHECK_INT(config_problems_end(&one.problems, &error), PYR_OK);
 }
@@ -280,7 +282,7 @@ TEST(config_read, takes_no_part_of_a_long_name)
     config_case_read(&one, text);
 
     config_case_check(&one, "c.json:1:14: storage.aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa...: "
-                            "unknown key; docs/configuration.md has all keys");
+                            "unknown key; docs/reference/configuration.md has all keys");
 }
 
 /* -- Good files -- */

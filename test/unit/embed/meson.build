@@ -4,9 +4,9 @@ embed_tests = executable('test_embed',
   'embed_case.c',
   'test_append.c',
   'test_delete.c',
-  'test_kv_crowd.c',
+  'test_kv_threads.c',
   'test_open.c',
-  'test_pack.c',
+  'test_compress.c',
   'test_reader.c',
   'test_scrub.c',
   'test_shards.c',
@@ -18,14 +18,14 @@ foreach backend : ['posix', 'uring']
     suite: ['unit', 'threads'], timeout: 120)
 endforeach
 # It forks with threads about, which the thread sanitizer does not like: not in suite threads.
-guest_tests = executable('test_embed_guest', 'embed_case.c', 'test_full.c', 'test_guest.c',
+guest_tests = executable('test_embed_guest', 'embed_case.c', 'test_full.c', 'test_host_process.c',
   dependencies: [embed_dep, case_dep, dep_threads])
 foreach backend : ['posix', 'uring']
   test('embed_guest_' + backend, guest_tests, env: {'PYRALOG_TEST_BACKEND': backend},
     protocol: 'tap', suite: 'unit', timeout: 120)
 endforeach
 # Most of it is the disk's time: beside the processes of suite cluster, not in the inner loop.
-crowd_tests = executable('test_embed_crowd', 'embed_case.c', 'test_crowd.c',
+crowd_tests = executable('test_embed_crowd', 'embed_case.c', 'test_threads.c',
   dependencies: [embed_dep, case_dep])
 foreach backend : ['posix', 'uring']
   test('embed_crowd_' + backend, crowd_tests, env: {'PYRALOG_TEST_BACKEND': backend},

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * test_append - appending one, many, and without waiting; what the receipts say under each policy.
- * Covers embed/append.c, embed/wait.c and record/given.c.
+ * Covers embed/append.c, embed/wait.c and record/public_record.c.
  */
 #include <inttypes.h>
 #include <pthread.h>
@@ -11,7 +11,7 @@
 
 #include "embed/log.h"
 #include "embed_case.h"
-#include "partition/shard_inner.h"
+#include "partition/shard/internal.h"
 
 /* -- What a record keeps -- */
 

@@ -3,8 +3,8 @@
  * test_kv - tables through their public calls: what writes do and refuse, what readers see, and
  * that all of it comes back from the log.
  *
- * Covers embed/kv_open.c, embed/kv_write.c, embed/kv_read.c, embed/kv_save.c, embed/kv_sweep.c,
- * embed/kv_watch.c, embed/kv_scan.c, embed/kv_indexes.c and embed/kv_past.c.
+ * Covers embed/kv_open.c, embed/kv_write.c, embed/kv_read.c, embed/kv_snapshot.c, embed/kv_expire.c,
+ * embed/kv_watch.c, embed/kv_scan.c, embed/kv_secondary.c and embed/kv_as_of.c.
  */
 #include <inttypes.h>
 #include <pyralog/kv.h>
@@ -15,7 +15,7 @@
 
 #include "embed/kv.h"
 #include "embed_case.h"
-#include "partition/shard_inner.h"
+#include "partition/shard/internal.h"
 
 enum { TEXT_BYTES = 64 };
 

@@ -3,7 +3,7 @@
  * test_kv_cache - tables that are caches: they take whatever comes, keep what is asked for, count
  * both, and their log says what they have forgotten.
  *
- * Covers embed/kv_sweep.c, embed/kv_open.c and embed/kv_write.c, for caches.
+ * Covers embed/kv_expire.c, embed/kv_open.c and embed/kv_write.c, for caches.
  */
 #include <inttypes.h>
 #include <pyralog/kv.h>

@@ -8,8 +8,8 @@
  * list as it is then: it must see the same (EMB-8). One that was refused must have read a key that
  * was written since it began. A life that goes wrong is cut down to the steps that it takes.
  *
- * Covers embed/kv_txn.c, embed/kv_reads.c, embed/kv_watch.c, embed/kv_indexes.c, embed/kv_scan.c
- * and kv/second.c.
+ * Covers embed/kv_txn.c, embed/kv_read_set.c, embed/kv_watch.c, embed/kv_secondary.c, embed/kv_scan.c
+ * and kv/secondary_index.c.
  */
 #include <inttypes.h>
 #include <pyralog/kv.h>

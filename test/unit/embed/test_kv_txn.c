@@ -3,7 +3,7 @@
  * test_kv_txn - transactions on a table: each anomaly that there is a name for is tried on purpose,
  * by two that are open at once, and refused; and threads that move money lose none. EMB-8.
  *
- * Covers embed/kv_txn.c and embed/kv_reads.c, and events.
+ * Covers embed/kv_txn.c and embed/kv_read_set.c, and events.
  */
 #include <pthread.h>
 #include <pyralog/kv.h>
@@ -12,7 +12,7 @@
 
 #include "embed/kv.h"
 #include "embed_case.h"
-#include "partition/shard_inner.h"
+#include "partition/shard/internal.h"
 
 struct fixture {
     struct pyr_store *store;

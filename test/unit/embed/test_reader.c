@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * test_reader - reading in order, from any offset, at the tail, by record and by batch, packed or
- * not. Covers embed/reader.c and embed/pack.c.
+ * not. Covers embed/reader.c and embed/compress.c.
  */
 #include <glob.h>
 #include <inttypes.h>

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Several journals in one store, and changing how many: embed/shards.c.
+ * Several journals in one store, and changing how many: embed/store_shards.c.
  *
- * What a crash in the middle of a change leaves stands in fault/test_shards.c.
+ * What a crash in the middle of a change leaves stands in fault/test_reshard.c.
  */
 #include <signal.h>
 #include <unistd.h>

@@ -3,7 +3,7 @@
  * Members come, go, fall silent and come back, and the coordinator changes: told as stories, and as
  * a long walk that must never give one partition to two.
  *
- * Covers group/coordinator.c, group/members.c, group/round.c and group/group_record.c.
+ * Covers group/coordinator.c, group/members.c, group/rebalance.c and group/group_record.c.
  *
  * A story is a line of words, each with the letter of a member; small letters have an instance:
  *

@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 # The shared suite of the seam, once per implementation. What has threads is in the suite `threads`
 # as well, which also runs under the thread sanitizer.
-seam_tests = files('seam.c', 'test_seam_files.c', 'test_seam_loop.c')
-seam_tests_of = {
-  'posix': files('seam_posix.c', 'test_flush.c', 'test_real.c', 'test_timers.c'),
-  'uring': files('seam_uring.c', 'test_flush.c', 'test_real.c', 'test_uring.c'),
-  'sim': files('seam_sim.c'),
+backend_tests = files('backend.c', 'test_files.c', 'test_loop.c')
+backend_tests_of = {
+  'posix': files('backend_posix.c', 'test_flush.c', 'test_real.c', 'test_timers.c'),
+  'uring': files('backend_uring.c', 'test_flush.c', 'test_real.c', 'test_uring.c'),
+  'sim': files('backend_sim.c'),
 }
-foreach implementation, extra : seam_tests_of
+foreach implementation, extra : backend_tests_of
   test('io_' + implementation, executable('test_io_' + implementation,
-    seam_tests, extra, dependencies: [base_dep, io_dep, sim_dep, case_dep, dep_threads, dep_uring]),
+    backend_tests, extra, dependencies: [base_dep, io_dep, sim_dep, case_dep, dep_threads, dep_uring]),
     protocol: 'tap', suite: implementation == 'sim' ? ['unit'] : ['unit', 'threads'])
 endforeach

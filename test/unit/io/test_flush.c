@@ -11,11 +11,11 @@
 #include <sys/mount.h>
 #include <unistd.h>
 
+#include "backend.h"
 #include "base/limits.h"
+#include "io/full_io.h"
 #include "io/io.h"
-#include "io/transfer.h"
 #include "lib/case.h"
-#include "seam.h"
 
 enum {
     WRITES = 50,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * What only a real kernel can show, on both real backends: threads, modes, signals, limits; the
- * code of io/kernel.c, io/pool.c, io/posix.c and io/file_posix.c.
+ * code of io/system.c, io/job_pool.c, io/posix.c and io/file_posix.c.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -16,13 +16,13 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "backend.h"
 #include "base/limits.h"
+#include "io/full_io.h"
 #include "io/io.h"
 #include "io/mailbox.h"
 #include "io/testing.h"
-#include "io/transfer.h"
 #include "lib/case.h"
-#include "seam.h"
 
 #define RW        (IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE)
 #define NS_PER_MS UINT64_C(1000000)

@@ -17,11 +17,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "backend.h"
 #include "base/limits.h"
+#include "io/full_io.h"
 #include "io/io.h"
-#include "io/transfer.h"
 #include "lib/case.h"
-#include "seam.h"
 
 /* -- A kernel that is short of something --
  *

@@ -1,16 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 test('kv', executable('test_kv', files(
   'test_field.c',
-  'test_map.c',
-  'test_order.c',
+  'test_skiplist.c',
+  'test_ordered_index.c',
   'test_replay.c',
-  'test_rows.c',
+  'test_local_table.c',
   'test_table.c'),
   include_directories: include_directories('..'), implicit_include_directories: false,
   dependencies: [kv_dep, case_dep]), protocol: 'tap', suite: 'unit')
 test('kv_readers', executable('test_kv_readers', files('test_readers.c'),
   include_directories: include_directories('..'), implicit_include_directories: false,
   dependencies: [kv_dep, case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'])
-test('kv_saved', executable('test_kv_saved', files('test_saved.c'),
+test('kv_snapshot', executable('test_kv_snapshot', files('test_snapshot.c'),
   include_directories: include_directories('..'), implicit_include_directories: false,
   dependencies: [kv_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')

@@ -4,14 +4,14 @@
  * whole, never older than what they had seen, and never misses a key that is always there. The
  * thread sanitizer looks on; a value that was freed too early would be another's.
  *
- * Covers kv/epoch.c, kv/pool.c and kv/queue.c.
+ * Covers kv/reclaim.c, kv/slab.c and kv/queue.c.
  */
 #include <pthread.h>
 
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/prng.h"
-#include "kv/pool.h"
 #include "kv/queue.h"
+#include "kv/slab.h"
 #include "kv/table.h"
 #include "lib/case.h"
 

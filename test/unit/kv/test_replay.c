@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Folding batches into a map: what counts, what does not, and what damaged bytes do. And kv/fold.c:
+ * Folding batches into a map: what counts, what does not, and what damaged bytes do. And kv/apply.c:
  * the same into a table.
  */
 #include <stdio.h>

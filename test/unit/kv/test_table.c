@@ -5,12 +5,12 @@
  * allocation failing once. A life that goes wrong is cut down to the steps that it takes. And what
  * a table that is a cache lets go of.
  *
- * Covers kv/table.c, kv/index.c, kv/queue.c, kv/scan.c, kv/pages.c and kv/cache.c.
+ * Covers kv/table.c, kv/hash_index.c, kv/queue.c, kv/scan.c, kv/cache_pages.c and kv/cache.c.
  */
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/prng.h"
 #include "io/testing.h"
 #include "kv/hash.h"

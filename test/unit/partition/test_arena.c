@@ -8,7 +8,7 @@
 #include "base/prng.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "partition/arena.h"
+#include "partition/cache/arena.h"
 
 enum { ARENAS_MAX = 6, TAKEN_MAX = ARENAS_MAX * ARENA_UNITS_MAX, STEPS = 6000 };
 

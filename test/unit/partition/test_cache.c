@@ -2,11 +2,11 @@
 /*
  * The write cache: what may be evicted, what may not, and what readers keep.
  */
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/limits.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "partition/cache.h"
+#include "partition/cache/cache.h"
 #include "record/batch.h"
 
 static struct io *world_open(void)

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The clock of a replica: partition/clock.c, partition/parts.c. Two replicas with the same batches
+ * The clock of a replica: partition/log/clock.c, partition/shard/flush_batch.c. Two replicas with the same batches
  * have the same time, whatever their wall clocks say and whatever was cut.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/shard_inner.h"
+#include "partition/shard/internal.h"
 #include "record/control.h"
-#include "segment/state.h"
+#include "segment/internal.h"
 
 #define HOUR_MS INT64_C(3600000)
 

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What leaves a log and when: partition/retention.c, partition/clock.c and partition/compaction.c.
+ * What leaves a log and when: partition/cleanup/retention.c, partition/log/clock.c and partition/cleanup/compaction.c.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/shard_inner.h"
+#include "partition/shard/internal.h"
 
 #define DAY_MS INT64_C(86400000)
 

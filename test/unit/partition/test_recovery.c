@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a start makes of the journal: partition/recovery.c, where a whole life does not lead.
+ * What a start makes of the journal: partition/recovery/recovery.c, where a whole life does not lead.
  * Entries that nobody writes yet, or only a damaged store holds, are put into the journal by hand.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/shard.h"
-#include "partition/shard_inner.h"
+#include "partition/shard/internal.h"
+#include "partition/shard/shard.h"
 #include "record/batch.h"
 #include "record/builder.h"
 

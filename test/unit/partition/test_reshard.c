@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Changing the number of shards of a folder. What a crash or an error in the middle leaves stands
- * in fault/test_shards.c.
+ * in fault/test_reshard.c.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/reshard.h"
-#include "partition/shard_inner.h"
+#include "partition/datadir/reshard.h"
+#include "partition/shard/internal.h"
 
 static enum pyr_err life_try(struct shard_life *life, struct sim_disk *disk, uint32_t shards)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The background scrub on a virtual disk: partition/scrub.c, and segment/scrub.c and stage.c below
+ * The background scrub on a virtual disk: partition/cleanup/scrub.c, and segment/scrub.c and direct_reader.c below
  * it.
  */
 #include <inttypes.h>
@@ -11,7 +11,7 @@
 #include "fault/shard_case.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "partition/shard_inner.h"
+#include "partition/shard/internal.h"
 
 enum {
     SECOND_NS = 1000000000,

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A shard and its logs on a virtual disk: partition/append.c, partition/commit.c, partition/read.c,
- * partition/flush.c, partition/dirty.c, partition/work.c, partition/checkpoint.c,
- * partition/shard.c, partition/open.c, partition/recovery.c and partition/strangers.c.
+ * A shard and its logs on a virtual disk: partition/log/append.c, partition/log/commit.c, partition/log/read.c,
+ * partition/shard/flush.c, partition/shard/dirty.c, partition/shard/jobs.c, partition/shard/checkpoint.c,
+ * partition/shard/shard.c, partition/shard/open.c, partition/recovery/recovery.c and partition/recovery/orphans.c.
  *
  * The records are numbered (fault/shard_case.h), so that a wrong one is seen. What a crash may do
  * to all of this stands in test/fault.
@@ -12,8 +12,8 @@
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/shard.h"
-#include "partition/shard_inner.h"
+#include "partition/shard/internal.h"
+#include "partition/shard/shard.h"
 
 static struct shard_life life_begin(struct sim_disk *disk)
 {

@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 test('quorum', executable('test_quorum', files(
-  'draw.c',
+  'generate.c',
   'test_commit.c',
   'test_config.c',
   'test_epoch.c',
   'test_lease.c',
-  'test_position.c',
+  'test_log_position.c',
   'test_rank.c',
-  'test_rules.c',
-  'test_set.c',
+  'test_sizes.c',
+  'test_joint.c',
   'test_theorems.c',
   'test_votes.c'),
   include_directories: include_directories('..'), implicit_include_directories: false,

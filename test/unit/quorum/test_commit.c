@@ -2,7 +2,7 @@
 /*
  * The commit point: drawn cases, and a search over all write quorums.
  */
-#include "draw.h"
+#include "generate.h"
 #include "lib/case.h"
 #include "quorum/commit.h"
 

@@ -2,7 +2,7 @@
 /*
  * Configurations: who may stand in one.
  */
-#include "draw.h"
+#include "generate.h"
 #include "lib/case.h"
 #include "quorum/config.h"
 

@@ -2,7 +2,7 @@
 /*
  * Leases and reach: drawn cases, and a search over all election quorums.
  */
-#include "draw.h"
+#include "generate.h"
 #include "lib/case.h"
 #include "quorum/lease.h"
 

@@ -4,7 +4,7 @@
  */
 #include <stdlib.h>
 
-#include "draw.h"
+#include "generate.h"
 #include "lib/case.h"
 #include "quorum/rank.h"
 

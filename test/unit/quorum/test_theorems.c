@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The two theorems that all safety rests on, by enumeration over every set of voters, with the
- * code's own decisions as what a quorum is (quorum/commit.c, quorum/votes.c, quorum/set.c).
+ * code's own decisions as what a quorum is (quorum/commit.c, quorum/votes.c, quorum/joint.c).
  *
  *   1. Every write quorum meets every election quorum, W + E > N; with E one less it does not.
  *   2. In a change from one configuration to another, every write quorum of the joint set meets
  * every election quorum of the old, the joint and the new; those of the old and the new alone do
  * not meet each other.
  */
-#include "draw.h"
+#include "generate.h"
 #include "lib/case.h"
 #include "quorum/commit.h"
 #include "quorum/votes.h"

@@ -2,7 +2,7 @@
 /*
  * What answers decide: drawn cases, and all that the missing answers could still be.
  */
-#include "draw.h"
+#include "generate.h"
 #include "lib/case.h"
 #include "quorum/votes.h"
 

@@ -10,7 +10,7 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-#include "base/codec.h"
+#include "base/endian.h"
 #include "lib/case.h"
 
 enum {

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 record_test_sources = files(
-  'test_adaptive.c',
+  'test_adaptive_compress.c',
   'test_batch.c',
   'test_builder.c',
   'test_control.c',
   'test_partitioner.c',
-  'test_walk.c')
+  'test_iterator.c')
 
 # The codecs' tests hold all of them against their own libraries.
 if has_zstd and dep_snappy.found()
@@ -23,10 +23,10 @@ if dep_rdkafka.found() and has_zstd and dep_snappy.found()
     dependencies: [record_dep, case_dep, dep_rdkafka]), protocol: 'tap', suite: 'unit', timeout: 120)
 endif
 
-# A second decoder, in another language, written from docs/formats/batch.md alone.
+# A second decoder, in another language, written from docs/reference/formats/batch.md alone.
 test('record_judge', import('python').find_installation('python3'),
-  args: [files('judge_batch.py'), 'check',
-    executable('judge_make', files('judge_make.c'), include_directories: include_directories('..'),
+  args: [files('check_batch.py'), 'check',
+    executable('judge_make', files('make_batches.c'), include_directories: include_directories('..'),
       implicit_include_directories: false, dependencies: [record_dep, case_dep]),
     meson.current_source_dir() / 'testdata', meson.project_source_root() / 'test' / 'fuzz' / 'corpus' / 'batch'],
   protocol: 'tap', suite: 'unit', timeout: 120)

@@ -9,7 +9,7 @@
 #include <zlib.h>
 #include <zstd.h>
 
-#include "base/codec.h"
+#include "base/endian.h"
 #include "lib/case.h"
 #include "record/batch.h"
 

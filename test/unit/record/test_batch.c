@@ -3,7 +3,7 @@
  * The batch header: golden bytes, every flipped bit, every broken rule.
  */
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/limits.h"
 #include "lib/case.h"
 #include "record/batch.h"

@@ -2,11 +2,11 @@
 /*
  * The builder: golden bytes, what does not fit, and the forms that compaction and markers need.
  */
-#include "base/codec.h"
+#include "base/endian.h"
 #include "lib/case.h"
 #include "record/builder.h"
 #include "record/golden.h"
-#include "record/walk.h"
+#include "record/iterator.h"
 
 /* -- Fixture -- */
 

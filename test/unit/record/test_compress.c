@@ -7,15 +7,15 @@
 #include <lz4frame.h>
 
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/limits.h"
 #include "base/prng.h"
 #include "lib/case.h"
 #include "record/batch.h"
 #include "record/compress.h"
 #include "record/golden.h"
+#include "record/iterator.h"
 #include "record/pack.h"
-#include "record/walk.h"
 
 /* -- Helpers -- */
 

@@ -2,7 +2,7 @@
 /*
  * The catalogue of control batches: record/control.c.
  */
-#include "base/codec.h"
+#include "base/endian.h"
 #include "lib/case.h"
 #include "record/control.h"
 #include "record/golden.h"

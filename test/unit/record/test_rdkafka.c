@@ -15,8 +15,8 @@
 #include "record/broker.h"
 #include "record/builder.h"
 #include "record/compress.h"
+#include "record/iterator.h"
 #include "record/partitioner.h"
-#include "record/walk.h"
 
 enum { RECORD_COUNT = 700, VALUE_BYTES_MAX = 400, CONSUME_MS = 20000 };
 

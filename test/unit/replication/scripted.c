@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 #include "lib/case.h"
-#include "paper.h"
+#include "model.h"
 
 enum {
     CELL_BYTES = 64,

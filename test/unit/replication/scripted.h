@@ -44,7 +44,7 @@
 #include <stdint.h>
 
 /** Play @table in a blank cluster of @voter_count nodes with this @write_quorum: the test fails
- * where it differs, or where paper.h finds a violation. */
+ * where it differs, or where model.h finds a violation. */
 void scripted_play(int32_t voter_count, int32_t write_quorum, const char *table);
 
 /** Play @table likewise, in a cluster that has @learner_count learners behind its voters. */

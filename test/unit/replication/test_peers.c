@@ -6,7 +6,7 @@
 #include "lib/case.h"
 #include "quorum/commit.h"
 #include "quorum/epoch.h"
-#include "replication/replica.h"
+#include "replication/consensus.h"
 
 #define TIMEOUT_NS UINT64_C(1000)
 

@@ -5,7 +5,7 @@
  * done and what every replica is after it. How to read one: scripted.h.
  */
 #include "lib/case.h"
-#include "paper.h"
+#include "model.h"
 #include "scripted.h"
 
 /* A pre-vote, a promise on two disks, an opening batch on two disks: nothing leaves before it is

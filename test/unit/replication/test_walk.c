@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The core of replication in clusters on paper, under everything that may happen to messages,
- * journals and nodes: replication/replica.c with replication/peers.c, replication/voter.c,
- * replication/candidate.c, replication/leader.c, replication/progress.c, replication/slow.c,
- * replication/follower.c and replication/reads.c.
+ * journals and nodes: replication/consensus.c with replication/peers.c, replication/voter.c,
+ * replication/candidate.c, replication/leader.c, replication/progress.c, replication/slow_disk.c,
+ * replication/follower.c and replication/quorum_read.c.
  */
 #include <stdio.h>
 
 #include "lib/case.h"
-#include "paper.h"
+#include "model.h"
 
 enum { STEPS = 20000, SETTLE_STEPS = 60000, CHANGE_WEIGHT = 10 };
 

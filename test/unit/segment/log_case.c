@@ -6,10 +6,10 @@
 
 #include <stdio.h>
 
-#include "io/transfer.h"
+#include "io/full_io.h"
 #include "lib/case.h"
 #include "record/builder.h"
-#include "record/walk.h"
+#include "record/iterator.h"
 
 enum {
     RECORDS_DEFAULT = 3,

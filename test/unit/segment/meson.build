@@ -4,13 +4,13 @@ segment_tests = files(
   'log_case.c',
   'test_bounds.c',
   'test_compact.c',
-  'test_judge.c',
+  'test_kafka_tools.c',
   'test_log.c',
   'test_scrub.c',
-  'test_stream.c')
+  'test_write_buffer.c')
 foreach implementation : ['posix', 'sim']
   test('segment_' + implementation, executable('test_segment_' + implementation,
-    segment_tests, '../io/seam.c', '../io/seam_' + implementation + '.c',
+    segment_tests, '../io/backend.c', '../io/backend_' + implementation + '.c',
     dependencies: [segment_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit',
     env: ['PYRALOG_JUDGE=' + meson.project_source_root() / 'test/compat/read_segment.py'])
 endforeach

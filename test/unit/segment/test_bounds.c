@@ -6,7 +6,7 @@
 #include "base/limits.h"
 #include "lib/case.h"
 #include "log_case.h"
-#include "unit/io/seam.h"
+#include "unit/io/backend.h"
 
 static void begin(struct log_case *subject, int64_t segment_bytes)
 {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Compaction: what stays, what goes, and what a reader sees meanwhile; held against a plain list of
- * the newest value of each key. Covers segment/compact.c, segment/keymap.c and segment/rewrite.c.
+ * the newest value of each key. Covers segment/compact.c, segment/offset_map.c and segment/compact_filter.c.
  */
 #include <stdio.h>
 
@@ -9,10 +9,10 @@
 #include "lib/case.h"
 #include "log_case.h"
 #include "record/compress.h"
-#include "record/walk.h"
+#include "record/iterator.h"
 #include "segment/compact.h"
-#include "segment/keymap.h"
-#include "unit/io/seam.h"
+#include "segment/offset_map.h"
+#include "unit/io/backend.h"
 
 /* -- Fixture: a log of keyed records, and a list of what was written -- */
 

@@ -12,7 +12,7 @@
 #include "lib/case.h"
 #include "log_case.h"
 #include "segment/compact.h"
-#include "sim/sim_io.h"
+#include "sim/io/io.h"
 
 /* -- A life, with the owner's durable claims on the side -- */
 

@@ -11,10 +11,10 @@
 #include "lib/case.h"
 #include "log_case.h"
 #include "segment/compact.h"
+#include "segment/internal.h"
 #include "segment/scrub.h"
-#include "segment/state.h"
 #include "segment/verify.h"
-#include "sim/sim_io.h"
+#include "sim/io/io.h"
 
 /* -- A small log on a simulated disk -- */
 

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The life of a log: append, roll, sync, close, open, read, truncate, remove; on each
- * implementation of the seam. Covers segment/append.c, segment/chain.c, segment/files.c,
- * segment/find.c, segment/format.c, segment/log.c, segment/points.c, segment/read.c,
- * segment/rebuild.c, segment/recover.c, segment/remove.c, segment/retain.c, segment/segment.c,
+ * implementation of the seam. Covers segment/append.c, segment/chain.c, segment/file_cache.c,
+ * segment/find_time.c, segment/format.c, segment/log.c, segment/digest_index.c, segment/read.c,
+ * segment/rebuild_index.c, segment/recover.c, segment/remove.c, segment/retention.c, segment/segment.c,
  * segment/sync.c, segment/truncate.c and segment/writer.c.
  */
 #include <errno.h>
 
-#include "base/codec.h"
+#include "base/endian.h"
 #include "lib/case.h"
 #include "log_case.h"
-#include "unit/io/seam.h"
+#include "unit/io/backend.h"
 
 /* -- Fixture -- */
 

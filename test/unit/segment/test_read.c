@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * How a read goes about it: how often it asks the disk, where it begins, and that no short cut goes
- * round a check. On the simulated disk, which counts. Covers segment/read.c, segment/points.c and
- * reading once in segment/stage.c.
+ * round a check. On the simulated disk, which counts. Covers segment/read.c, segment/digest_index.c and
+ * reading once in segment/direct_reader.c.
  */
 #include "base/prng.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "record/batch.h"
-#include "segment/stage.h"
-#include "sim/sim_io.h"
+#include "segment/direct_reader.h"
+#include "sim/io/io.h"
 
 enum { MEMORY_BYTES = 1 << 20 };
 

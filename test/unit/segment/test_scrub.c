@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The scrub's steps against what happens to a log between them. Covers segment/scrub.c and
- * segment/stage.c.
+ * segment/direct_reader.c.
  */
 #include "lib/case.h"
 #include "log_case.h"
 #include "segment/scrub.h"
-#include "unit/io/seam.h"
+#include "unit/io/backend.h"
 
 /* -- Fixture: a log of several segments, all synced, and a scrub -- */
 

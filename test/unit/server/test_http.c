@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The pages as a browser, a scraper and a prober get them; also server/pages, server/metrics,
+ * The pages as a browser, a scraper and a prober get them; also server/endpoints, server/metrics,
  * server/status and server/dashboard, which make them.
  */
 #include <arpa/inet.h>

@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 test_transport = executable('test_transport', files(
-  'bare.c',
-  'side.c',
+  'raw_socket.c',
+  'endpoint.c',
   'test_address.c',
-  'test_inbox.c',
+  'test_frame_reader.c',
   'test_nodes.c',
-  'test_outbox.c',
+  'test_send_queue.c',
   'test_poller.c',
-  'test_pool.c',
-  'test_storm.c',
+  'test_buffer_pool.c',
+  'test_stress.c',
   'test_transport.c'),
   dependencies: [base_dep, io_dep, transport_dep, case_dep, dep_threads])
 

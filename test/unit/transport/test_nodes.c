@@ -9,8 +9,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "endpoint.h"
 #include "lib/case.h"
-#include "side.h"
 
 #define NODES 3
 

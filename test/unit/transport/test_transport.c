@@ -3,17 +3,17 @@
  * transport/test_transport - whole transports that talk to each other, over the loopback and inside
  * the process: transport/transport.c, transport/connection.c, transport/listener.c,
  * transport/stream.c with both of its carriers (transport/nng_stream.c; transport/socket_stream.c,
- * transport/socket_dial.c and transport/socket_address.c), transport/peers.c, transport/silence.c
- * and transport/keeper.c.
+ * transport/socket_dial.c and transport/socket_address.c), transport/peers.c, transport/idle_timeout.c
+ * and transport/housekeeper.c.
  */
 #include <poll.h>
 #include <sched.h>
 #include <stdio.h>
 
 #include "base/prng.h"
+#include "endpoint.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "side.h"
 
 static const struct transport_limits defaults = {0};
 

@@ -1,20 +1,20 @@
 # SPDX-License-Identifier: Apache-2.0
 # The journal's suite, once per implementation of the seam.
 wal_tests = files(
-  'journal_case.c',
+  'wal_case.c',
   'test_flush.c',
   'test_format.c',
   'test_inspect.c',
   'test_replay.c',
-  'test_spares.c',
-  'test_twin.c',
+  'test_prealloc.c',
+  'test_dual_copy_file.c',
   'test_wal.c')
 foreach implementation : ['posix', 'uring', 'sim']
   test('wal_' + implementation, executable('test_wal_' + implementation,
-    wal_tests, '../io/seam.c', '../io/seam_' + implementation + '.c',
+    wal_tests, '../io/backend.c', '../io/backend_' + implementation + '.c',
     dependencies: [wal_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')
 endforeach
 
 # What only a disk with faults can show.
-test('wal_fault', executable('test_wal_fault', 'test_crash.c', 'test_window.c',
+test('wal_fault', executable('test_wal_fault', 'test_crash.c', 'test_replay_reader.c',
   dependencies: [wal_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')

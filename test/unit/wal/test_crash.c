@@ -10,11 +10,11 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/limits.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "sim/sim_io.h"
+#include "sim/io/io.h"
 #include "wal/format.h"
 #include "wal/wal.h"
 

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Groups, needs and positions: which entries share a flush, when it goes, and what is reported
- * (wal/flush.c, wal/sync.c, wal/handover.c).
+ * (wal/flush.c, wal/sync.c, wal/buffered_append.c).
  */
 #include <stdio.h>
 
-#include "unit/wal/journal_case.h"
+#include "unit/wal/wal_case.h"
 #include "wal/inspect.h"
 
 #define NS_PER_MS UINT64_C(1000000)

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The bytes of docs/formats/wal.md, held against what the encoder makes, and damaged at random.
+ * The bytes of docs/reference/formats/wal.md, held against what the encoder makes, and damaged at random.
  */
 #include "base/bytes.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "base/prng.h"
 #include "lib/case.h"
 #include "wal/checkpoint.h"

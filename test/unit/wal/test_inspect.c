@@ -4,7 +4,7 @@
  */
 #include <stdio.h>
 
-#include "unit/wal/journal_case.h"
+#include "unit/wal/wal_case.h"
 #include "wal/inspect.h"
 
 static const char first_file[] = "00000000.wal";

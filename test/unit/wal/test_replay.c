@@ -7,7 +7,7 @@
  */
 #include <stdio.h>
 
-#include "unit/wal/journal_case.h"
+#include "unit/wal/wal_case.h"
 
 #define NS_PER_MS UINT64_C(1000000)
 

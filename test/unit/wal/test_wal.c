@@ -6,10 +6,10 @@
 #include <stdio.h>
 
 #include "base/checksum.h"
-#include "base/codec.h"
+#include "base/endian.h"
 #include "io/testing.h"
-#include "unit/wal/journal_case.h"
-#include "wal/twin.h"
+#include "unit/wal/wal_case.h"
+#include "wal/dual_copy_file.h"
 
 #define NS_PER_MS UINT64_C(1000000)
 

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 test('wire', executable('test_wire',
-  'draw.c',
+  'generate.c',
   'test_frame.c',
   'test_messages.c',
   'test_print.c',
@@ -10,5 +10,5 @@ test('wire', executable('test_wire',
 
 # The page of the format is current; old bytes are still understood, by this program and by one that has only the page.
 test('wire_pages', import('python').find_installation('python3'),
-  args: [files('pages.py'), 'check', executable('wire_pages', 'wire_pages.c', dependencies: wire_dep)],
+  args: [files('docgen.py'), 'check', executable('wire_pages', 'wire_docgen.c', dependencies: wire_dep)],
   protocol: 'tap', suite: 'unit')

@@ -2,7 +2,7 @@
 /*
  * The envelope: how long a frame is, where it goes, and what is none.
  */
-#include "base/codec.h"
+#include "base/endian.h"
 #include "lib/case.h"
 #include "wire/messages.h"
 

@@ -2,7 +2,7 @@
 /*
  * Every message of the table there and back, and what is refused: wire/encode and wire/decode.
  */
-#include "draw.h"
+#include "generate.h"
 #include "lib/case.h"
 #include "wire/schema.h"
 

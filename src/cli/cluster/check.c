@@ -1,0 +1,214 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/cluster/check - `pyralog cluster check`: can a node be taken away now, and if not, why not?
+ *
+ * Of each partition that the node has a copy of, the others are counted that are up, and that are
+ * level: they have to elect leaders and to acknowledge appends without it. In the midst of a
+ * change of members the former ones have to as well, among whom may be a disk that is gone: so no
+ * node is let go then.
+ */
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "cli/cluster/diagnosis.h"
+#include "cli/commands.h"
+#include "cli/common/format.h"
+#include "cli/common/json.h"
+
+/* The exit status if a node cannot be taken away. */
+enum { STATUS_UNSAFE = 4 };
+
+/* What becomes of the partitions of one node. */
+struct verdict {
+    uint32_t copies;              /* That it has. */
+    uint32_t counts[PARTING_END]; /* By enum parting. */
+    const struct view_partition *first[PARTING_END];
+};
+
+static struct verdict verdict_of(const struct diagnosis *diagnosis, struct node_id node)
+{
+    struct verdict verdict = {.copies = 0};
+    ASSERT(diagnosis->first == 0);
+    for (uint32_t index = 0; index < diagnosis->count; index++) {
+        const struct view_partition *partition = &diagnosis->now->partitions[index];
+        if (!view_replica(partition, node)) {
+            continue;
+        }
+        enum parting parting = parting_of(diagnosis, partition, node);
+        verdict.first[parting] = verdict.counts[parting] == 0 ? partition : verdict.first[parting];
+        verdict.counts[parting]++;
+        verdict.copies += partition != diagnosis->now->meta;
+    }
+    return verdict;
+}
+
+static bool verdict_is_safe(const struct verdict *verdict)
+{
+    ASSERT(verdict->counts[PARTING_SAFE] <= verdict->copies + 1);
+    return verdict->counts[PARTING_LEADER] + verdict->counts[PARTING_APPENDS] +
+               verdict->counts[PARTING_CATCH_UP] + verdict->counts[PARTING_CHANGE] ==
+           0;
+}
+
+/* -- Text -- */
+
+/* Print the reason @parting against taking a node away, if there is one. */
+static void reason_print(const struct verdict *verdict, enum parting parting, const char *what)
+{
+    char text[2 * LOG_NAME_BYTES_MAX];
+    const struct view_partition *first = verdict->first[parting];
+    if (verdict->counts[parting] == 0) {
+        return;
+    }
+    ASSERT(first != NULL);
+    (void)snprintf(text, sizeof text, "%s", first->name);
+    if (verdict->counts[parting] > 1) {
+        (void)snprintf(text, sizeof text, "%s and %" PRIu32 " more", first->name,
+                       verdict->counts[parting] - 1);
+    }
+    (void)printf("        %s %s\n", text, what);
+}
+
+static void verdict_print(const struct view_node *node, const struct verdict *verdict)
+{
+    int32_t id = node->row->node.value;
+    ASSERT(id > 0);
+    if (verdict_is_safe(verdict)) {
+        (void)printf("node %" PRId32 " can be taken away%s: of its %" PRIu32
+                     " partition%s there are enough other copies\n",
+                     id, node->is_up ? "" : ", and is", verdict->copies,
+                     verdict->copies == 1 ? "" : "s");
+        return;
+    }
+    (void)printf("node %" PRId32 " %s\n", id, node->is_up ? "has to stay:" : "is missing:");
+    reason_print(verdict, PARTING_LEADER, "would have no leader: too few other copies are up");
+    reason_print(verdict, PARTING_APPENDS, "would take no appends: too few other copies are up");
+    reason_print(verdict, PARTING_CATCH_UP,
+                 "would take no appends until another copy has caught up");
+    reason_print(verdict, PARTING_CHANGE, "could lose its leader: its members are being changed");
+}
+
+/* -- JSON -- */
+
+static void verdict_put(const struct view_node *node, const struct verdict *verdict)
+{
+    ASSERT(node->row != NULL);
+    (void)printf("{\"node\":%" PRId32 ",\"is_up\":%s,\"is_safe\":%s,\"partitions\":%" PRIu32
+                 ",\"without_leader\":%" PRIu32 ",\"without_appends\":%" PRIu32
+                 ",\"catching_up\":%" PRIu32 ",\"changing\":%" PRIu32 "}",
+                 node->row->node.value, node->is_up ? "true" : "false",
+                 verdict_is_safe(verdict) ? "true" : "false", verdict->copies,
+                 verdict->counts[PARTING_LEADER], verdict->counts[PARTING_APPENDS],
+                 verdict->counts[PARTING_CATCH_UP], verdict->counts[PARTING_CHANGE]);
+}
+
+/* Print what becomes of the nodes of @diagnosis, or of @node alone, if it is one. Return the exit
+ * status. */
+static int check_print(const struct diagnosis *diagnosis, struct node_id node, bool is_json)
+{
+    const struct view *view = diagnosis->now;
+    bool is_first = true;
+    int status = 0;
+    ASSERT(view->answer != NULL);
+    (void)printf("%s", is_json ? "{\"nodes\":[" : "");
+    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+        const struct view_node *one = &view->nodes[index];
+        if (node.value > 0 && !node_id_equal(node, one->row->node)) {
+            continue;
+        }
+        const struct verdict verdict = verdict_of(diagnosis, one->row->node);
+        status = verdict_is_safe(&verdict) ? status : STATUS_UNSAFE;
+        if (is_json) {
+            (void)printf("%s", is_first ? "" : ",");
+            verdict_put(one, &verdict);
+        } else {
+            verdict_print(one, &verdict);
+        }
+        is_first = false;
+    }
+    if (is_json) {
+        (void)printf("]}\n");
+    } else if (status != 0) {
+        (void)printf("pyralog why says what is missing, and what to do about it.\n");
+    }
+    return status;
+}
+
+/* -- The command -- */
+
+static int check_look(struct reach *reach, const struct view_options *options, struct node_id node)
+{
+    struct diagnosis diagnosis;
+    struct pyr_error error;
+    int status = 0;
+    enum pyr_err err = diagnosis_open(reach, &diagnosis, &error);
+    if (err != PYR_OK) {
+        return args_fail(reach->command, &error);
+    }
+    ASSERT(diagnosis.count > 0);
+    if (node.value > 0 && !view_node(diagnosis.now, node)) {
+        (void)err_set(&error, PYR_ERR_NOT_FOUND,
+                      "the cluster has no node %" PRId32 "; pyralog cluster status names all",
+                      node.value);
+        status = args_fail(reach->command, &error);
+    } else {
+        status = check_print(&diagnosis, node, options->reach.is_json);
+    }
+    diagnosis_close(reach, &diagnosis);
+    return status;
+}
+
+static int check_run(const struct args_command *command, int argc, char **argv)
+{
+    static const struct parse_range nodes = {1, EPOCH_NODES - 1};
+    struct view_options options = {.reach = {.is_json = false}};
+    struct args_found found;
+    struct reach reach;
+    struct pyr_error error;
+    int64_t node = 0;
+    int status = args_begin(command, argc, argv, &options, &found);
+    if (status < 0 && found.operand_count > 0 &&
+        parse_number(found.operands[0], nodes, &node, &error) != PYR_OK) {
+        err_wrap(&error, "NODE");
+        status = args_fail(command, &error);
+    }
+    if (status < 0) {
+        status = reach_open(command, &options.reach, &reach);
+    }
+    if (status >= 0) {
+        return status;
+    }
+    ASSERT(found.operand_count <= 1);
+    status = check_look(&reach, &options, (struct node_id){(int32_t)node});
+    reach_close(&reach);
+    return status;
+}
+
+static const struct args_option check_table[] = {
+    REACH_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
+};
+
+static const char *const check_usage[] = {"pyralog cluster check [NODE]", NULL};
+static const char *const check_about[] = {
+    "Says whether a node can be taken away now, to upgrade it, say, without anybody",
+    "noticing: whether the others have enough copies of its partitions, and those are",
+    "level. Without NODE it says so of each. Ask before each node of a rolling restart.", NULL};
+static const char *const check_examples[] = {
+    "pyralog cluster check",
+    "until pyralog cluster check 2; do sleep 5; done; ssh b systemctl restart pyralog", NULL};
+static const char *const check_statuses[] = {"0  it can", "1  failed: nobody could be asked",
+                                             "2  wrong usage", "4  it has to stay", NULL};
+
+const struct args_command cluster_check_command = {
+    .words = "pyralog cluster check",
+    .summary = "say whether a node can be taken away now",
+    .usage = check_usage,
+    .about = check_about,
+    .options = check_table,
+    .option_count = sizeof check_table / sizeof *check_table,
+    .operand = "NODE",
+    .operands_max = 1,
+    .examples = check_examples,
+    .statuses = check_statuses,
+    .run = check_run,
+};

@@ -1,0 +1,510 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/cluster/diagnosis - partitions: who leads them, what they can take, and which copies lag.
+ *
+ * Partitions that suffer from the same thing are one finding: those whose silent nodes are the
+ * same.
+ */
+#include "cli/cluster/diagnosis.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/assert.h"
+#include "cli/common/format.h"
+#include "quorum/sizes.h"
+
+/* Partitions that a sentence names. */
+enum { NAMED_MAX = 3 };
+
+/* Between the two looks. */
+#define PAUSE_S 1
+
+/* -- Looking -- */
+
+enum pyr_err diagnosis_open(struct reach *reach,
+                            struct diagnosis *ret_diagnosis,
+                            struct pyr_error *reterr)
+{
+    const struct timespec pause = {.tv_sec = PAUSE_S};
+    struct diagnosis diagnosis = {.first = 0};
+    enum pyr_err err = view_open(reach, NULL, &diagnosis.before, reterr);
+    if (err == PYR_OK) {
+        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+        err = view_open(reach, NULL, &diagnosis.now, reterr);
+    }
+    if (err != PYR_OK) {
+        diagnosis_close(reach, &diagnosis);
+        return err;
+    }
+    ASSERT(diagnosis.now->meta != NULL);
+    diagnosis.count = diagnosis.now->partition_count + 1;
+    *ret_diagnosis = diagnosis;
+    return PYR_OK;
+}
+
+void diagnosis_close(struct reach *reach, struct diagnosis *diagnosis)
+{
+    ASSERT(diagnosis->now != diagnosis->before || !diagnosis->now);
+    view_close(reach, diagnosis->before);
+    view_close(reach, diagnosis->now);
+}
+
+/* -- Facts -- */
+
+bool node_is_heard(const struct view *view, struct node_id node)
+{
+    bool is_heard = false;
+    ASSERT(view->answer != NULL);
+    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+        is_heard |= node_hears(&view->nodes[index], node);
+    }
+    return is_heard;
+}
+
+bool replica_serves(const struct view *view, const struct view_replica *replica)
+{
+    ASSERT(replica->node.value > 0);
+    return replica->has_answer ? replica->role != VIEW_ROLE_STOPPED
+                               : node_is_heard(view, replica->node);
+}
+
+/* Return the leader of @partition as it was at the look before, or NULL. */
+static const struct view_replica *leader_before(const struct diagnosis *diagnosis,
+                                                const struct view_partition *partition)
+{
+    const struct view_partition *before = view_partition(diagnosis->before, partition->name);
+    ASSERT(partition->name[0] != '\0');
+    return before ? view_leader(before) : NULL;
+}
+
+bool replica_is_level(const struct diagnosis *diagnosis, const struct view_replica *replica)
+{
+    const struct view_replica *leader = leader_before(diagnosis, replica->partition);
+    ASSERT(replica->node.value > 0);
+    return replica->has_answer && (!leader || replica->end >= leader->end);
+}
+
+uint32_t partition_election(const struct view_partition *partition)
+{
+    const struct wire_settings *settings = &partition->topic->settings;
+    const struct quorum_rules rules = {.voter_count = (int32_t)settings->replication_factor,
+                                       .write_quorum = (int32_t)settings->write_quorum,
+                                       .read_quorum = (int32_t)settings->read_quorum,
+                                       .unclean_election = settings->unclean_election};
+    ASSERT(settings->replication_factor > 0);
+    return quorum_rules_check(&rules, NULL) == PYR_OK ? (uint32_t)quorum_election(&rules)
+                                                      : settings->replication_factor / 2 + 1;
+}
+
+enum parting parting_of(const struct diagnosis *diagnosis,
+                        const struct view_partition *partition,
+                        struct node_id gone)
+{
+    uint32_t serving = 0;
+    uint32_t level = 0;
+    bool is_changing = false;
+    ASSERT(partition->row->replica_count > 0);
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        bool serves = !node_id_equal(replica->node, gone) && !replica->is_joining &&
+                      replica_serves(diagnosis->now, replica);
+        is_changing |= serves && replica->is_changing;
+        serving += serves;
+        level += serves && !replica->is_suspect && replica_is_level(diagnosis, replica);
+    }
+    if (serving < partition_election(partition)) {
+        return PARTING_LEADER;
+    }
+    if (serving < partition->topic->settings.write_quorum) {
+        return PARTING_APPENDS;
+    }
+    if (level < partition->topic->settings.write_quorum) {
+        return PARTING_CATCH_UP;
+    }
+    return is_changing ? PARTING_CHANGE : PARTING_SAFE;
+}
+
+/* -- Sentences -- */
+
+struct finding *finding_add(struct findings *findings, const char *kind)
+{
+    ASSERT(findings->count <= FINDINGS_MAX);
+    bool has_room = findings->count < FINDINGS_MAX;
+    struct finding *finding = &findings->rows[has_room ? findings->count : FINDINGS_MAX - 1];
+    findings->count += has_room;
+    findings->left_out += !has_room;
+    *finding = (struct finding){.kind = kind};
+    return finding;
+}
+
+/* Partitions that suffer from the same thing. */
+struct group {
+    const struct view_partition *first;
+    char names[4 * LOG_NAME_BYTES_MAX]; /* "orders-0, orders-1" */
+    uint32_t count;
+    uint64_t since_ms; /* The longest that one has no leader. */
+    uint32_t failed_elections;
+};
+
+/* Return whether @replica is not the copy that has a vote, or not there at all, and nobody leads
+ * who could give it one. Where a partition moves, those that it leaves have the votes. */
+static bool is_emptied(const struct view_replica *replica)
+{
+    const struct view_partition *partition = replica->partition;
+    bool has_begun = false; /* Else a copy that is missing is in the making. */
+    ASSERT(partition->row != NULL);
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        has_begun |= partition->replicas[index].end > 0;
+    }
+    bool is_missing = has_begun && replica->is_up && !replica->has_answer;
+    return (replica->is_joining || is_missing) && partition->leader.value == 0 &&
+           partition->row->leaving_count == 0;
+}
+
+/* Return whether @replica serves, and is of use for what its partition lacks. */
+static bool is_there(const struct view *view, const struct view_replica *replica)
+{
+    ASSERT(replica->partition != NULL);
+    return replica_serves(view, replica) && !is_emptied(replica);
+}
+
+/* Return which replicas of @partition do not serve, a bit for each node of the cluster. */
+static uint32_t silent_of(const struct view *view, const struct view_partition *partition)
+{
+    uint32_t silent = 0;
+    ASSERT(partition->row->replica_count <= WIRE_REPLICAS_MAX);
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        const struct view_node *node = view_node(view, replica->node);
+        if (node && !is_there(view, replica)) {
+            silent |= 1U << ((uint32_t)(node - view->nodes) % 32);
+        }
+    }
+    return silent;
+}
+
+/* What a partition can suffer from. */
+enum trouble {
+    TROUBLE_NONE,
+    TROUBLE_LEADER,  /* It has none. */
+    TROUBLE_APPENDS, /* It has one, and too few copies. */
+};
+
+static enum trouble trouble_of(const struct view *view, const struct view_partition *partition)
+{
+    uint32_t serving = 0;
+    if (partition->leader.value == 0) {
+        return TROUBLE_LEADER;
+    }
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        serving += is_there(view, &partition->replicas[index]);
+    }
+    ASSERT(serving <= partition->row->replica_count);
+    return serving < partition->topic->settings.write_quorum ? TROUBLE_APPENDS : TROUBLE_NONE;
+}
+
+/* Return a node for whose word a copy of @partition waits, best one that is not there; 0: none. */
+static int32_t awaited_of(const struct view *view, const struct view_partition *partition)
+{
+    int32_t node = 0;
+    ASSERT(partition->copy_count > 0);
+    for (uint32_t index = 0; index < partition->copy_count; index++) {
+        struct node_id awaited = partition->replicas[index].awaited;
+        const struct view_replica *its =
+            awaited.value > 0 ? view_replica(partition, awaited) : NULL;
+        if (its && its->has_answer && !its->is_joining && is_there(view, its)) {
+            node = node > 0 ? node : awaited.value; /* That one may wait for a third. */
+        } else if (awaited.value > 0) {
+            return awaited.value;
+        }
+    }
+    return node;
+}
+
+/* Return whether @one and @other suffer from the same thing. */
+static bool is_alike(const struct view *view,
+                     const struct view_partition *one,
+                     const struct view_partition *other)
+{
+    ASSERT(one->topic != NULL);
+    return (one == view->meta) == (other == view->meta) &&
+           trouble_of(view, one) == trouble_of(view, other) &&
+           silent_of(view, one) == silent_of(view, other) &&
+           awaited_of(view, one) == awaited_of(view, other) &&
+           partition_election(one) == partition_election(other) &&
+           one->row->replica_count == other->row->replica_count &&
+           one->topic->settings.write_quorum == other->topic->settings.write_quorum;
+}
+
+static void group_add(struct group *group, const struct view_partition *partition)
+{
+    size_t bytes = strlen(group->names);
+    ASSERT(bytes < sizeof group->names);
+    if (group->count++ < NAMED_MAX) {
+        (void)snprintf(group->names + bytes, sizeof group->names - bytes, "%s%s",
+                       bytes > 0 ? ", " : "", partition->name);
+    }
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        bool is_longer = replica->has_answer && replica->since_ms > group->since_ms;
+        group->since_ms = is_longer ? replica->since_ms : group->since_ms;
+        group->failed_elections = replica->failed_elections > group->failed_elections
+                                      ? replica->failed_elections
+                                      : group->failed_elections;
+    }
+}
+
+/* Put which partitions @group has: "orders-0, orders-1 and 7 more". */
+static void put_group(const struct group *group, struct text *text)
+{
+    ASSERT(group->count > 0);
+    text_put(text, group->names);
+    if (group->count > NAMED_MAX) {
+        text_format(text, " and %" PRIu32 " more", group->count - NAMED_MAX);
+    }
+}
+
+/* Return whether @partition has a copy on @node that does serve, or does not. */
+static bool is_home(const struct view *view,
+                    const struct view_partition *partition,
+                    const struct view_node *node,
+                    bool serves)
+{
+    const struct view_replica *replica = view_replica(partition, node->row->node);
+    ASSERT(node->row != NULL);
+    return replica && is_there(view, replica) == serves;
+}
+
+/* Put the nodes of @partition that do serve, or that do not: "node 2", "nodes 2 and 3". */
+static void put_homes(const struct view *view,
+                      const struct view_partition *partition,
+                      bool serves,
+                      struct text *text)
+{
+    uint32_t count = 0;
+    uint32_t put = 0;
+    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+        count += is_home(view, partition, &view->nodes[index], serves);
+    }
+    text_put(text, count == 1 ? "node " : count == 0 ? "no node" : "nodes ");
+    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+        if (is_home(view, partition, &view->nodes[index], serves)) {
+            const char *comma = put == 0 ? "" : put + 1 == count ? " and " : ", ";
+            text_format(text, "%s%" PRId32, comma, view->nodes[index].row->node.value);
+            put++;
+        }
+    }
+    ASSERT(put == count);
+}
+
+/* Put what to do so that @missing more copies of @partition are there. */
+static void put_revive(const struct view *view,
+                       const struct view_partition *partition,
+                       uint32_t missing,
+                       struct text *text)
+{
+    uint32_t silent = 0;
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        silent += !is_there(view, &partition->replicas[index]);
+    }
+    ASSERT(missing <= silent);
+    text_put(text, "Bring ");
+    if (missing < silent) {
+        text_format(text, "%s of ", missing == 1 ? "one" : show_count(missing).text);
+    }
+    put_homes(view, partition, false, text);
+    text_put(text, " back, with the disk it had: what was acknowledged is there, and the rest "
+                   "follows by itself.");
+}
+
+/* Put which nodes of @partition only seem to be there; return whether there are any. */
+static bool put_emptied(const struct view_partition *partition, struct text *text)
+{
+    bool has_any = false;
+    ASSERT(partition->leader.value == 0);
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        if (is_emptied(&partition->replicas[index])) {
+            text_format(text, " Node %" PRId32 " runs without the copy that it had.",
+                        partition->replicas[index].node.value);
+            has_any = true;
+        }
+    }
+    return has_any;
+}
+
+/* -- Findings -- */
+
+/* Tell that the partitions of @group have no leader. */
+static void tell_leaderless(const struct view *view,
+                            const struct group *group,
+                            struct findings *findings)
+{
+    struct finding *finding = finding_add(findings, "no_leader");
+    struct text what = text_of(finding->what, sizeof finding->what);
+    struct text why = text_of(finding->why, sizeof finding->why);
+    struct text next = text_of(finding->next, sizeof finding->next);
+    const struct view_partition *partition = group->first;
+    uint32_t needed = partition_election(partition);
+    uint32_t serving = 0;
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        serving += is_there(view, &partition->replicas[index]);
+    }
+    ASSERT(serving <= partition->row->replica_count);
+    put_group(group, &what);
+    text_format(&what, " ha%s no leader", group->count == 1 ? "s" : "ve");
+    if (group->since_ms > 0) {
+        text_format(&what, ", for %s", show_span(group->since_ms).text);
+    }
+    text_put(&what, partition == view->meta ? ": topics cannot be made or changed."
+                                            : ": nothing can be written there, or read.");
+    int32_t awaited = awaited_of(view, partition);
+    if (serving >= needed && awaited > 0) {
+        text_format(&why,
+                    "Copies that acknowledged from memory were not stopped in order; what they "
+                    "have lost may be only on node %" PRId32 ".",
+                    awaited);
+        (void)put_emptied(partition, &why);
+        text_format(&next,
+                    "Bring node %" PRId32
+                    " back, with the disk it had: the rest follows by itself. "
+                    "If that copy is gone for ever: pyralog cluster elect --without=%" PRId32 ".",
+                    awaited, awaited);
+        return;
+    }
+    text_format(&why, "An election takes %" PRIu32 " of %" PRIu32 " copies; ", needed,
+                partition->row->replica_count);
+    if (serving < needed) {
+        text_put(&why, serving > 0 ? "only " : "");
+        put_homes(view, partition, true, &why);
+        text_put(&why, serving > 1 ? " are there." : " is there.");
+        put_revive(view, partition, needed - serving, &next);
+        if (put_emptied(partition, &why)) {
+            text_put(&next, " If the old disks are gone for ever: pyralog cluster elect.");
+        }
+        return;
+    }
+    text_format(&why, "%" PRIu32 " are there", serving);
+    if (group->failed_elections > 0) {
+        text_format(&why, ", and %" PRIu32 " elections came to nothing", group->failed_elections);
+    }
+    text_put(&why, ".");
+    text_put(&next, "Wait some seconds and ask again. If it stays so, the nodes do not hear each "
+                    "other well: look at the network between them, and at their logs.");
+}
+
+/* Tell that the partitions of @group take no appends. */
+static void tell_short(const struct view *view,
+                       const struct group *group,
+                       struct findings *findings)
+{
+    struct finding *finding = finding_add(findings, "no_appends");
+    struct text what = text_of(finding->what, sizeof finding->what);
+    struct text why = text_of(finding->why, sizeof finding->why);
+    struct text next = text_of(finding->next, sizeof finding->next);
+    const struct view_partition *partition = group->first;
+    uint32_t wanted = partition->topic->settings.write_quorum;
+    uint32_t serving = 0;
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        serving += is_there(view, &partition->replicas[index]);
+    }
+    ASSERT(serving < wanted);
+    put_group(group, &what);
+    text_format(&what, " can be read, but take%s no appends.", group->count == 1 ? "s" : "");
+    text_format(&why, "An append is acknowledged when %" PRIu32 " copies have it, and only ",
+                wanted);
+    put_homes(view, partition, true, &why);
+    text_put(&why, serving == 1 ? " is there." : " are there.");
+    put_revive(view, partition, wanted - serving, &next);
+}
+
+/* Tell of all partitions that suffer as number @index does. */
+static void tell_alike(const struct diagnosis *diagnosis, uint32_t index, struct findings *findings)
+{
+    const struct view *view = diagnosis->now;
+    const struct view_partition *one = &view->partitions[index];
+    struct group group = {.first = one};
+    ASSERT(trouble_of(view, one) != TROUBLE_NONE);
+    for (uint32_t other = diagnosis->first; other < index; other++) {
+        if (is_alike(view, one, &view->partitions[other])) {
+            return; /* It was told with that one. */
+        }
+    }
+    for (; index < diagnosis->first + diagnosis->count; index++) {
+        if (is_alike(view, one, &view->partitions[index])) {
+            group_add(&group, &view->partitions[index]);
+        }
+    }
+    if (trouble_of(view, one) == TROUBLE_LEADER) {
+        tell_leaderless(view, &group, findings);
+    } else {
+        tell_short(view, &group, findings);
+    }
+}
+
+/* Tell of the copies of @partition that have failed. */
+static void tell_stopped(const struct view_partition *partition, struct findings *findings)
+{
+    ASSERT(partition->row->replica_count > 0);
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        if (!replica->has_answer || replica->role != VIEW_ROLE_STOPPED) {
+            continue;
+        }
+        struct finding *finding = finding_add(findings, "copy_failed");
+        (void)snprintf(finding->what, sizeof finding->what,
+                       "The copy of %s on node %" PRId32 " takes no part any more.",
+                       partition->name, replica->node.value);
+        (void)snprintf(finding->why, sizeof finding->why, "%s", replica->error);
+        (void)snprintf(finding->next, sizeof finding->next,
+                       "Start node %" PRId32 " again. If that does not help, start it with an "
+                       "empty data folder: it gets what the others have. Keep the old one, which "
+                       "may have more.",
+                       replica->node.value);
+    }
+}
+
+/* Tell if appends to @partition have waited since the look before. */
+static void tell_stuck(const struct diagnosis *diagnosis,
+                       const struct view_partition *partition,
+                       struct findings *findings)
+{
+    const struct view_replica *leader = view_leader(partition);
+    const struct view_replica *before = leader_before(diagnosis, partition);
+    ASSERT(partition->topic != NULL);
+    bool is_stuck = leader && before && leader->committed == before->committed &&
+                    before->end > before->committed;
+    if (!is_stuck || trouble_of(diagnosis->now, partition) != TROUBLE_NONE) {
+        return;
+    }
+    struct finding *finding = finding_add(findings, "appends_wait");
+    (void)snprintf(finding->what, sizeof finding->what,
+                   "Appends to %s wait: %s records are on node %" PRId32
+                   ", which leads it, and on too few others.",
+                   partition->name, show_count((uint64_t)(leader->end - leader->committed)).text,
+                   leader->node.value);
+    (void)snprintf(finding->why, sizeof finding->why,
+                   "An append is acknowledged when %" PRIu32
+                   " copies have it; the other nodes are there, but do not say that they do.",
+                   partition->topic->settings.write_quorum);
+    (void)snprintf(finding->next, sizeof finding->next,
+                   "Look at the other findings, and at the disks of the nodes that have copies: "
+                   "pyralog topic describe %.*s.",
+                   (int)partition->topic->name.count, (const char *)partition->topic->name.data);
+}
+
+void diagnose(const struct diagnosis *diagnosis, struct findings *ret_findings)
+{
+    const struct view *view = diagnosis->now;
+    ASSERT(diagnosis->first + diagnosis->count <= view->partition_count + 1);
+    *ret_findings = (struct findings){.count = 0};
+    diagnose_nodes(diagnosis, ret_findings);
+    for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
+        if (trouble_of(view, &view->partitions[index]) != TROUBLE_NONE) {
+            tell_alike(diagnosis, index, ret_findings);
+        }
+        tell_stopped(&view->partitions[index], ret_findings);
+        tell_stuck(diagnosis, &view->partitions[index], ret_findings);
+    }
+}

@@ -1,0 +1,41 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/cluster/rates - differences.
+ */
+#include "cli/cluster/rates.h"
+
+#include "base/assert.h"
+
+uint64_t count_between(uint64_t before, uint64_t now)
+{
+    return now >= before ? now - before : now;
+}
+
+uint64_t times_between(const struct histogram *before,
+                       const struct histogram *now,
+                       double percent,
+                       uint64_t *ret_ns)
+{
+    bool is_anew = now->count < before->count;
+    uint64_t count = count_between(before->count, now->count);
+    double wanted = (double)count * percent / 100;
+    uint64_t seen = 0;
+    uint64_t ns = 0;
+    size_t cursor = 0;
+    struct histogram_bucket bucket;
+    ASSERT(percent > 0);
+    while (ret_ns && (double)seen < wanted && histogram_next(now, &cursor, &bucket)) {
+        seen += bucket.count - (is_anew ? 0 : before->buckets[cursor - 1]);
+        ns = bucket.last;
+    }
+    if (ret_ns) {
+        *ret_ns = ns;
+    }
+    return count;
+}
+
+const struct view_node *node_again(const struct view *view, const struct view_node *node)
+{
+    ASSERT(node->row != NULL);
+    return view_node(view, node->row->node);
+}

@@ -1,0 +1,125 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/cluster/reassignments - which partitions are on their way to other nodes, and how far they are; and
+ * what lies in quarantine.
+ *
+ *      orders-3: from node 2 to node 4, which has 51,000 of 60,000 records
+ *
+ * Who leaves is named by the metadata; who comes is whoever does not count yet, as its node says.
+ */
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "cli/cluster/snapshot.h"
+#include "cli/common/format.h"
+
+/* Partitions that are named. */
+enum { NAMED_MAX = 20 };
+
+/* Print who has what of @partition, on the way there; return how many come. */
+static uint32_t comers_print(const struct view_partition *partition)
+{
+    const struct view_replica *leader = view_leader(partition);
+    uint32_t count = 0;
+    ASSERT(partition->row->is_moving);
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        int64_t lag = view_lag(partition, replica);
+        if (replica->has_answer && !replica->is_joining) {
+            continue;
+        }
+        (void)printf("%s to node %" PRId32, count++ > 0 ? "," : "", replica->node.value);
+        if (!replica->has_answer) {
+            (void)printf(", which %s", replica->is_up ? "has nothing of it yet" : "is silent");
+        } else if (leader && lag >= 0) {
+            uint64_t all = (uint64_t)(leader->end - leader->start);
+            uint64_t lacks = (uint64_t)lag < all ? (uint64_t)lag : all;
+            (void)printf(", which has %s of %s records", show_count(all - lacks).text,
+                         show_count(all).text);
+        }
+    }
+    return count;
+}
+
+static void moving_print(const struct view_partition *partition)
+{
+    const struct wire_partition *row = partition->row;
+    ASSERT(row->leaving_count <= WIRE_REPLICAS_MAX);
+    (void)printf("  %s:", partition->name);
+    for (uint32_t index = 0; index < row->leaving_count; index++) {
+        (void)printf("%s%" PRId32, index > 0 ? ", " : " from node ",
+                     row->leavings[index].node.value);
+    }
+    if (comers_print(partition) == 0) {
+        (void)printf("%s all copies are there, and the old ones go",
+                     row->leaving_count > 0 ? ":" : "");
+    }
+    (void)printf("\n");
+}
+
+void view_print_moving(const struct view *view, uint32_t first, uint32_t count)
+{
+    uint32_t moving = 0;
+    ASSERT(first + count <= view->partition_count + 1);
+    for (uint32_t index = first; index < first + count; index++) {
+        if (!view->partitions[index].row->is_moving) {
+            continue;
+        }
+        if (moving == 0) {
+            (void)printf("\non their way to other nodes:\n");
+        }
+        if (moving++ < NAMED_MAX) {
+            moving_print(&view->partitions[index]);
+        }
+    }
+    if (moving > NAMED_MAX) {
+        (void)printf("  and %" PRIu32 " more\n", moving - NAMED_MAX);
+    }
+}
+
+/* -- Quarantine -- */
+
+/* Print a line about @count files in the folder of @log, "" for the node's own, on @node; number
+ * @line of all. */
+static void aside_print(struct node_id node, const char *log, uint64_t count, uint32_t line)
+{
+    ASSERT(count > 0);
+    if (line == 0) {
+        (void)printf("\nin quarantine, where they stay until you remove them:\n");
+    }
+    if (line < NAMED_MAX) {
+        (void)printf("  node %" PRId32 ": %s file%s in %s%squarantine/\n", node.value,
+                     show_count(count).text, count == 1 ? "" : "s", log, log[0] != '\0' ? "/" : "");
+    }
+}
+
+/* Print what the copies of @partition have, behind @lines other lines; return how many lines. */
+static uint32_t copies_aside_print(const struct view_partition *partition, uint32_t lines)
+{
+    ASSERT(partition->copy_count >= partition->row->replica_count);
+    for (uint32_t copy = 0; copy < partition->copy_count; copy++) {
+        const struct view_replica *replica = &partition->replicas[copy];
+        if (replica->aside > 0) {
+            aside_print(replica->node, partition->name, replica->aside, lines++);
+        }
+    }
+    return lines;
+}
+
+void view_print_aside(const struct view *view, uint32_t first, uint32_t count)
+{
+    uint32_t lines = 0;
+    ASSERT(first + count <= view->partition_count + 1);
+    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+        const struct view_node *node = &view->nodes[index];
+        if (node->aside > 0) {
+            aside_print(node->row->node, "", node->aside, lines++);
+        }
+    }
+    for (uint32_t index = first; index < first + count; index++) {
+        lines = copies_aside_print(&view->partitions[index], lines);
+    }
+    if (lines > NAMED_MAX) {
+        (void)printf("  and in %" PRIu32 " more places\n", lines - NAMED_MAX);
+    }
+}

@@ -1,0 +1,320 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/cluster/rebalance - `pyralog cluster rebalance`: nodes get to hold and lead equally much.
+ *
+ *      look --> plan, printed --> ask for a few moves --> look --> ask for the next --> ...
+ *
+ * The controller looks before each move whether the partition can bear it, and refuses what it
+ * cannot; that is asked for again later. A move that was asked for goes on whatever becomes of this
+ * command, so that it can be ended at any time, and run again.
+ */
+#include <inttypes.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/assert.h"
+#include "cli/cluster/rebalance_plan.h"
+#include "cli/commands.h"
+#include "cli/common/format.h"
+#include "cli/common/json.h"
+#include "client/admin/replicas.h"
+#include "io/io.h"
+
+#define LOOK_NS UINT64_C(300000000)
+
+/* How long a partition is asked for that cannot bear a move. */
+#define BUSY_NS UINT64_C(60000000000)
+
+struct rebalance_options {
+    struct reach_options reach;
+    int64_t at_once;
+    bool is_dry;
+};
+
+/* -- Moving -- */
+
+/* Return the partition of @row as @answer has it now, or NULL: its topic was deleted. */
+static const struct wire_partition *row_find(const struct wire_metadata_answer *answer,
+                                             const struct plan_row *row)
+{
+    const struct view_partition *before = row->partition;
+    const struct wire_topic *topic = answer->topics;
+    const struct wire_topic *end = answer->topics + answer->topic_count;
+    uint32_t number = before->row->number;
+    ASSERT(before->topic);
+    while (topic < end && memcmp(&topic->topic, &before->topic->topic, sizeof topic->topic) != 0) {
+        topic++;
+    }
+    return topic < end && number < topic->partition_count ? &topic->partitions[number] : NULL;
+}
+
+/* Ask the controller for the move of @row, whose partition it has as @partition. */
+static void row_ask(struct reach *reach,
+                    struct plan_row *row,
+                    const struct wire_partition *partition)
+{
+    struct wire_replica_node nodes[REPLICATION_FACTOR_MAX];
+    struct pyr_error error = {0};
+    ASSERT(!row->is_asked);
+    for (uint32_t place = 0; place < row->count; place++) {
+        nodes[place].node = row->nodes[place];
+    }
+    enum pyr_err err = client_copies_move(reach->client, partition, nodes, row->count, &error);
+    row->is_asked = err == PYR_OK;
+    if (err != PYR_OK) {
+        row->error = error;
+    }
+}
+
+/* Go on with @row, which the controller has as @partition. Return whether it is under way. */
+static bool row_step(struct reach *reach,
+                     struct plan_row *row,
+                     const struct wire_partition *partition,
+                     bool may_begin,
+                     bool is_late)
+{
+    bool is_busy = row->error.code == PYR_ERR_BUSY || row->error.code == PYR_ERR_TIMEOUT;
+    ASSERT(!row->is_done);
+    if (!partition) {
+        (void)err_set(&row->error, PYR_ERR_NOT_FOUND, "its topic was deleted");
+        return false;
+    }
+    if (row->is_asked) {
+        row->is_done = !partition->is_moving;
+        return !row->is_done;
+    }
+    if (may_begin && (row->error.code == PYR_OK || (is_busy && !is_late))) {
+        row_ask(reach, row, partition);
+    }
+    return row->is_asked;
+}
+
+static bool row_is_over(const struct plan_row *row, bool is_late)
+{
+    bool is_busy = row->error.code == PYR_ERR_BUSY || row->error.code == PYR_ERR_TIMEOUT;
+    ASSERT(row->partition);
+    return row->is_done || (!row->is_asked && row->error.code != PYR_OK && (!is_busy || is_late));
+}
+
+/* Say on a terminal how far @plan is. */
+static void progress_show(const struct plan *plan, uint32_t over)
+{
+    ASSERT(over <= plan->count);
+    if (show_is_terminal(stderr)) {
+        (void)fprintf(stderr, "\r%s %" PRIu32 " of %" PRIu32 " ",
+                      show_bar(over, plan->count, 20).text, over, plan->count);
+        (void)fprintf(stderr, "%s", over == plan->count ? "\n" : "");
+    }
+}
+
+/* Look at each row of @plan once, and let some begin. Return how many are over. */
+static uint32_t plan_step(struct reach *reach,
+                          struct plan *plan,
+                          const struct wire_metadata_answer *answer,
+                          int64_t at_once,
+                          bool *is_late)
+{
+    uint32_t over = 0;
+    int64_t moving = 0;
+    ASSERT(at_once > 0);
+    for (uint32_t index = 0; index < plan->count; index++) {
+        struct plan_row *row = &plan->rows[index];
+        if (!row_is_over(row, *is_late)) {
+            moving += row_step(reach, row, row_find(answer, row), moving < at_once, *is_late);
+        }
+        over += row_is_over(row, *is_late);
+    }
+    *is_late = moving == 0; /* If that stays so. */
+    return over;
+}
+
+/* Carry @plan out, @at_once moves at a time. */
+static enum pyr_err plan_run(struct reach *reach,
+                             struct plan *plan,
+                             int64_t at_once,
+                             struct pyr_error *reterr)
+{
+    const struct timespec pause = {.tv_nsec = LOOK_NS};
+    uint64_t news_ns = io_now_mono_ns(reach->io);
+    uint32_t over = 0;
+    enum pyr_err err = PYR_OK;
+    ASSERT(at_once > 0);
+    while (err == PYR_OK && over < plan->count) {
+        struct client_call call;
+        uint32_t before = over;
+        bool is_stuck = io_now_mono_ns(reach->io) - news_ns > BUSY_NS;
+        err = reach_metadata(reach, NULL, &call, reterr);
+        if (err == PYR_OK) {
+            over = plan_step(reach, plan, &call.answer.as.metadata_answer, at_once, &is_stuck);
+        }
+        client_call_release(reach->client, &call);
+        news_ns = over > before || !is_stuck ? io_now_mono_ns(reach->io) : news_ns;
+        progress_show(plan, over);
+        if (over < plan->count) {
+            (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+        }
+    }
+    return err;
+}
+
+/* -- Printing -- */
+
+static void nodes_put(const struct plan_row *row, bool is_new)
+{
+    ASSERT(row->count > 0);
+    for (uint32_t place = 0; place < row->count; place++) {
+        struct node_id node =
+            is_new ? row->nodes[place] : row->partition->row->replicas[place].node;
+        (void)printf("%s%" PRId32, place > 0 ? "," : "", node.value);
+    }
+}
+
+static void plan_print(const struct plan *plan, const struct rebalance_options *options)
+{
+    ASSERT(plan->copies <= plan->count);
+    for (uint32_t index = 0; index < plan->count; index++) {
+        (void)printf("%s: nodes ", plan->rows[index].partition->name);
+        nodes_put(&plan->rows[index], false);
+        (void)printf(" -> ");
+        nodes_put(&plan->rows[index], true);
+        (void)printf("%s\n", plan->rows[index].has_copy ? "" : " (only who leads first)");
+    }
+    if (plan->count == 0) {
+        (void)printf("nothing to do: all nodes hold and lead equally much\n");
+    } else {
+        (void)printf("%" PRIu32 " partition%s, of which %" PRIu32 " %s copied, %" PRId64
+                     " at once%s\n",
+                     plan->count, plan->count == 1 ? "" : "s", plan->copies,
+                     plan->copies == 1 ? "is" : "are", options->at_once,
+                     options->is_dry ? "; nothing was done yet" : "");
+    }
+    (void)fflush(stdout);
+}
+
+static void plan_put(const struct plan *plan)
+{
+    ASSERT(plan->rows || plan->count == 0);
+    (void)printf("{\"moves\":[");
+    for (uint32_t index = 0; index < plan->count; index++) {
+        const struct plan_row *row = &plan->rows[index];
+        (void)printf("%s{", index > 0 ? "," : "");
+        json_field(false, "log", row->partition->name);
+        (void)printf(",\"from\":[");
+        nodes_put(row, false);
+        (void)printf("],\"to\":[");
+        nodes_put(row, true);
+        (void)printf("],\"is_done\":%s", row->is_done ? "true" : "false");
+        json_field(true, "error", row->is_done ? "" : row->error.message);
+        (void)printf("}");
+    }
+    (void)printf("]}\n");
+}
+
+/* Say what became of @plan. Return whether all of it is done. */
+static bool outcome_print(const struct plan *plan, bool is_json)
+{
+    uint32_t done = 0;
+    ASSERT(plan->rows || plan->count == 0);
+    for (uint32_t index = 0; index < plan->count; index++) {
+        const struct plan_row *row = &plan->rows[index];
+        done += row->is_done;
+        if (!row->is_done && !is_json) {
+            (void)printf("%s: stays where it is: %s\n", row->partition->name, row->error.message);
+        }
+    }
+    if (is_json) {
+        plan_put(plan);
+    } else if (plan->count > 0) {
+        (void)printf("done: %" PRIu32 " of %" PRIu32 "\n", done, plan->count);
+    }
+    return done == plan->count;
+}
+
+/* -- The command -- */
+
+static enum pyr_err rebalance(struct reach *reach,
+                              const struct rebalance_options *options,
+                              bool *ret_is_done,
+                              struct pyr_error *reterr)
+{
+    struct view *view = NULL;
+    struct plan plan;
+    bool is_json = options->reach.is_json;
+    enum pyr_err err = view_open(reach, NULL, &view, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    plan_make(view, &plan);
+    ASSERT(plan.count <= view->partition_count);
+    if (!is_json) {
+        plan_print(&plan, options);
+    }
+    if (options->is_dry) {
+        *ret_is_done = true;
+        if (is_json) {
+            plan_put(&plan);
+        }
+    } else {
+        err = plan_run(reach, &plan, options->at_once, reterr);
+        *ret_is_done = err == PYR_OK && outcome_print(&plan, is_json);
+    }
+    plan_free(&plan);
+    view_close(reach, view);
+    return err;
+}
+
+static int rebalance_run(const struct args_command *command, int argc, char **argv)
+{
+    struct rebalance_options options = {.at_once = 0};
+    struct args_found found;
+    struct reach reach;
+    struct pyr_error error;
+    bool is_done = false;
+    int status = args_begin(command, argc, argv, &options, &found);
+    if (status < 0) {
+        status = reach_open(command, &options.reach, &reach);
+    }
+    if (status >= 0) {
+        return status;
+    }
+    reach.version = WIRE_VERSION_MOVES;
+    ASSERT(found.operand_count == 0);
+    enum pyr_err err = rebalance(&reach, &options, &is_done, &error);
+    reach_close(&reach);
+    return err == PYR_OK ? !is_done : args_fail(command, &error);
+}
+
+#define FIELD(name) .field = offsetof(struct rebalance_options, name)
+
+static const struct args_option rebalance_table[] = {
+    {.name = "dry-run", .kind = ARGS_FLAG, FIELD(is_dry), .help = "only print the plan"},
+    {.name = "at-once",
+     .value = "N",
+     .fallback = "4",
+     .kind = ARGS_NUMBER,
+     FIELD(at_once),
+     .range = {1, 1000},
+     .help = "how many partitions are on their way at a time"},
+    REACH_ROWS(offsetof(struct rebalance_options, reach), "print one JSON object"),
+};
+
+static const char *const rebalance_usage[] = {"pyralog cluster rebalance [--dry-run] [--at-once=N]",
+                                              NULL};
+static const char *const rebalance_about[] = {
+    "Gives partitions from nodes that hold many to nodes that hold few: after a node has",
+    "come, say. It prints what it is about to do, and goes on until that is done. Appends",
+    "and reads go on; each copy is there before the one that it replaces goes. It can be",
+    "ended at any time, and run again.", NULL};
+static const char *const rebalance_examples[] = {"pyralog cluster rebalance --dry-run",
+                                                 "pyralog cluster rebalance --at-once=2", NULL};
+
+const struct args_command cluster_rebalance_command = {
+    .words = "pyralog cluster rebalance",
+    .summary = "let all nodes hold and lead equally much",
+    .usage = rebalance_usage,
+    .about = rebalance_about,
+    .options = rebalance_table,
+    .option_count = sizeof rebalance_table / sizeof *rebalance_table,
+    .examples = rebalance_examples,
+    .run = rebalance_run,
+};

@@ -1,0 +1,225 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/cluster/remove - `pyralog cluster remove`: a node gives away all that it has, and can go.
+ *
+ * The controller does it (metadata/decommission.h); this command asks for it, and looks until it is done.
+ * It can be ended meanwhile: the node goes on leaving.
+ */
+#include <inttypes.h>
+#include <time.h>
+
+#include "base/assert.h"
+#include "cli/commands.h"
+#include "cli/common/connect.h"
+#include "cli/common/format.h"
+#include "io/io.h"
+
+#define LOOK_NS UINT64_C(300000000)
+
+struct remove_options {
+    struct reach_options reach;
+    bool is_back;
+    bool is_async;
+};
+
+/* What a node has yet. */
+struct holdings {
+    uint32_t held;    /* Partitions in all, */
+    uint32_t deleted; /* and of these, of topics that are deleted and may be restored. */
+};
+
+/* Ask the controller to let @node leave, or stay. */
+static enum pyr_err leave_ask(struct reach *reach,
+                              struct node_id node,
+                              bool is_back,
+                              struct pyr_error *reterr)
+{
+    struct client_call call = {.target = CLIENT_CONTROLLER,
+                               .is_safe = true,
+                               .version = WIRE_VERSION_MOVES};
+    struct wire_message message = {
+        .kind = WIRE_NODE_LEAVE,
+        .as.node_leave = {.node = node, .is_back = is_back, .timeout_ms = reach->timeout_ms}};
+    ASSERT(node.value > 0);
+    enum pyr_err err = client_ask(reach->client, &call, &message, NULL, reterr);
+    client_call_release(reach->client, &call);
+    return err;
+}
+
+/* Return whether @partition needs @node yet. */
+static bool is_needed(const struct wire_partition *partition, struct node_id node)
+{
+    bool is_needed = false;
+    ASSERT(partition->replica_count > 0);
+    for (uint32_t index = 0; index < partition->replica_count; index++) {
+        is_needed |= node_id_equal(partition->replicas[index].node, node);
+    }
+    for (uint32_t index = 0; index < partition->leaving_count; index++) {
+        is_needed |= node_id_equal(partition->leavings[index].node, node);
+    }
+    return is_needed;
+}
+
+/* Look what @node has. A node that is not known any more has nothing. */
+static enum pyr_err holdings_look(struct reach *reach,
+                                  struct node_id node,
+                                  struct holdings *ret_holdings,
+                                  struct pyr_error *reterr)
+{
+    struct client_call call;
+    struct holdings holdings = {.held = 0};
+    uint32_t alive = 0;
+    enum pyr_err err = reach_metadata(reach, NULL, &call, reterr);
+    const struct wire_metadata_answer *answer = &call.answer.as.metadata_answer;
+    ASSERT(node.value > 0);
+    for (uint32_t index = 0; err == PYR_OK && index < answer->node_count; index++) {
+        holdings.held +=
+            node_id_equal(answer->nodes[index].node, node) ? answer->nodes[index].held : 0;
+    }
+    for (uint32_t topic = 0; err == PYR_OK && topic < answer->topic_count; topic++) {
+        for (uint32_t index = 0; index < answer->topics[topic].partition_count; index++) {
+            alive += is_needed(&answer->topics[topic].partitions[index], node);
+        }
+    }
+    client_call_release(reach->client, &call);
+    holdings.deleted = holdings.held > alive ? holdings.held - alive : 0;
+    *ret_holdings = holdings;
+    return err;
+}
+
+/* Wait until @node has nothing but what is of deleted topics. */
+static enum pyr_err leave_await(struct reach *reach,
+                                struct node_id node,
+                                struct holdings *ret_holdings,
+                                struct pyr_error *reterr)
+{
+    const struct timespec pause = {.tv_nsec = LOOK_NS};
+    uint32_t most = 0;
+    bool is_live = show_is_terminal(stderr);
+    enum pyr_err err = holdings_look(reach, node, ret_holdings, reterr);
+    while (err == PYR_OK && ret_holdings->held > ret_holdings->deleted) {
+        uint32_t left = ret_holdings->held - ret_holdings->deleted;
+        ASSERT(left > 0);
+        most = left > most ? left : most;
+        if (is_live) {
+            (void)fprintf(stderr, "\r%s %" PRIu32 " of %" PRIu32 " partitions left ",
+                          show_bar(most - left, most, 20).text, left, most);
+        }
+        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+        err = holdings_look(reach, node, ret_holdings, reterr);
+    }
+    if (is_live && most > 0) {
+        (void)fprintf(stderr, "\n");
+    }
+    return err;
+}
+
+static void outcome_print(struct node_id node,
+                          const struct holdings *holdings,
+                          const struct remove_options *options)
+{
+    bool is_done = holdings->held == holdings->deleted;
+    ASSERT(holdings->deleted <= holdings->held);
+    if (options->reach.is_json) {
+        (void)printf("{\"node\":%" PRId32 ",\"is_leaving\":%s,\"held\":%" PRIu32
+                     ",\"deleted\":%" PRIu32 "}\n",
+                     node.value, options->is_back ? "false" : "true", holdings->held,
+                     holdings->deleted);
+    } else if (options->is_back) {
+        (void)printf("node %" PRId32 " stays; pyralog cluster rebalance gives it its share again\n",
+                     node.value);
+    } else if (!is_done) {
+        (void)printf("node %" PRId32 " leaves: %" PRIu32 " partitions go to other nodes\n",
+                     node.value, holdings->held - holdings->deleted);
+    } else {
+        (void)printf("node %" PRId32 " holds nothing any more: stop it, and take it out of"
+                     " node.cluster_nodes of the others\n",
+                     node.value);
+        if (holdings->deleted > 0) {
+            (void)printf("It has copies of %" PRIu32
+                         " partitions of deleted topics: without it they"
+                         " have one copy less if they are restored.\n",
+                         holdings->deleted);
+        }
+    }
+}
+
+static enum pyr_err node_remove(struct reach *reach,
+                                const struct remove_options *options,
+                                struct node_id node,
+                                struct pyr_error *reterr)
+{
+    struct holdings holdings = {.held = 0};
+    enum pyr_err err = leave_ask(reach, node, options->is_back, reterr);
+    ASSERT(node.value > 0);
+    if (err == PYR_OK) {
+        err = options->is_back || options->is_async ? holdings_look(reach, node, &holdings, reterr)
+                                                    : leave_await(reach, node, &holdings, reterr);
+    }
+    if (err == PYR_OK) {
+        outcome_print(node, &holdings, options);
+    }
+    return err;
+}
+
+static int remove_run(const struct args_command *command, int argc, char **argv)
+{
+    static const struct parse_range nodes = {1, EPOCH_NODES - 1};
+    struct remove_options options = {.is_back = false};
+    struct args_found found;
+    struct reach reach;
+    struct pyr_error error;
+    int64_t node = 0;
+    int status = args_begin(command, argc, argv, &options, &found);
+    if (status < 0 && parse_number(found.operands[0], nodes, &node, &error) != PYR_OK) {
+        err_wrap(&error, "NODE");
+        status = args_fail(command, &error);
+    }
+    if (status < 0) {
+        status = reach_open(command, &options.reach, &reach);
+    }
+    if (status >= 0) {
+        return status;
+    }
+    reach.version = WIRE_VERSION_MOVES;
+    ASSERT(found.operand_count == 1);
+    enum pyr_err err = node_remove(&reach, &options, (struct node_id){(int32_t)node}, &error);
+    reach_close(&reach);
+    return err == PYR_OK ? 0 : args_fail(command, &error);
+}
+
+#define FIELD(name) .field = offsetof(struct remove_options, name)
+
+static const struct args_option remove_table[] = {
+    {.name = "cancel",
+     .kind = ARGS_FLAG,
+     FIELD(is_back),
+     .help = "let it stay; what it has given away comes back by a rebalance only"},
+    {.name = "no-wait", .kind = ARGS_FLAG, FIELD(is_async), .help = "do not wait until it is done"},
+    REACH_ROWS(offsetof(struct remove_options, reach), "print one JSON object"),
+};
+
+static const char *const remove_usage[] = {"pyralog cluster remove [--no-wait] NODE",
+                                           "pyralog cluster remove --cancel NODE", NULL};
+static const char *const remove_about[] = {
+    "Takes a node out of the cluster for good: what it leads is led by others, what it",
+    "holds is copied to them, and it gets nothing new. When that is done the node can be",
+    "stopped. A node that is dead is removed in the same way. It is refused if fewer nodes",
+    "would stay than a topic has copies. The command can be ended: the node goes on leaving.",
+    NULL};
+static const char *const remove_examples[] = {"pyralog cluster remove 3",
+                                              "pyralog cluster remove --cancel 3", NULL};
+
+const struct args_command cluster_remove_command = {
+    .words = "pyralog cluster remove",
+    .summary = "take a node out for good",
+    .usage = remove_usage,
+    .about = remove_about,
+    .options = remove_table,
+    .option_count = sizeof remove_table / sizeof *remove_table,
+    .operand = "NODE",
+    .operands_min = 1,
+    .operands_max = 1,
+    .examples = remove_examples,
+    .run = remove_run,
+};

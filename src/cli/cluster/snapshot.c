@@ -1,0 +1,547 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/cluster/snapshot - many questions at once.
+ *
+ *      generation 1      shard 0 of each node, from the beginning
+ *      generation 2      the other shards, which are known now, and next pages
+ *      ...               pages
+ */
+#include "cli/cluster/snapshot.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "cli/common/json.h"
+#include "io/io.h"
+#include "metadata/records.h"
+
+enum {
+    ASKED_MAX = 256,      /* Questions under way at a time: fewer than a client takes. */
+    CONTROLLER_MS = 3000, /* How long the controller is waited for. */
+};
+
+/* -- What there is -- */
+
+/* Ask the controller for @name, and if there is none, any node. */
+static enum pyr_err metadata_ask(struct reach *reach,
+                                 const char *name,
+                                 struct view *view,
+                                 struct pyr_error *reterr)
+{
+    uint32_t timeout_ms = reach->timeout_ms;
+    reach->version = WIRE_VERSION_MOVES;
+    ASSERT(timeout_ms > 0);
+    enum pyr_err err = reach_metadata_of(reach, CLIENT_CONTROLLER,
+                                         timeout_ms < CONTROLLER_MS ? timeout_ms : CONTROLLER_MS,
+                                         name, &view->call, reterr);
+    view->has_controller = err != PYR_ERR_BUSY && err != PYR_ERR_TIMEOUT;
+    if (!view->has_controller) {
+        client_call_release(reach->client, &view->call);
+        err = reach_metadata_of(reach, CLIENT_ANY, timeout_ms, name, &view->call, reterr);
+    }
+    view->answer = err == PYR_OK ? &view->call.answer.as.metadata_answer : NULL;
+    if (view->answer && view->answer->node_count == 0) { /* Newer nodes do not answer so. */
+        return err_set(
+            reterr, PYR_ERR_BUSY,
+            "who answered has just joined, and does not know the cluster yet: ask again");
+    }
+    return err;
+}
+
+/* Put @row of @topic behind the partitions and replicas that @view has. */
+static struct view_partition *partition_lay(struct view *view,
+                                            uint32_t number,
+                                            const struct wire_topic *topic,
+                                            const struct wire_partition *row)
+{
+    struct view_partition *partition = &view->partitions[number];
+    struct view_replica *replicas = &view->replicas[view->replica_count];
+    *partition = (struct view_partition){.topic = topic, .row = row, .replicas = replicas};
+    (void)snprintf(partition->name, sizeof partition->name, "%.*s-%" PRIu32, (int)topic->name.count,
+                   (const char *)topic->name.data, row->number);
+    partition->copy_count = row->replica_count + row->leaving_count;
+    for (uint32_t home = 0; home < partition->copy_count; home++) {
+        bool is_leaving = home >= row->replica_count;
+        replicas[home].partition = partition;
+        replicas[home].node =
+            is_leaving ? row->leavings[home - row->replica_count].node : row->replicas[home].node;
+    }
+    view->replica_count += partition->copy_count;
+    view->by_name[number] = number;
+    ASSERT(partition->name[0] != '\0');
+    return partition;
+}
+
+/* Lay out the metadata log, which all nodes have, behind the other partitions. */
+static void meta_lay(struct view *view)
+{
+    const struct wire_metadata_answer *answer = view->answer;
+    uint32_t nodes = answer->node_count < CONFIG_NODES_MAX ? answer->node_count : CONFIG_NODES_MAX;
+    uint32_t majority = nodes / 2 + 1;
+    ASSERT(!view->meta);
+    for (uint32_t index = 0; index < nodes; index++) {
+        view->meta_nodes[index].node = answer->nodes[index].node;
+    }
+    view->meta_topic = (struct wire_topic){.name = bytes_of_text("__meta"),
+                                           .settings = {.replication_factor = nodes,
+                                                        .write_quorum = majority,
+                                                        .read_quorum = majority}};
+    struct cluster_id cluster;
+    memcpy(cluster.value, answer->cluster.value, sizeof cluster.value);
+    view->meta_row = (struct wire_partition){.log = cluster_own_log(&cluster),
+                                             .replicas = view->meta_nodes,
+                                             .replica_count = nodes};
+    view->meta = partition_lay(view, view->partition_count, &view->meta_topic, &view->meta_row);
+}
+
+static int names_compare(const void *left, const void *right, void *partitions)
+{
+    const struct view_partition *rows = partitions;
+    ASSERT(rows != NULL);
+    return strcmp(rows[*(const uint32_t *)left].name, rows[*(const uint32_t *)right].name);
+}
+
+/* Lay out nodes, partitions and replicas of the answer. False: no memory. */
+static bool view_lay(struct view *view)
+{
+    const struct wire_metadata_answer *answer = view->answer;
+    size_t partitions = 1;
+    size_t replicas = CONFIG_NODES_MAX;
+    ASSERT(view->partition_count == 0);
+    for (uint32_t index = 0; index < answer->topic_count; index++) {
+        const struct wire_topic *topic = &answer->topics[index];
+        partitions += topic->partition_count;
+        for (uint32_t number = 0; number < topic->partition_count; number++) {
+            const struct wire_partition *row = &topic->partitions[number];
+            replicas += row->replica_count + (size_t)row->leaving_count;
+        }
+    }
+    view->nodes = calloc(answer->node_count + 1, sizeof *view->nodes);
+    view->partitions = calloc(partitions, sizeof *view->partitions);
+    view->replicas = calloc(replicas, sizeof *view->replicas);
+    view->by_name = calloc(partitions, sizeof *view->by_name);
+    if (!view->nodes || !view->partitions || !view->replicas || !view->by_name) {
+        return false;
+    }
+    for (uint32_t index = 0; index < answer->node_count; index++) {
+        view->nodes[index].row = &answer->nodes[index];
+    }
+    for (uint32_t index = 0; index < answer->topic_count; index++) {
+        const struct wire_topic *topic = &answer->topics[index];
+        for (uint32_t number = 0; number < topic->partition_count; number++) {
+            (void)partition_lay(view, view->partition_count++, topic, &topic->partitions[number]);
+        }
+    }
+    meta_lay(view);
+    qsort_r(view->by_name, partitions, sizeof *view->by_name, names_compare, view->partitions);
+    return true;
+}
+
+/* -- How it is -- */
+
+/* A question to one shard. */
+struct question {
+    struct view_node *node;
+    uint32_t shard;
+    char subject[WIRE_NAME_BYTES_MAX]; /* Where its page begins. */
+};
+
+/* Those of one generation, and of the next. */
+struct questions {
+    struct question *rows;
+    size_t count;
+    size_t room;
+};
+
+/* Add a question; false: no memory, and it is not asked. */
+static bool question_add(struct questions *questions,
+                         struct view_node *node,
+                         uint32_t shard,
+                         const char *subject)
+{
+    ASSERT(questions->count <= questions->room);
+    if (questions->count == questions->room) {
+        size_t room = 2 * questions->room + CONFIG_NODES_MAX;
+        struct question *rows = realloc(questions->rows, room * sizeof *rows);
+        if (!rows) {
+            return false;
+        }
+        questions->rows = rows;
+        questions->room = room;
+    }
+    struct question *question = &questions->rows[questions->count++];
+    *question = (struct question){.node = node, .shard = shard};
+    (void)snprintf(question->subject, sizeof question->subject, "%s", subject);
+    return true;
+}
+
+/* Return what @question asks. */
+static struct client_question question_of(struct reach *reach, const struct question *question)
+{
+    ASSERT(question->node->row->node.value > 0);
+    return (struct client_question){
+        .call = {.target = CLIENT_NODE,
+                 .node = question->node->row->node,
+                 .is_safe = true,
+                 .deadline_ns = client_deadline_ns(reach->client, REACH_NODE_MS)},
+        .message = {.kind = WIRE_NODE_STATUS,
+                    .shard = question->shard,
+                    .as.node_status.subject = bytes_of_text(question->subject)}};
+}
+
+/* Take in how @call, which asked @question, ended, and add to @next what is to be asked then. */
+static void question_take(struct view *view,
+                          struct question *question,
+                          const struct client_call *call,
+                          struct questions *next)
+{
+    struct view_node *node = question->node;
+    const struct wire_message *answer = &call->answer;
+    bool is_first = question->shard == 0 && question->subject[0] == '\0';
+    uint32_t shards = 0;
+    ASSERT(node->row != NULL);
+    if (answer->kind == WIRE_NODE_STATUS_ANSWER && call->error.code == PYR_OK) {
+        shards = view_take(view, node, answer->as.node_status_answer.json, question->subject);
+    }
+    if (shards == 0) {
+        node->shards_silent++;
+        (void)snprintf(node->trouble, sizeof node->trouble, "%s", call->error.message);
+        return;
+    }
+    if (is_first) {
+        node->is_up = true;
+        node->shards = shards;
+    }
+    for (uint32_t shard = 1; is_first && shard < shards; shard++) {
+        node->shards_silent += !question_add(next, node, shard, "");
+    }
+    if (question->subject[0] != '\0') {
+        node->shards_silent += !question_add(next, node, question->shard, question->subject);
+    }
+}
+
+/* Ask @questions, and take in what comes; add to @next. */
+static void generation_ask(struct reach *reach,
+                           struct view *view,
+                           struct questions *questions,
+                           struct questions *next)
+{
+    struct client_question *asked = calloc(ASKED_MAX, sizeof *asked);
+    ASSERT(asked != NULL);
+    for (size_t first = 0; first < questions->count; first += ASKED_MAX) {
+        size_t left = questions->count - first;
+        uint32_t count = left < ASKED_MAX ? (uint32_t)left : ASKED_MAX;
+        struct question *rows = &questions->rows[first];
+        for (uint32_t index = 0; index < count; index++) {
+            asked[index] = question_of(reach, &rows[index]);
+        }
+        client_ask_all(reach->client, asked, count);
+        for (uint32_t index = 0; index < count; index++) {
+            question_take(view, &rows[index], &asked[index].call, next);
+            client_call_release(reach->client, &asked[index].call);
+        }
+    }
+    free(asked);
+}
+
+/* Ask all nodes how they are. */
+static void nodes_ask(struct reach *reach, struct view *view)
+{
+    struct questions questions = {.count = 0};
+    ASSERT(view->meta != NULL);
+    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+        (void)question_add(&questions, &view->nodes[index], 0, "");
+    }
+    while (questions.count > 0) {
+        struct questions next = {.count = 0};
+        generation_ask(reach, view, &questions, &next);
+        free(questions.rows);
+        questions = next;
+    }
+    free(questions.rows);
+}
+
+bool node_hears(const struct view_node *node, struct node_id other)
+{
+    bool does = false;
+    ASSERT(other.value > 0);
+    for (uint32_t peer = 0; node->is_up && peer < node->peer_count; peer++) {
+        does |= node_id_equal(node->peers[peer].node, other) && node->peers[peer].is_live;
+    }
+    return does;
+}
+
+/* Return whether @replica follows somebody who does not lead, as that one says, or whom its node
+ * does not hear: who cannot stand itself has no reason to forget a leader. */
+static bool is_forsaken(const struct view *view, const struct view_replica *replica)
+{
+    const struct view_replica *leader = view_replica(replica->partition, replica->leader);
+    const struct view_node *node = view_node(view, replica->node);
+    const struct view_node *home = view_node(view, replica->leader);
+    ASSERT(replica->leader.value > 0);
+    if (leader && leader->has_answer) {
+        return leader->role != VIEW_ROLE_LEADER &&
+               (leader->is_joining || leader->role == VIEW_ROLE_STOPPED ||
+                leader->epoch >= replica->epoch);
+    }
+    bool has_none = leader && home && home->is_up && home->shards_silent == 0;
+    return has_none || (node && !node_hears(node, replica->leader));
+}
+
+/* Find out who leads @partition: the newest epoch counts. */
+static void leader_settle(const struct view *view, struct view_partition *partition)
+{
+    ASSERT(partition->leader.value == 0);
+    for (uint32_t index = 0; index < partition->copy_count; index++) {
+        struct view_replica *replica = &partition->replicas[index];
+        struct view_node *node = view_node(view, replica->node);
+        replica->is_up = node && node->is_up;
+        if (replica->leader.value > 0 && replica->epoch > partition->epoch &&
+            !is_forsaken(view, replica)) {
+            partition->leader = replica->leader;
+            partition->epoch = replica->epoch;
+        }
+        if (node && partition != view->meta) {
+            node->replicas++;
+        }
+    }
+    struct view_node *home = view_node(view, partition->leader);
+    if (home && partition != view->meta) {
+        home->leads++;
+    }
+}
+
+/* -- Opening and closing -- */
+
+enum pyr_err view_open(struct reach *reach,
+                       const char *name,
+                       struct view **ret_view,
+                       struct pyr_error *reterr)
+{
+    struct view *view = calloc(1, sizeof *view);
+    if (!view) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to look at the cluster");
+    }
+    enum pyr_err err = metadata_ask(reach, name, view, reterr);
+    bool is_laid = err == PYR_OK && view_lay(view);
+    if (err == PYR_OK && !is_laid) {
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for so many partitions");
+    }
+    if (!is_laid) {
+        view_close(reach, view);
+        return err;
+    }
+    view->time_ns = io_now_mono_ns(reach->io);
+    nodes_ask(reach, view);
+    for (uint32_t index = 0; index <= view->partition_count; index++) {
+        leader_settle(view, &view->partitions[index]);
+    }
+    ASSERT(view->meta == &view->partitions[view->partition_count]);
+    *ret_view = view;
+    return PYR_OK;
+}
+
+void view_close(struct reach *reach, struct view *view)
+{
+    if (!view) {
+        return;
+    }
+    ASSERT(reach->client != NULL);
+    client_call_release(reach->client, &view->call);
+    free(view->nodes);
+    free(view->partitions);
+    free(view->replicas);
+    free(view->by_name);
+    free(view);
+}
+
+/* -- Looking -- */
+
+struct view_node *view_node(const struct view *view, struct node_id id)
+{
+    uint32_t index = 0;
+    ASSERT(view->answer != NULL);
+    while (index < view->answer->node_count &&
+           !node_id_equal(view->answer->nodes[index].node, id)) {
+        index++;
+    }
+    return index < view->answer->node_count ? &view->nodes[index] : NULL;
+}
+
+struct view_partition *view_partition(const struct view *view, const char *name)
+{
+    size_t first = 0;
+    size_t end = (size_t)view->partition_count + 1;
+    ASSERT(view->by_name != NULL);
+    while (first < end) {
+        size_t middle = (first + end) / 2;
+        struct view_partition *partition = &view->partitions[view->by_name[middle]];
+        int order = strcmp(name, partition->name);
+        if (order == 0) {
+            return partition;
+        }
+        first = order > 0 ? middle + 1 : first;
+        end = order < 0 ? middle : end;
+    }
+    return NULL;
+}
+
+struct view_replica *view_replica(const struct view_partition *partition, struct node_id id)
+{
+    uint32_t index = 0;
+    ASSERT(partition->row != NULL);
+    while (index < partition->copy_count && !node_id_equal(partition->replicas[index].node, id)) {
+        index++;
+    }
+    return index < partition->copy_count ? &partition->replicas[index] : NULL;
+}
+
+enum pyr_err view_scope(const struct view *view,
+                        const char *name,
+                        uint32_t *ret_first,
+                        uint32_t *ret_count,
+                        struct pyr_error *reterr)
+{
+    const struct view_partition *partition = view_partition(view, name);
+    struct bytes topic = bytes_of_text(name);
+    uint32_t first = 0;
+    while (first < view->partition_count &&
+           !bytes_equal(view->partitions[first].topic->name, topic)) {
+        first++;
+    }
+    uint32_t end = first;
+    while (end < view->partition_count && bytes_equal(view->partitions[end].topic->name, topic)) {
+        end++;
+    }
+    if (first == end && partition) {
+        first = (uint32_t)(partition - view->partitions);
+        end = first + 1;
+    }
+    if (first == end) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "there is no topic or partition '%s'; pyralog topic list names all topics",
+                       name);
+    }
+    ASSERT(end <= view->partition_count + 1);
+    *ret_first = first;
+    *ret_count = end - first;
+    return PYR_OK;
+}
+
+const struct view_replica *view_leader(const struct view_partition *partition)
+{
+    ASSERT(partition->row != NULL);
+    for (uint32_t index = 0; index < partition->copy_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        if (node_id_equal(replica->node, partition->leader) && replica->has_answer) {
+            return replica;
+        }
+    }
+    return NULL;
+}
+
+int64_t view_lag(const struct view_partition *partition, const struct view_replica *replica)
+{
+    const struct view_replica *leader = view_leader(partition);
+    ASSERT(replica != NULL);
+    if (!leader || !replica->has_answer) {
+        return -1;
+    }
+    return replica->end < leader->end ? leader->end - replica->end : 0;
+}
+
+static void put_replica(const struct view_partition *partition, const struct view_replica *replica)
+{
+    ASSERT(replica->node.value > 0);
+    (void)printf("{\"node\":%" PRId32 ",\"is_up\":%s", replica->node.value,
+                 replica->has_answer ? "true" : "false");
+    if (replica->has_answer) {
+        (void)printf(",\"committed\":%" PRId64 ",\"end\":%" PRId64, replica->committed,
+                     replica->end);
+    }
+    if (view_lag(partition, replica) >= 0) {
+        (void)printf(",\"behind\":%" PRId64, view_lag(partition, replica));
+    }
+    if (replica->is_joining) {
+        (void)printf(",\"is_joining\":true");
+    }
+    if (replica->aside > 0) {
+        (void)printf(",\"quarantine\":%" PRIu64, replica->aside);
+    }
+    (void)printf("}");
+}
+
+static void put_partition(const struct view_partition *partition)
+{
+    const struct view_replica *leader = view_leader(partition);
+    ASSERT(partition->topic != NULL);
+    (void)printf("{\"topic\":");
+    json_string(partition->topic->name);
+    (void)printf(",\"partition\":%" PRIu32 ",\"leader\":%" PRId32 ",\"epoch\":\"%" PRId32
+                 ".%" PRId32 "\"",
+                 partition->row->number, partition->leader.value, partition->epoch / EPOCH_NODES,
+                 partition->epoch % EPOCH_NODES);
+    if (leader) {
+        (void)printf(",\"start\":%" PRId64 ",\"committed\":%" PRId64, leader->start,
+                     leader->committed);
+    }
+    (void)printf(",\"replicas\":[");
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        (void)printf("%s", index > 0 ? "," : "");
+        put_replica(partition, &partition->replicas[index]);
+    }
+    (void)printf("]");
+    if (partition->row->is_moving) {
+        (void)printf(",\"is_moving\":true,\"leaving\":[");
+        for (uint32_t index = 0; index < partition->row->leaving_count; index++) {
+            (void)printf("%s%" PRId32, index > 0 ? "," : "",
+                         partition->row->leavings[index].node.value);
+        }
+        (void)printf("]");
+    }
+    (void)printf("}");
+}
+
+void view_put_partitions(const struct view *view)
+{
+    ASSERT(view->answer != NULL);
+    (void)printf(",\"partitions\":[");
+    for (uint32_t index = 0; index < view->partition_count; index++) {
+        (void)printf("%s", index > 0 ? "," : "");
+        put_partition(&view->partitions[index]);
+    }
+    (void)printf("]}\n");
+}
+
+int view_run(const struct args_command *command,
+             int argc,
+             char **argv,
+             void (*put_text)(const struct view *view),
+             void (*put_json)(const struct view *view))
+{
+    struct view_options options = {.reach = {.is_json = false}};
+    struct args_found found;
+    struct reach reach;
+    struct view *view = NULL;
+    struct pyr_error error;
+    int status = args_begin(command, argc, argv, &options, &found);
+    if (status < 0) {
+        status = reach_open(command, &options.reach, &reach);
+    }
+    if (status >= 0) {
+        return status;
+    }
+    ASSERT(found.operand_count <= 1);
+    const char *name = found.operand_count > 0 ? found.operands[0] : NULL;
+    enum pyr_err err = view_open(&reach, name, &view, &error);
+    if (err == PYR_OK && options.reach.is_json) {
+        put_json(view);
+    } else if (err == PYR_OK) {
+        put_text(view);
+    }
+    view_close(&reach, view);
+    reach_close(&reach);
+    return err == PYR_OK ? 0 : args_fail(command, &error);
+}

@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/cluster/status - `pyralog cluster status`: is all well, and if not, where?
+ *
+ * Nodes and topics have a line each; of the partitions only those are named that lack something,
+ * since a cluster may have thousands.
+ */
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "cli/cluster/snapshot.h"
+#include "cli/commands.h"
+#include "cli/common/format.h"
+#include "cli/common/json.h"
+#include "cli/log/datadir.h"
+
+/* Partitions that are named. */
+enum { NAMED_MAX = 20 };
+
+/* How the partitions of one topic are, or of all. */
+struct tally {
+    uint32_t partitions;
+    uint32_t led;
+    uint32_t whole; /* All of their replicas answered, and none is behind. */
+    int64_t behind; /* The most that one of them is. */
+};
+
+/* Count @partition in @tally. Return whether it lacks nothing. */
+static bool tally_add(struct tally *tally, const struct view_partition *partition)
+{
+    bool is_whole = partition->leader.value > 0;
+    ASSERT(partition->row->replica_count > 0);
+    tally->partitions++;
+    tally->led += is_whole;
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        int64_t lag = view_lag(partition, &partition->replicas[index]);
+        is_whole = is_whole && lag == 0 && !partition->replicas[index].is_joining;
+        tally->behind = lag > tally->behind ? lag : tally->behind;
+    }
+    tally->whole += is_whole;
+    return is_whole;
+}
+
+/* -- Text -- */
+
+static void nodes_print(const struct view *view)
+{
+    ASSERT(view->answer->node_count > 0);
+    (void)printf("%5s  %-24s %-10s %8s %8s\n", "NODE", "ADDRESS", "STATE", "LEADS", "COPIES");
+    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+        const struct view_node *node = &view->nodes[index];
+        (void)printf("%5" PRId32 "  %-24.*s %-10s %8" PRIu32 " %8" PRIu32 "\n",
+                     node->row->node.value, (int)node->row->address.count,
+                     (const char *)node->row->address.data, node->is_up ? "up" : "silent",
+                     node->leads, node->replicas);
+    }
+}
+
+static void topics_print(const struct view *view)
+{
+    uint32_t at = 0;
+    ASSERT(view->answer->topic_count > 0);
+    (void)printf("\n%-32s %10s %8s %8s %14s\n", "TOPIC", "PARTITIONS", "LED", "WHOLE",
+                 "MOST BEHIND");
+    for (uint32_t index = 0; index < view->answer->topic_count; index++) {
+        const struct wire_topic *topic = &view->answer->topics[index];
+        struct tally tally = {.partitions = 0};
+        for (; at < view->partition_count && view->partitions[at].topic == topic; at++) {
+            (void)tally_add(&tally, &view->partitions[at]);
+        }
+        (void)printf("%-32.*s %10" PRIu32 " %8" PRIu32 " %8" PRIu32 " %14s\n",
+                     (int)topic->name.count, (const char *)topic->name.data, tally.partitions,
+                     tally.led, tally.whole, show_count((uint64_t)tally.behind).text);
+    }
+}
+
+/* Say what @partition lacks. */
+static void lack_print(const struct view_partition *partition)
+{
+    const char *comma = "";
+    ASSERT(partition->topic != NULL);
+    (void)printf("  %s: ", partition->name);
+    if (partition->leader.value == 0) {
+        (void)printf("no leader");
+        comma = ", ";
+    }
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        int64_t lag = view_lag(partition, replica);
+        if (!replica->has_answer) {
+            (void)printf("%snode %" PRId32 " %s", comma, replica->node.value,
+                         replica->is_up ? "has no copy yet" : "is silent");
+            comma = ", ";
+        } else if (replica->is_joining) {
+            (void)printf("%snode %" PRId32 " joins, and lacks %s records", comma,
+                         replica->node.value, show_count(lag > 0 ? (uint64_t)lag : 0).text);
+            comma = ", ";
+        } else if (lag > 0) {
+            (void)printf("%snode %" PRId32 " is %s records behind", comma, replica->node.value,
+                         show_count((uint64_t)lag).text);
+            comma = ", ";
+        }
+    }
+    (void)printf("\n");
+}
+
+static void lacks_print(const struct view *view)
+{
+    struct tally tally = {.partitions = 0};
+    uint32_t lacking = 0;
+    ASSERT(view->partition_count > 0);
+    for (uint32_t index = 0; index < view->partition_count; index++) {
+        const struct view_partition *partition = &view->partitions[index];
+        if (tally_add(&tally, partition)) {
+            continue;
+        }
+        if (lacking == 0) {
+            (void)printf("\nnot whole (pyralog why says more):\n");
+        }
+        if (lacking < NAMED_MAX) {
+            lack_print(partition);
+        }
+        lacking++;
+    }
+    if (lacking > NAMED_MAX) {
+        (void)printf("  and %" PRIu32 " more\n", lacking - NAMED_MAX);
+    }
+}
+
+static void status_text(const struct view *view)
+{
+    const struct wire_metadata_answer *answer = view->answer;
+    char id[2 * sizeof answer->cluster.value + 1];
+    offline_hex(answer->cluster.value, sizeof answer->cluster.value, id);
+    ASSERT(answer->error == PYR_OK);
+    (void)printf("cluster %s: ", id);
+    if (answer->controller.value > 0) {
+        (void)printf("node %" PRId32 " decides about topics\n\n", answer->controller.value);
+    } else {
+        (void)printf("nobody decides about topics now\n\n");
+    }
+    if (answer->node_count > 0) {
+        nodes_print(view);
+    }
+    if (view->partition_count > 0) {
+        topics_print(view);
+        lacks_print(view);
+        view_print_moving(view, 0, view->partition_count);
+    } else {
+        (void)printf("\nno topics; pyralog topic create makes one\n");
+    }
+    view_print_aside(view, 0, view->partition_count + 1);
+}
+
+/* -- JSON -- */
+
+static void status_json(const struct view *view)
+{
+    const struct wire_metadata_answer *answer = view->answer;
+    char id[2 * sizeof answer->cluster.value + 1];
+    ASSERT(answer->error == PYR_OK);
+    offline_hex(answer->cluster.value, sizeof answer->cluster.value, id);
+    (void)printf("{");
+    json_field(false, "cluster", id);
+    (void)printf(",\"controller\":%" PRId32 ",\"nodes\":[", answer->controller.value);
+    for (uint32_t index = 0; index < answer->node_count; index++) {
+        const struct view_node *node = &view->nodes[index];
+        (void)printf("%s{\"node\":%" PRId32 ",\"address\":", index > 0 ? "," : "",
+                     node->row->node.value);
+        json_string(node->row->address);
+        (void)printf(",\"is_up\":%s,\"leads\":%" PRIu32 ",\"replicas\":%" PRIu32,
+                     node->is_up ? "true" : "false", node->leads, node->replicas);
+        if (node->aside > 0) {
+            (void)printf(",\"quarantine\":%" PRIu64, node->aside);
+        }
+        (void)printf("}");
+    }
+    (void)printf("]");
+    view_put_partitions(view);
+}
+
+static int status_run(const struct args_command *command, int argc, char **argv)
+{
+    ASSERT(command->operands_max == 0);
+    return view_run(command, argc, argv, status_text, status_json);
+}
+
+static const struct args_option status_table[] = {
+    REACH_ROWS(offsetof(struct view_options, reach), "print one JSON object, with every partition"),
+};
+
+static const char *const status_usage[] = {"pyralog cluster status [--server=ADDRESS]", NULL};
+static const char *const status_about[] = {
+    "Shows the nodes and which of them answer, the topics, what of them lacks a leader",
+    "or a copy or is behind, and what is on its way to other nodes. Numbers behind count",
+    "records.", NULL};
+static const char *const status_examples[] = {
+    "pyralog cluster status", "pyralog cluster status --server=10.0.0.7:9192", NULL};
+
+const struct args_command cluster_status_command = {
+    .words = "pyralog cluster status",
+    .summary = "show nodes, leaders, and what is behind",
+    .usage = status_usage,
+    .about = status_about,
+    .options = status_table,
+    .option_count = sizeof status_table / sizeof *status_table,
+    .operand = "argument",
+    .examples = status_examples,
+    .run = status_run,
+};

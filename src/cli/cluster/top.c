@@ -1,0 +1,258 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/cluster/top - `pyralog top`: a cluster at work, live.
+ *
+ *      looker thread:  look -> hand over -> rest until the next is due -> look ...
+ *      main thread:    keys, the terminal's extent, drawing
+ *
+ * A look takes seconds when a node is silent; keys and sizes must not wait for that. For the same
+ * reason an end does not wait for a look that is under way: the process goes, with the terminal as
+ * it was.
+ */
+#include "cli/cluster/top.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "cli/commands.h"
+#include "cli/common/format.h"
+#include "io/io.h"
+#include "server/signals.h"
+
+enum {
+    KEY_MS = 50,           /* How soon a new look, or another extent, is seen. */
+    FRAME_BYTES = 1 << 18, /* Of the largest terminal. */
+};
+
+#define NS_PER_S INT64_C(1000000000)
+
+struct top_options {
+    struct reach_options reach;
+    int64_t interval_ns;
+    bool is_once;
+};
+
+/* The thread that looks. */
+struct looker {
+    struct reach reach;
+    int64_t interval_ns;
+    pthread_mutex_t lock;
+    struct view *fresh;     /* The newest look, until it is taken. */
+    struct pyr_error error; /* Why there is no newer one. */
+};
+
+/* -- Looking -- */
+
+static void rest(int64_t ns)
+{
+    const struct timespec pause = {.tv_sec = ns / NS_PER_S, .tv_nsec = ns % NS_PER_S};
+    ASSERT(ns >= 0);
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+}
+
+static void *looker_run(void *ctx)
+{
+    struct looker *looker = ctx;
+    ASSERT(looker->interval_ns > 0);
+    for (;;) {
+        struct pyr_error error = {.code = PYR_OK};
+        struct view *view = NULL;
+        if (view_open(&looker->reach, NULL, &view, &error) != PYR_OK) {
+            view = NULL;
+        }
+        (void)pthread_mutex_lock(&looker->lock);
+        struct view *late = looker->fresh;
+        looker->fresh = view ? view : late;
+        looker->error = error;
+        (void)pthread_mutex_unlock(&looker->lock);
+        view_close(&looker->reach, view ? late : NULL);
+        rest(looker->interval_ns);
+    }
+    return NULL;
+}
+
+/* Take the newest look into @top, if there is one. Return whether there was news. */
+static bool looker_take(struct looker *looker, struct view *views[2], struct pyr_error *ret_error)
+{
+    (void)pthread_mutex_lock(&looker->lock);
+    struct view *fresh = looker->fresh;
+    bool is_news = fresh || looker->error.code != ret_error->code;
+    looker->fresh = NULL;
+    *ret_error = looker->error;
+    (void)pthread_mutex_unlock(&looker->lock);
+    if (fresh) {
+        ASSERT(fresh != views[1]);
+        view_close(&looker->reach, views[0]);
+        views[0] = views[1];
+        views[1] = fresh;
+    }
+    return is_news;
+}
+
+/* -- The screen -- */
+
+/* Draw what @views show, or why there is nothing. */
+static void draw(struct view *const views[2],
+                 const struct pyr_error *error,
+                 struct terminal_extent extent,
+                 char *room)
+{
+    struct text text = text_of(room, FRAME_BYTES);
+    struct terminal_extent inner = {.rows = extent.rows - 1, .columns = extent.columns};
+    if (views[0]) {
+        top_put_frame(&(struct top){.before = views[0], .now = views[1]}, inner, &text);
+    } else {
+        text_put(&text, "looking");
+    }
+    (void)fputs("\x1b[H", stdout);
+    for (const char *at = text.data; *at; at++) {
+        (void)fputs(*at == '\n' ? "\x1b[K\n" : (char[]){*at, '\0'}, stdout);
+    }
+    (void)fputs("\x1b[K\x1b[J", stdout);
+    char foot[PYR_ERROR_MESSAGE_MAX + 64] = "q ends";
+    if (error->code != PYR_OK) {
+        (void)snprintf(foot, sizeof foot, "nobody answers, this is old: %s", error->message);
+    }
+    (void)printf("\x1b[%d;1H%.*s\x1b[K", extent.rows, extent.columns, foot);
+    ASSERT(!text.is_cut);
+    (void)fflush(stdout);
+}
+
+/* Draw until somebody wants an end. */
+static void show(struct looker *looker, const struct signals *signals)
+{
+    struct view *views[2] = {NULL, NULL};
+    struct pyr_error error = {.code = PYR_OK};
+    struct terminal_extent extent = {.rows = 0};
+    char *room = malloc(FRAME_BYTES);
+    int key = TERMINAL_NO_KEY;
+    ASSERT(room != NULL);
+    while (key != 'q' && key != 'Q' && key != TERMINAL_CTRL_C && key != TERMINAL_END) {
+        struct terminal_extent extent_now = terminal_extent();
+        bool is_resized = extent_now.rows != extent.rows || extent_now.columns != extent.columns;
+        extent = extent_now;
+        if (looker_take(looker, views, &error) || is_resized) {
+            draw(views, &error, extent, room);
+        }
+        key = terminal_key(signals->signals, KEY_MS);
+    }
+}
+
+/* Run the live view, up to the end of the process. */
+static _Noreturn void live_run(const struct reach *reach,
+                               const struct top_options *options,
+                               const struct signals *signals)
+{
+    struct looker *looker = calloc(1, sizeof *looker); /* The thread may use it to the end. */
+    struct terminal terminal;
+    pthread_t thread;
+    ASSERT(looker != NULL);
+    *looker = (struct looker){.reach = *reach, .interval_ns = options->interval_ns};
+    (void)pthread_mutex_init(&looker->lock, NULL);
+    if (terminal_open(&terminal) && pthread_create(&thread, NULL, looker_run, looker) == 0) {
+        show(looker, signals);
+    }
+    terminal_close(&terminal);
+    _exit(0);
+}
+
+/* -- The command -- */
+
+/* Look twice, and print what happened in between. */
+static int once_run(struct reach *reach, const struct top_options *options)
+{
+    struct view *views[2] = {NULL, NULL};
+    struct pyr_error error;
+    enum pyr_err err = view_open(reach, NULL, &views[0], &error);
+    if (err == PYR_OK) {
+        rest(options->interval_ns);
+        err = view_open(reach, NULL, &views[1], &error);
+    }
+    if (err == PYR_OK) {
+        const struct top top = {.before = views[0], .now = views[1]};
+        const struct terminal_extent endless = {.rows = INT32_MAX,
+                                                .columns = 4 * TOPIC_NAME_BYTES_MAX};
+        if (options->reach.is_json) {
+            top_print_json(&top);
+        } else {
+            char *room = malloc(FRAME_BYTES);
+            ASSERT(room != NULL);
+            struct text text = text_of(room, FRAME_BYTES);
+            top_put_frame(&top, endless, &text);
+            (void)puts(room);
+            free(room);
+        }
+    }
+    view_close(reach, views[0]);
+    view_close(reach, views[1]);
+    return err == PYR_OK ? 0 : args_fail(reach->command, &error);
+}
+
+static int top_run(const struct args_command *command, int argc, char **argv)
+{
+    struct top_options options = {.is_once = false};
+    struct args_found found;
+    struct signals signals;
+    struct reach reach;
+    struct pyr_error error;
+    int status = args_begin(command, argc, argv, &options, &found);
+    bool is_live = !options.is_once && !options.reach.is_json && show_is_terminal(stdout) &&
+                   isatty(STDIN_FILENO) == 1;
+    if (status < 0 && is_live && signals_open(&signals, &error) != PYR_OK) {
+        status = args_fail(command, &error); /* Before there are threads that would take them. */
+    }
+    if (status < 0) {
+        status = reach_open(command, &options.reach, &reach);
+    }
+    if (status >= 0) {
+        return status;
+    }
+    ASSERT(found.operand_count == 0);
+    if (is_live) {
+        live_run(&reach, &options, &signals);
+    }
+    status = once_run(&reach, &options);
+    reach_close(&reach);
+    return status;
+}
+
+#define FIELD(name) .field = offsetof(struct top_options, name)
+
+static const struct args_option top_table[] = {
+    {.name = "interval",
+     .value = "TIME",
+     .fallback = "1s",
+     .kind = ARGS_DURATION,
+     FIELD(interval_ns),
+     .range = {100000000, 3600 * NS_PER_S},
+     .help = "from one look to the next"},
+    {.name = "once",
+     .kind = ARGS_FLAG,
+     FIELD(is_once),
+     .help = "print all of it once, after one interval; so it is without a terminal"},
+    REACH_ROWS(offsetof(struct top_options, reach), "print one JSON object, once"),
+};
+
+static const char *const top_usage[] = {"pyralog top [--interval=TIME] [--once] [--json]", NULL};
+static const char *const top_about[] = {
+    "Shows a cluster at work: for each node what comes in and goes out, how long half of",
+    "its appends and 99 of 100 take, how long its disk takes for 99 of 100 writes, and how",
+    "full its write cache is; then the partitions, the busiest first, and how many records",
+    "the last of their copies is behind. q ends it.", NULL};
+static const char *const top_examples[] = {"pyralog top", "pyralog top --once --interval=10s",
+                                           "pyralog top --json | jq .nodes", NULL};
+
+const struct args_command top_command = {
+    .words = "pyralog top",
+    .summary = "show throughput, latency and lag, live",
+    .usage = top_usage,
+    .about = top_about,
+    .options = top_table,
+    .option_count = sizeof top_table / sizeof *top_table,
+    .operand = "argument",
+    .examples = top_examples,
+    .run = top_run,
+};

@@ -1,0 +1,312 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/cluster/transfer - `pyralog cluster transfer`: let other nodes lead.
+ *
+ *      look --> choose a successor for each --> ask the leaders --> look until they have changed
+ *                                                   ^------------------------------'
+ *
+ * Of several that could, the one with the smallest lag is chosen, and of these who leads the least.
+ * A leader hands over when the successor has everything, so nothing is lost or waits for long.
+ * Where that takes too long, as with a slow disk, the leader goes on by itself and is asked again.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "base/assert.h"
+#include "cli/cluster/snapshot.h"
+#include "cli/commands.h"
+#include "cli/common/json.h"
+#include "client/admin/replicas.h"
+#include "io/io.h"
+#include "partition/datadir/datadir.h"
+
+#define LOOK_NS UINT64_C(200000000)
+#define WAIT_NS UINT64_C(30000000000)
+
+struct transfer_options {
+    struct reach_options reach;
+    int64_t from;
+    int64_t to;
+};
+
+/* One partition that is to have another leader. */
+struct move {
+    char name[LOG_NAME_BYTES_MAX];
+    struct node_id from;
+    struct node_id to;
+    bool is_done;
+    uint64_t asked_ns;      /* When its leader was asked last; 0: it was not. */
+    struct pyr_error error; /* Why it cannot be done. */
+};
+
+struct moves {
+    struct move *rows;
+    uint32_t count;
+};
+
+/* -- Choosing -- */
+
+/* Return who of the replicas of @partition is to lead next; 0: nobody can. */
+static struct node_id successor_of(const struct view *view, const struct view_partition *partition)
+{
+    const struct view_node *best = NULL;
+    int64_t best_lag = 0;
+    ASSERT(partition->leader.value > 0);
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        const struct view_node *node = view_node(view, replica->node);
+        int64_t lag = view_lag(partition, replica);
+        bool can_lead = node && lag >= 0 && replica->role == VIEW_ROLE_FOLLOWER &&
+                        !node->is_stopping && !node_id_equal(replica->node, partition->leader);
+        bool is_better =
+            !best || lag < best_lag || (lag == best_lag && node && node->leads < best->leads);
+        if (can_lead && is_better) {
+            best = node;
+            best_lag = lag;
+        }
+    }
+    return best ? best->row->node : (struct node_id){0};
+}
+
+/* Add to @moves that @partition gets another leader, if @options want that. */
+static void move_add(const struct view *view,
+                     const struct view_partition *partition,
+                     const struct transfer_options *options,
+                     struct moves *moves)
+{
+    struct node_id to = {(int32_t)options->to};
+    bool is_meant = options->from == 0 || options->from == partition->leader.value;
+    ASSERT(options->from >= 0);
+    if (!is_meant || (to.value > 0 && node_id_equal(partition->leader, to))) {
+        return;
+    }
+    struct move *move = &moves->rows[moves->count++];
+    *move = (struct move){.from = partition->leader};
+    (void)snprintf(move->name, sizeof move->name, "%s", partition->name);
+    if (partition->leader.value == 0) {
+        (void)err_set(&move->error, PYR_ERR_CONDITION, "nobody leads it; see `pyralog why %s`",
+                      move->name);
+        return;
+    }
+    move->to = to.value > 0 ? to : successor_of(view, partition);
+    if (move->to.value == 0) {
+        (void)err_set(&move->error, PYR_ERR_CONDITION, "no other copy of it is up");
+    } else if (!view_replica(partition, move->to)) {
+        (void)err_set(&move->error, PYR_ERR_INVALID, "node %" PRId32 " has no copy of it",
+                      to.value);
+    }
+    struct view_node *node = view_node(view, move->to);
+    if (node && !node->is_up) {
+        (void)err_set(&move->error, PYR_ERR_CONDITION, "node %" PRId32 " does not answer",
+                      move->to.value);
+    } else if (node) {
+        node->leads++; /* For the choice of the next. */
+    }
+}
+
+/* -- Moving -- */
+
+/* Ask who leads it by @view to do @move. */
+static void move_ask(struct reach *reach, const struct view *view, struct move *move)
+{
+    const struct view_partition *partition = view_partition(view, move->name);
+    struct pyr_error error;
+    ASSERT(move->error.code == PYR_OK);
+
+    if (!partition || partition->leader.value == 0) {
+        return; /* It may have one when it is looked again. */
+    }
+    enum pyr_err err =
+        client_leader_ask(reach->client, partition->row->log, folder_shard_key(move->name),
+                          partition->leader, move->to, &error);
+    if (err != PYR_OK && !err_can_retry(err)) {
+        move->error = error;
+    }
+    move->asked_ns = io_now_mono_ns(reach->io);
+}
+
+/* Look which of @moves are done by @view, and ask for the others if it is time. Return whether all
+ * are, but for those that cannot be. */
+static bool moves_look(struct reach *reach, const struct view *view, struct moves *moves)
+{
+    bool are_done = true;
+    ASSERT(view != NULL);
+
+    for (uint32_t index = 0; index < moves->count; index++) {
+        struct move *move = &moves->rows[index];
+        const struct view_partition *partition = view_partition(view, move->name);
+        if (move->is_done || move->error.code != PYR_OK) {
+            continue;
+        }
+        uint64_t now_ns = io_now_mono_ns(reach->io);
+        move->is_done = partition && node_id_equal(partition->leader, move->to);
+        if (!move->is_done &&
+            (move->asked_ns == 0 || now_ns >= move->asked_ns + CLIENT_LEAD_AGAIN_NS)) {
+            move_ask(reach, view, move);
+        }
+        are_done = are_done && (move->is_done || move->error.code != PYR_OK);
+    }
+    return are_done;
+}
+
+static void moves_run(struct reach *reach, const struct view *view, struct moves *moves)
+{
+    const struct timespec pause = {.tv_nsec = LOOK_NS};
+    uint64_t deadline_ns = io_now_mono_ns(reach->io) + WAIT_NS;
+    bool are_done = moves_look(reach, view, moves);
+    while (!are_done && io_now_mono_ns(reach->io) < deadline_ns) {
+        struct view *next = NULL;
+        struct pyr_error error;
+        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+        if (view_open(reach, NULL, &next, &error) == PYR_OK) {
+            are_done = moves_look(reach, next, moves);
+            view_close(reach, next);
+        }
+    }
+    for (uint32_t index = 0; index < moves->count; index++) {
+        struct move *move = &moves->rows[index];
+        if (!move->is_done && move->error.code == PYR_OK) {
+            (void)err_set(&move->error, PYR_ERR_TIMEOUT, "it was asked to lead, and does not yet");
+        }
+        ASSERT(!move->is_done || move->to.value > 0);
+    }
+}
+
+/* -- Printing -- */
+
+static void moves_print(const struct moves *moves, bool is_json)
+{
+    ASSERT(moves->count == 0 || moves->rows != NULL);
+    (void)printf("%s", is_json ? "{\"moves\":[" : "");
+    for (uint32_t index = 0; index < moves->count; index++) {
+        const struct move *move = &moves->rows[index];
+        const char *error = move->is_done ? "" : move->error.message;
+        if (is_json) {
+            (void)printf("%s{", index > 0 ? "," : "");
+            json_field(false, "log", move->name);
+            (void)printf(",\"from\":%" PRId32 ",\"to\":%" PRId32 ",\"is_done\":%s",
+                         move->from.value, move->to.value, move->is_done ? "true" : "false");
+            json_field(true, "error", error);
+            (void)printf("}");
+        } else if (move->is_done) {
+            (void)printf("%s: led by node %" PRId32 " now, before by node %" PRId32 "\n",
+                         move->name, move->to.value, move->from.value);
+        } else if (move->from.value > 0) {
+            (void)printf("%s: still led by node %" PRId32 ": %s\n", move->name, move->from.value,
+                         error);
+        } else {
+            (void)printf("%s: %s\n", move->name, error);
+        }
+    }
+    if (is_json) {
+        (void)printf("]}\n");
+    } else if (moves->count == 0) {
+        (void)printf("nothing to do\n");
+    }
+}
+
+/* -- The command -- */
+
+static enum pyr_err transfer(struct reach *reach,
+                             const struct transfer_options *options,
+                             const char *name,
+                             bool *ret_is_done,
+                             struct pyr_error *reterr)
+{
+    struct view *view = NULL;
+    struct moves moves = {.count = 0};
+    uint32_t first = 0;
+    uint32_t count = 0;
+    enum pyr_err err = view_open(reach, NULL, &view, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    count = view->partition_count;
+    if (name) {
+        err = view_scope(view, name, &first, &count, reterr);
+    }
+    moves.rows = calloc((size_t)count + 1, sizeof *moves.rows);
+    ASSERT(moves.rows != NULL);
+    for (uint32_t index = first; err == PYR_OK && index < first + count; index++) {
+        move_add(view, &view->partitions[index], options, &moves);
+    }
+    if (err == PYR_OK) {
+        moves_run(reach, view, &moves);
+        moves_print(&moves, options->reach.is_json);
+    }
+    *ret_is_done = true;
+    for (uint32_t index = 0; index < moves.count; index++) {
+        *ret_is_done &= moves.rows[index].is_done;
+    }
+    free(moves.rows);
+    view_close(reach, view);
+    return err;
+}
+
+static int transfer_run(const struct args_command *command, int argc, char **argv)
+{
+    struct transfer_options options = {.from = 0};
+    struct args_found found;
+    struct reach reach;
+    struct pyr_error error;
+    bool is_done = false;
+    int status = args_begin(command, argc, argv, &options, &found);
+    if (status < 0 && found.operand_count == 0 && options.from == 0) {
+        (void)err_set(&error, PYR_ERR_INVALID,
+                      "what shall be led elsewhere? name a topic, a partition, or --from=NODE");
+        status = args_fail(command, &error);
+    }
+    if (status < 0) {
+        status = reach_open(command, &options.reach, &reach);
+    }
+    if (status >= 0) {
+        return status;
+    }
+    ASSERT(found.operand_count <= 1);
+    const char *name = found.operand_count > 0 ? found.operands[0] : NULL;
+    enum pyr_err err = transfer(&reach, &options, name, &is_done, &error);
+    reach_close(&reach);
+    return err == PYR_OK ? !is_done : args_fail(command, &error);
+}
+
+#define FIELD(name) .field = offsetof(struct transfer_options, name)
+
+static const struct args_option transfer_table[] = {
+    {.name = "from",
+     .value = "NODE",
+     .kind = ARGS_NUMBER,
+     FIELD(from),
+     .range = {1, EPOCH_NODES - 1},
+     .help = "only what this node leads; without a topic all of it"},
+    {.name = "to",
+     .value = "NODE",
+     .kind = ARGS_NUMBER,
+     FIELD(to),
+     .range = {1, EPOCH_NODES - 1},
+     .help = "who is to lead (default: of those that have a copy and are level, who leads least)"},
+    REACH_ROWS(offsetof(struct transfer_options, reach), "print one JSON object"),
+};
+
+static const char *const transfer_usage[] = {
+    "pyralog cluster transfer [--to=NODE] TOPIC[-PARTITION]",
+    "pyralog cluster transfer --from=NODE [--to=NODE]", NULL};
+static const char *const transfer_about[] = {
+    "Lets another node lead a partition, those of a topic, or all that a node leads, and",
+    "waits until it does. Nothing is lost, and appends go on. A stop of a node does this",
+    "by itself. After half a minute a partition's first node leads again, if it is level.", NULL};
+static const char *const transfer_examples[] = {"pyralog cluster transfer --to=2 orders-0",
+                                                "pyralog cluster transfer --from=3", NULL};
+
+const struct args_command cluster_transfer_command = {
+    .words = "pyralog cluster transfer",
+    .summary = "let other nodes lead partitions",
+    .usage = transfer_usage,
+    .about = transfer_about,
+    .options = transfer_table,
+    .option_count = sizeof transfer_table / sizeof *transfer_table,
+    .operand = "TOPIC",
+    .operands_max = 1,
+    .examples = transfer_examples,
+    .run = transfer_run,
+};

@@ -1,0 +1,235 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/cluster/why - `pyralog why`: what is wrong, why, and what to do next.
+ *
+ * It looks twice, a second apart, so that it can tell what moves from what stands still.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "cli/cluster/diagnosis.h"
+#include "cli/cluster/rates.h"
+#include "cli/commands.h"
+#include "cli/common/format.h"
+#include "cli/common/json.h"
+
+/* The exit status if something is wrong. */
+enum { STATUS_WRONG = 4 };
+
+/* -- Pace -- */
+
+/* How fast appends were between the two looks, at the nodes that lead what is looked at. */
+struct pace {
+    uint64_t appends;
+    uint64_t half_ns; /* Of the slowest node, */
+    uint64_t most_ns; /* for 99 of 100, */
+    uint64_t disk_ns; /* and half of its writes. */
+};
+
+static bool node_leads(const struct diagnosis *diagnosis, const struct view_node *node)
+{
+    bool leads = false;
+    ASSERT(node->row != NULL);
+    for (uint32_t index = 0; index < diagnosis->count; index++) {
+        const struct view_partition *one = &diagnosis->now->partitions[diagnosis->first + index];
+        leads |= node_id_equal(one->leader, node->row->node);
+    }
+    return leads;
+}
+
+static struct pace pace_of(const struct diagnosis *diagnosis)
+{
+    struct pace pace = {.appends = 0};
+    const struct view *view = diagnosis->now;
+    ASSERT(view->answer != NULL);
+    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+        const struct view_node *node = &view->nodes[index];
+        const struct view_node *before = node_again(diagnosis->before, node);
+        uint64_t half_ns = 0;
+        if (!node->is_up || !before || !before->is_up || !node_leads(diagnosis, node)) {
+            continue;
+        }
+        const struct histogram *then = &before->work.produce_ns;
+        pace.appends += times_between(then, &node->work.produce_ns, 50, &half_ns);
+        if (half_ns > pace.half_ns) {
+            pace.half_ns = half_ns;
+            (void)times_between(then, &node->work.produce_ns, 99, &pace.most_ns);
+            (void)times_between(&before->work.flush_ns, &node->work.flush_ns, 50, &pace.disk_ns);
+        }
+    }
+    return pace;
+}
+
+/* -- Printing -- */
+
+static void finding_print(const struct finding *finding)
+{
+    ASSERT(finding->what[0] != '\0');
+    show_wrapped(stdout, finding->what, 0, 0);
+    if (finding->why[0] != '\0') {
+        (void)printf("  ");
+        show_wrapped(stdout, finding->why, 2, 2);
+    }
+    (void)printf("  Next: ");
+    show_wrapped(stdout, finding->next, 8, 8);
+    (void)printf("\n");
+}
+
+/* Say who leads what is looked at, which is well. */
+static void well_print(const struct diagnosis *diagnosis, const char *name)
+{
+    const struct view *view = diagnosis->now;
+    const struct view_partition *partition = &view->partitions[diagnosis->first];
+    const struct view_replica *leader = view_leader(partition);
+    ASSERT(diagnosis->count > 0);
+    if (diagnosis->count == 1 && leader && name) {
+        (void)printf("%s is well: node %" PRId32 " has led it for %s, ", partition->name,
+                     leader->node.value, show_span(leader->since_ms).text);
+        if (partition->row->replica_count == 1) {
+            (void)printf("and nobody else has a copy.\n");
+        } else {
+            (void)printf("and its %" PRIu32 " copies are level.\n", partition->row->replica_count);
+        }
+        return;
+    }
+    uint32_t count = diagnosis->count - (name ? 0 : 1); /* Nobody counts the metadata log. */
+    if (count == 0) {
+        (void)printf("All is well; there are no topics.\n");
+        return;
+    }
+    (void)printf("%s is well: %" PRIu32 " partition%s, with leaders, and all copies level.\n",
+                 name ? name : "All", count, count == 1 ? "" : "s");
+}
+
+static void pace_print(const struct pace *pace)
+{
+    if (pace->appends == 0) {
+        (void)printf("The nodes that lead took no append in the last second.\n");
+        return;
+    }
+    ASSERT(pace->most_ns >= pace->half_ns);
+    (void)printf(
+        "The nodes that lead took %s appends in the last second, of all topics: half of them\n"
+        "within %s, 99 of 100 within %s, and half of the writes to the journal within %s.\n",
+        show_count(pace->appends).text, show_duration(pace->half_ns).text,
+        show_duration(pace->most_ns).text, show_duration(pace->disk_ns).text);
+}
+
+static void why_text(const struct diagnosis *diagnosis,
+                     const struct findings *findings,
+                     const char *name)
+{
+    const struct pace pace = pace_of(diagnosis);
+    ASSERT(findings->count <= FINDINGS_MAX);
+    for (uint32_t index = 0; index < findings->count; index++) {
+        finding_print(&findings->rows[index]);
+    }
+    if (findings->left_out > 0) {
+        (void)printf("And %" PRIu32 " more.\n\n", findings->left_out);
+    }
+    if (findings->count == 0) {
+        well_print(diagnosis, name);
+    }
+    pace_print(&pace);
+    view_print_moving(diagnosis->now, diagnosis->first, diagnosis->count);
+    view_print_aside(diagnosis->now, diagnosis->first, diagnosis->count);
+}
+
+static void why_json(const struct diagnosis *diagnosis, const struct findings *findings)
+{
+    const struct pace pace = pace_of(diagnosis);
+    ASSERT(findings->count <= FINDINGS_MAX);
+    (void)printf("{\"is_well\":%s,\"findings\":[", findings->count == 0 ? "true" : "false");
+    for (uint32_t index = 0; index < findings->count; index++) {
+        const struct finding *finding = &findings->rows[index];
+        (void)printf("%s{", index > 0 ? "," : "");
+        json_field(false, "kind", finding->kind);
+        json_field(true, "what", finding->what);
+        json_field(true, "why", finding->why);
+        json_field(true, "next", finding->next);
+        (void)printf("}");
+    }
+    (void)printf("],\"left_out\":%" PRIu32 ",\"appends\":%" PRIu64 ",\"append_ns_p50\":%" PRIu64
+                 ",\"append_ns_p99\":%" PRIu64 ",\"flush_ns_p50\":%" PRIu64 "}\n",
+                 findings->left_out, pace.appends, pace.half_ns, pace.most_ns, pace.disk_ns);
+}
+
+/* -- The command -- */
+
+/* Look, find and print. Return the exit status. */
+static int why_look(struct reach *reach, const struct view_options *options, const char *name)
+{
+    struct diagnosis diagnosis;
+    struct pyr_error error;
+    struct findings *findings = calloc(1, sizeof *findings);
+    ASSERT(findings != NULL);
+    enum pyr_err err = diagnosis_open(reach, &diagnosis, &error);
+    if (err != PYR_OK) {
+        free(findings);
+        return args_fail(reach->command, &error);
+    }
+    if (name) {
+        err = view_scope(diagnosis.now, name, &diagnosis.first, &diagnosis.count, &error);
+    }
+    if (err == PYR_OK) {
+        diagnose(&diagnosis, findings);
+    }
+    if (err == PYR_OK && options->reach.is_json) {
+        why_json(&diagnosis, findings);
+    } else if (err == PYR_OK) {
+        why_text(&diagnosis, findings, name);
+    }
+    int status = findings->count > 0 ? STATUS_WRONG : 0;
+    diagnosis_close(reach, &diagnosis);
+    free(findings);
+    return err == PYR_OK ? status : args_fail(reach->command, &error);
+}
+
+static int why_run(const struct args_command *command, int argc, char **argv)
+{
+    struct view_options options = {.reach = {.is_json = false}};
+    struct args_found found;
+    struct reach reach;
+    int status = args_begin(command, argc, argv, &options, &found);
+    if (status < 0) {
+        status = reach_open(command, &options.reach, &reach);
+    }
+    if (status >= 0) {
+        return status;
+    }
+    ASSERT(found.operand_count <= 1);
+    status = why_look(&reach, &options, found.operand_count > 0 ? found.operands[0] : NULL);
+    reach_close(&reach);
+    return status;
+}
+
+static const struct args_option why_table[] = {
+    REACH_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
+};
+
+static const char *const why_usage[] = {"pyralog why [TOPIC[-PARTITION]]", NULL};
+static const char *const why_about[] = {
+    "Says what is wrong with a topic, a partition, or the whole cluster: why there is no",
+    "leader, why appends wait or are slow, which copies are behind; since when, and what",
+    "to do next. It looks twice, a second apart.", NULL};
+static const char *const why_examples[] = {"pyralog why", "pyralog why orders",
+                                           "pyralog why --json orders-0", NULL};
+static const char *const why_statuses[] = {"0  nothing is wrong",
+                                           "1  failed: the cluster could not be looked at",
+                                           "2  wrong usage", "4  something is wrong", NULL};
+
+const struct args_command why_command = {
+    .words = "pyralog why",
+    .summary = "say what is wrong, why, and what to do next",
+    .usage = why_usage,
+    .about = why_about,
+    .options = why_table,
+    .option_count = sizeof why_table / sizeof *why_table,
+    .operand = "TOPIC",
+    .operands_max = 1,
+    .examples = why_examples,
+    .statuses = why_statuses,
+    .run = why_run,
+};

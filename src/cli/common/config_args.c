@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/common/config_args - loading, and telling every problem at once.
+ */
+#include "cli/common/config_args.h"
+
+#include <unistd.h>
+
+#include "base/assert.h"
+
+/* Print all problems of @settings; return the exit status. */
+static int complain(const struct args_command *command, const struct settings *settings)
+{
+    const struct config_problems *problems = &settings->problems;
+    size_t kept = config_problems_kept(problems);
+    struct pyr_error error;
+    int status = 0;
+    ASSERT(kept > 0);
+    for (size_t index = 0; index < kept; index++) {
+        (void)err_set(&error, PYR_ERR_INVALID, "%s", problems->list[index].message);
+        status = args_fail(command, &error);
+    }
+    if (problems->count > kept) {
+        (void)err_set(&error, PYR_ERR_INVALID, "and %zu more", problems->count - kept);
+        status = args_fail(command, &error);
+    }
+    return status;
+}
+
+int typed_config_load(const struct args_command *command,
+                      const char *file,
+                      const struct args_list *assignments,
+                      struct settings **ret_settings)
+{
+    struct settings *settings = NULL;
+    struct pyr_error error;
+    struct settings_sources sources = {.file = file,
+                                       .environment = (const char *const *)environ,
+                                       .assignments = assignments->texts,
+                                       .assignment_count = assignments->count};
+    ASSERT(assignments->count <= ARGS_LIST_MAX);
+    enum pyr_err err = settings_load(&sources, &settings, &error);
+    if (err == PYR_OK) {
+        *ret_settings = settings;
+        return -1;
+    }
+    int status = settings ? complain(command, settings) : args_fail(command, &error);
+    settings_free(settings);
+    return status;
+}

@@ -1,0 +1,168 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/common/connect - knocking at nodes, and asking what there is.
+ */
+#include "cli/common/connect.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "io/io.h"
+
+#define NS_PER_MS 1000000
+
+/* Ask any node for @names, by @deadline_ns. */
+static enum pyr_err metadata_ask(struct reach *reach,
+                                 struct wire_topic_name *names,
+                                 uint32_t count,
+                                 struct client_call *call,
+                                 struct pyr_error *reterr)
+{
+    struct wire_message message = {.kind = WIRE_METADATA,
+                                   .as.metadata = {.topics = names, .topic_count = count}};
+    ASSERT(count == 0 || names != NULL);
+    return client_metadata_ask(reach->client, call, &message, reterr);
+}
+
+/* Wait until some node of the cluster answers: each time for longer, since a client goes on to the
+ * next node only when one that took the connection has been silent for a while. */
+static enum pyr_err knock(struct reach *reach, struct pyr_error *reterr)
+{
+    uint64_t deadline_ns = client_deadline_ns(reach->client, 0);
+    struct wire_topic_name nobody = {.name = bytes_of_text("-")};
+    enum pyr_err err = PYR_ERR_TIMEOUT;
+    ASSERT(reach->timeout_ms > 0);
+    for (uint32_t tries = 1; err == PYR_ERR_TIMEOUT || err == PYR_ERR_BUSY; tries++) {
+        uint64_t knock_ns = client_deadline_ns(reach->client, tries * REACH_KNOCK_MS);
+        bool is_last = knock_ns >= deadline_ns;
+        struct client_call call = {.target = CLIENT_ANY,
+                                   .is_safe = true,
+                                   .deadline_ns = is_last ? deadline_ns : knock_ns};
+        err = metadata_ask(reach, &nobody, 1, &call, reterr);
+        client_call_release(reach->client, &call);
+        if (is_last) {
+            break;
+        }
+    }
+    return err;
+}
+
+enum pyr_err reach_begin(const struct reach_options *options,
+                         uint32_t connections,
+                         struct reach *ret_reach,
+                         struct pyr_error *reterr)
+{
+    struct reach reach = {.timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS)};
+    const struct io_options io_options = {.backend = IO_BACKEND_POSIX};
+    ASSERT(options->addresses != NULL);
+    enum pyr_err err = io_create(&io_options, &reach.io, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    const struct client_options client_options = {.io = reach.io,
+                                                  .addresses = options->addresses,
+                                                  .name = "pyralog",
+                                                  .connections = connections,
+                                                  .timeout_ms = reach.timeout_ms};
+    err = client_open(&client_options, &reach.client, reterr);
+    if (err == PYR_OK) {
+        err = knock(&reach, reterr);
+        if (err != PYR_OK) {
+            err_wrap(reterr, "no node can be reached");
+        }
+    }
+    if (err != PYR_OK) {
+        reach_close(&reach);
+        return err;
+    }
+    *ret_reach = reach;
+    return PYR_OK;
+}
+
+int reach_open(const struct args_command *command,
+               const struct reach_options *options,
+               struct reach *ret_reach)
+{
+    struct pyr_error error;
+    enum pyr_err err = reach_begin(options, 1, ret_reach, &error);
+    if (err != PYR_OK && err != PYR_ERR_INVALID && strcmp(options->addresses, REACH_ADDRESS) == 0) {
+        size_t used = strlen(error.message); /* Whoever has just installed it reads this first. */
+        (void)snprintf(error.message + used, sizeof error.message - used,
+                       "; pyralog dev starts a cluster to try things out, --server names another");
+    } else if (err != PYR_OK) { /* Say where the addresses came from. */
+        err_wrap(&error,
+                 options->addresses == getenv(REACH_VARIABLE) ? REACH_VARIABLE : "--server");
+    }
+    ASSERT(command != NULL);
+    ret_reach->command = command;
+    return err == PYR_OK ? -1 : args_fail(command, &error);
+}
+
+void reach_close(struct reach *reach)
+{
+    client_close(reach->client);
+    io_destroy(reach->io);
+    *reach = (struct reach){.command = reach->command};
+    ASSERT(reach->client == NULL);
+}
+
+enum pyr_err reach_metadata_of(struct reach *reach,
+                               enum client_target target,
+                               uint32_t timeout_ms,
+                               const char *name,
+                               struct client_call *ret_call,
+                               struct pyr_error *reterr)
+{
+    struct wire_topic_name row = {.name = bytes_of_text(name ? name : "")};
+    *ret_call = (struct client_call){.target = target,
+                                     .is_safe = true,
+                                     .version = reach->version,
+                                     .deadline_ns = client_deadline_ns(reach->client, timeout_ms)};
+    if (name && (row.name.count == 0 || row.name.count > TOPIC_NAME_BYTES_MAX)) {
+        return err_set(reterr, PYR_ERR_INVALID, "the name of a topic has 1 to %d letters, not %zu",
+                       TOPIC_NAME_BYTES_MAX, row.name.count);
+    }
+    enum pyr_err err = metadata_ask(reach, &row, name ? 1 : 0, ret_call, reterr);
+    if (err != PYR_OK || !name) {
+        return err;
+    }
+    const struct wire_metadata_answer *answer = &ret_call->answer.as.metadata_answer;
+    ASSERT(answer->topic_count <= 1);
+    if (answer->topic_count == 0 || answer->topics[0].error != PYR_OK) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "there is no topic '%s'; pyralog topic list names all", name);
+    }
+    return PYR_OK;
+}
+
+enum pyr_err reach_metadata(struct reach *reach,
+                            const char *name,
+                            struct client_call *ret_call,
+                            struct pyr_error *reterr)
+{
+    ASSERT(reach->client != NULL);
+    return reach_metadata_of(reach, CLIENT_CONTROLLER, 0, name, ret_call, reterr);
+}
+
+struct wire_uuid reach_uuid(const struct reach *reach)
+{
+    struct wire_uuid uuid;
+    uint64_t drawn[] = {io_random_seed(reach->io), io_random_seed(reach->io)};
+    ASSERT(sizeof drawn == sizeof uuid.value);
+    memcpy(uuid.value, drawn, sizeof uuid.value);
+    return uuid;
+}
+
+enum pyr_err reach_topic(struct reach *reach,
+                         const char *name,
+                         struct client_topic **ret_topic,
+                         struct pyr_error *reterr)
+{
+    enum pyr_err err = client_topic_open(reach->client, name, 0, ret_topic, reterr);
+    ASSERT(name != NULL);
+    return err == PYR_ERR_NOT_FOUND
+               ? err_set(reterr, err, "there is no topic '%s'; pyralog topic list names all", name)
+               : err;
+}

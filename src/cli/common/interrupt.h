@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/common/interrupt - Ctrl-C in the midst of work that is to end in order.
+ *
+ *      first signal     has_come; whoever waits for `file` wakes; what is under way is awaited
+ *      second signal    the process ends at once
+ *
+ * Threads: the main one begins, before it starts others, and ends; one more listens between.
+ */
+#ifndef COMMON_INTERRUPT_H
+#define COMMON_INTERRUPT_H
+
+#include "cli/common/force_exit.h"
+
+/* How a process ends whom SIGINT has ended, as shells have it. */
+#define INTERRUPT_STATUS 130
+
+struct interrupt {
+    struct signals signals;
+    struct second second;
+    const char *words; /* Said at the second signal. */
+    int file;          /* Readable once it has come. */
+    _Atomic bool has_come;
+    _Atomic bool is_over;
+    pthread_t thread;
+    bool is_heard; /* There is such a thread. */
+};
+
+/** Listen for signals that end a process. Keeps @interrupt and @words until interrupt_end. */
+MUST_CHECK enum pyr_err interrupt_begin(struct interrupt *interrupt,
+                                        const char *words,
+                                        struct pyr_error *reterr);
+
+/** Listen no more. */
+void interrupt_end(struct interrupt *interrupt);
+
+/** Return whether the work is to end. */
+bool interrupt_has_come(const struct interrupt *interrupt);
+
+/** Wait until @file (-1: none) can be read, for @timeout_ms at most, below 0 without end. Return at
+ * once if the work is to end. */
+void interrupt_wait(const struct interrupt *interrupt, int file, int timeout_ms);
+
+#endif /* COMMON_INTERRUPT_H */

@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/common/json - JSON on stdout, or in a file, one value after the other.
+ *
+ * Threads: the one that calls.
+ */
+#ifndef COMMON_JSON_H
+#define COMMON_JSON_H
+
+#include <stdio.h>
+
+#include "base/bytes.h"
+
+/** Print @value as a JSON string to @out; what is no UTF-8 becomes U+FFFD. Borrows. */
+void json_string_to(FILE *out, struct bytes value);
+
+/** Print @value as a JSON string; what is no UTF-8 becomes U+FFFD. Borrows. */
+void json_string(struct bytes value);
+
+/** Print "name":"value", with a comma in front if @is_next. Borrows. */
+void json_field(bool is_next, const char *name, const char *value);
+
+#endif /* COMMON_JSON_H */

@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/common/terminal - modes, sizes and keys.
+ */
+#include "cli/common/terminal.h"
+
+#include <poll.h>
+#include <stdio.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "cli/common/format.h"
+
+/* Another screen without a cursor; and back. */
+#define SCREEN_TAKE "\x1b[?1049h\x1b[?25l"
+#define SCREEN_GIVE "\x1b[?25h\x1b[?1049l"
+
+enum { ROWS_DEFAULT = 24, COLUMNS_DEFAULT = 80 };
+
+bool terminal_open(struct terminal *ret_terminal)
+{
+    struct terminal terminal = {.is_open = true};
+    *ret_terminal = (struct terminal){.is_open = false};
+    if (!show_is_terminal(stdout) || tcgetattr(STDIN_FILENO, &terminal.before) != 0) {
+        return false;
+    }
+    struct termios raw = terminal.before;
+    raw.c_lflag &= ~(tcflag_t)(ICANON | ECHO | ISIG);
+    if (tcsetattr(STDIN_FILENO, TCSAFLUSH, &raw) != 0) {
+        return false;
+    }
+    (void)fputs(SCREEN_TAKE, stdout);
+    (void)fflush(stdout);
+    ASSERT(!ret_terminal->is_open);
+    *ret_terminal = terminal;
+    return true;
+}
+
+void terminal_close(struct terminal *terminal)
+{
+    ASSERT(terminal != NULL);
+    if (terminal->is_open) {
+        (void)fputs(SCREEN_GIVE, stdout);
+        (void)fflush(stdout);
+        (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &terminal->before);
+        terminal->is_open = false;
+    }
+}
+
+struct terminal_extent terminal_extent(void)
+{
+    struct winsize extent = {.ws_row = 0};
+    bool is_known = ioctl(STDOUT_FILENO, TIOCGWINSZ, &extent) == 0 && extent.ws_row > 0;
+    ASSERT(COLUMNS_DEFAULT > ROWS_DEFAULT);
+    return is_known ? (struct terminal_extent){.rows = extent.ws_row, .columns = extent.ws_col}
+                    : (struct terminal_extent){.rows = ROWS_DEFAULT, .columns = COLUMNS_DEFAULT};
+}
+
+int terminal_key(int signal_fd, int timeout_ms)
+{
+    struct pollfd files[] = {{.fd = STDIN_FILENO, .events = POLLIN},
+                             {.fd = signal_fd, .events = POLLIN}};
+    unsigned char key = TERMINAL_NO_KEY;
+    ASSERT(signal_fd >= 0);
+    if (poll(files, sizeof files / sizeof *files, timeout_ms) <= 0) {
+        return TERMINAL_NO_KEY;
+    }
+    if (files[1].revents != 0) {
+        return TERMINAL_END;
+    }
+    return read(STDIN_FILENO, &key, 1) == 1 ? key : TERMINAL_END;
+}

@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/common/topic_print - a topic in words.
+ */
+#include "cli/common/topic_print.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "cli/common/format.h"
+#include "cli/common/json.h"
+#include "cli/log/datadir.h"
+
+#define NS_PER_MS UINT64_C(1000000)
+
+const char *const topic_sync_names[TOPIC_SYNC_COUNT] = {"always", "batch", "os"};
+
+const char *topic_sync(const struct wire_topic *topic)
+{
+    ASSERT(topic->error == PYR_OK);
+    return topic->settings.sync < TOPIC_SYNC_COUNT ? topic_sync_names[topic->settings.sync]
+                                                   : "unknown";
+}
+
+/* Print what a copy is that an append waits for. */
+static void put_copy(const struct wire_settings *settings)
+{
+    uint64_t interval_ns = settings->sync_interval_ms * NS_PER_MS;
+    struct show interval =
+        show_duration(interval_ns < REPLICA_SYNC_NS_MAX ? interval_ns : REPLICA_SYNC_NS_MAX);
+    ASSERT(settings->sync < TOPIC_SYNC_COUNT);
+    if (settings->sync == 0) {
+        (void)printf("on stable storage");
+    } else {
+        (void)printf("in memory; they are synced within %s", interval.text);
+    }
+}
+
+/* Print @span_ms in the largest unit of which it is a whole number. */
+static void put_span(uint64_t span_ms)
+{
+    static const struct {
+        uint64_t span_ms;
+        const char *unit;
+    } units[] = {{86400000, "d"}, {3600000, "h"}, {60000, "min"}, {1000, "s"}, {1, "ms"}};
+
+    size_t index = 0;
+    ASSERT(span_ms > 0);
+
+    while (span_ms % units[index].span_ms != 0) {
+        index++;
+    }
+    (void)printf("%" PRIu64 " %s", span_ms / units[index].span_ms, units[index].unit);
+}
+
+/* Say how long records stay. */
+static void put_retention(const struct wire_settings *settings)
+{
+    ASSERT(settings->replication_factor > 0);
+    ASSERT(settings->write_quorum > 0);
+
+    if (settings->retention_ms == 0 && settings->retention_bytes == 0) {
+        (void)printf("  records     %s\n", settings->is_compacted
+                                               ? "stay until there is a newer one of their key"
+                                               : "stay");
+        return;
+    }
+    (void)printf("  records     go");
+    if (settings->retention_ms > 0) {
+        (void)printf(" after ");
+        put_span(settings->retention_ms);
+    }
+    if (settings->retention_bytes > 0) {
+        (void)printf("%s above %s a partition", settings->retention_ms > 0 ? ", and" : "",
+                     show_bytes(settings->retention_bytes).text);
+    }
+    (void)printf(
+        ", the oldest files first%s\n",
+        settings->is_compacted ? ";\n              or once there is a newer one of their key" : "");
+}
+
+void topic_put_text(const struct wire_topic *topic)
+{
+    const struct wire_settings *settings = &topic->settings;
+    ASSERT(topic->name.count > 0);
+    (void)printf("topic %.*s\n  partitions  %" PRIu32 "\n  copies      %" PRIu32
+                 "; an append is acknowledged when %" PRIu32 " of them %s ",
+                 (int)topic->name.count, (const char *)topic->name.data, topic->partition_count,
+                 settings->replication_factor, settings->write_quorum,
+                 settings->write_quorum == 1 ? "is" : "are");
+    put_copy(settings);
+    (void)printf(
+        "\n  files       of %s\n",
+        show_bytes(settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT)
+            .text);
+    put_retention(settings);
+}
+
+void topic_put_json(const struct wire_topic *topic)
+{
+    const struct wire_settings *settings = &topic->settings;
+    char id[2 * sizeof topic->topic.value + 1];
+    ASSERT(topic->name.count > 0);
+    offline_hex(topic->topic.value, sizeof topic->topic.value, id);
+    (void)printf("{\"topic\":");
+    json_string(topic->name);
+    json_field(true, "id", id);
+    json_field(true, "sync", topic_sync(topic));
+    (void)printf(",\"version\":%" PRIu64 ",\"partition_count\":%" PRIu32
+                 ",\"replication_factor\":%" PRIu32 ",\"write_quorum\":%" PRIu32
+                 ",\"read_quorum\":%" PRIu32 ",\"sync_interval_ms\":%" PRIu32
+                 ",\"segment_bytes\":%" PRIu64 ",\"retention_ms\":%" PRIu64
+                 ",\"retention_bytes\":%" PRIu64 ",\"is_compacted\":%s",
+                 topic->version, topic->partition_count, settings->replication_factor,
+                 settings->write_quorum, settings->read_quorum, settings->sync_interval_ms,
+                 settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT,
+                 settings->retention_ms, settings->retention_bytes,
+                 settings->is_compacted ? "true" : "false");
+}

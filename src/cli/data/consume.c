@@ -1,0 +1,498 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/data/consume - `pyralog consume`: records become lines.
+ *
+ * Without --follow one partition after the other is read, up to where it ended when its turn came.
+ * With it all are read at once: each has a question waiting at its leader, and whichever has
+ * records is printed. Within a partition the order is the log's; between them there is none.
+ */
+#include "cli/data/consume.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/assert.h"
+#include "cli/commands.h"
+#include "io/io.h"
+
+#define NS_PER_MS INT64_C(1000000)
+#define PAUSE_MS  10 /* When no partition has anything. */
+
+enum {
+    TURN_RECORDS = 1000, /* Of one partition, before the next has its turn. */
+    NUMBER_BYTES = 16,
+};
+
+/* -- Where to begin -- */
+
+/* Read @text as a time in RFC 3339, "2026-12-22T17:00:00Z", or a day of UTC. False: it is none. */
+static bool time_read(const char *text, int64_t *ret_time_ms)
+{
+    static const char *const formats[] = {"%Y-%m-%dT%H:%M:%SZ", "%Y-%m-%dT%H:%M:%S%z", "%Y-%m-%d"};
+    ASSERT(text != NULL);
+    for (size_t index = 0; index < sizeof formats / sizeof *formats; index++) {
+        struct tm parts = {.tm_mday = 1};
+        const char *end = strptime(text, formats[index], &parts);
+        if (end && *end == '\0') {
+            long ahead_s = parts.tm_gmtoff; /* Which timegm does not look at. */
+            *ret_time_ms = ((int64_t)timegm(&parts) - ahead_s) * 1000;
+            return true;
+        }
+    }
+    return false;
+}
+
+enum pyr_err place_find(struct reach *reach,
+                        struct client_partition *partition,
+                        const char *option,
+                        const char *place,
+                        int64_t *ret_offset,
+                        struct pyr_error *reterr)
+{
+    static const struct parse_range offsets = {0, INT64_MAX};
+    int64_t ago_ns = 0;
+    int64_t time_ms = 0;
+    ASSERT(partition != NULL);
+    if (strcmp(place, "start") == 0) {
+        return client_find(reach->client, partition, CLIENT_PLACE_START, 0, ret_offset, reterr);
+    }
+    if (strcmp(place, "end") == 0) {
+        return client_find(reach->client, partition, CLIENT_PLACE_END, 0, ret_offset, reterr);
+    }
+    if (parse_number(place, offsets, ret_offset, NULL) == PYR_OK) {
+        return PYR_OK;
+    }
+    if (parse_duration_ns(place, offsets, &ago_ns, NULL) == PYR_OK) {
+        time_ms = io_now_wall_ms(reach->io) - ago_ns / NS_PER_MS;
+    } else if (!time_read(place, &time_ms)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "%s: '%s' is none of start, end, an offset, how long ago, such as 10m, or a "
+                       "time, such as 2026-12-22T17:00:00Z",
+                       option, place);
+    }
+    return client_find(reach->client, partition, CLIENT_PLACE_TIME, time_ms, ret_offset, reterr);
+}
+
+/* Return the offset of the last records but so many of @partition. */
+static enum pyr_err last_find(struct consumption *consumption,
+                              struct client_partition *partition,
+                              int64_t *ret_offset,
+                              struct pyr_error *reterr)
+{
+    struct client *client = consumption->reach.client;
+    int64_t start = 0;
+    int64_t end = 0;
+    ASSERT(consumption->options.last > 0);
+    enum pyr_err err = client_find(client, partition, CLIENT_PLACE_START, 0, &start, reterr);
+    if (err == PYR_OK) {
+        err = client_find(client, partition, CLIENT_PLACE_END, 0, &end, reterr);
+    }
+    if (err == PYR_OK) {
+        bool has_more = end - start > consumption->options.last;
+        *ret_offset = has_more ? end - consumption->options.last : start;
+    }
+    return err;
+}
+
+enum pyr_err source_open(struct consumption *consumption,
+                         struct client_partition *partition,
+                         uint32_t number,
+                         int64_t offset,
+                         struct source *source,
+                         struct pyr_error *reterr)
+{
+    struct client *client = consumption->reach.client;
+    struct client_reader_options options = {.partition = partition,
+                                            .offset = offset,
+                                            .level = (enum client_level)consumption->options.level};
+    enum pyr_err err = PYR_OK;
+    *source = (struct source){.number = number, .partition = partition};
+    if (offset < 0 && consumption->options.last > 0) {
+        err = last_find(consumption, partition, &options.offset, reterr);
+    } else if (offset < 0) {
+        const char *from = consumption->options.from ? consumption->options.from : "start";
+        err = place_find(&consumption->reach, partition, "--from", from, &options.offset, reterr);
+    }
+    source->offset = err == PYR_OK ? options.offset : -1;
+    if (err == PYR_OK && !consumption->options.is_following) {
+        err = client_find(client, partition, CLIENT_PLACE_END, 0, &options.offset_end, reterr);
+        if (err == PYR_OK && options.offset_end <= options.offset) {
+            ASSERT(source->reader == NULL);
+            source->is_done = true;
+            return options.offset_end == options.offset
+                       ? PYR_OK
+                       : err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                                 "--from: partition %" PRIu32 " ends at offset %" PRId64, number,
+                                 options.offset_end);
+        }
+    }
+    source->offset_end = options.offset_end;
+    return err == PYR_OK ? client_reader_open(client, &options, &source->reader, reterr) : err;
+}
+
+/* -- Reading -- */
+
+/* Go on behind what @source cannot read any more, and tell so. */
+static enum pyr_err source_skip(struct consumption *consumption,
+                                struct source *source,
+                                struct pyr_error *reterr)
+{
+    struct client *client = consumption->reach.client;
+    int64_t offset = client_reader_offset(source->reader);
+    int64_t start = 0;
+    struct pyr_error error;
+    ASSERT(offset >= 0);
+    enum pyr_err err =
+        client_find(client, source->partition, CLIENT_PLACE_START, 0, &start, &error);
+    if (err != PYR_OK || start <= offset) {
+        return PYR_ERR_OUT_OF_RANGE; /* Behind the end: @reterr says so already. */
+    }
+    gap_print(consumption, source->number, offset, start);
+    const struct client_reader_options options = {
+        .partition = source->partition,
+        .offset = start,
+        .offset_end = source->offset_end,
+        .level = (enum client_level)consumption->options.level};
+    client_reader_close(source->reader);
+    source->reader = NULL;
+    source->is_done = source->offset_end > 0 && start >= source->offset_end;
+    return source->is_done ? PYR_ERR_NOT_FOUND
+                           : client_reader_open(client, &options, &source->reader, reterr);
+}
+
+enum pyr_err source_print(struct consumption *consumption,
+                          struct source *source,
+                          uint32_t timeout_ms,
+                          struct pyr_error *reterr)
+{
+    struct record_view record;
+    enum pyr_err err = source->is_done ? PYR_ERR_NOT_FOUND : PYR_OK;
+    for (int turn = 0; err == PYR_OK && turn < TURN_RECORDS && consumption->left != 0; turn++) {
+        err = client_reader_next(source->reader, turn == 0 ? timeout_ms : 0, &record, reterr);
+        if (err == PYR_ERR_OUT_OF_RANGE) {
+            err = source_skip(consumption, source, reterr);
+            continue;
+        }
+        if (err != PYR_OK) {
+            source->is_done = err == PYR_ERR_NOT_FOUND;
+            return turn > 0 && err == PYR_ERR_TIMEOUT ? PYR_OK : err;
+        }
+        record_print(consumption, source->number, &record);
+        consumption->left -= consumption->left > 0;
+        ASSERT(consumption->left >= -1);
+    }
+    return err;
+}
+
+/* Print @source up to its end. */
+static enum pyr_err source_drain(struct consumption *consumption,
+                                 struct source *source,
+                                 struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    ASSERT(!consumption->options.is_following);
+    while (err == PYR_OK && consumption->left != 0) {
+        err = source_print(consumption, source, consumption->reach.timeout_ms, reterr);
+    }
+    return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
+}
+
+enum pyr_err sources_rest(struct pyr_error *reterr)
+{
+    const struct timespec pause = {.tv_nsec = PAUSE_MS * NS_PER_MS};
+    ASSERT(pause.tv_sec == 0);
+    if (fflush(stdout) != 0) {
+        return err_set(reterr, PYR_ERR_IO, "nobody takes what is printed");
+    }
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+    return PYR_OK;
+}
+
+/* Read the partitions that have come since, from their first record on, where all are read. */
+static enum pyr_err sources_grow(struct consumption *consumption, struct pyr_error *reterr)
+{
+    struct client *client = consumption->reach.client;
+    uint32_t count = client_topic_partitions(client, consumption->topic);
+    enum pyr_err err = PYR_OK;
+    if (consumption->options.partitions.count > 0 || count <= consumption->source_count) {
+        return PYR_OK;
+    }
+    consumption->sources = realloc(consumption->sources, count * sizeof *consumption->sources);
+    ASSERT(consumption->sources != NULL);
+    while (consumption->source_count < count && err == PYR_OK) {
+        uint32_t number = consumption->source_count++;
+        struct source *source = &consumption->sources[number];
+        *source = (struct source){.number = number};
+        err = source_open(consumption, client_topic_partition(client, consumption->topic, number),
+                          number, 0, source, reterr);
+    }
+    return err;
+}
+
+/* Print whatever any source has, until there were enough. */
+static enum pyr_err sources_follow(struct consumption *consumption, struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    ASSERT(consumption->source_count > 0);
+    while (err == PYR_OK && consumption->left != 0) {
+        bool has_any = false;
+        for (uint32_t index = 0; index < consumption->source_count && err == PYR_OK; index++) {
+            err = source_print(consumption, &consumption->sources[index], 0, reterr);
+            has_any |= err == PYR_OK;
+            err = err == PYR_ERR_TIMEOUT ? PYR_OK : err;
+        }
+        if (err == PYR_OK && !has_any) {
+            err = sources_rest(reterr);
+        }
+        if (err == PYR_OK) {
+            err = sources_grow(consumption, reterr);
+        }
+    }
+    return err;
+}
+
+/* -- Which partitions -- */
+
+/* Mark in @is_wanted, one for each of @count partitions, what @text names: "0,2". */
+static enum pyr_err wanted_take(const struct consumption *consumption,
+                                const char *text,
+                                bool *is_wanted,
+                                uint32_t count,
+                                struct pyr_error *reterr)
+{
+    static const struct parse_range numbers = {0, WIRE_PARTITIONS_MAX - 1};
+    while (*text) {
+        char word[NUMBER_BYTES];
+        size_t bytes = strcspn(text, ",");
+        int64_t number = 0;
+        (void)snprintf(word, sizeof word, "%.*s", (int)bytes, text);
+        enum pyr_err err = parse_number(word, numbers, &number, reterr);
+        if (err != PYR_OK) {
+            err_wrap(reterr, "--partition");
+            return err;
+        }
+        if (number >= (int64_t)count) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "--partition: topic '%s' has the partitions 0 to %" PRIu32,
+                           consumption->topic_name, count - 1);
+        }
+        is_wanted[number] = true;
+        text += bytes + (text[bytes] == ',' ? 1 : 0);
+    }
+    ASSERT(*text == '\0');
+    return PYR_OK;
+}
+
+/* Find out which of the @count partitions to read. */
+static enum pyr_err wanted_find(const struct consumption *consumption,
+                                bool *is_wanted,
+                                uint32_t count,
+                                struct pyr_error *reterr)
+{
+    const struct args_list *texts = &consumption->options.partitions;
+    enum pyr_err err = PYR_OK;
+    ASSERT(count > 0);
+    memset(is_wanted, texts->count == 0, count);
+    for (size_t index = 0; index < texts->count && err == PYR_OK; index++) {
+        err = wanted_take(consumption, texts->texts[index], is_wanted, count, reterr);
+    }
+    return err;
+}
+
+/* Read the partitions that @is_wanted marks, of @count. */
+static enum pyr_err partitions_consume(struct consumption *consumption,
+                                       const bool *is_wanted,
+                                       uint32_t count,
+                                       struct pyr_error *reterr)
+{
+    struct client *client = consumption->reach.client;
+    enum pyr_err err = PYR_OK;
+    ASSERT(consumption->sources != NULL);
+    for (uint32_t number = 0; number < count && err == PYR_OK && consumption->left != 0; number++) {
+        if (!is_wanted[number]) {
+            continue;
+        }
+        struct source *source = &consumption->sources[consumption->source_count++];
+        err = source_open(consumption, client_topic_partition(client, consumption->topic, number),
+                          number, -1, source, reterr);
+        if (err == PYR_OK && !consumption->options.is_following) {
+            err = source_drain(consumption, source, reterr);
+        }
+    }
+    return err == PYR_OK && consumption->options.is_following ? sources_follow(consumption, reterr)
+                                                              : err;
+}
+
+static enum pyr_err topic_consume(struct consumption *consumption, struct pyr_error *reterr)
+{
+    struct client *client = consumption->reach.client;
+    enum pyr_err err =
+        reach_topic(&consumption->reach, consumption->topic_name, &consumption->topic, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    uint32_t count = client_topic_partitions(client, consumption->topic);
+    bool *is_wanted = calloc(count, sizeof *is_wanted);
+    consumption->sources = calloc(count, sizeof *consumption->sources);
+    ASSERT(is_wanted != NULL);
+    ASSERT(consumption->sources != NULL);
+    err = wanted_find(consumption, is_wanted, count, reterr);
+    if (err == PYR_OK) {
+        err = partitions_consume(consumption, is_wanted, count, reterr);
+    }
+    free(is_wanted);
+    return err;
+}
+
+/* -- The command -- */
+
+/* Check what no table can. */
+static enum pyr_err options_check(const struct consume_options *options, struct pyr_error *reterr)
+{
+    ASSERT(options->last >= 0);
+    if (options->group && (options->partitions.count > 0 || options->last > 0)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--group: the group says which partitions are read, and from where on");
+    }
+    if (options->last > 0 && options->from) {
+        return err_set(reterr, PYR_ERR_INVALID, "--last says where to begin: leave --from out");
+    }
+    return options->format ? format_check(options->format, reterr) : PYR_OK;
+}
+
+static void consumption_close(struct consumption *consumption)
+{
+    ASSERT(consumption->left >= -1);
+    for (uint32_t index = 0; index < consumption->source_count; index++) {
+        client_reader_close(consumption->sources[index].reader);
+    }
+    free(consumption->sources);
+    client_topic_close(consumption->reach.client, consumption->topic);
+    reach_close(&consumption->reach);
+    if (consumption->options.group) {
+        signals_close(&consumption->signals);
+    }
+}
+
+static int consume_run(const struct args_command *command, int argc, char **argv)
+{
+    struct consumption consumption = {.left = -1};
+    struct args_found found;
+    struct pyr_error error;
+    int status = args_begin(command, argc, argv, &consumption.options, &found);
+    if (status < 0 && options_check(&consumption.options, &error) != PYR_OK) {
+        status = args_fail(command, &error);
+    }
+    if (status < 0 && consumption.options.group &&
+        signals_open(&consumption.signals, &error) != PYR_OK) {
+        status = args_fail(command, &error); /* Before there are threads that would take them. */
+    }
+    if (status < 0) {
+        consumption.topic_name = found.operands[0];
+        status = reach_open(command, &consumption.options.reach, &consumption.reach);
+    }
+    if (status >= 0) {
+        return status;
+    }
+    consumption.left = consumption.options.count > 0 ? consumption.options.count : -1;
+    enum pyr_err err = consumption.options.group ? group_consume(&consumption, &error)
+                                                 : topic_consume(&consumption, &error);
+    consumption_close(&consumption);
+    return err == PYR_OK ? 0 : args_fail(command, &error);
+}
+
+#define FIELD(name) .field = offsetof(struct consume_options, name)
+
+static const char *const level_names[] = {"leader", "local", "quorum"};
+
+static const struct args_option consume_table[] = {
+    {.name = "partition",
+     .letter = 'p',
+     .value = "N",
+     .kind = ARGS_LIST,
+     FIELD(partitions),
+     .help = "read these, with commas between (default: all)"},
+    {.name = "from",
+     .letter = 'o',
+     .value = "PLACE",
+     .kind = ARGS_TEXT,
+     FIELD(from),
+     .help = "where to begin: start, end, an offset, how long ago, such as 10m, or a time, such as "
+             "2026-12-22T17:00:00Z (default: start)"},
+    {.name = "last",
+     .value = "N",
+     .kind = ARGS_NUMBER,
+     FIELD(last),
+     .range = {1, INT64_MAX},
+     .help = "begin so many offsets before the end of each partition"},
+    {.name = "count",
+     .letter = 'c',
+     .value = "N",
+     .kind = ARGS_NUMBER,
+     FIELD(count),
+     .range = {1, INT64_MAX},
+     .help = "stop after so many records"},
+    {.name = "follow",
+     .kind = ARGS_FLAG,
+     FIELD(is_following),
+     .help = "go on at the end, and print what is appended then"},
+    {.name = "group",
+     .letter = 'G',
+     .value = "NAME",
+     .kind = ARGS_TEXT,
+     FIELD(group),
+     .help = "share the partitions with others who say the same, and go on where the group has got "
+             "to; --from counts where it has not read yet"},
+    {.name = "format",
+     .letter = 'f',
+     .value = "FORMAT",
+     .kind = ARGS_TEXT,
+     FIELD(format),
+     .help = "how to print a record: %s value, %k key, %t topic, %p partition, %o offset, %T "
+             "timestamp in ms, %h headers, %S and %K bytes of value and key, \\n new line"},
+    {.name = "key-delimiter",
+     .letter = 'K',
+     .value = "TEXT",
+     .kind = ARGS_TEXT,
+     FIELD(key_delimiter),
+     .help = "print the key and this before a value that has one"},
+    {.name = "level",
+     .value = "LEVEL",
+     .fallback = "leader",
+     .kind = ARGS_CHOICE,
+     FIELD(level),
+     .names = level_names,
+     .name_count = sizeof level_names / sizeof *level_names,
+     .help =
+         "how new it has to be: leader (all that was acknowledged), local (what a replica knows to "
+         "be committed), quorum (a quorum is asked each time)"},
+    REACH_ROWS(offsetof(struct consume_options, reach), "print a JSON object for each record"),
+};
+
+static const char *const consume_usage[] = {"pyralog consume [options] TOPIC", NULL};
+static const char *const consume_about[] = {
+    "Prints the records of a topic, a line each: up to its end, or on and on with --follow.",
+    "Each record's checksum is looked at before. Of records that are gone it is said so.", NULL};
+static const char *const consume_examples[] = {
+    "pyralog consume orders",
+    "pyralog consume --last=10 orders",
+    "pyralog consume -p 0,2 --from=4000 --count=10 --json orders",
+    "pyralog consume --from=end --follow -f '%p:%o %k=%s\\n' orders",
+    "pyralog consume --group=billing --follow orders",
+    NULL};
+
+const struct args_command consume_command = {
+    .words = "pyralog consume",
+    .summary = "print the records of a topic",
+    .usage = consume_usage,
+    .about = consume_about,
+    .options = consume_table,
+    .option_count = sizeof consume_table / sizeof *consume_table,
+    .operand = "TOPIC",
+    .operands_min = 1,
+    .operands_max = 1,
+    .examples = consume_examples,
+    .run = consume_run,
+};

@@ -1,0 +1,621 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/data/produce - `pyralog produce`: lines of stdin become records.
+ *
+ *      read what is there --> lines --> a batch for each partition --> sent --> receipts, in order
+ *              ^                                                                      |
+ *              +--- more is waiting: at once; else when all has been acknowledged ----+
+ *
+ * What came in one read goes out at once. So a line that somebody types is acknowledged before the
+ * next, and a large file goes in large batches, many of them under way.
+ *
+ * Failure modes:   an append fails for good -> no more is read; the receipts of what was appended
+ *                  are printed, then the lines that were not
+ *
+ * Length: lines, batches and receipts of one run share one struct, which nobody else has.
+ */
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "cli/commands.h"
+#include "cli/common/connect.h"
+#include "cli/common/format.h"
+#include "cli/data/produce_input.h"
+#include "cli/data/produce_receipt.h"
+#include "client/producer/partition_producer.h"
+#include "io/io.h"
+#include "record/partitioner.h"
+
+enum {
+    SENT_MAX = 32,         /* Batches under way. */
+    READ_BYTES = 1 << 17,  /* Of one read. */
+    BATCH_BYTES = 1 << 17, /* A batch, unless a record is larger. */
+    RECORD_EXTRA_BYTES = 64,
+};
+
+#define PARTITION_ANY (-1)
+
+struct produce_options {
+    struct reach_options reach;
+    const char *key;
+    const char *key_delimiter;
+    struct args_list headers;
+    int64_t partition;
+    int64_t rate;
+    bool has_receipts;
+};
+
+/* Records on their way together. */
+struct batch_sent {
+    struct client_append append;
+    struct production *production;
+    uint64_t line_first;
+    uint64_t records;
+    uint32_t partition;
+    bool has_ended; /* Under the lock. */
+};
+
+/* One partition: the batch in the making, and what was reached so far. */
+struct lane {
+    struct client_producer *producer; /* NULL: none yet. */
+    struct client_batch batch;        /* Without a frame: none yet. */
+    uint64_t line_first;              /* Of it. */
+    uint64_t records;                 /* In it. */
+    uint64_t records_done;
+    struct client_receipt receipt; /* Of all that is done; copies: the fewest. */
+};
+
+struct production {
+    struct produce_options options;
+    const char *topic_name;
+    struct record_header headers[ARGS_LIST_MAX]; /* Of each record. */
+    size_t extra_bytes;                          /* Of a record, beside its line. */
+    struct interrupt interrupt;
+    struct reach reach;
+    struct client_topic *topic;
+    struct lane *lanes; /* One for each partition. */
+    uint32_t lane_count;
+    uint32_t turn; /* The partition of records without a key. */
+    uint64_t line; /* The next. */
+
+    pthread_mutex_t lock;
+    pthread_cond_t ended;
+    struct batch_sent sent[SENT_MAX]; /* A ring. */
+    uint64_t sent_first;
+    uint64_t sent_end;
+
+    struct input input;
+    uint8_t *read; /* What was read and is no whole line yet. */
+    size_t read_bytes;
+    size_t read_room;
+};
+
+/* -- Receipts -- */
+
+/* Take in that @sent was appended. */
+static void receipt_take(struct production *production, const struct batch_sent *sent)
+{
+    const struct client_receipt *receipt = &sent->append.receipt;
+    struct lane *lane = &production->lanes[sent->partition];
+    struct client_receipt *sum = &lane->receipt;
+    ASSERT(sent->records > 0);
+    if (lane->records_done == 0) {
+        *sum = *receipt;
+    }
+    sum->offset_end = receipt->offset_end;
+    sum->epoch = receipt->epoch;
+    if (receipt->copies_memory < sum->copies_memory) {
+        sum->copies_memory = receipt->copies_memory;
+    }
+    if (receipt->copies_durable < sum->copies_durable) {
+        sum->copies_durable = receipt->copies_durable;
+    }
+    lane->records_done += sent->records;
+    if (production->options.has_receipts) {
+        receipt_print(receipt, production->topic_name, sent->records,
+                      production->options.reach.is_json);
+        (void)fflush(stdout);
+    }
+}
+
+/* -- Batches -- */
+
+static void sent_done(struct client_append *append)
+{
+    struct batch_sent *sent = append->ctx;
+    struct production *production = sent->production;
+    (void)pthread_mutex_lock(&production->lock);
+    ASSERT(!sent->has_ended);
+    sent->has_ended = true;
+    (void)pthread_cond_signal(&production->ended);
+    (void)pthread_mutex_unlock(&production->lock);
+}
+
+/* Wait for the oldest batch under way. */
+static enum pyr_err sent_wait(struct production *production, struct pyr_error *reterr)
+{
+    struct batch_sent *sent = &production->sent[production->sent_first % SENT_MAX];
+    ASSERT(production->sent_first < production->sent_end);
+    (void)pthread_mutex_lock(&production->lock);
+    while (!sent->has_ended) {
+        (void)pthread_cond_wait(&production->ended, &production->lock);
+    }
+    (void)pthread_mutex_unlock(&production->lock);
+    production->sent_first++;
+    if (sent->append.error.code == PYR_OK) {
+        receipt_take(production, sent);
+        return PYR_OK;
+    }
+    *reterr = sent->append.error;
+    const char *fate = reterr->code == PYR_ERR_TIMEOUT ? "it is not known whether it was appended"
+                                                       : "not appended";
+    if (sent->records == 1) {
+        err_wrap(reterr, "line %" PRIu64 " of the input: %s", sent->line_first, fate);
+    } else {
+        err_wrap(reterr, "lines %" PRIu64 " to %" PRIu64 " of the input: %s", sent->line_first,
+                 sent->line_first + sent->records - 1, fate);
+    }
+    return reterr->code;
+}
+
+/* Wait for all that is under way; return the first error. */
+static enum pyr_err sent_drain(struct production *production, struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    ASSERT(production->sent_end - production->sent_first <= SENT_MAX);
+    while (production->sent_first < production->sent_end) {
+        struct pyr_error error;
+        if (sent_wait(production, &error) != PYR_OK && err == PYR_OK) {
+            err = error.code;
+            *reterr = error;
+        }
+    }
+    return err;
+}
+
+/* Send the batch in the making of partition @number, if there is one. */
+static enum pyr_err lane_send(struct production *production,
+                              uint32_t number,
+                              struct pyr_error *reterr)
+{
+    struct lane *lane = &production->lanes[number];
+    enum pyr_err err = PYR_OK;
+    ASSERT(number < production->lane_count);
+    if (!lane->batch.frame) {
+        return PYR_OK;
+    }
+    if (production->sent_end - production->sent_first == SENT_MAX) {
+        err = sent_wait(production, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct batch_sent *sent = &production->sent[production->sent_end % SENT_MAX];
+    *sent = (struct batch_sent){.append = {.done = sent_done, .ctx = sent},
+                                .production = production,
+                                .line_first = lane->line_first,
+                                .records = lane->records,
+                                .partition = number};
+    err = client_produce_start(lane->producer, &lane->batch, &sent->append, reterr);
+    if (err == PYR_OK) {
+        production->sent_end++;
+        production->turn = (production->turn + 1) % production->lane_count;
+    }
+    lane->records = 0;
+    return err;
+}
+
+static enum pyr_err lanes_send(struct production *production, struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    ASSERT(production->lane_count > 0);
+    for (uint32_t number = 0; number < production->lane_count && err == PYR_OK; number++) {
+        err = lane_send(production, number, reterr);
+    }
+    return err;
+}
+
+/* Begin a batch for partition @number with room for @bytes more than its header. */
+static enum pyr_err lane_begin(struct production *production,
+                               uint32_t number,
+                               size_t bytes,
+                               struct pyr_error *reterr)
+{
+    struct lane *lane = &production->lanes[number];
+    struct client *client = production->reach.client;
+    size_t room =
+        BATCH_HEADER_BYTES + bytes > BATCH_BYTES ? BATCH_HEADER_BYTES + bytes : (size_t)BATCH_BYTES;
+    enum pyr_err err = PYR_OK;
+    ASSERT(!lane->batch.frame);
+    if (!lane->producer) {
+        const struct client_producer_options options = {
+            .partition = client_topic_partition(client, production->topic, number),
+            .timeout_ms = production->reach.timeout_ms};
+        err = client_producer_open(client, &options, &lane->producer, reterr);
+    }
+    if (err == PYR_OK) {
+        err = client_batch_begin(client, room, &lane->batch, reterr);
+    }
+    if (err == PYR_ERR_BUSY) { /* All of the client's memory is under way, or in other batches. */
+        err = lanes_send(production, reterr);
+        err = err == PYR_OK ? sent_drain(production, reterr) : err;
+        err = err == PYR_OK ? client_batch_begin(client, room, &lane->batch, reterr) : err;
+    }
+    lane->line_first = production->line;
+    return err;
+}
+
+/* -- Lines -- */
+
+/* Make a record of @line. */
+static struct record record_of(const struct production *production, struct bytes line)
+{
+    const struct produce_options *options = &production->options;
+    struct record record = {.timestamp = io_now_wall_ms(production->reach.io),
+                            .value = line,
+                            .headers = production->headers,
+                            .header_count = options->headers.count};
+    ASSERT(line.data != NULL);
+    if (options->key) {
+        record.key = bytes_of_text(options->key);
+    }
+    if (options->key_delimiter) {
+        size_t bytes = strlen(options->key_delimiter);
+        const uint8_t *at = memmem(line.data, line.count, options->key_delimiter, bytes);
+        if (at) {
+            size_t key_bytes = (size_t)(at - line.data);
+            record.key = (struct bytes){line.data, key_bytes};
+            record.value = (struct bytes){at + bytes, line.count - key_bytes - bytes};
+        }
+    }
+    return record;
+}
+
+/* Wait until the next line is due, if there is a rate, with what was taken sent. */
+static enum pyr_err line_await(struct production *production, struct pyr_error *reterr)
+{
+    uint64_t lines = production->line - 1;
+    uint64_t early_ns = input_early_ns(&production->input, lines, production->options.rate);
+    ASSERT(production->line > 0);
+    if (early_ns == 0) {
+        return PYR_OK;
+    }
+    enum pyr_err err = lanes_send(production, reterr);
+    input_rest(&production->input, lines, early_ns);
+    return err;
+}
+
+/* Put @line into the batch of its partition. */
+static enum pyr_err line_take(struct production *production,
+                              struct bytes line,
+                              struct pyr_error *reterr)
+{
+    const struct record record = record_of(production, line);
+    uint32_t number = production->turn;
+    enum pyr_err err = PYR_OK;
+    if (production->options.partition != PARTITION_ANY) {
+        number = (uint32_t)production->options.partition;
+    } else if (record.key.data) {
+        number = (uint32_t)partitioner_partition(record.key, (int32_t)production->lane_count);
+    }
+    ASSERT(number < production->lane_count);
+    struct lane *lane = &production->lanes[number];
+    if (lane->batch.frame && builder_add(&lane->batch.builder, &record, NULL) == PYR_OK) {
+        lane->records++;
+        production->line++;
+        return PYR_OK;
+    }
+    err = lane_send(production, number, reterr);
+    if (err == PYR_OK) {
+        err = lane_begin(production, number, line.count + production->extra_bytes, reterr);
+    }
+    if (err == PYR_OK) {
+        err = builder_add(&lane->batch.builder, &record, reterr);
+        lane->records = err == PYR_OK;
+        production->line++;
+    }
+    return err;
+}
+
+/* Take the whole lines of what was read; at the end of the input also the last one. After a signal
+ * none: what was read may end in the midst of one. */
+static enum pyr_err lines_take(struct production *production, bool is_end, struct pyr_error *reterr)
+{
+    const uint8_t *at = production->read;
+    const uint8_t *end = at + production->read_bytes;
+    enum pyr_err err = PYR_OK;
+    while (at < end && err == PYR_OK && !interrupt_has_come(&production->interrupt)) {
+        const uint8_t *stop = memchr(at, '\n', (size_t)(end - at));
+        if (!stop && !is_end) {
+            break;
+        }
+        err = line_await(production, reterr);
+        if (err == PYR_OK) {
+            err = line_take(production, (struct bytes){at, (size_t)((stop ? stop : end) - at)},
+                            reterr);
+        }
+        at = stop ? stop + 1 : end;
+    }
+    production->read_bytes = (size_t)(end - at);
+    ASSERT(production->read_bytes <= production->read_room);
+    memmove(production->read, at, production->read_bytes);
+    return err;
+}
+
+/* Read what there is of the input, and wait if there is nothing. */
+static enum pyr_err lines_read(struct production *production,
+                               bool *ret_is_end,
+                               struct pyr_error *reterr)
+{
+    size_t room = production->read_bytes + READ_BYTES;
+    size_t count = 0;
+    if (room > BATCH_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "line %" PRIu64 " is longer than a record can be, %s with all it has",
+                       production->line, show_bytes(BATCH_BYTES_MAX).text);
+    }
+    if (room > production->read_room) {
+        uint8_t *read = realloc(production->read, 2 * room);
+        if (!read) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a line");
+        }
+        production->read = read;
+        production->read_room = 2 * room;
+    }
+    enum pyr_err err = input_read(
+        &production->input,
+        (struct bytes_mut){production->read + production->read_bytes, READ_BYTES}, &count, reterr);
+    ASSERT(count <= READ_BYTES);
+    production->read_bytes += count;
+    *ret_is_end = count == 0;
+    return err;
+}
+
+/* Have a lane for each partition that there is by now. */
+static enum pyr_err lanes_grow(struct production *production, struct pyr_error *reterr)
+{
+    uint32_t count = client_topic_partitions(production->reach.client, production->topic);
+    uint32_t before = production->lane_count;
+    ASSERT(count > 0);
+    if (count <= before) {
+        return PYR_OK;
+    }
+    struct lane *lanes = realloc(production->lanes, count * sizeof *lanes);
+    if (!lanes) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %" PRIu32 " partitions", count);
+    }
+    memset(lanes + before, 0, (count - before) * sizeof *lanes);
+    production->lanes = lanes;
+    production->lane_count = count;
+    return PYR_OK;
+}
+
+static enum pyr_err production_run(struct production *production, struct pyr_error *reterr)
+{
+    struct pyr_error error;
+    enum pyr_err err = PYR_OK;
+    bool is_end = false;
+    ASSERT(production->lane_count > 0);
+    while (!input_is_over(&production->input) && err == PYR_OK) {
+        err = lines_read(production, &is_end, reterr);
+        if (err == PYR_OK) {
+            err = lines_take(production, is_end, reterr);
+        }
+        if (err == PYR_OK) {
+            err = lanes_send(production, reterr);
+        }
+        if (err == PYR_OK && !input_is_ready(&production->input)) {
+            err = sent_drain(production, reterr);
+        }
+        if (err == PYR_OK) {
+            err = lanes_grow(production, reterr);
+        }
+        input_show(&production->input, production->line - 1);
+    }
+    if (sent_drain(production, &error) != PYR_OK && err == PYR_OK) {
+        err = error.code;
+        *reterr = error;
+    }
+    return err;
+}
+
+/* -- Opening and closing -- */
+
+/* Read the headers that were typed, "name=value". */
+static enum pyr_err headers_read(struct production *production, struct pyr_error *reterr)
+{
+    const struct produce_options *options = &production->options;
+    production->extra_bytes = RECORD_EXTRA_BYTES + (options->key ? strlen(options->key) : 0);
+    for (size_t index = 0; index < options->headers.count; index++) {
+        const char *text = options->headers.texts[index];
+        const char *equals = strchr(text, '=');
+        if (!equals || equals == text) {
+            return err_set(reterr, PYR_ERR_INVALID, "--header: '%s' is not NAME=VALUE", text);
+        }
+        production->headers[index] =
+            (struct record_header){.key = {(const uint8_t *)text, (size_t)(equals - text)},
+                                   .value = bytes_of_text(equals + 1)};
+        production->extra_bytes += strlen(text) + RECORD_EXTRA_BYTES;
+    }
+    ASSERT(production->extra_bytes >= RECORD_EXTRA_BYTES);
+    return PYR_OK;
+}
+
+static enum pyr_err production_open(struct production *production, struct pyr_error *reterr)
+{
+    int64_t wanted = production->options.partition;
+    (void)pthread_mutex_init(&production->lock, NULL);
+    (void)pthread_cond_init(&production->ended, NULL);
+    production->line = 1;
+    enum pyr_err err =
+        reach_topic(&production->reach, production->topic_name, &production->topic, reterr);
+    if (err == PYR_OK) {
+        err = lanes_grow(production, reterr);
+    }
+    if (err == PYR_OK && wanted >= (int64_t)production->lane_count) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--partition: topic '%s' has the partitions 0 to %" PRIu32,
+                       production->topic_name, production->lane_count - 1);
+    }
+    ASSERT(err != PYR_OK || production->lane_count > 0);
+    return err;
+}
+
+/* Free @production, also one whose cluster could not be reached. */
+static void production_close(struct production *production)
+{
+    ASSERT(production->sent_first == production->sent_end);
+    for (uint32_t number = 0; production->lanes && number < production->lane_count; number++) {
+        struct lane *lane = &production->lanes[number];
+        if (lane->batch.frame) {
+            client_batch_drop(&lane->batch);
+        }
+        client_producer_close(lane->producer);
+    }
+    client_topic_close(production->reach.client, production->topic);
+    reach_close(&production->reach);
+    (void)pthread_cond_destroy(&production->ended);
+    (void)pthread_mutex_destroy(&production->lock);
+    free(production->lanes);
+    free(production->read);
+    free(production);
+}
+
+/* Append what there is, with @operands for its topic and files, and say what was reached. Return
+ * the exit status. */
+static int produce_all(struct production *production,
+                       const struct args_command *command,
+                       const struct args_found *operands)
+{
+    struct pyr_error error;
+    ASSERT(operands->operand_count > 0);
+    enum pyr_err err =
+        input_open(production->reach.io, &production->interrupt, operands->operands + 1,
+                   operands->operand_count - 1, &production->input, &error);
+    if (err == PYR_OK) {
+        err = production_open(production, &error);
+    }
+    if (err == PYR_OK) {
+        err = production_run(production, &error);
+    }
+    input_close(&production->input);
+    if (interrupt_has_come(&production->interrupt) && show_is_terminal(stderr)) {
+        (void)fputc('\n', stderr); /* Behind the ^C. */
+    }
+    for (uint32_t number = 0; production->lanes && number < production->lane_count; number++) {
+        const struct lane *lane = &production->lanes[number];
+        if (lane->records_done > 0 && !production->options.has_receipts) {
+            receipt_print(&lane->receipt, production->topic_name, lane->records_done,
+                          production->options.reach.is_json);
+        }
+    }
+    if (err == PYR_OK && interrupt_has_come(&production->interrupt)) {
+        (void)fflush(stdout);
+        (void)err_set(&error, PYR_ERR_CLOSED, "interrupted behind line %" PRIu64 " of the input",
+                      production->line - 1);
+        (void)args_fail(command, &error);
+        return INTERRUPT_STATUS;
+    }
+    return err == PYR_OK ? 0 : args_fail(command, &error);
+}
+
+static int produce_run(const struct args_command *command, int argc, char **argv)
+{
+    struct production *production = calloc(1, sizeof *production);
+    struct args_found found;
+    struct pyr_error error;
+    ASSERT(production != NULL);
+    production->options.partition = PARTITION_ANY;
+    int status = args_begin(command, argc, argv, &production->options, &found);
+    if (status < 0 && headers_read(production, &error) != PYR_OK) {
+        status = args_fail(command, &error);
+    }
+    if (status < 0 &&
+        interrupt_begin(&production->interrupt,
+                        "pyralog: produce: stopped at once; nobody knows what was appended last\n",
+                        &error) != PYR_OK) {
+        status = args_fail(command, &error);
+    }
+    if (status >= 0) {
+        free(production);
+        return status;
+    }
+    production->topic_name = found.operands[0];
+    status = reach_open(command, &production->options.reach, &production->reach);
+    if (status < 0) {
+        status = produce_all(production, command, &found);
+    }
+    interrupt_end(&production->interrupt);
+    production_close(production);
+    return status;
+}
+
+#define FIELD(name) .field = offsetof(struct produce_options, name)
+
+static const struct args_option produce_table[] = {
+    {.name = "partition",
+     .letter = 'p',
+     .value = "N",
+     .kind = ARGS_NUMBER,
+     FIELD(partition),
+     .range = {0, WIRE_PARTITIONS_MAX - 1},
+     .help = "append to this one (default: by the key, as Kafka's clients do; without a key the "
+             "partitions take turns)"},
+    {.name = "key",
+     .value = "TEXT",
+     .kind = ARGS_TEXT,
+     FIELD(key),
+     .help = "the key of all records"},
+    {.name = "key-delimiter",
+     .letter = 'K',
+     .value = "TEXT",
+     .kind = ARGS_TEXT,
+     FIELD(key_delimiter),
+     .help = "a line is a key, this, and a value; without it a value alone"},
+    {.name = "header",
+     .letter = 'H',
+     .value = "NAME=VALUE",
+     .kind = ARGS_LIST,
+     FIELD(headers),
+     .help = "a header of all records; may stand several times"},
+    {.name = "rate",
+     .value = "N",
+     .kind = ARGS_NUMBER,
+     FIELD(rate),
+     .range = {1, 1000000000},
+     .help = "append so many records a second (default: as fast as it goes)"},
+    {.name = "receipts",
+     .kind = ARGS_FLAG,
+     FIELD(has_receipts),
+     .help =
+         "print a receipt for each batch at once, instead of one for each partition at the end"},
+    REACH_ROWS(offsetof(struct produce_options, reach),
+               "print receipts as JSON, one object a line"),
+};
+
+static const char *const produce_usage[] = {"pyralog produce [options] TOPIC [FILE]...", NULL};
+static const char *const produce_about[] = {
+    "Appends each line of the files, or of the input, as a record, and prints what was reached: "
+    "where the",
+    "records are, and how many copies are on stable storage. If a node falls meanwhile,",
+    "its successor is found, and nothing is appended twice.", NULL};
+static const char *const produce_examples[] = {
+    "echo hello | pyralog produce orders", "pyralog produce -K : orders pairs.txt",
+    "pyralog produce -H source=a --rate=1000 orders *.log", NULL};
+
+const struct args_command produce_command = {
+    .words = "pyralog produce",
+    .summary = "append lines to a topic",
+    .usage = produce_usage,
+    .about = produce_about,
+    .options = produce_table,
+    .option_count = sizeof produce_table / sizeof *produce_table,
+    .operand = "TOPIC",
+    .operands_min = 1,
+    .operands_max = ARGS_OPERANDS_MAX,
+    .examples = produce_examples,
+    .run = produce_run,
+};

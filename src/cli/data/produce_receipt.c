@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/data/produce_receipt - a line for people, or an object for programs.
+ */
+#include "cli/data/produce_receipt.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "cli/common/format.h"
+#include "cli/common/json.h"
+
+void receipt_print(const struct client_receipt *receipt,
+                   const char *topic,
+                   uint64_t records,
+                   bool is_json)
+{
+    ASSERT(receipt->offset_end > receipt->offset);
+    if (is_json) {
+        (void)printf("{");
+        json_field(false, "topic", topic);
+        (void)printf(",\"partition\":%" PRIu32 ",\"records\":%" PRIu64 ",\"offset\":%" PRId64
+                     ",\"offset_end\":%" PRId64 ",\"epoch\":\"%" PRId32 ".%" PRId32
+                     "\",\"copies_memory\":%" PRIu32 ",\"copies_durable\":%" PRIu32 "}\n",
+                     receipt->partition, records, receipt->offset, receipt->offset_end,
+                     receipt->epoch / EPOCH_NODES, receipt->epoch % EPOCH_NODES,
+                     receipt->copies_memory, receipt->copies_durable);
+        return;
+    }
+    (void)printf("%s-%" PRIu32 ": %s record%s, offset%s %" PRId64, topic, receipt->partition,
+                 show_count(records).text, records == 1 ? "" : "s", records == 1 ? "" : "s",
+                 receipt->offset);
+    if (receipt->offset_end - 1 > receipt->offset) {
+        (void)printf(" to %" PRId64, receipt->offset_end - 1);
+    }
+    (void)printf("; copies on stable storage: %" PRIu32 ", in memory: %" PRIu32 "\n",
+                 receipt->copies_durable, receipt->copies_memory);
+}

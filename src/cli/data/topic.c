@@ -1,0 +1,569 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/data/topic - `pyralog topic create`, `alter`, `delete` and `restore`: what changes topics.
+ *
+ * Each change has a number of its own, under which it is sent again if its answer is lost: it is
+ * carried out once, and the second answer is the first one's.
+ */
+#include <inttypes.h>
+#include <time.h>
+
+#include "base/assert.h"
+#include "base/limits.h"
+#include "cli/cluster/snapshot.h"
+#include "cli/commands.h"
+#include "cli/common/format.h"
+#include "cli/common/json.h"
+#include "cli/common/topic_print.h"
+#include "io/io.h"
+
+#define NS_PER_MS 1000000
+
+/* How long the leaders of a new topic are waited for, and how often it is looked. */
+#define LEADERS_NS UINT64_C(5000000000)
+#define PAUSE_NS   20000000
+
+enum { ALTERS_AGAIN = 250 }; /* A topic that was changed meanwhile. */
+
+struct topic_options {
+    struct reach_options reach;
+    int64_t partitions;
+    int64_t replicas;
+    int64_t write_quorum;
+    int64_t read_quorum;
+    int64_t sync;
+    int64_t sync_interval_ns;
+    int64_t segment_bytes;
+    int64_t retention_ns;
+    int64_t retention_bytes;
+    bool keeps_all;
+    bool is_compacted;
+    bool is_unclean;
+};
+
+/* -- One change -- */
+
+/* What is done to a topic, and how. */
+struct change {
+    struct topic_options options;
+    struct reach reach;
+    const char *name;
+    struct wire_message message;
+};
+
+/* Read the command line, and open the way to the cluster. As reach_open. */
+static int change_begin(const struct args_command *command,
+                        int argc,
+                        char **argv,
+                        struct change *ret_change)
+{
+    struct args_found found;
+    *ret_change = (struct change){.options.sync = PYR_SYNC_DEFAULT};
+    int status = args_begin(command, argc, argv, &ret_change->options, &found);
+    if (status >= 0) {
+        return status;
+    }
+    ASSERT(found.operand_count == 1);
+    ret_change->name = found.operands[0];
+    return reach_open(command, &ret_change->options.reach, &ret_change->reach);
+}
+
+/* Have the controller carry out the message of @change. */
+static enum pyr_err change_ask(struct change *change, struct pyr_error *reterr)
+{
+    struct client_call call = {.target = CLIENT_CONTROLLER, .is_safe = true};
+    ASSERT(change->message.kind >= WIRE_TOPIC_CREATE);
+    enum pyr_err err = client_ask(change->reach.client, &call, &change->message, NULL, reterr);
+    client_call_release(change->reach.client, &call);
+    return err;
+}
+
+/* Close the way, and say how @change ended, whose topic is @word now. */
+static int change_end(struct change *change,
+                      enum pyr_err err,
+                      const struct pyr_error *error,
+                      const char *word)
+{
+    const struct args_command *command = change->reach.command;
+    ASSERT(command != NULL);
+    reach_close(&change->reach);
+    if (err != PYR_OK) {
+        return args_fail(command, error);
+    }
+    if (change->options.reach.is_json) {
+        (void)printf("{");
+        json_field(false, "topic", change->name);
+        (void)printf(",\"state\":\"%s\"}\n", word);
+    } else {
+        (void)printf("%s topic '%s'\n", word, change->name);
+    }
+    return 0;
+}
+
+/* Print the topic of @change as it is now, in full. */
+static int change_show(struct change *change)
+{
+    struct client_call call;
+    struct pyr_error error;
+    enum pyr_err err = reach_metadata(&change->reach, change->name, &call, &error);
+    if (err == PYR_OK) {
+        const struct wire_topic *topic = &call.answer.as.metadata_answer.topics[0];
+        ASSERT(topic->partition_count > 0);
+        if (change->options.reach.is_json) {
+            topic_put_json(topic);
+            (void)printf("}\n");
+        } else {
+            topic_put_text(topic);
+        }
+    }
+    client_call_release(change->reach.client, &call);
+    int status = err == PYR_OK ? 0 : args_fail(change->reach.command, &error);
+    reach_close(&change->reach);
+    return status;
+}
+
+/* Wait until the topic of @change, which was just made, has leaders: then it can be written to. It
+ * takes half a second, and whoever waits longer than LEADERS_NS learns more from `pyralog why`. */
+static void leaders_await(struct change *change)
+{
+    const struct timespec pause = {.tv_nsec = PAUSE_NS};
+    uint64_t deadline_ns = io_now_mono_ns(change->reach.io) + LEADERS_NS;
+    bool has_leaders = false;
+    ASSERT(change->name != NULL);
+    while (!has_leaders && io_now_mono_ns(change->reach.io) < deadline_ns) {
+        struct view *view = NULL;
+        struct pyr_error error;
+        has_leaders = view_open(&change->reach, change->name, &view, &error) == PYR_OK;
+        for (uint32_t index = 0; has_leaders && index < view->partition_count; index++) {
+            has_leaders = view->partitions[index].leader.value > 0;
+        }
+        view_close(&change->reach, view);
+        if (!has_leaders) {
+            (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+        }
+    }
+}
+
+/* Take the texts of the name of @change into a message that has one. */
+static struct bytes change_name(const struct change *change)
+{
+    struct bytes name = bytes_of_text(change->name);
+    ASSERT(name.count > 0);
+    return name.count <= TOPIC_NAME_BYTES_MAX ? name
+                                              : (struct bytes){name.data, TOPIC_NAME_BYTES_MAX + 1};
+}
+
+/* -- Commands -- */
+
+static int create_run(const struct args_command *command, int argc, char **argv)
+{
+    struct change change;
+    struct pyr_error error;
+    int status = change_begin(command, argc, argv, &change);
+    if (status >= 0) {
+        return status;
+    }
+    const struct topic_options *options = &change.options;
+    ASSERT(options->sync >= 0);
+    change.message = (struct wire_message){
+        .kind = WIRE_TOPIC_CREATE,
+        .as.topic_create = {
+            .request = reach_uuid(&change.reach),
+            .name = change_name(&change),
+            .partition_count = (uint32_t)options->partitions,
+            .settings = {.replication_factor = (uint32_t)options->replicas,
+                         .write_quorum = (uint32_t)options->write_quorum,
+                         .read_quorum = (uint32_t)options->read_quorum,
+                         .unclean_election = options->is_unclean,
+                         .sync = (uint8_t)options->sync,
+                         .sync_interval_ms = (uint32_t)(options->sync_interval_ns / NS_PER_MS),
+                         .segment_bytes = (uint64_t)options->segment_bytes,
+                         .retention_ms = options->keeps_all && options->retention_ns == 0
+                                             ? PYR_FOREVER
+                                             : (uint64_t)(options->retention_ns / NS_PER_MS),
+                         .retention_bytes = options->keeps_all && options->retention_bytes == 0
+                                                ? PYR_FOREVER
+                                                : (uint64_t)options->retention_bytes,
+                         .is_compacted = options->is_compacted},
+            .timeout_ms = change.reach.timeout_ms}};
+    if (change_ask(&change, &error) != PYR_OK) {
+        return change_end(&change, error.code, &error, "");
+    }
+    leaders_await(&change);
+    return change_show(&change);
+}
+
+/* Put what @options name into @settings, which a topic has. */
+static void settings_alter(const struct topic_options *options, struct wire_settings *settings)
+{
+    ASSERT(settings->replication_factor > 0);
+    ASSERT(options->retention_ns >= 0);
+
+    if (options->keeps_all) {
+        settings->retention_ms = 0;
+        settings->retention_bytes = 0;
+        settings->is_compacted = false;
+    }
+    settings->is_compacted = settings->is_compacted || options->is_compacted;
+    if (options->segment_bytes > 0) {
+        settings->segment_bytes = (uint64_t)options->segment_bytes;
+    }
+    if (options->replicas > 0) { /* Quorums that are not typed become majorities. */
+        settings->replication_factor = (uint32_t)options->replicas;
+        settings->write_quorum = 0;
+        settings->read_quorum = 0;
+    }
+    if (options->write_quorum > 0) {
+        settings->write_quorum = (uint32_t)options->write_quorum;
+    }
+    if (options->read_quorum > 0) {
+        settings->read_quorum = (uint32_t)options->read_quorum;
+    }
+    if (options->sync != PYR_SYNC_DEFAULT) {
+        settings->sync = (uint8_t)options->sync;
+    }
+    if (options->sync_interval_ns > 0) {
+        settings->sync_interval_ms = (uint32_t)(options->sync_interval_ns / NS_PER_MS);
+    }
+    if (options->retention_ns > 0) {
+        settings->retention_ms = (uint64_t)(options->retention_ns / NS_PER_MS);
+    }
+    if (options->retention_bytes > 0) {
+        settings->retention_bytes = (uint64_t)options->retention_bytes;
+    }
+}
+
+/* Return whether @options name anything to change. */
+static bool has_change(const struct topic_options *options)
+{
+    ASSERT(options->retention_ns >= 0);
+    return options->keeps_all || options->is_compacted || options->replicas > 0 ||
+           options->sync != PYR_SYNC_DEFAULT || options->sync_interval_ns > 0 ||
+           options->partitions > 0 || options->segment_bytes > 0 || options->write_quorum > 0 ||
+           options->read_quorum > 0 || options->retention_ns > 0 || options->retention_bytes > 0;
+}
+
+/* Read what the topic is like, and ask for the change of that. */
+static enum pyr_err alter_ask(struct change *change, struct pyr_error *reterr)
+{
+    struct client_call call;
+    enum pyr_err err = reach_metadata(&change->reach, change->name, &call, reterr);
+    if (err == PYR_OK) {
+        const struct wire_topic *topic = &call.answer.as.metadata_answer.topics[0];
+        ASSERT(topic->error == PYR_OK);
+        change->message = (struct wire_message){
+            .kind = WIRE_TOPIC_ALTER,
+            .as.topic_alter = {.request = reach_uuid(&change->reach),
+                               .topic = topic->topic,
+                               .version = topic->version,
+                               .partition_count = (uint32_t)change->options.partitions,
+                               .settings = topic->settings,
+                               .timeout_ms = change->reach.timeout_ms}};
+        settings_alter(&change->options, &change->message.as.topic_alter.settings);
+        err = change_ask(change, reterr);
+    }
+    client_call_release(change->reach.client, &call);
+    return err;
+}
+
+static int alter_run(const struct args_command *command, int argc, char **argv)
+{
+    struct change change;
+    struct pyr_error error;
+    int status = change_begin(command, argc, argv, &change);
+    if (status >= 0) {
+        return status;
+    }
+    if (!has_change(&change.options)) {
+        reach_close(&change.reach);
+        (void)err_set(&error, PYR_ERR_INVALID,
+                      "what shall be changed? pyralog topic alter --help lists it");
+        return args_fail(command, &error);
+    }
+    /* Partitions on their way, and others who type, change a topic between the question and this.
+     */
+    enum pyr_err err = alter_ask(&change, &error);
+    const struct timespec pause = {.tv_nsec = PAUSE_NS};
+    for (int again = 0; err == PYR_ERR_CONDITION && again < ALTERS_AGAIN; again++) {
+        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+        err = alter_ask(&change, &error);
+    }
+    if (err != PYR_OK) {
+        return change_end(&change, err, &error, "");
+    }
+    if (change.options.partitions > 0) {
+        leaders_await(&change);
+    }
+    return change_show(&change);
+}
+
+/* Delete a topic, or take that back. */
+static int choice_run(const struct args_command *command,
+                      int argc,
+                      char **argv,
+                      enum wire_kind kind,
+                      const char *word)
+{
+    struct change change;
+    struct pyr_error error;
+    int status = change_begin(command, argc, argv, &change);
+    if (status >= 0) {
+        return status;
+    }
+    ASSERT(kind == WIRE_TOPIC_DELETE || kind == WIRE_TOPIC_RESTORE);
+    change.message =
+        (struct wire_message){.kind = kind,
+                              .as.topic_choice = {.request = reach_uuid(&change.reach),
+                                                  .name = change_name(&change),
+                                                  .timeout_ms = change.reach.timeout_ms}};
+    enum pyr_err err = change_ask(&change, &error);
+    return change_end(&change, err, &error, word);
+}
+
+static int delete_run(const struct args_command *command, int argc, char **argv)
+{
+    ASSERT(argc >= 0);
+    return choice_run(command, argc, argv, WIRE_TOPIC_DELETE, "deleted");
+}
+
+static int restore_run(const struct args_command *command, int argc, char **argv)
+{
+    ASSERT(argc >= 0);
+    return choice_run(command, argc, argv, WIRE_TOPIC_RESTORE, "restored");
+}
+
+/* -- Tables -- */
+
+#define FIELD(name) .field = offsetof(struct topic_options, name)
+
+static const struct args_option create_table[] = {
+    {.name = "partitions",
+     .value = "N",
+     .fallback = "1",
+     .kind = ARGS_NUMBER,
+     FIELD(partitions),
+     .range = {1, WIRE_PARTITIONS_MAX},
+     .help = "logs that the topic is divided into: order holds within each"},
+    {.name = "replicas",
+     .value = "N",
+     .kind = ARGS_NUMBER,
+     FIELD(replicas),
+     .range = {1, REPLICATION_FACTOR_MAX},
+     .help = "copies of each record, on as many nodes"},
+    {.name = "write-quorum",
+     .value = "N",
+     .kind = ARGS_NUMBER,
+     FIELD(write_quorum),
+     .range = {1, REPLICATION_FACTOR_MAX},
+     .help = "copies before an append is acknowledged; the majority with --replicas alone"},
+    {.name = "read-quorum",
+     .value = "N",
+     .kind = ARGS_NUMBER,
+     FIELD(read_quorum),
+     .range = {1, REPLICATION_FACTOR_MAX},
+     .help = "replicas that an election and a quorum's read ask, likewise"},
+    {.name = "unclean-election",
+     .kind = ARGS_FLAG,
+     FIELD(is_unclean),
+     .help = "allow quorums that do not overlap: a new leader may lack what was acknowledged"},
+    {.name = "sync",
+     .value = "POLICY",
+     .kind = ARGS_CHOICE,
+     FIELD(sync),
+     .names = topic_sync_names,
+     .name_count = TOPIC_SYNC_COUNT,
+     .help = "when a copy counts: always (on stable storage), batch or os (in memory, and synced "
+             "within --sync-interval)"},
+    {.name = "sync-interval",
+     .value = "TIME",
+     .kind = ARGS_DURATION,
+     FIELD(sync_interval_ns),
+     .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
+     .help =
+         "the longest that a record is in memory only, under batch and os; above 20ms it is 20ms"},
+    {.name = "segment-size",
+     .value = "BYTES",
+     .kind = ARGS_BYTES,
+     FIELD(segment_bytes),
+     .range = {(int64_t)SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX},
+     .help = "size of the log's files"},
+    {.name = "retention",
+     .value = "TIME",
+     .kind = ARGS_DURATION,
+     FIELD(retention_ns),
+     .range = {NS_PER_MS, INT64_MAX},
+     .help = "remove records that are older than this"},
+    {.name = "retention-size",
+     .value = "BYTES",
+     .kind = ARGS_BYTES,
+     FIELD(retention_bytes),
+     .range = {1, INT64_MAX},
+     .help = "remove the oldest files of a partition above this"},
+    {.name = "compact",
+     .kind = ARGS_FLAG,
+     FIELD(is_compacted),
+     .help = "remove records once there is a newer one of their key"},
+    {.name = "keep-all",
+     .kind = ARGS_FLAG,
+     FIELD(keeps_all),
+     .help = "remove nothing, but for what the three before say"},
+    REACH_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
+};
+
+static const char *const create_usage[] = {"pyralog topic create [options] TOPIC", NULL};
+static const char *const create_about[] = {
+    "Makes a topic, and prints what it is like. What is not said here goes by the nodes'",
+    "configuration. Unless that says else, there are 3 copies, an append waits until 2 are on",
+    "stable storage, and all records stay.", NULL};
+static const char *const create_examples[] = {
+    "pyralog topic create orders",
+    "pyralog topic create --partitions=12 --replicas=3 --write-quorum=2 orders", NULL};
+
+const struct args_command topic_create_command = {
+    .words = "pyralog topic create",
+    .summary = "make a topic",
+    .usage = create_usage,
+    .about = create_about,
+    .options = create_table,
+    .option_count = sizeof create_table / sizeof *create_table,
+    .operand = "TOPIC",
+    .operands_min = 1,
+    .operands_max = 1,
+    .examples = create_examples,
+    .run = create_run,
+};
+
+static const struct args_option alter_table[] = {
+    {.name = "partitions",
+     .value = "N",
+     .kind = ARGS_NUMBER,
+     FIELD(partitions),
+     .range = {1, WIRE_PARTITIONS_MAX},
+     .help = "logs that the topic is divided into, more than before: some keys go elsewhere then"},
+    {.name = "segment-size",
+     .value = "BYTES",
+     .kind = ARGS_BYTES,
+     FIELD(segment_bytes),
+     .range = {(int64_t)SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX},
+     .help = "size of the log's files from now on (default: as before)"},
+    {.name = "replicas",
+     .value = "N",
+     .kind = ARGS_NUMBER,
+     FIELD(replicas),
+     .range = {1, REPLICATION_FACTOR_MAX},
+     .help = "copies of each partition; the quorums become majorities, unless they are typed"},
+    {.name = "write-quorum",
+     .value = "N",
+     .kind = ARGS_NUMBER,
+     FIELD(write_quorum),
+     .range = {1, REPLICATION_FACTOR_MAX},
+     .help = "copies before an append is acknowledged"},
+    {.name = "read-quorum",
+     .value = "N",
+     .kind = ARGS_NUMBER,
+     FIELD(read_quorum),
+     .range = {1, REPLICATION_FACTOR_MAX},
+     .help = "replicas that an election and a quorum's read ask"},
+    {.name = "sync",
+     .value = "POLICY",
+     .kind = ARGS_CHOICE,
+     FIELD(sync),
+     .names = topic_sync_names,
+     .name_count = TOPIC_SYNC_COUNT,
+     .help = "when a copy counts: always (on stable storage), batch or os (in memory, and synced "
+             "within --sync-interval)"},
+    {.name = "sync-interval",
+     .value = "TIME",
+     .kind = ARGS_DURATION,
+     FIELD(sync_interval_ns),
+     .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
+     .help =
+         "the longest that a record is in memory only, under batch and os; above 20ms it is 20ms"},
+    {.name = "retention",
+     .value = "TIME",
+     .kind = ARGS_DURATION,
+     FIELD(retention_ns),
+     .range = {NS_PER_MS, INT64_MAX},
+     .help = "remove records that are older than this (default: as before)"},
+    {.name = "retention-size",
+     .value = "BYTES",
+     .kind = ARGS_BYTES,
+     FIELD(retention_bytes),
+     .range = {1, INT64_MAX},
+     .help = "remove the oldest files of a partition above this (default: as before)"},
+    {.name = "compact",
+     .kind = ARGS_FLAG,
+     FIELD(is_compacted),
+     .help = "remove records once there is a newer one of their key"},
+    {.name = "keep-all",
+     .kind = ARGS_FLAG,
+     FIELD(keeps_all),
+     .help = "remove nothing any more, but for what the three before say"},
+    REACH_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
+};
+
+static const char *const alter_usage[] = {"pyralog topic alter [options] TOPIC", NULL};
+static const char *const alter_about[] = {
+    "Changes what is named of a topic. Partitions take other quorums one after the other,",
+    "while they are in use. Programs find new partitions within half a minute.", NULL};
+static const char *const alter_examples[] = {"pyralog topic alter --segment-size=64MiB orders",
+                                             "pyralog topic alter --partitions=12 orders",
+                                             "pyralog topic alter --write-quorum=3 orders",
+                                             "pyralog topic alter --retention=168h orders", NULL};
+
+const struct args_command topic_alter_command = {
+    .words = "pyralog topic alter",
+    .summary = "change a topic",
+    .usage = alter_usage,
+    .about = alter_about,
+    .options = alter_table,
+    .option_count = sizeof alter_table / sizeof *alter_table,
+    .operand = "TOPIC",
+    .operands_min = 1,
+    .operands_max = 1,
+    .examples = alter_examples,
+    .run = alter_run,
+};
+
+static const struct args_option choice_table[] = {
+    REACH_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
+};
+
+static const char *const delete_usage[] = {"pyralog topic delete TOPIC", NULL};
+static const char *const delete_about[] = {
+    "Deletes a topic. Its records stay on the disks for a while, within which",
+    "pyralog topic restore takes it back: see storage.delete_grace_ms.", NULL};
+static const char *const delete_examples[] = {"pyralog topic delete orders", NULL};
+
+const struct args_command topic_delete_command = {
+    .words = "pyralog topic delete",
+    .summary = "delete a topic",
+    .usage = delete_usage,
+    .about = delete_about,
+    .options = choice_table,
+    .option_count = sizeof choice_table / sizeof *choice_table,
+    .operand = "TOPIC",
+    .operands_min = 1,
+    .operands_max = 1,
+    .examples = delete_examples,
+    .run = delete_run,
+};
+
+static const char *const restore_usage[] = {"pyralog topic restore TOPIC", NULL};
+static const char *const restore_about[] = {
+    "Takes the deletion of a topic back, with all of its records.", NULL};
+static const char *const restore_examples[] = {"pyralog topic restore orders", NULL};
+
+const struct args_command topic_restore_command = {
+    .words = "pyralog topic restore",
+    .summary = "take the deletion of a topic back",
+    .usage = restore_usage,
+    .about = restore_about,
+    .options = choice_table,
+    .option_count = sizeof choice_table / sizeof *choice_table,
+    .operand = "TOPIC",
+    .operands_min = 1,
+    .operands_max = 1,
+    .examples = restore_examples,
+    .run = restore_run,
+};

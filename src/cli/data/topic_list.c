@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/data/topic_list - `pyralog topic list` and `pyralog topic describe`.
+ */
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "cli/cluster/snapshot.h"
+#include "cli/commands.h"
+#include "cli/common/format.h"
+#include "cli/common/json.h"
+#include "cli/common/topic_print.h"
+
+/* -- List -- */
+
+static void list_print(const struct wire_metadata_answer *answer, bool is_json)
+{
+    ASSERT(answer->error == PYR_OK);
+    if (is_json) {
+        (void)printf("{\"topics\":[");
+        for (uint32_t index = 0; index < answer->topic_count; index++) {
+            (void)printf("%s", index > 0 ? "," : "");
+            topic_put_json(&answer->topics[index]);
+            (void)printf("}");
+        }
+        (void)printf("]}\n");
+        return;
+    }
+    if (answer->topic_count == 0) {
+        (void)printf("no topics; pyralog topic create makes one\n");
+        return;
+    }
+    (void)printf("%-32s %10s %8s %12s  %s\n", "TOPIC", "PARTITIONS", "COPIES", "WRITE QUORUM",
+                 "SYNC");
+    for (uint32_t index = 0; index < answer->topic_count; index++) {
+        const struct wire_topic *topic = &answer->topics[index];
+        (void)printf("%-32.*s %10" PRIu32 " %8" PRIu32 " %12" PRIu32 "  %s\n",
+                     (int)topic->name.count, (const char *)topic->name.data, topic->partition_count,
+                     topic->settings.replication_factor, topic->settings.write_quorum,
+                     topic_sync(topic));
+    }
+}
+
+static int list_run(const struct args_command *command, int argc, char **argv)
+{
+    struct view_options options = {.reach = {.is_json = false}};
+    struct args_found found;
+    struct reach reach;
+    struct client_call call;
+    struct pyr_error error;
+    int status = args_begin(command, argc, argv, &options, &found);
+    if (status < 0) {
+        status = reach_open(command, &options.reach, &reach);
+    }
+    if (status >= 0) {
+        return status;
+    }
+    ASSERT(found.operand_count == 0);
+    enum pyr_err err = reach_metadata(&reach, NULL, &call, &error);
+    if (err == PYR_OK) {
+        list_print(&call.answer.as.metadata_answer, options.reach.is_json);
+    }
+    client_call_release(reach.client, &call);
+    reach_close(&reach);
+    return err == PYR_OK ? 0 : args_fail(command, &error);
+}
+
+/* -- Describe -- */
+
+/* Print where the replicas of @partition are, and how far behind. */
+static void replicas_print(const struct view_partition *partition)
+{
+    ASSERT(partition->row->replica_count > 0);
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        int64_t lag = view_lag(partition, replica);
+        (void)printf("%s%" PRId32, index > 0 ? ", " : "", replica->node.value);
+        if (!replica->has_answer) {
+            (void)printf(replica->is_up ? " (none yet)" : " (silent)");
+        } else if (lag > 0) {
+            (void)printf(" (%s behind)", show_count((uint64_t)lag).text);
+        }
+    }
+}
+
+static void describe_text(const struct view *view)
+{
+    ASSERT(view->partition_count > 0);
+    topic_put_text(&view->answer->topics[0]);
+    (void)printf("\n%9s %6s %8s %14s %14s  %s\n", "PARTITION", "LEADER", "EPOCH", "FIRST",
+                 "COMMITTED", "COPIES ON NODES");
+    for (uint32_t index = 0; index < view->partition_count; index++) {
+        const struct view_partition *partition = &view->partitions[index];
+        const struct view_replica *leader = view_leader(partition);
+        char epoch[24];
+        (void)snprintf(epoch, sizeof epoch, "%" PRId32 ".%" PRId32, partition->epoch / EPOCH_NODES,
+                       partition->epoch % EPOCH_NODES);
+        (void)printf("%9" PRIu32 " ", partition->row->number);
+        if (partition->leader.value > 0) {
+            (void)printf("%6" PRId32 " %8s ", partition->leader.value, epoch);
+        } else {
+            (void)printf("%6s %8s ", "none", "-");
+        }
+        (void)printf("%14s %14s  ", leader ? show_count((uint64_t)leader->start).text : "-",
+                     leader ? show_count((uint64_t)leader->committed).text : "-");
+        replicas_print(partition);
+        (void)printf("\n");
+    }
+}
+
+static void describe_json(const struct view *view)
+{
+    ASSERT(view->partition_count > 0);
+    topic_put_json(&view->answer->topics[0]);
+    view_put_partitions(view);
+}
+
+static int describe_run(const struct args_command *command, int argc, char **argv)
+{
+    ASSERT(command->operands_min == 1);
+    return view_run(command, argc, argv, describe_text, describe_json);
+}
+
+/* -- Tables -- */
+
+static const struct args_option list_table[] = {
+    REACH_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
+};
+
+static const char *const list_usage[] = {"pyralog topic list", NULL};
+static const char *const list_about[] = {"Lists all topics.", NULL};
+static const char *const list_examples[] = {
+    "pyralog topic list", "pyralog topic list --json --server=10.0.0.7:9192", NULL};
+
+const struct args_command topic_list_command = {
+    .words = "pyralog topic list",
+    .summary = "list all topics",
+    .usage = list_usage,
+    .about = list_about,
+    .options = list_table,
+    .option_count = sizeof list_table / sizeof *list_table,
+    .operand = "argument",
+    .examples = list_examples,
+    .run = list_run,
+};
+
+static const char *const describe_usage[] = {"pyralog topic describe TOPIC", NULL};
+static const char *const describe_about[] = {
+    "Shows what a topic is like, and of each partition who leads it, which records it",
+    "has, where its copies are, and how many records they are behind.", NULL};
+static const char *const describe_examples[] = {"pyralog topic describe orders", NULL};
+
+const struct args_command topic_describe_command = {
+    .words = "pyralog topic describe",
+    .summary = "show a topic and where its copies are",
+    .usage = describe_usage,
+    .about = describe_about,
+    .options = list_table,
+    .option_count = sizeof list_table / sizeof *list_table,
+    .operand = "TOPIC",
+    .operands_min = 1,
+    .operands_max = 1,
+    .examples = describe_examples,
+    .run = describe_run,
+};

@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/data/topic_trim - `pyralog topic trim`: the oldest records of a topic go, for good.
+ *
+ *      find the place in each partition --> ask their leaders, one after the other --> say so
+ *
+ * An offset says nothing of other partitions, so it wants one to be named; "end" and times hold for
+ * all. All places are found before anything is deleted.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "base/parse.h"
+#include "cli/cluster/snapshot.h"
+#include "cli/commands.h"
+#include "cli/common/json.h"
+#include "cli/data/consume.h"
+
+struct trim_options {
+    struct reach_options reach;
+    const char *before;
+};
+
+/* Partitions of one topic. */
+struct trimming {
+    struct reach *reach;
+    const struct trim_options *options;
+    const struct view *view;
+    struct client_topic *topic;
+    uint32_t first; /* In the view. */
+    uint32_t count;
+    int64_t *offsets; /* Where each is to begin. */
+};
+
+static struct client_partition *partition_of(const struct trimming *trimming, uint32_t index)
+{
+    ASSERT(index < trimming->count);
+    return client_topic_partition(trimming->reach->client, trimming->topic,
+                                  trimming->view->partitions[trimming->first + index].row->number);
+}
+
+/* Find where all are to begin. */
+static enum pyr_err places_find(struct trimming *trimming, struct pyr_error *reterr)
+{
+    static const struct parse_range offsets = {0, INT64_MAX};
+    const char *before = trimming->options->before;
+    int64_t offset = 0;
+    enum pyr_err err = PYR_OK;
+    ASSERT(before != NULL);
+    if (trimming->count > 1 && parse_number(before, offsets, &offset, NULL) == PYR_OK) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--before: an offset is one of a partition: name that, such as %s",
+                       trimming->view->partitions[trimming->first].name);
+    }
+    for (uint32_t index = 0; index < trimming->count && err == PYR_OK; index++) {
+        struct client_partition *partition = partition_of(trimming, index);
+        err =
+            client_find(trimming->reach->client, partition, CLIENT_PLACE_START, 0, &offset, reterr);
+        if (err == PYR_OK) {
+            err = place_find(trimming->reach, partition, "--before", before,
+                             &trimming->offsets[index], reterr);
+        }
+        if (trimming->offsets[index] < offset) { /* It begins there already. */
+            trimming->offsets[index] = offset;
+        }
+    }
+    return err;
+}
+
+static void begin_print(const struct trimming *trimming, uint32_t index)
+{
+    const char *name = trimming->view->partitions[trimming->first + index].name;
+    int64_t offset = trimming->offsets[index];
+    ASSERT(offset >= 0);
+    if (trimming->options->reach.is_json) {
+        (void)printf("{");
+        json_field(false, "log", name);
+        (void)printf(",\"start\":%" PRId64 "}\n", offset);
+    } else {
+        (void)printf("%s: begins at offset %" PRId64 "\n", name, offset);
+    }
+}
+
+/* Delete what is below the places. */
+static enum pyr_err places_trim(const struct trimming *trimming, struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    ASSERT(trimming->count > 0);
+    for (uint32_t index = 0; index < trimming->count && err == PYR_OK; index++) {
+        err = client_trim(trimming->reach->client, partition_of(trimming, index),
+                          trimming->offsets[index], reterr);
+        if (err == PYR_OK) {
+            begin_print(trimming, index);
+        }
+    }
+    return err;
+}
+
+/* Delete the oldest records of @name, a topic or a partition. */
+static enum pyr_err trim(struct reach *reach,
+                         const struct trim_options *options,
+                         const char *name,
+                         struct pyr_error *reterr)
+{
+    struct view *view = NULL;
+    struct trimming trimming = {.reach = reach, .options = options};
+    enum pyr_err err = view_open(reach, NULL, &view, reterr);
+    if (err == PYR_OK) {
+        err = view_scope(view, name, &trimming.first, &trimming.count, reterr);
+    }
+    if (err == PYR_OK) {
+        char topic[TOPIC_NAME_BYTES_MAX + 1];
+        struct bytes text = view->partitions[trimming.first].topic->name;
+        ASSERT(text.count < sizeof topic);
+        (void)snprintf(topic, sizeof topic, "%.*s", (int)text.count, (const char *)text.data);
+        err = reach_topic(reach, topic, &trimming.topic, reterr);
+    }
+    if (err == PYR_OK) {
+        trimming.view = view;
+        trimming.offsets = calloc(trimming.count, sizeof *trimming.offsets);
+        ASSERT(trimming.offsets != NULL);
+        err = places_find(&trimming, reterr);
+    }
+    if (err == PYR_OK) {
+        err = places_trim(&trimming, reterr);
+    }
+    free(trimming.offsets);
+    client_topic_close(reach->client, trimming.topic);
+    view_close(reach, view);
+    return err;
+}
+
+static int trim_run(const struct args_command *command, int argc, char **argv)
+{
+    struct trim_options options = {.before = NULL};
+    struct args_found found;
+    struct reach reach;
+    struct pyr_error error;
+    int status = args_begin(command, argc, argv, &options, &found);
+    if (status < 0 && !options.before) {
+        (void)err_set(&error, PYR_ERR_INVALID,
+                      "where shall it begin? --before=PLACE; what is below is deleted for good");
+        status = args_fail(command, &error);
+    }
+    if (status < 0) {
+        status = reach_open(command, &options.reach, &reach);
+    }
+    if (status >= 0) {
+        return status;
+    }
+    ASSERT(found.operand_count == 1);
+    enum pyr_err err = trim(&reach, &options, found.operands[0], &error);
+    reach_close(&reach);
+    return err == PYR_OK ? 0 : args_fail(command, &error);
+}
+
+static const struct args_option trim_table[] = {
+    {.name = "before",
+     .value = "PLACE",
+     .kind = ARGS_TEXT,
+     .field = offsetof(struct trim_options, before),
+     .help = "delete what is below an offset of the partition, or older than a time, such as "
+             "2026-12-22T17:00:00Z, or than so long ago, such as 24h; end: everything"},
+    REACH_ROWS(offsetof(struct trim_options, reach), "print a JSON object for each partition"),
+};
+
+static const char *const trim_usage[] = {"pyralog topic trim --before=PLACE TOPIC[-PARTITION]",
+                                         NULL};
+static const char *const trim_about[] = {
+    "Deletes the oldest records of a topic, or of one of its partitions, for good. Offsets of",
+    "the others stay as they are. Disk space comes back by whole files. To have it done again",
+    "and again see pyralog topic alter --retention.", NULL};
+static const char *const trim_examples[] = {"pyralog topic trim --before=24h orders",
+                                            "pyralog topic trim --before=4000 orders-0", NULL};
+
+const struct args_command topic_trim_command = {
+    .words = "pyralog topic trim",
+    .summary = "delete the oldest records of a topic",
+    .usage = trim_usage,
+    .about = trim_about,
+    .options = trim_table,
+    .option_count = sizeof trim_table / sizeof *trim_table,
+    .operand = "TOPIC",
+    .operands_min = 1,
+    .operands_max = 1,
+    .examples = trim_examples,
+    .run = trim_run,
+};

@@ -1,0 +1,415 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/log/compare - two replicas of each log, read side by side.
+ *
+ *     first    | 0..9 | 10..14 | 15..19 | 20..21 |               committed below 20
+ *     second            | 10..14 | 15..19 | 20..29 | 30..31 |    committed below 20
+ *                       \___ the same ___/ \_ not decided _/
+ *
+ * What both have and both know to be committed must be the same bytes. That also says so of what
+ * was before and is gone by now, if the running digests are the same. Behind that, leaders may have
+ * given an offset to two batches; those of one epoch are one leader's, so they must be the same
+ * too.
+ *
+ * A replicated log is never rewritten in its place. Another log may be: there the records that are
+ * left are compared, each at its offset.
+ */
+#include "cli/log/compare.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "cli/common/format.h"
+#include "cli/common/json.h"
+#include "cli/log/dump.h"
+#include "cli/log/replica.h"
+#include "record/iterator.h"
+
+enum {
+    SIDES = 2,
+    FINDINGS_MAX = 8, /* Of one log; whoever has more knows enough. */
+};
+
+/* One of the two replicas of a log. */
+struct side {
+    struct replica_cursor cursor;
+    struct replica_batch batch; /* The one at hand, if it has one. */
+    bool has_batch;
+    int64_t offset_first; /* Of its first batch; -1: it has none. */
+    uint8_t *unpacked;
+};
+
+/* What came out for one log. */
+struct verdict {
+    char findings[FINDINGS_MAX][2 * PATH_BYTES_MAX + 256];
+    size_t finding_count;
+    uint64_t same;     /* Batches. */
+    int64_t undecided; /* From here on they are not of one mind yet; -1: they are. */
+};
+
+struct comparison {
+    struct replica replicas[SIDES];
+    struct side sides[SIDES];
+    struct verdict verdict; /* Of the log at hand. */
+    bool is_json;
+    uint64_t logs;
+    uint64_t different;
+    uint64_t alone; /* Logs that only one of them has. */
+};
+
+/* Return the room for the next finding, or the last one's again if there are too many. */
+static char *finding_add(struct verdict *verdict)
+{
+    size_t index =
+        verdict->finding_count < FINDINGS_MAX ? verdict->finding_count++ : FINDINGS_MAX - 1;
+    ASSERT(index < FINDINGS_MAX);
+    return verdict->findings[index];
+}
+
+#define FINDING(verdict, ...) \
+    ((void)snprintf(finding_add(verdict), sizeof(verdict)->findings[0], __VA_ARGS__))
+
+/* -- Side by side -- */
+
+/* Step to the next batch of @side, and say so if it is damaged. */
+static void side_step(struct comparison *comparison, struct side *side)
+{
+    struct replica_batch *batch = &side->batch;
+    bool had_fault = side->cursor.fault[0] != '\0';
+    side->has_batch = replica_next(&side->cursor, batch);
+    if (!side->has_batch) {
+        if (!had_fault && side->cursor.fault[0] != '\0') {
+            FINDING(&comparison->verdict, "%s", side->cursor.fault);
+        }
+        return;
+    }
+    ASSERT(batch->end > batch->offset);
+    side->offset_first = side->offset_first < 0 ? batch->offset : side->offset_first;
+    if (batch->is_damaged) {
+        FINDING(
+            &comparison->verdict,
+            "'%s' at position %td: offsets %" PRId64 " to %" PRId64 ": the checksum does not match",
+            batch->file->path, batch->data.data - batch->file->data, batch->offset, batch->end - 1);
+    }
+}
+
+/* Begin to walk the records of @side's batch; false if they cannot be read. */
+static bool side_walk(struct side *side, struct walk *ret_walk)
+{
+    struct batch_header header;
+    struct bytes records;
+    ASSERT(side->has_batch);
+    if (batch_header_read(side->batch.data, &header, NULL) != PYR_OK ||
+        batch_verify(side->batch.data, &header, NULL) != PYR_OK ||
+        dump_records_unpack(&side->unpacked, side->batch.data, &header, &records, NULL) != PYR_OK) {
+        return false;
+    }
+    walk_init(ret_walk, &header, records);
+    return true;
+}
+
+/* Compare the records that both batches have, where compaction took some of them; return the offset
+ * of the first that differs, or -1. */
+static int64_t records_compare(struct side *one, struct side *two)
+{
+    struct walk walks[SIDES];
+    struct record_view left = {.offset = -1};
+    struct record_view right = {.offset = -1};
+    ASSERT(one != two);
+    if (!side_walk(one, &walks[0]) || !side_walk(two, &walks[1])) {
+        return -1; /* A damaged one was told; one of an unknown codec nobody can read. */
+    }
+    bool has_both = walk_next(&walks[0], &left) && walk_next(&walks[1], &right);
+    while (has_both) {
+        bool is_same = bytes_equal(left.key, right.key) && bytes_equal(left.value, right.value) &&
+                       record_is_null(left.value) == record_is_null(right.value);
+        if (left.offset == right.offset && !is_same) {
+            return left.offset;
+        }
+        int64_t offset = left.offset;
+        has_both = offset > right.offset || walk_next(&walks[0], &left);
+        has_both = has_both && (right.offset > offset || walk_next(&walks[1], &right));
+    }
+    return -1;
+}
+
+/* Say how the batches at hand, at one place, differ. Returns whether both logs can be followed on.
+ */
+static bool difference_tell(struct comparison *comparison)
+{
+    const struct replica_batch *one = &comparison->sides[0].batch;
+    const struct replica_batch *two = &comparison->sides[1].batch;
+    const struct replica_log *logs[SIDES] = {comparison->sides[0].cursor.log,
+                                             comparison->sides[1].cursor.log};
+    int64_t committed = logs[0]->offset_committed < logs[1]->offset_committed
+                            ? logs[0]->offset_committed
+                            : logs[1]->offset_committed;
+    int64_t offset = one->offset > two->offset ? one->offset : two->offset;
+    bool is_same_place = one->offset == two->offset && one->end == two->end;
+    if (one->epoch != two->epoch && offset >= committed) {
+        comparison->verdict.undecided = offset;
+        return false;
+    }
+    if (is_same_place && (one->is_damaged || two->is_damaged)) {
+        return true; /* It was told. */
+    }
+    ASSERT(!bytes_equal(one->data, two->data) || !is_same_place);
+    size_t at = 0;
+    while (at < one->data.count && at < two->data.count &&
+           one->data.data[at] == two->data.data[at]) {
+        at++;
+    }
+    FINDING(&comparison->verdict,
+            "at offset %" PRId64 " the first has offsets %" PRId64 " to %" PRId64
+            " of epoch %" PRId32 " ('%s'), the second %" PRId64 " to %" PRId64 " of epoch %" PRId32
+            " ('%s'); they differ from byte %zu on",
+            offset, one->offset, one->end - 1, one->epoch, one->file->path, two->offset,
+            two->end - 1, two->epoch, two->file->path, at);
+    return is_same_place;
+}
+
+/* Step over what both have at the same place. Returns false if there is no sense in going on. */
+static bool pair_take(struct comparison *comparison)
+{
+    struct side *one = &comparison->sides[0];
+    struct side *two = &comparison->sides[1];
+    struct verdict *verdict = &comparison->verdict;
+    int64_t ends[SIDES] = {one->batch.end, two->batch.end};
+    ASSERT(one->has_batch && two->has_batch);
+    bool is_same =
+        one->batch.offset == two->batch.offset && bytes_equal(one->batch.data, two->batch.data);
+    bool is_compacted = one->cursor.is_cleaned || two->cursor.is_cleaned;
+    if (is_same) {
+        bool has_digests = one->cursor.has_digest && two->cursor.has_digest;
+        bool is_first = verdict->same == 0 && verdict->finding_count == 0;
+        if (is_first && has_digests && one->cursor.digest != two->cursor.digest) {
+            FINDING(verdict,
+                    "what was before offset %" PRId64 " was not the same: their digests differ",
+                    one->batch.offset);
+        }
+        verdict->same++;
+    } else if (is_compacted) {
+        int64_t offset = records_compare(one, two);
+        if (offset >= 0) {
+            FINDING(verdict, "the records at offset %" PRId64 " differ", offset);
+        }
+    } else if (!difference_tell(comparison)) {
+        return false;
+    }
+    if (ends[0] <= ends[1]) {
+        side_step(comparison, one);
+    }
+    if (ends[1] <= ends[0]) {
+        side_step(comparison, two);
+    }
+    return true;
+}
+
+/* Read both replicas of a log to their ends. */
+static void pairs_compare(struct comparison *comparison)
+{
+    struct side *one = &comparison->sides[0];
+    struct side *two = &comparison->sides[1];
+    bool is_going = true;
+    ASSERT(comparison->verdict.finding_count == 0);
+    side_step(comparison, one);
+    side_step(comparison, two);
+    while (is_going && one->has_batch && two->has_batch &&
+           comparison->verdict.finding_count < FINDINGS_MAX) {
+        if (one->batch.end <= two->batch.offset) {
+            side_step(comparison, one);
+        } else if (two->batch.end <= one->batch.offset) {
+            side_step(comparison, two);
+        } else {
+            is_going = pair_take(comparison);
+        }
+    }
+    for (size_t index = 0; index < SIDES; index++) { /* Damage may lie behind the other's end. */
+        while (comparison->sides[index].has_batch) {
+            side_step(comparison, &comparison->sides[index]);
+        }
+    }
+}
+
+/* -- Telling -- */
+
+static void range_json(const char *name, const struct side *side)
+{
+    ASSERT(side->cursor.log != NULL);
+    (void)printf(",\"%s\":{\"start\":%" PRId64 ",\"end\":%" PRId64 ",\"committed\":%" PRId64 "}",
+                 name, side->offset_first < 0 ? side->cursor.log->offset_start : side->offset_first,
+                 side->cursor.offset, side->cursor.log->offset_committed);
+}
+
+static void verdict_json(const struct comparison *comparison, const char *name)
+{
+    const struct verdict *verdict = &comparison->verdict;
+    ASSERT(comparison->is_json);
+    (void)printf("%s{", comparison->logs > 1 ? "," : "");
+    json_field(false, "log", name);
+    (void)printf(",\"same_batches\":%" PRIu64, verdict->same);
+    range_json("first", &comparison->sides[0]);
+    range_json("second", &comparison->sides[1]);
+    if (verdict->undecided >= 0) {
+        (void)printf(",\"undecided_from\":%" PRId64, verdict->undecided);
+    }
+    (void)printf(",\"findings\":[");
+    for (size_t index = 0; index < verdict->finding_count; index++) {
+        (void)printf("%s{", index > 0 ? "," : "");
+        json_field(false, "text", verdict->findings[index]);
+        (void)printf("}");
+    }
+    (void)printf("]}");
+}
+
+/* Write the offsets that @side has to @text. */
+static void range_print(const struct side *side, char *text, size_t text_bytes)
+{
+    ASSERT(text_bytes > 0);
+    if (side->offset_first < 0) {
+        (void)snprintf(text, text_bytes, "empty");
+    } else {
+        (void)snprintf(text, text_bytes, "%" PRId64 " to %" PRId64, side->offset_first,
+                       side->cursor.offset - 1);
+    }
+}
+
+static void verdict_print(const struct comparison *comparison, const char *name)
+{
+    const struct verdict *verdict = &comparison->verdict;
+    char ranges[SIDES][48];
+    ASSERT(!comparison->is_json);
+    for (size_t index = 0; index < verdict->finding_count; index++) {
+        (void)printf("DIFFERENT  %s: %s\n", name, verdict->findings[index]);
+    }
+    if (comparison->logs == 1) {
+        (void)printf("%-24s %-18s %-18s %12s\n", "LOG", "FIRST HAS", "SECOND HAS", "SAME BATCHES");
+    }
+    range_print(&comparison->sides[0], ranges[0], sizeof ranges[0]);
+    range_print(&comparison->sides[1], ranges[1], sizeof ranges[1]);
+    (void)printf("%-24s %-18s %-18s %12s", name, ranges[0], ranges[1],
+                 show_count(verdict->same).text);
+    if (verdict->undecided >= 0) {
+        (void)printf("  not decided from %" PRId64 " on", verdict->undecided);
+    }
+    (void)printf("%s\n", verdict->finding_count > 0 ? "  DIFFERENT" : "");
+}
+
+static void summary_print(const struct comparison *comparison)
+{
+    bool is_passed = comparison->different == 0;
+    ASSERT(comparison->different <= comparison->logs);
+    if (comparison->is_json) {
+        (void)printf("],\"alone\":%" PRIu64 ",\"passed\":%s}\n", comparison->alone,
+                     is_passed ? "true" : "false");
+        return;
+    }
+    if (comparison->alone > 0) {
+        (void)printf("%s log%s only one of them has\n", show_count(comparison->alone).text,
+                     comparison->alone == 1 ? "" : "s");
+    }
+    (void)printf("%s log%s in both: %s\n", show_count(comparison->logs).text,
+                 comparison->logs == 1 ? "" : "s", is_passed ? "they agree" : "DIFFERENT");
+}
+
+/* -- Logs -- */
+
+/* Compare @one and @two, which have one name. */
+static enum pyr_err log_compare(struct comparison *comparison,
+                                const struct replica_log *one,
+                                const struct replica_log *two,
+                                struct pyr_error *reterr)
+{
+    const struct replica_log *logs[SIDES] = {one, two};
+    enum pyr_err err = PYR_OK;
+    ASSERT(strcmp(one->name, two->name) == 0);
+    comparison->verdict = (struct verdict){.undecided = -1};
+    comparison->logs++;
+    for (size_t index = 0; index < SIDES; index++) {
+        struct side *side = &comparison->sides[index];
+        *side = (struct side){.offset_first = -1};
+        if (err == PYR_OK) {
+            err = replica_cursor_open(&comparison->replicas[index], logs[index], &side->cursor,
+                                      reterr);
+        }
+    }
+    if (err == PYR_OK && !log_id_equal(&one->id, &two->id)) {
+        FINDING(&comparison->verdict, "they are two logs of one name: it was deleted and made "
+                                      "anew, or the folders are of two "
+                                      "clusters");
+    } else if (err == PYR_OK) {
+        pairs_compare(comparison);
+    }
+    comparison->different += comparison->verdict.finding_count > 0 ? 1 : 0;
+    if (err == PYR_OK && comparison->is_json) {
+        verdict_json(comparison, one->name);
+    } else if (err == PYR_OK) {
+        verdict_print(comparison, one->name);
+    }
+    for (size_t index = 0; index < SIDES; index++) {
+        replica_cursor_close(&comparison->sides[index].cursor);
+        free(comparison->sides[index].unpacked);
+    }
+    return err;
+}
+
+/* Go through the logs of both, in the order of their names. */
+static enum pyr_err logs_compare(struct comparison *comparison, struct pyr_error *reterr)
+{
+    const struct replica *one = &comparison->replicas[0];
+    const struct replica *two = &comparison->replicas[1];
+    enum pyr_err err = PYR_OK;
+    size_t first = 0;
+    size_t second = 0;
+    while (err == PYR_OK && first < one->log_count && second < two->log_count) {
+        int order = strcmp(one->logs[first].name, two->logs[second].name);
+        if (order == 0) {
+            err = log_compare(comparison, &one->logs[first], &two->logs[second], reterr);
+        }
+        comparison->alone += order != 0 ? 1 : 0;
+        first += order <= 0 ? 1 : 0;
+        second += order >= 0 ? 1 : 0;
+    }
+    ASSERT(first <= one->log_count);
+    comparison->alone += one->log_count - first + two->log_count - second;
+    return err;
+}
+
+int log_compare_run(const struct args_command *command, const char *const *paths, bool is_json)
+{
+    struct io *io = NULL;
+    struct pyr_error error;
+    struct comparison *comparison = calloc(1, sizeof *comparison);
+    ASSERT(paths[0] != NULL);
+    if (!comparison) {
+        (void)err_set(&error, PYR_ERR_NO_MEMORY, "no memory");
+        return args_fail(command, &error);
+    }
+    enum pyr_err err = io_create(&(struct io_options){.without_jobs = true}, &io, &error);
+    if (err != PYR_OK) {
+        free(comparison);
+        return args_fail(command, &error);
+    }
+    comparison->is_json = is_json;
+    for (size_t index = 0; index < SIDES && err == PYR_OK; index++) {
+        err = replica_open(io, paths[index], &comparison->replicas[index], &error);
+    }
+    if (err == PYR_OK && is_json) {
+        (void)printf("{\"program\":\"pyralog log verify\",\"format\":1,\"logs\":[");
+    }
+    if (err == PYR_OK) {
+        err = logs_compare(comparison, &error);
+        summary_print(comparison);
+    }
+    int status = err != PYR_OK               ? args_fail(command, &error)
+                 : comparison->different > 0 ? err_exit_status(PYR_ERR_CORRUPT)
+                                             : args_end(command, 0);
+    for (size_t index = 0; index < SIDES; index++) {
+        replica_close(&comparison->replicas[index]);
+    }
+    free(comparison);
+    io_destroy(io);
+    return status;
+}

@@ -1,0 +1,214 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cli/log/replay - what a start would make of one log: its row, and then entry after entry.
+ *
+ * The rules are those of partition/recovery/recovery.c, without the batches. Most of them are about
+ * replicas: of such a log the row has batches that no segment may have yet; the journal has some
+ * that were cut since, and the cuts; and entries up to the row's number are passed over, whatever
+ * they say.
+ *
+ * When you change what a start takes, also change this.
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "cli/log/datadir.h"
+
+enum { EPOCHS_MIN = 8 };
+
+/* Let the replica @log go on from @offset under @epoch. */
+static enum pyr_err epoch_add(struct offline_log *log,
+                              int32_t epoch,
+                              int64_t offset,
+                              struct pyr_error *reterr)
+{
+    ASSERT(log->is_replicated);
+
+    if (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].epoch == epoch) {
+        return PYR_OK;
+    }
+    if (log->epoch_count == log->epoch_room) {
+        size_t room = log->epoch_room ? 2 * log->epoch_room : EPOCHS_MIN;
+        struct segment_epoch *rows = realloc(log->epochs, room * sizeof *rows);
+        if (!rows) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the epochs of a log");
+        }
+        log->epochs = rows;
+        log->epoch_room = room;
+    }
+    log->epochs[log->epoch_count++] = (struct segment_epoch){epoch, offset};
+    return PYR_OK;
+}
+
+/* Note that a start replays the batch with @header. */
+static void batch_count(struct offline_log *log, const struct batch_header *header)
+{
+    ASSERT(header->bytes > 0);
+
+    log->journal_batches++;
+    log->journal_records += (uint64_t)header->record_count;
+    log->journal_bytes += header->bytes;
+}
+
+/* Take a batch of the replica @log, of its row or of the journal. */
+static enum pyr_err replica_append(struct offline_log *log,
+                                   const struct batch_header *header,
+                                   struct pyr_error *reterr)
+{
+    int64_t offset = header->base_offset;
+    ASSERT(log->is_replicated);
+
+    if (offset < log->offset_end || header->epoch < log->epoch || header->epoch < 0) {
+        return PYR_OK; /* It was cut, or stands there already. */
+    }
+    if (offset > log->offset_end) {
+        log->has_hole = true;
+        return PYR_OK;
+    }
+    log->offset_end = batch_offset_end(header);
+    log->epoch = header->epoch;
+    batch_count(log, header);
+    return epoch_add(log, header->epoch, offset, reterr);
+}
+
+static void replica_cut(struct offline_log *log, int64_t offset)
+{
+    ASSERT(log->is_replicated);
+
+    /* What is committed by now was not when this was cut. */
+    offset = offset > log->offset_committed ? offset : log->offset_committed;
+    if (offset < log->offset_end) {
+        while (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].offset_start >= offset) {
+            log->epoch_count--;
+        }
+        log->offset_end = offset;
+        log->epoch = log->epoch_count > 0 ? log->epochs[log->epoch_count - 1].epoch : -1;
+    }
+}
+
+enum pyr_err offline_log_begin(struct offline_log *log,
+                               const struct log_state *state,
+                               struct pyr_error *reterr)
+{
+    ASSERT(state->offset_start <= state->offset_end);
+
+    log->has_row = true;
+    log->has_hole = false;
+    log->journal_batches = 0;
+    log->journal_records = 0;
+    log->journal_bytes = 0;
+    log->offset_start = state->offset_start;
+    log->offset_segments = state->offset_end;
+    log->offset_end = state->offset_end;
+    log->offset_committed = state->offset_end;
+    log->epoch = state->epoch_last;
+    log->entry_number = state->entry_number;
+    log->entry_claimed = state->entry_number;
+    log->is_replicated = state->is_replicated;
+    log->epoch_count = 0;
+    enum pyr_err err = PYR_OK;
+    if (log->is_replicated && log->offset_end > 0) { /* Nothing below its end is ever cut. */
+        err = epoch_add(log, log->epoch, log->offset_end - 1, reterr);
+    }
+    struct bytes batches = state->cached;
+    while (err == PYR_OK && batches.count > 0) {
+        struct batch_header header;
+        bool is_whole =
+            batch_header_read(batches, &header, NULL) == PYR_OK && header.bytes <= batches.count &&
+            batch_verify((struct bytes){batches.data, header.bytes}, &header, NULL) == PYR_OK;
+        if (!is_whole || header.base_offset != log->offset_end || !log->is_replicated) {
+            log->has_hole = true;
+            return PYR_OK;
+        }
+        err = replica_append(log, &header, reterr);
+        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+    }
+    return err;
+}
+
+/* Let @log be empty, and go on where @entry says. */
+static enum pyr_err replica_restart(struct offline_log *log,
+                                    const struct wal_entry *entry,
+                                    struct pyr_error *reterr)
+{
+    ASSERT(entry->kind == WAL_ENTRY_RESTART);
+    ASSERT(entry->offset > 0);
+
+    log->is_replicated = true;
+    log->offset_start = entry->offset;
+    log->offset_segments = entry->offset;
+    log->offset_end = entry->offset;
+    log->offset_committed = entry->offset;
+    log->epoch = entry->epoch;
+    log->epoch_count = 0;
+    log->journal_batches = 0;
+    log->journal_records = 0;
+    log->journal_bytes = 0;
+    return epoch_add(log, log->epoch, log->offset_end - 1, reterr);
+}
+
+/* Take an append of the journal to a log that is no replica. */
+static void append_take(struct offline_log *log,
+                        const struct wal_entry *entry,
+                        const struct batch_header *header)
+{
+    ASSERT(!log->is_replicated);
+
+    bool is_covered = entry->offset < log->offset_end && entry->epoch <= log->epoch;
+    if (is_covered) {
+        return;
+    }
+    log->has_hole |= entry->offset > log->offset_end;
+    log->offset_end = batch_offset_end(header);
+    log->epoch = entry->epoch;
+    batch_count(log, header);
+}
+
+/* Note what @entry says of how far its replicated log was committed. */
+static void commit_take(struct offline_log *log, const struct wal_entry *entry)
+{
+    int64_t committed = wal_entry_commit(entry);
+    ASSERT(log->offset_committed <= log->offset_end || !log->is_replicated);
+
+    log->is_replicated |= entry->commit_lag > 0;
+    committed = committed < log->offset_end ? committed : log->offset_end;
+    if (log->is_replicated && committed > log->offset_committed) {
+        log->offset_committed = committed;
+    }
+}
+
+enum pyr_err offline_log_take(struct offline_log *log,
+                              const struct wal_entry *entry,
+                              struct pyr_error *reterr)
+{
+    ASSERT(entry->kind >= WAL_ENTRY_APPEND);
+
+    log->has_hole |= entry->number > log->entry_number + 1;
+    log->entry_number = entry->number > log->entry_number ? entry->number : log->entry_number;
+    if (log->is_replicated && entry->number <= log->entry_claimed) {
+        return PYR_OK;
+    }
+    commit_take(log, entry);
+    if (entry->kind == WAL_ENTRY_TRUNCATE) {
+        if (log->is_replicated) {
+            replica_cut(log, entry->offset);
+        } else if (entry->offset < log->offset_end) {
+            log->offset_end = entry->offset;
+        }
+        return PYR_OK;
+    }
+    if (entry->kind == WAL_ENTRY_RESTART) {
+        return replica_restart(log, entry, reterr);
+    }
+    struct batch_header header;
+    if (entry->kind != WAL_ENTRY_APPEND ||
+        batch_header_read(entry->parts[0], &header, NULL) != PYR_OK) {
+        return PYR_OK;
+    }
+    if (log->is_replicated) {
+        return replica_append(log, &header, reterr);
+    }
+    append_take(log, entry, &header);
+    return PYR_OK;
+}

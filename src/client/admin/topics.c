@@ -1,0 +1,364 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/admin/topics - what a cluster consists of, and changes of its topics.
+ *
+ * A change has a number of its own, under which it is sent again if its answer is lost: it is
+ * carried out once, and the second answer is the first one's.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "client/api.h"
+#include "client/consumer/fetcher.h"
+#include "client/result_arena.h"
+#include "io/io.h"
+
+/* -- Reading -- */
+
+/* Return how many bytes the rows and texts of @answer take. */
+static size_t cluster_bytes(const struct wire_metadata_answer *answer)
+{
+    size_t bytes = sizeof(struct pyr_cluster);
+    ASSERT(answer->error == PYR_OK);
+
+    for (uint32_t index = 0; index < answer->node_count; index++) {
+        const struct wire_node *node = &answer->nodes[index];
+        bytes += sizeof(struct pyr_node) + node->address.count + node->rack.count + 2;
+    }
+    for (uint32_t index = 0; index < answer->topic_count; index++) {
+        const struct wire_topic *topic = &answer->topics[index];
+        bytes += sizeof(struct pyr_topic) + topic->name.count + 1;
+        for (uint32_t number = 0; number < topic->partition_count; number++) {
+            bytes += sizeof(struct pyr_partition) +
+                     (topic->partitions[number].replica_count * sizeof(int32_t));
+        }
+    }
+    return bytes;
+}
+
+static struct pyr_topic_options options_of(const struct wire_topic *topic)
+{
+    const struct wire_settings *settings = &topic->settings;
+    ASSERT(topic->error == PYR_OK);
+
+    return (struct pyr_topic_options){.partitions = topic->partition_count,
+                                      .replicas = settings->replication_factor,
+                                      .write_quorum = settings->write_quorum,
+                                      .read_quorum = settings->read_quorum,
+                                      .unclean_election = settings->unclean_election,
+                                      .sync = (enum pyr_sync)settings->sync,
+                                      .sync_interval_ms = settings->sync_interval_ms,
+                                      .segment_bytes = settings->segment_bytes,
+                                      .retention_ms = settings->retention_ms,
+                                      .retention_bytes = settings->retention_bytes,
+                                      .is_compacted = settings->is_compacted,
+                                      .version = topic->version};
+}
+
+/* Put the partitions of @topic on the shelf, with @replicas, where the next of their nodes go. */
+static const struct pyr_partition *partitions_take(struct shelf *shelf,
+                                                   const struct wire_topic *topic,
+                                                   int32_t **replicas)
+{
+    struct pyr_partition *partitions =
+        shelf_rows(shelf, topic->partition_count, sizeof *partitions);
+    ASSERT(topic->partition_count > 0);
+
+    for (uint32_t index = 0; index < topic->partition_count; index++) {
+        const struct wire_partition *row = &topic->partitions[index];
+        struct pyr_partition *partition = &partitions[index];
+        *partition = (struct pyr_partition){.leader = row->leader.value,
+                                            .epoch = row->epoch,
+                                            .replicas = *replicas,
+                                            .replica_count = row->replica_count};
+        for (uint32_t number = 0; number < row->replica_count; number++) {
+            *(*replicas)++ = row->replicas[number].node.value;
+        }
+    }
+    return partitions;
+}
+
+/* Return a copy of @answer for the program; NULL: there is no memory. */
+static struct pyr_cluster *cluster_of(const struct wire_metadata_answer *answer)
+{
+    size_t bytes = cluster_bytes(answer);
+    uint8_t *memory = malloc(bytes);
+    if (!memory) {
+        return NULL;
+    }
+    struct shelf shelf = {memory, memory + bytes};
+    struct pyr_cluster *cluster = shelf_rows(&shelf, 1, sizeof *cluster);
+    struct pyr_node *nodes = shelf_rows(&shelf, answer->node_count, sizeof *nodes);
+    struct pyr_topic *topics = shelf_rows(&shelf, answer->topic_count, sizeof *topics);
+    size_t replica_count = 0;
+    for (uint32_t index = 0; index < answer->topic_count; index++) {
+        for (uint32_t number = 0; number < answer->topics[index].partition_count; number++) {
+            replica_count += answer->topics[index].partitions[number].replica_count;
+        }
+    }
+    struct shelf rows = shelf;
+    for (uint32_t index = 0; index < answer->topic_count; index++) {
+        (void)shelf_rows(&shelf, answer->topics[index].partition_count,
+                         sizeof(struct pyr_partition));
+    }
+    int32_t *replicas = shelf_rows(&shelf, replica_count, sizeof *replicas);
+    for (uint32_t index = 0; index < answer->topic_count; index++) {
+        const struct wire_topic *row = &answer->topics[index];
+        topics[index] = (struct pyr_topic){.name = shelf_text(&shelf, row->name),
+                                           .options = options_of(row),
+                                           .partitions = partitions_take(&rows, row, &replicas)};
+    }
+    for (uint32_t index = 0; index < answer->node_count; index++) {
+        const struct wire_node *row = &answer->nodes[index];
+        nodes[index] = (struct pyr_node){.id = row->node.value,
+                                         .address = shelf_text(&shelf, row->address),
+                                         .rack = shelf_text(&shelf, row->rack)};
+    }
+    ASSERT(shelf.at == shelf.end);
+    *cluster = (struct pyr_cluster){.nodes = nodes,
+                                    .node_count = answer->node_count,
+                                    .topics = topics,
+                                    .topic_count = answer->topic_count,
+                                    .controller = answer->controller.value};
+    return cluster;
+}
+
+enum pyr_err program_metadata(struct pyr_client *client,
+                              const char *topic,
+                              uint8_t version,
+                              struct client_call *ret_call,
+                              struct pyr_error *reterr)
+{
+    struct wire_topic_name name = {.name = bytes_of_text(topic ? topic : "")};
+    struct wire_message message = {.kind = WIRE_METADATA,
+                                   .as.metadata = {.topics = &name, .topic_count = topic ? 1 : 0}};
+    /* The controller knows of a change first. */
+    *ret_call =
+        (struct client_call){.target = CLIENT_CONTROLLER, .is_safe = true, .version = version};
+    enum pyr_err err = client_metadata_ask(client->client, ret_call, &message, reterr);
+    if (err != PYR_OK || !topic) {
+        return err;
+    }
+    const struct wire_metadata_answer *answer = &ret_call->answer.as.metadata_answer;
+    bool is_missing = answer->topic_count == 0 || answer->topics[0].error != PYR_OK;
+    ASSERT(answer->topic_count <= 1);
+    return is_missing ? err_set(reterr, PYR_ERR_NOT_FOUND, "there is no topic '%s'", topic)
+                      : PYR_OK;
+}
+
+enum pyr_err pyr_cluster_read(struct pyr_client *client,
+                              const char *topic,
+                              struct pyr_cluster **ret_cluster,
+                              struct pyr_error *reterr)
+{
+    struct client_call call;
+    enum pyr_err err = program_check_fork(client, reterr);
+    ASSERT(ret_cluster);
+
+    if (err == PYR_OK && topic) {
+        err = program_check_topic(topic, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    err = program_metadata(client, topic, 0, &call, reterr);
+    if (err == PYR_OK) {
+        struct pyr_cluster *cluster = cluster_of(&call.answer.as.metadata_answer);
+        if (cluster) {
+            *ret_cluster = cluster;
+        } else {
+            err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for what there is in the cluster");
+        }
+    }
+    client_call_release(client->client, &call);
+    return err;
+}
+
+void pyr_cluster_free(struct pyr_cluster *cluster)
+{
+    free(cluster);
+}
+
+/* -- Changing -- */
+
+void pyr_topic_options_init(struct pyr_topic_options *options)
+{
+    ASSERT(options);
+
+    *options = (struct pyr_topic_options){.partitions = 1, .sync = PYR_SYNC_DEFAULT};
+}
+
+static struct wire_settings settings_of(const struct pyr_topic_options *options)
+{
+    ASSERT(options);
+
+    return (struct wire_settings){.replication_factor = options->replicas,
+                                  .write_quorum = options->write_quorum,
+                                  .read_quorum = options->read_quorum,
+                                  .unclean_election = options->unclean_election,
+                                  .sync = (uint8_t)options->sync,
+                                  .sync_interval_ms = options->sync_interval_ms,
+                                  .segment_bytes = options->segment_bytes,
+                                  .retention_ms = options->retention_ms,
+                                  .retention_bytes = options->retention_bytes,
+                                  .is_compacted = options->is_compacted};
+}
+
+/* Draw the number of a change. */
+static struct wire_uuid request_draw(const struct pyr_client *client)
+{
+    struct wire_uuid request;
+    const uint64_t drawn[] = {io_random_seed(client->io), io_random_seed(client->io)};
+    ASSERT(sizeof drawn == sizeof request.value);
+
+    memcpy(request.value, drawn, sizeof request.value);
+    return request;
+}
+
+/* Have the controller carry out @message, a change of the topic @name. */
+static enum pyr_err change_ask(struct pyr_client *client,
+                               const char *name,
+                               struct wire_message *message,
+                               struct pyr_error *reterr)
+{
+    struct client_call call = {.target = CLIENT_CONTROLLER, .is_safe = true};
+    ASSERT(message->kind >= WIRE_TOPIC_CREATE);
+
+    enum pyr_err err = client_ask(client->client, &call, message, NULL, reterr);
+    client_call_release(client->client, &call);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "topic '%s'", name);
+    }
+    return err;
+}
+
+/* Check what each change begins with. */
+static enum pyr_err change_check(const struct pyr_client *client,
+                                 const char *name,
+                                 struct pyr_error *reterr)
+{
+    enum pyr_err err = program_check_fork(client, reterr);
+    ASSERT(client);
+
+    return err == PYR_OK ? program_check_topic(name, reterr) : err;
+}
+
+enum pyr_err pyr_topic_create(struct pyr_client *client,
+                              const char *name,
+                              const struct pyr_topic_options *options,
+                              struct pyr_error *reterr)
+{
+    struct pyr_topic_options defaults;
+    pyr_topic_options_init(&defaults);
+    const struct pyr_topic_options *given = options ? options : &defaults;
+    enum pyr_err err = change_check(client, name, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    ASSERT(client->client);
+    struct wire_message message = {
+        .kind = WIRE_TOPIC_CREATE,
+        .as.topic_create = {.request = request_draw(client),
+                            .name = bytes_of_text(name),
+                            .partition_count = given->partitions,
+                            .settings = settings_of(given),
+                            .timeout_ms = client_answer_ms(client->client)}};
+    return change_ask(client, name, &message, reterr);
+}
+
+enum pyr_err pyr_topic_alter(struct pyr_client *client,
+                             const char *name,
+                             const struct pyr_topic_options *options,
+                             struct pyr_error *reterr)
+{
+    struct client_call call;
+    struct wire_message message = {.kind = WIRE_TOPIC_ALTER};
+    ASSERT(options);
+
+    enum pyr_err err = change_check(client, name, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    err =
+        program_metadata(client, name, 0, &call, reterr); /* A change calls the topic by its id. */
+    if (err == PYR_OK) {
+        message.as.topic_alter =
+            (struct wire_topic_alter){.request = request_draw(client),
+                                      .topic = call.answer.as.metadata_answer.topics[0].topic,
+                                      .version = options->version,
+                                      .partition_count = options->partitions,
+                                      .settings = settings_of(options),
+                                      .timeout_ms = client_answer_ms(client->client)};
+    }
+    client_call_release(client->client, &call);
+    if (err == PYR_OK) {
+        err = change_ask(client, name, &message, reterr);
+    }
+    if (err == PYR_OK) {
+        client_topics_look(client->client); /* It may have more partitions. */
+    }
+    return err;
+}
+
+/* Delete a topic, or take that back. */
+static enum pyr_err topic_choose(struct pyr_client *client,
+                                 const char *name,
+                                 enum wire_kind kind,
+                                 struct pyr_error *reterr)
+{
+    enum pyr_err err = change_check(client, name, reterr);
+    ASSERT(kind == WIRE_TOPIC_DELETE || kind == WIRE_TOPIC_RESTORE);
+
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct wire_message message = {
+        .kind = kind,
+        .as.topic_choice = {.request = request_draw(client),
+                            .name = bytes_of_text(name),
+                            .timeout_ms = client_answer_ms(client->client)}};
+    return change_ask(client, name, &message, reterr);
+}
+
+enum pyr_err pyr_topic_delete(struct pyr_client *client, const char *name, struct pyr_error *reterr)
+{
+    return topic_choose(client, name, WIRE_TOPIC_DELETE, reterr);
+}
+
+enum pyr_err pyr_topic_restore(struct pyr_client *client,
+                               const char *name,
+                               struct pyr_error *reterr)
+{
+    return topic_choose(client, name, WIRE_TOPIC_RESTORE, reterr);
+}
+
+enum pyr_err pyr_topic_delete_before(struct pyr_client *client,
+                                     const char *name,
+                                     uint32_t partition,
+                                     int64_t offset,
+                                     struct pyr_error *reterr)
+{
+    struct client_topic *topic = NULL;
+    enum pyr_err err = program_topic_open(client, name, &topic, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    ASSERT(topic);
+    uint32_t count = client_topic_partitions(client->client, topic);
+    if (partition >= count || offset < 0) {
+        err =
+            partition >= count
+                ? err_set(reterr, PYR_ERR_INVALID, "it has the partitions 0 to %" PRIu32, count - 1)
+                : err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 " is below 0", offset);
+    } else {
+        struct client_partition *place = client_topic_partition(client->client, topic, partition);
+        err = client_trim(client->client, place, offset, reterr);
+    }
+    client_topic_close(client->client, topic);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "%s-%" PRIu32, name, partition);
+    }
+    return err;
+}

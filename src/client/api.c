@@ -1,0 +1,193 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/api - opening and closing a client, as a guest in the program.
+ */
+#include "client/api.h"
+
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "io/fork_guard.h"
+#include "io/io.h"
+
+#define NS_PER_MS UINT64_C(1000000)
+
+void pyr_client_options_init(struct pyr_client_options *options)
+{
+    *options = (struct pyr_client_options){.timeout_ms = CLIENT_TIMEOUT_MS_DEFAULT,
+                                           .connections = 1,
+                                           .memory_bytes_max = CLIENT_MEMORY_BYTES_DEFAULT};
+    ASSERT(options->timeout_ms > 0);
+}
+
+/* Free @client, which may be half open. */
+static void program_free(struct pyr_client *client)
+{
+    ASSERT(client);
+
+    client_close(client->client);
+    io_destroy(client->io);
+    fork_mark_free(client->fork_mark);
+    (void)pthread_mutex_destroy(&client->lock);
+    free(client);
+}
+
+/* Open what @client consists of, with threads that take none of the program's signals. */
+static enum pyr_err program_open(struct pyr_client *client,
+                                 const char *addresses,
+                                 const struct pyr_client_options *options,
+                                 struct pyr_error *reterr)
+{
+    sigset_t all;
+    sigset_t before;
+    const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
+    ASSERT(!client->io);
+
+    enum pyr_err err = fork_mark_make(&client->fork_mark, reterr);
+    if (err == PYR_OK) {
+        err = io_create(&io_options, &client->io, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    const struct client_options inner = {.io = client->io,
+                                         .addresses = addresses,
+                                         .name = options->name,
+                                         .connections = options->connections,
+                                         .timeout_ms = options->timeout_ms,
+                                         .memory_bytes_max = options->memory_bytes_max,
+                                         /* The other one has threads that outlive the client, and
+                                            ends a forked child that opens one of its own. */
+                                         .carrier = TRANSPORT_CARRIER_SOCKET};
+    (void)sigfillset(&all);
+    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
+    err = client_open(&inner, &client->client, reterr);
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return err;
+}
+
+enum pyr_err pyr_client_open(const char *addresses,
+                             const struct pyr_client_options *options,
+                             struct pyr_client **ret_client,
+                             struct pyr_error *reterr)
+{
+    struct pyr_client_options defaults;
+    pyr_client_options_init(&defaults);
+    const struct pyr_client_options *given = options ? options : &defaults;
+    ASSERT(ret_client);
+
+    if (given->connections > CLIENT_CONNECTIONS_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "%u connections to each node: the most are %d",
+                       given->connections, CLIENT_CONNECTIONS_MAX);
+    }
+    struct pyr_client *client = calloc(1, sizeof *client);
+    if (!client) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a client");
+    }
+    (void)pthread_mutex_init(&client->lock, NULL);
+    enum pyr_err err = program_open(client, addresses, given, reterr);
+    if (err != PYR_OK) {
+        program_free(client);
+        return err;
+    }
+    *ret_client = client;
+    return PYR_OK;
+}
+
+void pyr_client_close(struct pyr_client *client)
+{
+    if (client && program_check_fork(client, NULL) == PYR_OK) {
+        ASSERT(client->client);
+        program_free(client);
+    }
+}
+
+/* -- For the files behind this one -- */
+
+enum pyr_err program_check_fork(const struct pyr_client *client, struct pyr_error *reterr)
+{
+    ASSERT(client);
+
+    if (!fork_mark_holds(client->fork_mark)) {
+        return err_set(reterr, PYR_ERR_FORKED,
+                       "this client was opened before a fork, in another process");
+    }
+    return PYR_OK;
+}
+
+enum pyr_err program_check_topic(const char *name, struct pyr_error *reterr)
+{
+    size_t bytes = name ? strlen(name) : 0;
+    ASSERT(TOPIC_NAME_BYTES_MAX > 0);
+
+    if (bytes == 0 || bytes > TOPIC_NAME_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "the name of a topic has 1 to %d letters, not %zu",
+                       TOPIC_NAME_BYTES_MAX, bytes);
+    }
+    return PYR_OK;
+}
+
+enum pyr_err program_topic_open(struct pyr_client *client,
+                                const char *name,
+                                struct client_topic **ret_topic,
+                                struct pyr_error *reterr)
+{
+    enum pyr_err err = program_check_fork(client, reterr);
+    if (err == PYR_OK) {
+        err = program_check_topic(name, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    ASSERT(client->client);
+    err = client_topic_open(client->client, name, 0, ret_topic, reterr);
+    return err == PYR_ERR_NOT_FOUND ? err_set(reterr, err, "there is no topic '%s'", name) : err;
+}
+
+void program_tell_begin(struct pyr_client *client, struct teller *teller)
+{
+    ASSERT(!teller->next);
+
+    teller->thread = pthread_self();
+    (void)pthread_mutex_lock(&client->lock);
+    teller->next = client->tellers;
+    client->tellers = teller;
+    (void)pthread_mutex_unlock(&client->lock);
+}
+
+void program_tell_end(struct pyr_client *client, struct teller *teller)
+{
+    (void)pthread_mutex_lock(&client->lock);
+    struct teller **at = &client->tellers;
+    while (*at != teller) {
+        ASSERT(*at);
+        at = &(*at)->next;
+    }
+    *at = teller->next;
+    (void)pthread_mutex_unlock(&client->lock);
+}
+
+bool program_is_telling(struct pyr_client *client)
+{
+    ASSERT(client->client);
+
+    (void)pthread_mutex_lock(&client->lock);
+    const struct teller *teller = client->tellers;
+    while (teller && !pthread_equal(teller->thread, pthread_self())) {
+        teller = teller->next;
+    }
+    (void)pthread_mutex_unlock(&client->lock);
+    return teller != NULL;
+}
+
+uint64_t program_deadline_ns(const struct pyr_client *client, int64_t timeout_ms)
+{
+    uint64_t now_ns = io_now_mono_ns(client->io);
+    uint64_t left_ms = (IO_TIME_NEVER - now_ns) / NS_PER_MS;
+    ASSERT(client->client);
+
+    bool is_endless = timeout_ms < 0 || (uint64_t)timeout_ms >= left_ms;
+    return is_endless ? IO_TIME_NEVER : now_ns + ((uint64_t)timeout_ms * NS_PER_MS);
+}

@@ -1,0 +1,322 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/connections - which nodes there are, and the connections to them.
+ *
+ *      typed addresses --> greeting answered: it is node 2 --> metadata: nodes 1, 2 and 3 are there
+ *
+ * A client begins with some addresses. A node that answers there says its number, and the metadata
+ * name all others. The typed address of a node stays its address: the client got there, which
+ * cannot be said of what the node believes of itself.
+ *
+ * A connection begins with the greeting, behind which requests may follow without waiting for its
+ * answer. Only the keeper connects, one after the other; what failed is left alone for a while,
+ * twice as long each time.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "client/internal.h"
+#include "transport/address.h"
+
+#define GREETING_BYTES 512
+
+/* -- Nodes -- */
+
+/* Return a new node at @address, which is in the table; NULL: no memory, or too many. */
+static struct client_node *node_add(struct client *client, int32_t id, struct bytes address)
+{
+    ASSERT(id >= 0);
+
+    if (client->node_count == CLIENT_NODES_MAX || address.count >= TRANSPORT_ADDRESS_BYTES_MAX) {
+        return NULL;
+    }
+    struct client_node *node =
+        io_alloc(client->io, sizeof *node + (client->lanes * sizeof *node->links),
+                 _Alignof(struct client_node));
+    if (node) {
+        node->id = id;
+        memcpy(node->address, address.data, address.count);
+        client->nodes[client->node_count++] = node;
+    }
+    return node;
+}
+
+static struct client_node *node_find(struct client *client, int32_t id)
+{
+    ASSERT(id != 0);
+
+    for (uint32_t index = 0; index < client->node_count; index++) {
+        if (client->nodes[index]->id == id) {
+            return client->nodes[index];
+        }
+    }
+    return NULL;
+}
+
+enum pyr_err links_add(struct client *client, struct bytes address, struct pyr_error *reterr)
+{
+    char text[TRANSPORT_ADDRESS_BYTES_MAX];
+    struct address read;
+    ASSERT(address.data);
+
+    if (address.count >= sizeof text) {
+        return err_set(reterr, PYR_ERR_INVALID, "an address of %zu letters is none", address.count);
+    }
+    memcpy(text, address.data, address.count);
+    text[address.count] = '\0';
+    enum pyr_err err = address_read(text, &read, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct client_node *node = node_add(client, 0, address);
+    if (!node) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the node at '%s'", text);
+    }
+    node->is_typed = true;
+    return PYR_OK;
+}
+
+void links_learn(struct client *client, int32_t id, struct bytes address)
+{
+    struct client_node *node = id > 0 ? node_find(client, id) : NULL;
+    ASSERT(client->node_count > 0);
+
+    if (id <= 0 || address.count == 0 || address.count >= TRANSPORT_ADDRESS_BYTES_MAX) {
+        return;
+    }
+    if (!node) {
+        (void)node_add(client, id, address); /* Without memory it is asked for again. */
+    } else if (!node->is_typed) {
+        memcpy(node->address, address.data, address.count);
+        node->address[address.count] = '\0';
+    }
+}
+
+/* -- Which way -- */
+
+bool link_is_down(const struct client_link *link, uint64_t now_ns)
+{
+    ASSERT(now_ns > 0);
+
+    return link->is_doubted || (link->connection == 0 && link->retry_ns > now_ns);
+}
+
+struct client_link *links_find(struct client *client, int32_t id, uint32_t lane)
+{
+    ASSERT(client->lanes > 0);
+
+    struct client_node *node = id > 0 ? node_find(client, id) : NULL;
+    return node ? &node->links[lane % client->lanes] : NULL;
+}
+
+struct client_link *links_any(struct client *client, uint32_t lane, uint64_t now_ns)
+{
+    struct client_link *best = NULL;
+    ASSERT(client->node_count > 0);
+
+    for (uint32_t index = 0; index < client->node_count; index++) {
+        struct client_node *node = client->nodes[(client->turn + index) % client->node_count];
+        struct client_link *link = &node->links[lane % client->lanes];
+        if (link->connection != 0 && !link->is_doubted) {
+            return link;
+        }
+        bool is_earlier = best && link->retry_ns < best->retry_ns;
+        if (!best || (link_is_down(best, now_ns) && (is_earlier || !link_is_down(link, now_ns)))) {
+            best = link;
+        }
+    }
+    return best;
+}
+
+struct client_link *links_next(struct client *client, uint32_t lane, uint64_t now_ns)
+{
+    struct client_link *link = NULL;
+    ASSERT(client->node_count > 0);
+
+    for (uint32_t tries = 0; tries < client->node_count; tries++) {
+        link = &client->nodes[client->turn % client->node_count]->links[lane % client->lanes];
+        if (!link_is_down(link, now_ns)) {
+            return link;
+        }
+        client->turn++;
+    }
+    return link;
+}
+
+/* -- Connecting -- */
+
+/* Greet the node at the other end of @connection. */
+static enum pyr_err greet(struct client *client,
+                          struct connection_id connection,
+                          struct pyr_error *reterr)
+{
+    struct transport_buffer *frame = transport_buffer_acquire(client->transport, GREETING_BYTES);
+    struct wire_message hello = {.kind = WIRE_CLIENT_HELLO,
+                                 .version = WIRE_VERSION_LEAST,
+                                 .as.client_hello = {.version_least = WIRE_VERSION_LEAST,
+                                                     .version_most = WIRE_VERSION,
+                                                     .client = bytes_of_text(client->name)}};
+    size_t bytes = 0;
+    ASSERT(connection.value != 0);
+    if (!frame) {
+        return err_set(reterr, PYR_ERR_BUSY, "no room for a greeting");
+    }
+    enum pyr_err err =
+        wire_encode(&hello, (struct bytes_mut){frame->data, frame->count}, &bytes, reterr);
+    if (err == PYR_OK) {
+        frame->count = (uint32_t)bytes;
+        err = transport_answer(client->transport, connection, TRANSPORT_URGENT, frame);
+    }
+    transport_buffer_release(frame);
+    return err;
+}
+
+/* Connect @link to @node, without the lock meanwhile. */
+static void link_open(struct client *client, struct client_node *node, struct client_link *link)
+{
+    char address[TRANSPORT_ADDRESS_BYTES_MAX];
+    struct connection_id connection = {0};
+    struct pyr_error error = {.code = PYR_OK};
+    ASSERT(link->connection == 0);
+
+    memcpy(address, node->address, sizeof address);
+    client_unlock(client);
+    enum pyr_err err =
+        transport_connect(client->transport, address, CLIENT_CONNECT_MS_MAX, &connection, &error);
+    client_lock(client);
+    if (err == PYR_OK) {
+        err = greet(client, connection, &error); /* Under the lock: its answer finds the link. */
+    }
+    if (err != PYR_OK && connection.value != 0) { /* Nobody would use it, or ever close it. */
+        client_unlock(client);
+        transport_close(client->transport, connection, "it could not be greeted");
+        client_lock(client);
+    }
+    link->is_wanted = false;
+    if (err == PYR_OK) {
+        link->connection = connection.value;
+        link->failures = 0;
+    } else {
+        uint64_t wait_ns = CLIENT_RETRY_NS_MIN << (link->failures < 5 ? link->failures : 5);
+        link->retry_ns =
+            io_now_mono_ns(client->io) + wait_ns + prng_below(&client->prng, CLIENT_RETRY_NS_MIN);
+        link->failures++;
+        client->trouble = error;
+    }
+    calls_relink(client);
+}
+
+/* Return link number @index of all that @client has, and its node. */
+static struct client_link *link_at(const struct client *client,
+                                   uint32_t index,
+                                   struct client_node **ret_node)
+{
+    ASSERT(index < client->node_count * client->lanes);
+
+    *ret_node = client->nodes[index / client->lanes];
+    return &(*ret_node)->links[index % client->lanes];
+}
+
+bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
+{
+    struct client_node *node = NULL;
+    ASSERT(now_ns > 0);
+
+    for (uint32_t index = 0; index < client->node_count * client->lanes; index++) {
+        struct client_link *link = link_at(client, index, &node);
+        if (link->is_wanted && link->retry_ns <= now_ns) {
+            link_open(client, node, link);
+            return true;
+        }
+        if (link->is_wanted && link->retry_ns < *ret_next_ns) {
+            *ret_next_ns = link->retry_ns;
+        }
+    }
+    return false;
+}
+
+/* Return the link of @connection, and its node; NULL: it is gone. */
+static struct client_link *link_of(const struct client *client,
+                                   uint64_t connection,
+                                   struct client_node **ret_node)
+{
+    ASSERT(connection != 0);
+
+    for (uint32_t index = 0; index < client->node_count * client->lanes; index++) {
+        struct client_link *link = link_at(client, index, ret_node);
+        if (link->connection == connection) {
+            return link;
+        }
+    }
+    return NULL;
+}
+
+void links_lost(struct client *client, uint64_t connection)
+{
+    struct client_node *node = NULL;
+    struct client_link *link = link_of(client, connection, &node);
+    if (link) {
+        ASSERT(node);
+        link->connection = 0;
+        link->is_doubted = false;
+    }
+}
+
+void links_heard(struct client *client, uint64_t connection, uint64_t now_ns)
+{
+    struct client_node *node = NULL;
+    struct client_link *link = link_of(client, connection, &node);
+    if (link) {
+        ASSERT(node);
+        link->heard_ns = now_ns;
+        link->is_doubted = false;
+    }
+}
+
+bool links_speak(struct client *client, uint32_t version)
+{
+    bool has_new = false;
+    bool has_old = false;
+    ASSERT(version <= WIRE_VERSION);
+
+    client_lock(client);
+    for (uint32_t index = 0; index < client->node_count; index++) {
+        uint32_t theirs = client->nodes[index]->version;
+        has_new |= theirs >= version;
+        has_old |= theirs > 0 && theirs < version;
+    }
+    client_unlock(client);
+    return has_new && !has_old;
+}
+
+void links_greeted(struct client *client,
+                   struct connection_id connection,
+                   const struct transport_buffer *frame)
+{
+    struct client_node *node = NULL;
+    struct wire_message hello;
+    struct wire_room room = {0};
+    char reason[PYR_ERROR_MESSAGE_MAX] = "";
+    ASSERT(frame->count > 0);
+
+    if (wire_decode((struct bytes){frame->data, frame->count}, &room, &hello, NULL) != PYR_OK) {
+        return; /* What else comes from there will not be readable either. */
+    }
+    const struct wire_client_hello_answer *answer = &hello.as.client_hello_answer;
+    client_lock(client);
+    if (answer->error != PYR_OK) {
+        (void)err_set(&client->trouble, answer->error, "a node refuses this client: %.*s",
+                      (int)answer->message.count, (const char *)answer->message.data);
+        (void)snprintf(reason, sizeof reason, "%s", client->trouble.message);
+    } else if (link_of(client, connection.value, &node)) {
+        node->version = answer->version;
+        calls_unspoken(client, connection, answer->version);
+        if (answer->node.value > 0 && !node_find(client, answer->node.value)) {
+            node->id = answer->node.value;
+        }
+    }
+    client_unlock(client);
+    if (reason[0] != '\0') {
+        transport_close(client->transport, connection, reason);
+    }
+}

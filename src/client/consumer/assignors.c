@@ -1,0 +1,173 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/consumer/assignors - plain loops over partitions and members.
+ */
+#include "client/consumer/assignors.h"
+
+#include "base/assert.h"
+
+/* Give partition @partition, of a topic that it reads, to @member. */
+static void give(struct assign *assign, uint32_t partition, uint32_t member)
+{
+    ASSERT(member < assign->member_count);
+    uint32_t before = assign->owners[partition];
+    if (before != ASSIGN_NOBODY) {
+        assign->members[before].load--;
+    }
+    assign->owners[partition] = member;
+    assign->members[member].load++;
+}
+
+/* Take everything from everybody. */
+static void clear(struct assign *assign)
+{
+    ASSERT(assign->owners || assign->partition_count == 0);
+    for (uint32_t member = 0; member < assign->member_count; member++) {
+        assign->members[member].load = 0;
+    }
+    for (uint32_t partition = 0; partition < assign->partition_count; partition++) {
+        assign->owners[partition] = ASSIGN_NOBODY;
+    }
+}
+
+/* Return how many members read topic @topic. */
+static uint32_t readers_of(const struct assign *assign, uint32_t topic)
+{
+    uint32_t readers = 0;
+    ASSERT(topic < assign->topic_count);
+    for (uint32_t member = 0; member < assign->member_count; member++) {
+        readers += assign->members[member].reads[topic];
+    }
+    return readers;
+}
+
+/* Give each of the @readers of @topic a run of its partitions: those that are over go to the first.
+ */
+static void topic_range(struct assign *assign, uint32_t topic, uint32_t readers)
+{
+    uint32_t next = assign->topics[topic].first;
+    uint32_t end = next + assign->topics[topic].count;
+    uint32_t each = assign->topics[topic].count / readers;
+    uint32_t over = assign->topics[topic].count % readers;
+    for (uint32_t member = 0; member < assign->member_count; member++) {
+        bool is_reading = assign->members[member].reads[topic];
+        uint32_t count = is_reading ? each + (over > 0) : 0;
+        over -= is_reading && over > 0;
+        for (uint32_t given = 0; given < count; given++) {
+            give(assign, next++, member);
+        }
+    }
+    ASSERT(next == end); /* ASG-1 */
+}
+
+void assign_range(struct assign *assign)
+{
+    clear(assign);
+    ASSERT(assign->topics || assign->topic_count == 0);
+    for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
+        uint32_t readers = readers_of(assign, topic);
+        if (readers > 0) {
+            topic_range(assign, topic, readers);
+        }
+    }
+}
+
+/* Return the first reader of @topic, which has one, from member @turn on. */
+static uint32_t reader_from(const struct assign *assign, uint32_t topic, uint32_t turn)
+{
+    ASSERT(assign->member_count > 0);
+    while (!assign->members[turn % assign->member_count].reads[topic]) {
+        turn++;
+    }
+    return turn % assign->member_count;
+}
+
+void assign_round_robin(struct assign *assign)
+{
+    uint32_t turn = 0;
+    clear(assign);
+    for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
+        const struct assign_topic *one = &assign->topics[topic];
+        uint32_t count = readers_of(assign, topic) > 0 ? one->count : 0;
+        for (uint32_t index = 0; index < count; index++) {
+            uint32_t member = reader_from(assign, topic, turn);
+            give(assign, one->first + index, member);
+            turn = member + 1;
+        }
+    }
+    ASSERT(assign->member_count > 0 || turn == 0);
+}
+
+/* Return the reader of @topic that has the fewest partitions; ASSIGN_NOBODY: nobody reads it. */
+static uint32_t least_of(const struct assign *assign, uint32_t topic)
+{
+    uint32_t least = ASSIGN_NOBODY;
+    ASSERT(topic < assign->topic_count);
+    for (uint32_t member = 0; member < assign->member_count; member++) {
+        const struct assign_member *one = &assign->members[member];
+        if (one->reads[topic] &&
+            (least == ASSIGN_NOBODY || one->load < assign->members[least].load)) {
+            least = member;
+        }
+    }
+    return least;
+}
+
+/* Forget owners that do not read @topic any more, and count what the others have of it. */
+static void topic_keep(struct assign *assign, uint32_t topic)
+{
+    const struct assign_topic *one = &assign->topics[topic];
+    ASSERT(one->first + one->count <= assign->partition_count);
+    for (uint32_t index = one->first; index < one->first + one->count; index++) {
+        uint32_t owner = assign->owners[index];
+        if (owner != ASSIGN_NOBODY && assign->members[owner].reads[topic]) {
+            assign->members[owner].load++;
+        } else {
+            assign->owners[index] = ASSIGN_NOBODY;
+        }
+    }
+}
+
+/* Give the partitions of @topic to who has the fewest: those without an owner, or, where @is_even,
+ * those of owners with two more. Return whether one moved. */
+static bool topic_level(struct assign *assign, uint32_t topic, bool is_even)
+{
+    const struct assign_topic *one = &assign->topics[topic];
+    bool has_moved = false;
+    ASSERT(one->first + one->count <= assign->partition_count);
+    for (uint32_t index = one->first; index < one->first + one->count; index++) {
+        uint32_t owner = assign->owners[index];
+        uint32_t least = least_of(assign, topic);
+        if (least == ASSIGN_NOBODY) {
+            return false;
+        }
+        bool is_free = owner == ASSIGN_NOBODY;
+        if (is_free || (is_even && assign->members[owner].load > assign->members[least].load + 1)) {
+            give(assign, index, least);
+            has_moved = true;
+        }
+    }
+    return has_moved;
+}
+
+void assign_sticky(struct assign *assign)
+{
+    bool has_moved = true;
+    ASSERT(assign->owners || assign->partition_count == 0);
+    for (uint32_t member = 0; member < assign->member_count; member++) {
+        assign->members[member].load = 0;
+    }
+    for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
+        topic_keep(assign, topic);
+    }
+    for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
+        (void)topic_level(assign, topic, false);
+    }
+    /* Each move brings two members closer together, so it ends; some rounds are enough. */
+    for (uint32_t round = 0; has_moved && round < assign->member_count; round++) {
+        has_moved = false;
+        for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
+            has_moved = topic_level(assign, topic, true) || has_moved;
+        }
+    }
+}

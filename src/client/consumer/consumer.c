@@ -1,0 +1,360 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/consumer/consumer - opening and closing a consumer, and which partitions it reads.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/assert.h"
+#include "client/consumer/internal.h"
+#include "io/io.h"
+
+void pyr_consumer_options_init(struct pyr_consumer_options *options)
+{
+    ASSERT(options);
+
+    *options = (struct pyr_consumer_options){.fetch_bytes = CLIENT_FETCH_BYTES_DEFAULT,
+                                             .records_max = CONSUMER_RECORDS_DEFAULT};
+}
+
+/* -- Opening and closing -- */
+
+enum pyr_err pyr_consumer_open(struct pyr_client *client,
+                               const struct pyr_consumer_options *options,
+                               struct pyr_consumer **ret_consumer,
+                               struct pyr_error *reterr)
+{
+    struct pyr_consumer_options defaults;
+    pyr_consumer_options_init(&defaults);
+    const struct pyr_consumer_options *given = options ? options : &defaults;
+    enum pyr_err err = program_check_fork(client, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if ((uint32_t)given->level > PYR_LEVEL_QUORUM || given->records_max == 0 ||
+        given->records_max > CONSUMER_RECORDS_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "records_max is 1 to %d, and level one of three",
+                       CONSUMER_RECORDS_MAX);
+    }
+    struct pyr_consumer *consumer = calloc(1, sizeof *consumer);
+    if (!consumer) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a consumer");
+    }
+    ASSERT(client->client);
+    consumer->client = client;
+    consumer->options = *given;
+    pthread_condattr_t attributes;
+    (void)pthread_mutex_init(&consumer->lock, NULL);
+    (void)pthread_condattr_init(&attributes);
+    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
+    (void)pthread_cond_init(&consumer->has_news, &attributes);
+    (void)pthread_condattr_destroy(&attributes);
+    *ret_consumer = consumer;
+    return PYR_OK;
+}
+
+static void source_close(struct pyr_consumer *consumer, struct source *source)
+{
+    ASSERT(source->topic);
+
+    client_reader_close(source->reader);
+    client_topic_close(consumer->client->client, source->topic);
+}
+
+void pyr_consumer_close(struct pyr_consumer *consumer)
+{
+    if (!consumer || program_check_fork(consumer->client, NULL) != PYR_OK) {
+        return;
+    }
+    consumer_group_close(consumer);
+    for (uint32_t index = 0; index < consumer->source_count; index++) {
+        source_close(consumer, &consumer->sources[index]);
+    }
+    ASSERT(consumer->source_count <= consumer->source_room);
+    (void)pthread_cond_destroy(&consumer->has_news);
+    (void)pthread_mutex_destroy(&consumer->lock);
+    free(consumer->headers);
+    free(consumer->records);
+    free(consumer->sources);
+    free(consumer);
+}
+
+/* -- Which partitions -- */
+
+/* Return whether @source is @partition, or one of all, of the topic @name. */
+static bool source_is(const struct source *source, const char *name, int32_t partition)
+{
+    ASSERT(name);
+
+    return (partition == PYR_PARTITION_ALL || source->number == (uint32_t)partition) &&
+           strcmp(client_topic_name(source->topic), name) == 0;
+}
+
+/* Return which of a log's places @place is, which is no offset. */
+static enum client_place place_kind(const struct place *place)
+{
+    ASSERT(place->is_time || place->offset < 0);
+
+    if (place->is_time) {
+        return CLIENT_PLACE_TIME;
+    }
+    return place->offset == PYR_READ_FIRST ? CLIENT_PLACE_START : CLIENT_PLACE_END;
+}
+
+enum pyr_err place_offset(struct client *client,
+                          struct client_partition *partition,
+                          const struct place *place,
+                          int64_t *ret_offset,
+                          struct pyr_error *reterr)
+{
+    ASSERT(partition);
+
+    if (!place->is_time && place->offset >= 0) {
+        *ret_offset = place->offset;
+        return PYR_OK;
+    }
+    enum pyr_err err =
+        client_find(client, partition, place_kind(place), place->timestamp_ms, ret_offset, reterr);
+    return err != PYR_ERR_NOT_FOUND || !place->is_time
+               ? err /* Else all are older: what comes next is not. */
+               : client_find(client, partition, CLIENT_PLACE_END, 0, ret_offset, reterr);
+}
+
+enum pyr_err source_begin(struct pyr_consumer *consumer,
+                          struct source *source,
+                          struct pyr_error *reterr)
+{
+    static const enum client_level levels[] = {[PYR_LEVEL_LEADER] = CLIENT_LEVEL_LEADER,
+                                               [PYR_LEVEL_LOCAL] = CLIENT_LEVEL_LOCAL,
+                                               [PYR_LEVEL_QUORUM] = CLIENT_LEVEL_QUORUM};
+    struct client *client = consumer->client->client;
+    const struct place *place = &source->place;
+    bool is_known = !place->is_time && place->offset >= 0;
+    const struct client_reader_options options = {
+        .partition = client_topic_partition(client, source->topic, source->number),
+        .offset = is_known ? place->offset : 0,
+        .level = levels[consumer->options.level],
+        .lane = source->number,
+        .bytes_max = consumer->options.fetch_bytes,
+        .news = news_come,
+        .news_ctx = consumer};
+    ASSERT(!source->reader);
+
+    enum pyr_err err = client_reader_open(client, &options, &source->reader, reterr);
+    if (err == PYR_OK && !is_known) {
+        client_reader_seek_place(source->reader, place_kind(place), place->timestamp_ms);
+    }
+    return err;
+}
+
+enum pyr_err source_add(struct pyr_consumer *consumer,
+                        const char *name,
+                        uint32_t number,
+                        const struct place *place,
+                        struct pyr_error *reterr)
+{
+    struct source source = {.number = number,
+                            .place = *place,
+                            .offset_shown = -1,
+                            .offset_done = -1,
+                            .offset_asked = -1,
+                            .offset_kept = -1};
+    if (consumer->source_count == consumer->source_room) {
+        uint32_t room = consumer->source_room > 0 ? 2 * consumer->source_room : 4;
+        struct source *sources = realloc(consumer->sources, room * sizeof *sources);
+        if (!sources) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a partition");
+        }
+        consumer->sources = sources;
+        consumer->source_room = room;
+    }
+    ASSERT(consumer->source_count < consumer->source_room);
+    enum pyr_err err = program_topic_open(consumer->client, name, &source.topic, reterr);
+    if (err == PYR_OK) {
+        consumer->sources[consumer->source_count++] = source;
+    }
+    return err;
+}
+
+/* Go on at @place with @source, which is read already. */
+static enum pyr_err source_move(struct pyr_consumer *consumer,
+                                struct source *source,
+                                const struct place *place,
+                                struct pyr_error *reterr)
+{
+    struct client_partition *partition =
+        client_topic_partition(consumer->client->client, source->topic, source->number);
+    int64_t offset = 0;
+    ASSERT(source->topic);
+
+    source->place = *place;
+    source->offset_shown = -1;
+    source->offset_done = -1;
+    source->offset_asked = -1;
+    source->is_begun = false;
+    if (!source->reader) {
+        return PYR_OK; /* The next poll begins there. */
+    }
+    enum pyr_err err = place_offset(consumer->client->client, partition, place, &offset, reterr);
+    if (err == PYR_OK) {
+        client_reader_seek(source->reader, offset);
+        source->is_end_told = false;
+    }
+    return err;
+}
+
+/* Read partition @number of the topic @name from @place on, whether it is read already or not. */
+static enum pyr_err source_set(struct pyr_consumer *consumer,
+                               const char *name,
+                               uint32_t number,
+                               const struct place *place,
+                               struct pyr_error *reterr)
+{
+    for (uint32_t index = 0; index < consumer->source_count; index++) {
+        if (source_is(&consumer->sources[index], name, (int32_t)number)) {
+            return source_move(consumer, &consumer->sources[index], place, reterr);
+        }
+    }
+    enum pyr_err err = source_add(consumer, name, number, place, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    ASSERT(consumer->source_count > 0);
+    struct source *source = &consumer->sources[consumer->source_count - 1];
+    struct client_partition *partition =
+        client_topic_partition(consumer->client->client, source->topic, number);
+    source->place.is_time = false;
+    err = place_offset(consumer->client->client, partition, place, &source->place.offset, reterr);
+    if (err == PYR_OK) {
+        err = source_begin(consumer, source, reterr);
+    }
+    if (err != PYR_OK) {
+        source_close(consumer, source);
+        consumer->source_count--;
+    }
+    return err;
+}
+
+/* Read @partition, or all, of @topic from @place on. */
+static enum pyr_err sources_assign(struct pyr_consumer *consumer,
+                                   const char *topic,
+                                   int32_t partition,
+                                   const struct place *place,
+                                   struct pyr_error *reterr)
+{
+    struct client_topic *open = NULL;
+    enum pyr_err err = program_topic_open(consumer->client, topic, &open, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    uint32_t count = client_topic_partitions(consumer->client->client, open);
+    uint32_t first = partition == PYR_PARTITION_ALL ? 0 : (uint32_t)partition;
+    uint32_t end = partition == PYR_PARTITION_ALL ? count : first + 1;
+    ASSERT(count > 0);
+    if (partition < PYR_PARTITION_ALL || end > count) {
+        err = err_set(reterr, PYR_ERR_INVALID,
+                      "topic '%s' has the partitions 0 to %" PRIu32 ", not %" PRId32, topic,
+                      count - 1, partition);
+    }
+    for (uint32_t number = first; number < end && err == PYR_OK; number++) {
+        err = source_set(consumer, topic, number, place, reterr);
+        if (err != PYR_OK) {
+            err_wrap(reterr, "%s-%" PRIu32, topic, number);
+        }
+    }
+    client_topic_close(consumer->client->client, open);
+    return err;
+}
+
+enum pyr_err pyr_consumer_assign(struct pyr_consumer *consumer,
+                                 const char *topic,
+                                 int32_t partition,
+                                 int64_t offset,
+                                 struct pyr_error *reterr)
+{
+    const struct place place = {.offset = offset};
+    ASSERT(consumer->client);
+
+    if (offset < PYR_READ_FIRST) {
+        return err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 ": they begin at 0", offset);
+    }
+    return sources_assign(consumer, topic, partition, &place, reterr);
+}
+
+enum pyr_err pyr_consumer_assign_time(struct pyr_consumer *consumer,
+                                      const char *topic,
+                                      int32_t partition,
+                                      int64_t timestamp_ms,
+                                      struct pyr_error *reterr)
+{
+    const struct place place = {.is_time = true, .timestamp_ms = timestamp_ms};
+    ASSERT(consumer->client);
+
+    return sources_assign(consumer, topic, partition, &place, reterr);
+}
+
+void sources_remove(struct pyr_consumer *consumer,
+                    const char *name,
+                    int32_t partition,
+                    bool is_shared)
+{
+    uint32_t kept = 0;
+    for (uint32_t index = 0; index < consumer->source_count; index++) {
+        struct source *source = &consumer->sources[index];
+        if (is_shared ? source->share != NULL : source_is(source, name, partition)) {
+            source_close(consumer, source);
+        } else {
+            consumer->sources[kept++] = *source;
+        }
+    }
+    ASSERT(kept <= consumer->source_count);
+    consumer->source_count = kept;
+    consumer->turn = 0;
+}
+
+void pyr_consumer_unassign(struct pyr_consumer *consumer, const char *topic, int32_t partition)
+{
+    ASSERT(topic);
+
+    if (program_check_fork(consumer->client, NULL) == PYR_OK) {
+        sources_remove(consumer, topic, partition, false);
+    }
+}
+
+/* Pause @partition, or all, of @topic, or undo that. */
+static void sources_pause(struct pyr_consumer *consumer,
+                          const char *topic,
+                          int32_t partition,
+                          bool is_paused)
+{
+    ASSERT(topic);
+
+    if (program_check_fork(consumer->client, NULL) != PYR_OK) {
+        return;
+    }
+    for (uint32_t index = 0; index < consumer->source_count; index++) {
+        struct source *source = &consumer->sources[index];
+        if (!source_is(source, topic, partition)) {
+            continue;
+        }
+        if (is_paused && !source->is_paused && source->is_begun) {
+            /* What was fetched ahead would keep memory from those that are read. */
+            client_reader_seek(source->reader, client_reader_offset(source->reader));
+        }
+        source->is_paused = is_paused;
+    }
+}
+
+void pyr_consumer_pause(struct pyr_consumer *consumer, const char *topic, int32_t partition)
+{
+    ASSERT(consumer);
+    sources_pause(consumer, topic, partition, true);
+}
+
+void pyr_consumer_resume(struct pyr_consumer *consumer, const char *topic, int32_t partition)
+{
+    ASSERT(consumer);
+    sources_pause(consumer, topic, partition, false);
+}

@@ -1,0 +1,600 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/consumer/fetcher - one fetch under way, one answer in use.
+ */
+#include "client/consumer/fetcher.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <time.h>
+
+#include "client/consumer/epoch_history.h"
+#include "client/internal.h"
+#include "record/compress.h"
+
+struct client_reader {
+    struct client *client;
+    struct client_reader_options options;
+    int64_t offset;      /* Of the next record to hand out. */
+    int64_t offset_next; /* Behind the run in use: where the next fetch begins. */
+    int64_t committed;
+    int64_t start;
+    struct trail trail;
+    struct log_id log; /* Which that is of: a topic may be made anew under its name. */
+    int64_t parted;    /* The last answer says that the log is another from here on; -1: no. */
+    bool is_fresh;   /* Nothing was asked for at this place: the first answer tells where it is. */
+    bool is_doubted; /* A replica says that the log ends before the offset: its leader knows. */
+    bool is_finding; /* It goes on at `place`, wherever that is. */
+    enum client_place place;
+    int64_t timestamp_ms;
+
+    struct client_call fetch;
+    bool is_fetching;     /* `fetch` was started and its end not yet taken. */
+    pthread_mutex_t lock; /* Guards has_ended. */
+    pthread_cond_t ended;
+    bool has_ended; /* `fetch` has. */
+
+    struct transport_buffer *frame; /* Of the run in use. */
+    struct bytes rest;              /* Batches of it that were not begun. */
+    struct walk walk;
+    bool is_walking;
+    void *unpacked; /* The records of the batch in use, if they were packed. */
+};
+
+/* -- Fetching -- */
+
+static void fetch_done(struct client_call *call)
+{
+    struct client_reader *reader = call->ctx;
+
+    (void)pthread_mutex_lock(&reader->lock);
+    ASSERT(!reader->has_ended);
+    reader->has_ended = true;
+    (void)pthread_cond_signal(&reader->ended);
+    if (reader->options.news) { /* With the lock: who closes the reader takes it first. */
+        reader->options.news(reader->options.news_ctx);
+    }
+    (void)pthread_mutex_unlock(&reader->lock);
+}
+
+/* Ask the partition's leader what @message says. */
+static enum pyr_err reader_ask(struct client_reader *reader,
+                               struct wire_message *message,
+                               struct pyr_error *reterr)
+{
+    bool has_trail = message->kind == WIRE_FETCH && message->as.fetch.epoch > 0 &&
+                     links_speak(reader->client, WIRE_VERSION_TRAIL);
+    ASSERT(!reader->is_fetching);
+
+    reader->fetch = (struct client_call){
+        .version = has_trail ? WIRE_VERSION_TRAIL : 0,
+        .target = CLIENT_LEADER,
+        .partition = reader->options.partition,
+        .lane = lane_of(reader->options.lane, true),
+        .is_safe = true,
+        .deadline_ns = client_deadline_ns(reader->client, 0),
+        .done = fetch_done,
+        .ctx = reader,
+    };
+    reader->is_fetching = true;
+    enum pyr_err err = client_call_start(reader->client, &reader->fetch, message, NULL, reterr);
+    reader->is_fetching = err == PYR_OK;
+    return err;
+}
+
+/* Ask for what is behind the run in use. */
+static enum pyr_err fetch_start(struct client_reader *reader, struct pyr_error *reterr)
+{
+    static const uint8_t levels[] = {[CLIENT_LEVEL_LOCAL] = WIRE_LEVEL_LOCAL,
+                                     [CLIENT_LEVEL_LEADER] = WIRE_LEVEL_LEADER,
+                                     [CLIENT_LEVEL_QUORUM] = WIRE_LEVEL_QUORUM};
+    const struct client_reader_options *options = &reader->options;
+    uint32_t half_ms = reader->client->timeout_ms / 2; /* The answer has to be here in time. */
+    uint32_t wait_ms = half_ms < CLIENT_FETCH_WAIT_MS ? half_ms : CLIENT_FETCH_WAIT_MS;
+    struct log_id log = client_partition_log(reader->client, options->partition);
+    if (!log_id_equal(&log, &reader->log)) {
+        reader->log = log;
+        reader->trail.count = 0;
+    }
+    struct wire_message message = {
+        .kind = WIRE_FETCH,
+        .as.fetch = {.log = log,
+                     .offset = reader->offset_next,
+                     .epoch = trail_epoch(&reader->trail, reader->offset_next),
+                     .bytes_max = options->bytes_max,
+                     .bytes_min = 1,
+                     .wait_ms = reader->is_fresh ? 0 : wait_ms,
+                     .level = reader->is_doubted ? WIRE_LEVEL_LEADER : levels[options->level]}};
+    ASSERT(!reader->is_finding);
+
+    reader->is_fresh = false;
+    return reader_ask(reader, &message, reterr);
+}
+
+/* Wait for the fetch that is under way until @deadline_ns; false: it goes on. */
+static bool fetch_wait(struct client_reader *reader, uint64_t deadline_ns)
+{
+    const struct timespec until = {.tv_sec = (time_t)(deadline_ns / (1000 * NS_PER_MS)),
+                                   .tv_nsec = (long)(deadline_ns % (1000 * NS_PER_MS))};
+    int error = 0;
+    ASSERT(reader->is_fetching);
+
+    (void)pthread_mutex_lock(&reader->lock);
+    while (!reader->has_ended && error != ETIMEDOUT) {
+        error = deadline_ns == IO_TIME_NEVER
+                    ? pthread_cond_wait(&reader->ended, &reader->lock)
+                    : pthread_cond_timedwait(&reader->ended, &reader->lock, &until);
+    }
+    reader->is_fetching = !reader->has_ended;
+    reader->has_ended = false;
+    (void)pthread_mutex_unlock(&reader->lock);
+    return !reader->is_fetching;
+}
+
+/* Find out where @reader goes on. */
+static enum pyr_err place_wait(struct client_reader *reader,
+                               uint64_t deadline_ns,
+                               struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    while (reader->is_finding && err == PYR_OK) {
+        if (!reader->is_fetching) {
+            struct wire_message message = place_question(reader->client, reader->options.partition,
+                                                         reader->place, reader->timestamp_ms);
+            err = reader_ask(reader, &message, reterr);
+        }
+        if (err == PYR_OK && !fetch_wait(reader, deadline_ns)) {
+            return err_set(reterr, PYR_ERR_TIMEOUT, "it was not found in time where to begin");
+        }
+        if (err != PYR_OK) {
+            return err;
+        }
+        err = place_take(&reader->fetch, &reader->offset, reterr);
+        client_call_release(reader->client, &reader->fetch);
+        if (err == PYR_ERR_NOT_FOUND && reader->place == CLIENT_PLACE_TIME) {
+            reader->place = CLIENT_PLACE_END; /* All are older: what comes next is not. */
+            err = PYR_OK;
+            continue;
+        }
+        reader->is_finding = err != PYR_OK;
+        reader->offset_next = reader->offset;
+    }
+    ASSERT(reader->offset >= 0);
+    return err;
+}
+
+/* Let go of the run in use. */
+static void run_drop(struct client_reader *reader)
+{
+    transport_buffer_release(reader->frame);
+    io_free(reader->client->io, reader->unpacked);
+    reader->frame = NULL;
+    reader->unpacked = NULL;
+    reader->rest = (struct bytes){0};
+    reader->is_walking = false;
+}
+
+/* Move *@offset, which @run was asked from, behind its last batch. No checksum covers the offset of
+ * a batch, but a replicated log has no holes: the first holds what was asked for, and each other
+ * begins where the one before has ended. RDR-1 */
+static enum pyr_err run_end(struct bytes run,
+                            struct trail *trail,
+                            int64_t *offset,
+                            struct pyr_error *reterr)
+{
+    int64_t next = *offset;
+    ASSERT(run.count > 0);
+
+    while (run.count > 0) {
+        struct batch_header header = {0};
+        enum pyr_err err = batch_header_read(run, &header, reterr);
+        if (err != PYR_OK) {
+            return err == PYR_ERR_OUT_OF_RANGE ? err_recode(reterr, PYR_ERR_CORRUPT) : err;
+        }
+        if (header.last_offset_delta < 0 || header.base_offset < 0 ||
+            header.base_offset >= INT64_MAX - header.last_offset_delta) {
+            return err_set(reterr, PYR_ERR_CORRUPT, "a batch that ends nowhere");
+        }
+        bool begins = next == *offset ? header.base_offset <= next : header.base_offset == next;
+        if (!begins || batch_offset_end(&header) <= next) {
+            return err_set(reterr, PYR_ERR_CORRUPT,
+                           "offset %" PRId64 " was due, and a batch from %" PRId64 " came", next,
+                           header.base_offset);
+        }
+        trail_note(trail, header.epoch, header.base_offset);
+        next = batch_offset_end(&header);
+        run = (struct bytes){run.data + header.bytes, run.count - header.bytes};
+    }
+    *offset = next;
+    return PYR_OK;
+}
+
+/* Return whether @offset is one that @reader shall not hand out. */
+static bool is_beyond(const struct client_reader *reader, int64_t offset)
+{
+    ASSERT(offset >= 0);
+    return reader->options.offset_end > 0 && offset >= reader->options.offset_end;
+}
+
+/* Note where the log has parted from what was read, if the answer that is there says that. */
+static bool parted_take(struct client_reader *reader)
+{
+    const struct wire_fetch_answer *answer = &reader->fetch.answer.as.fetch_answer;
+    ASSERT(!reader->is_fetching);
+
+    reader->parted = -1;
+    if (reader->fetch.answer.kind == WIRE_FETCH_ANSWER && answer->is_parted) {
+        struct trail trail = reader->trail; /* Who does not go back is told again. */
+        reader->parted =
+            trail_part(&trail, reader->offset_next, answer->fork.epoch, answer->fork.end);
+    }
+    return reader->parted >= 0;
+}
+
+/* Take the answer that is there into use, and ask for the next. */
+static enum pyr_err run_take(struct client_reader *reader, struct pyr_error *reterr)
+{
+    struct client_call *fetch = &reader->fetch;
+    enum pyr_err err = fetch->error.code;
+    ASSERT(!reader->is_fetching);
+
+    if (fetch->answer.kind == WIRE_FETCH_ANSWER) {
+        reader->committed = fetch->answer.as.fetch_answer.offset_committed;
+        reader->start = fetch->answer.as.fetch_answer.offset_start;
+    }
+    bool is_outside = !parted_take(reader) && err == PYR_ERR_OUT_OF_RANGE;
+    bool is_behind = is_outside && reader->offset_next > reader->committed;
+    reader->is_doubted =
+        is_behind && !reader->is_doubted && reader->options.level == CLIENT_LEVEL_LOCAL;
+    if (reader->is_doubted) {
+        err = PYR_OK; /* Ask again. */
+    } else if (is_outside) {
+        (void)err_set(
+            reterr, err, "offset %" PRId64 " is not there: the log has %" PRId64 " to %" PRId64,
+            reader->offset_next, fetch->answer.as.fetch_answer.offset_start, reader->committed - 1);
+    } else if (err != PYR_OK && reterr) {
+        *reterr = fetch->error;
+    }
+    struct bytes run = err == PYR_OK ? fetch->answer.payload : (struct bytes){0};
+    int64_t offset_next = reader->offset_next;
+    if (run.count > 0) {
+        err = run_end(run, &reader->trail, &offset_next, reterr);
+    }
+    if (err == PYR_OK && run.count > 0) {
+        reader->frame = fetch->answer_frame;
+        reader->rest = run;
+        reader->offset_next = offset_next;
+        fetch->answer_frame = NULL;
+    }
+    client_call_release(reader->client, fetch);
+    bool has_more = !is_beyond(reader, reader->offset_next);
+    if (err == PYR_OK && reader->frame && has_more) {
+        /* If it cannot be asked for now, it is when it is needed. */
+        (void)fetch_start(reader, NULL);
+    }
+    return err;
+}
+
+/* See to it that there are batches in `rest`. */
+static enum pyr_err run_next(struct client_reader *reader,
+                             uint64_t deadline_ns,
+                             struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    while (reader->rest.count == 0 && err == PYR_OK) {
+        run_drop(reader);
+        if (!reader->is_fetching) {
+            err = fetch_start(reader, reterr);
+        }
+        if (err == PYR_OK && !fetch_wait(reader, deadline_ns)) {
+            ASSERT(reader->is_fetching);
+            return err_set(reterr, PYR_ERR_TIMEOUT, "no record came in time");
+        }
+        if (err == PYR_OK) {
+            err = run_take(reader, reterr);
+        }
+    }
+    return err;
+}
+
+/* -- Records -- */
+
+/* Unpack the records of @batch. */
+static enum pyr_err records_unpack(struct client_reader *reader,
+                                   const struct batch_header *header,
+                                   struct bytes packed,
+                                   struct bytes *ret_records,
+                                   struct pyr_error *reterr)
+{
+    struct io *io = reader->client->io;
+    enum batch_codec codec = batch_codec(header);
+    size_t workspace_bytes = compress_unpack_workspace_bytes(codec);
+    size_t bytes = 0;
+    ASSERT(codec != BATCH_CODEC_NONE);
+
+    enum pyr_err err = compress_unpacked_bytes_max(codec, packed, &bytes, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    io_free(io, reader->unpacked);
+    reader->unpacked = io_alloc_raw(io, bytes, COMPRESS_WORKSPACE_ALIGNMENT);
+    void *workspace = io_alloc_raw(io, workspace_bytes + 1, COMPRESS_WORKSPACE_ALIGNMENT);
+    if (!reader->unpacked || !workspace) {
+        io_free(io, workspace);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to unpack a batch");
+    }
+    err = compress_unpack(codec, packed, (struct bytes_mut){workspace, workspace_bytes},
+                          (struct bytes_mut){reader->unpacked, bytes}, &bytes, reterr);
+    io_free(io, workspace);
+    *ret_records = (struct bytes){reader->unpacked, bytes};
+    return err;
+}
+
+/* Begin the first batch of `rest`; it is left where it is if it is damaged. */
+static enum pyr_err batch_begin(struct client_reader *reader, struct pyr_error *reterr)
+{
+    struct batch_header header;
+    struct bytes batch = reader->rest;
+    enum pyr_err err = batch_header_read(batch, &header, reterr);
+    ASSERT(!reader->is_walking);
+
+    if (err == PYR_OK) {
+        err = batch_verify(batch, &header, reterr);
+    }
+    if (err != PYR_OK) {
+        err_wrap(reterr, "offset %" PRId64, reader->offset);
+        return err;
+    }
+    bool is_read = !batch_is_control(&header) && batch_offset_end(&header) > reader->offset;
+    struct bytes records = is_read ? batch_records(batch, &header) : (struct bytes){0};
+    if (is_read && batch_codec(&header) != BATCH_CODEC_NONE) {
+        err = records_unpack(reader, &header, records, &records, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    reader->rest = (struct bytes){batch.data + header.bytes, batch.count - header.bytes};
+    if (is_read) {
+        walk_init(&reader->walk, &header, records);
+        reader->is_walking = true;
+    } else if (batch_offset_end(&header) > reader->offset) {
+        reader->offset = batch_offset_end(&header);
+    }
+    return PYR_OK;
+}
+
+/* Forget all that was fetched: the next call begins anew at `offset`. */
+static void reader_reset(struct client_reader *reader)
+{
+    ASSERT(reader->offset >= 0);
+
+    if (reader->is_fetching) {
+        client_call_hurry(reader->client, &reader->fetch);
+        bool has_ended = fetch_wait(reader, IO_TIME_NEVER);
+        ASSERT(has_ended); /* CLI-1 */
+        client_call_release(reader->client, &reader->fetch);
+    }
+    run_drop(reader);
+    reader->offset_next = reader->offset;
+}
+
+/* Return the next record of the batch in use, if there is one. */
+static bool record_next(struct client_reader *reader, struct record_view *ret_record)
+{
+    ASSERT(reader->offset >= 0);
+
+    while (reader->is_walking && walk_next(&reader->walk, ret_record)) {
+        if (ret_record->offset >= reader->offset) {
+            reader->offset = ret_record->offset + 1; /* RDR-1 */
+            return true;
+        }
+    }
+    return false;
+}
+
+/* See to it that a batch is being walked; PYR_OK: look whether it has a record. */
+static enum pyr_err batch_next(struct client_reader *reader,
+                               uint64_t deadline_ns,
+                               struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    ASSERT(reader->offset >= 0);
+
+    if (reader->is_walking) {
+        reader->is_walking = false;
+        err = walk_end(&reader->walk, reterr);
+    }
+    if (err == PYR_OK && reader->rest.count == 0) {
+        reader->offset = reader->frame ? reader->offset_next : reader->offset;
+        if (is_beyond(reader, reader->offset)) {
+            return PYR_OK;
+        }
+        err = run_next(reader, deadline_ns, reterr);
+    }
+    return err == PYR_OK ? batch_begin(reader, reterr) : err;
+}
+
+enum pyr_err client_reader_next(struct client_reader *reader,
+                                uint32_t timeout_ms,
+                                struct record_view *ret_record,
+                                struct pyr_error *reterr)
+{
+    uint64_t deadline_ns = io_now_mono_ns(reader->client->io) + (timeout_ms * NS_PER_MS);
+    enum pyr_err err = place_wait(reader, deadline_ns, reterr);
+    ASSERT(ret_record);
+
+    while (err == PYR_OK && !is_beyond(reader, reader->offset)) {
+        if (!record_next(reader, ret_record)) {
+            err = batch_next(reader, deadline_ns, reterr);
+        } else if (!is_beyond(reader, ret_record->offset)) { /* Offsets may leap. */
+            return PYR_OK;
+        }
+    }
+    if (err == PYR_OK) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "all records before offset %" PRId64 " were read",
+                       reader->options.offset_end);
+    }
+    if (err != PYR_ERR_TIMEOUT) {
+        reader_reset(reader);
+    }
+    return err;
+}
+
+enum pyr_err client_reader_batches(struct client_reader *reader,
+                                   uint32_t timeout_ms,
+                                   struct bytes *ret_batches,
+                                   struct pyr_error *reterr)
+{
+    uint64_t deadline_ns = io_now_mono_ns(reader->client->io) + (timeout_ms * NS_PER_MS);
+    ASSERT(ret_batches);
+
+    reader->is_walking = false;
+    enum pyr_err err = place_wait(reader, deadline_ns, reterr);
+    if (err == PYR_OK) {
+        err = run_next(reader, deadline_ns, reterr);
+    }
+    if (err != PYR_OK) {
+        if (err != PYR_ERR_TIMEOUT) {
+            reader_reset(reader);
+        }
+        return err;
+    }
+    *ret_batches = reader->rest;
+    reader->rest.count = 0;
+    reader->offset = reader->offset_next;
+    return PYR_OK;
+}
+
+bool client_reader_more(struct client_reader *reader, struct record_view *ret_record)
+{
+    struct record_view record;
+    ASSERT(ret_record);
+
+    /* One that is beyond the reader's end is passed over: nothing behind it is handed out either.
+     */
+    if (!record_next(reader, &record) || is_beyond(reader, record.offset)) {
+        return false;
+    }
+    *ret_record = record;
+    return true;
+}
+
+void client_reader_seek(struct client_reader *reader, int64_t offset)
+{
+    ASSERT(offset >= 0);
+    reader->offset = offset;
+    reader_reset(reader);
+    reader->committed = -1;
+    reader->start = -1;
+    reader->trail.count = 0;
+    reader->parted = -1;
+    reader->is_fresh = true;
+    reader->is_finding = false;
+}
+
+bool client_reader_go_back(struct client_reader *reader)
+{
+    const struct trail trail = reader->trail;
+    ASSERT(reader->parted >= -1);
+
+    if (reader->parted < 0) {
+        return false;
+    }
+    int64_t committed = reader->committed;
+    bool goes_back = reader->parted < reader->offset;
+    client_reader_seek(reader, reader->parted);
+    if (goes_back) { /* The log may have parted further down yet. */
+        reader->trail = trail;
+    }
+    reader->committed = committed;
+    return true;
+}
+
+void client_reader_seek_place(struct client_reader *reader,
+                              enum client_place place,
+                              int64_t timestamp_ms)
+{
+    ASSERT(place <= CLIENT_PLACE_TIME);
+    client_reader_seek(reader, reader->offset);
+    reader->is_finding = true;
+    reader->place = place;
+    reader->timestamp_ms = timestamp_ms;
+}
+
+enum pyr_err client_reader_find(struct client_reader *reader,
+                                uint32_t timeout_ms,
+                                struct pyr_error *reterr)
+{
+    ASSERT(reader->client);
+    return place_wait(reader, io_now_mono_ns(reader->client->io) + (timeout_ms * NS_PER_MS),
+                      reterr);
+}
+
+int64_t client_reader_offset(const struct client_reader *reader)
+{
+    ASSERT(reader->offset >= 0);
+    return reader->offset;
+}
+
+int64_t client_reader_start(const struct client_reader *reader)
+{
+    ASSERT(reader->start >= -1);
+    return reader->start;
+}
+
+int64_t client_reader_committed(const struct client_reader *reader)
+{
+    ASSERT(reader->committed >= -1);
+    return reader->committed;
+}
+
+/* -- Opening and closing -- */
+
+enum pyr_err client_reader_open(struct client *client,
+                                const struct client_reader_options *options,
+                                struct client_reader **ret_reader,
+                                struct pyr_error *reterr)
+{
+    ASSERT(options->partition);
+
+    if (options->offset < 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 ": they begin at 0",
+                       options->offset);
+    }
+    struct client_reader *reader =
+        io_alloc(client->io, sizeof *reader, _Alignof(struct client_reader));
+    if (!reader) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a reader");
+    }
+    reader->client = client;
+    reader->options = *options;
+    if (options->bytes_max == 0) {
+        reader->options.bytes_max = CLIENT_FETCH_BYTES_DEFAULT;
+    }
+    reader->offset = options->offset;
+    reader->offset_next = options->offset;
+    reader->committed = -1;
+    reader->start = -1;
+    reader->parted = -1;
+    reader->is_fresh = true;
+    pthread_condattr_t attributes;
+    (void)pthread_condattr_init(&attributes);
+    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
+    (void)pthread_cond_init(&reader->ended, &attributes);
+    (void)pthread_condattr_destroy(&attributes);
+    (void)pthread_mutex_init(&reader->lock, NULL);
+    *ret_reader = reader;
+    return PYR_OK;
+}
+
+void client_reader_close(struct client_reader *reader)
+{
+    if (reader) {
+        ASSERT(reader->client);
+        reader_reset(reader);
+        (void)pthread_mutex_destroy(&reader->lock);
+        (void)pthread_cond_destroy(&reader->ended);
+        io_free(reader->client->io, reader);
+    }
+}

@@ -1,0 +1,196 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/consumer/group_commit - how far a member has read, kept by its coordinator.
+ *
+ * One commit is under way at a time, and who waits for his waits for the one before, too: a second
+ * that overtook the first, which was sent again, would be undone by it (CLG-2).
+ */
+#include <string.h>
+
+#include "base/assert.h"
+#include "client/consumer/group_internal.h"
+#include "io/io.h"
+
+/* Fill in which partition @row is about. */
+static void row_name(struct client_group *group,
+                     const struct client_share *share,
+                     struct wire_group_offset *row)
+{
+    struct log_id log = client_partition_log(group->client, share->partition);
+    ASSERT(share->topic);
+    *row = (struct wire_group_offset){.partition = share->number, .offset = -1};
+    memcpy(row->topic.value, log.value, LOG_ID_TOPIC_BYTES);
+}
+
+/* Return a message of @kind with the @count @rows. */
+static struct wire_message message_of(const struct client_group *group,
+                                      enum wire_kind kind,
+                                      const struct wire_group_offset *rows,
+                                      uint32_t count)
+{
+    const struct wire_group_call who = group_who(group);
+    ASSERT(rows);
+    return (struct wire_message){.kind = kind,
+                                 .as.offsets = {.group = who.group,
+                                                .offsets = rows,
+                                                .offset_count = count,
+                                                .log = who.log,
+                                                .member = who.member,
+                                                .instance = who.instance,
+                                                .generation = who.generation}};
+}
+
+enum pyr_err group_offsets(struct client_group *group,
+                           struct client_share *shares,
+                           uint32_t count,
+                           struct pyr_error *reterr)
+{
+    if (count == 0) {
+        return PYR_OK;
+    }
+    struct client_call call;
+    struct wire_group_offset *rows =
+        io_alloc(group->io, count * sizeof *rows, _Alignof(struct wire_group_offset));
+    ASSERT(shares);
+    if (!rows) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for offsets of a group");
+    }
+    for (uint32_t index = 0; index < count; index++) {
+        row_name(group, &shares[index], &rows[index]);
+    }
+    struct wire_message message = message_of(group, WIRE_OFFSETS_FETCH, rows, count);
+    enum pyr_err err = group_ask(group, &call, &message, CLIENT_STEP_MS_MORE, reterr);
+    const struct wire_offsets_answer *answer = &call.answer.as.offsets_answer;
+    if (err == PYR_OK && answer->offset_count != count) {
+        err = err_set(reterr, PYR_ERR_CORRUPT, "offsets of other partitions than were asked for");
+    }
+    for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
+        shares[index].offset = answer->offsets[index].offset;
+    }
+    client_call_release(group->client, &call);
+    io_free(group->io, rows);
+    return err;
+}
+
+/* -- Commits -- */
+
+/* Let @commit, which has ended, be over for @group. */
+static void commit_end(struct client_commit *commit)
+{
+    struct client_group *group = commit->group;
+    const struct wire_message *answer = &commit->call.answer;
+    commit->error = commit->call.error;
+    if (answer->kind == WIRE_OFFSETS_COMMIT_ANSWER && commit->error.code == PYR_ERR_CONDITION) {
+        group_judge(group, (enum wire_verdict)answer->as.offsets_answer.verdict, commit->generation,
+                    commit->asked_ns);
+    }
+    client_call_release(group->client, &commit->call);
+    (void)pthread_mutex_lock(&group->lock);
+    ASSERT(group->is_committing);
+    group->is_committing = false;
+    (void)pthread_cond_broadcast(&group->quiet);
+    (void)pthread_mutex_unlock(&group->lock);
+}
+
+static void commit_done(struct client_call *call)
+{
+    struct client_commit *commit = call->ctx;
+    struct client_group *group = commit->group;
+    ASSERT(commit->done);
+    (void)pthread_mutex_lock(&group->lock);
+    group->telling_count++; /* So that the group is not closed before `done` has returned. */
+    (void)pthread_mutex_unlock(&group->lock);
+    commit_end(commit);
+    commit->done(commit);
+    (void)pthread_mutex_lock(&group->lock);
+    group->telling_count--;
+    (void)pthread_cond_broadcast(&group->quiet);
+    (void)pthread_mutex_unlock(&group->lock);
+}
+
+/* Take the right to commit; false: another commit has it, and is not waited for. */
+static bool commit_begin(struct client_group *group, struct client_commit *commit, bool is_waiting)
+{
+    (void)pthread_mutex_lock(&group->lock);
+    while (is_waiting && group->is_committing) {
+        (void)pthread_cond_wait(&group->quiet, &group->lock);
+    }
+    bool is_free = !group->is_committing;
+    group->is_committing = true;
+    commit->group = group;
+    commit->generation = group->generation;
+    commit->asked_ns = io_now_mono_ns(group->io);
+    ASSERT(is_free || !is_waiting); /* CLG-2 */
+    (void)pthread_mutex_unlock(&group->lock);
+    return is_free;
+}
+
+/* Return @rows as the wire has them, in new memory; NULL: there is none. */
+static struct wire_group_offset *rows_make(struct client_group *group,
+                                           const struct client_progress *rows,
+                                           uint32_t count)
+{
+    struct wire_group_offset *made =
+        io_alloc(group->io, (count + 1) * sizeof *made, _Alignof(struct wire_group_offset));
+    ASSERT(rows || count == 0);
+    for (uint32_t index = 0; index < count && made; index++) {
+        row_name(group, rows[index].share, &made[index]);
+        made[index].offset = rows[index].offset;
+        made[index].metadata = rows[index].metadata;
+    }
+    return made;
+}
+
+enum pyr_err client_group_commit_start(struct client_group *group,
+                                       const struct client_progress *rows,
+                                       uint32_t count,
+                                       struct client_commit *commit,
+                                       struct pyr_error *reterr)
+{
+    struct wire_group_offset *made = rows_make(group, rows, count);
+    ASSERT(commit->done);
+    if (!made) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a commit");
+    }
+    commit->call =
+        (struct client_call){.target = CLIENT_LEADER,
+                             .partition = group->home.partition,
+                             .is_safe = true,
+                             .deadline_ns = client_deadline_ns(group->client, commit->timeout_ms),
+                             .done = commit_done,
+                             .ctx = commit};
+    if (!commit_begin(group, commit, false)) {
+        io_free(group->io, made);
+        return err_set(reterr, PYR_ERR_BUSY, "the commit before is still under way");
+    }
+    struct wire_message message = message_of(group, WIRE_OFFSETS_COMMIT, made, count);
+    enum pyr_err err = client_call_start(group->client, &commit->call, &message, NULL, reterr);
+    io_free(group->io, made);
+    if (err != PYR_OK) {
+        (void)pthread_mutex_lock(&group->lock);
+        group->is_committing = false;
+        (void)pthread_mutex_unlock(&group->lock);
+    }
+    return err;
+}
+
+enum pyr_err client_group_commit(struct client_group *group,
+                                 const struct client_progress *rows,
+                                 uint32_t count,
+                                 uint32_t timeout_ms,
+                                 struct pyr_error *reterr)
+{
+    struct client_commit commit = {0};
+    struct wire_group_offset *made = rows_make(group, rows, count);
+    ASSERT(group->home.partition);
+    if (!made) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a commit");
+    }
+    (void)commit_begin(group, &commit, true); /* It has waited for it. */
+    struct wire_message message = message_of(group, WIRE_OFFSETS_COMMIT, made, count);
+    enum pyr_err err = group_ask(group, &commit.call, &message, timeout_ms, reterr);
+    commit.call.error.code = err;
+    commit_end(&commit);
+    io_free(group->io, made);
+    return err;
+}

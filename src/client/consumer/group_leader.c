@@ -1,0 +1,312 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/consumer/group_leader - tables of topics, members and partitions, filled from what members say.
+ */
+#include "client/consumer/group_leader.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/consumer/assignors.h"
+#include "client/consumer/protocol.h"
+#include "io/io.h"
+
+enum { TOPIC_WAIT_MS = 1000 };
+
+/* A member, where the answer has it. */
+struct row {
+    const struct wire_group_member *member;
+};
+
+/* The tables. */
+struct table {
+    struct client *client;
+    struct io *io;
+    struct row *rows; /* The members, by their ids. */
+    struct assign assign;
+    struct assign_topic *topics; /* By their names. */
+    bool *reads;                 /* For each member, each topic. */
+    int32_t *since;              /* For each partition: in which generation its owner said so. */
+};
+
+static int bytes_order(struct bytes left, struct bytes right)
+{
+    size_t common = left.count < right.count ? left.count : right.count;
+    int order = common > 0 ? memcmp(left.data, right.data, common) : 0;
+    if (order != 0) {
+        return order;
+    }
+    return (left.count > right.count) - (left.count < right.count);
+}
+
+static int rows_order(const void *left, const void *right)
+{
+    const struct row *first = left;
+    const struct row *second = right;
+    return bytes_order(first->member->member, second->member->member);
+}
+
+/* Return the place of the topic @name, or where it belongs. */
+static uint32_t topic_place(const struct table *table, struct bytes name)
+{
+    uint32_t first = 0;
+    uint32_t end = table->assign.topic_count;
+    while (first < end) {
+        uint32_t middle = first + ((end - first) / 2);
+        if (bytes_order(table->topics[middle].name, name) < 0) {
+            first = middle + 1;
+        } else {
+            end = middle;
+        }
+    }
+    ASSERT(first <= table->assign.topic_count);
+    return first;
+}
+
+/* Return the place of the topic @name; CLIENT_GROUP_TOPICS_MAX: nobody reads it. */
+static uint32_t topic_find(const struct table *table, struct bytes name)
+{
+    uint32_t place = topic_place(table, name);
+    bool is_there =
+        place < table->assign.topic_count && bytes_equal(table->topics[place].name, name);
+    ASSERT(table->assign.topic_count <= CLIENT_GROUP_TOPICS_MAX);
+    return is_there ? place : CLIENT_GROUP_TOPICS_MAX;
+}
+
+/* Add the topics that @row reads. */
+static void topics_add(struct table *table, const struct wire_group_member *row)
+{
+    struct subscription_walk walk;
+    struct bytes name;
+    subscription_begin(&walk, row->metadata);
+    while (subscription_topic(&walk, &name)) {
+        uint32_t place = topic_place(table, name);
+        uint32_t count = table->assign.topic_count;
+        bool is_known = place < count && bytes_equal(table->topics[place].name, name);
+        if (is_known || count == CLIENT_GROUP_TOPICS_MAX) {
+            continue;
+        }
+        ASSERT(place <= count);
+        memmove(&table->topics[place + 1], &table->topics[place],
+                (count - place) * sizeof *table->topics);
+        table->topics[place] = (struct assign_topic){.name = name};
+        table->assign.topic_count++;
+    }
+}
+
+static enum pyr_err no_memory(struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to share partitions out");
+}
+
+/* Find out how many partitions @topic has; none if it is not there. An error says that nobody
+ * knows: to take that for none would leave its partitions without a reader. */
+static enum pyr_err topic_count(struct client *client,
+                                struct assign_topic *topic,
+                                struct pyr_error *reterr)
+{
+    char name[TOPIC_NAME_BYTES_MAX + 1];
+    struct client_topic *open = NULL;
+    ASSERT(topic->count == 0);
+    if (topic->name.count == 0 || topic->name.count > TOPIC_NAME_BYTES_MAX) {
+        return PYR_OK;
+    }
+    memcpy(name, topic->name.data, topic->name.count);
+    name[topic->name.count] = '\0';
+    enum pyr_err err = client_topic_open(client, name, TOPIC_WAIT_MS, &open, reterr);
+    if (err == PYR_OK) {
+        topic->count = client_topic_partitions(client, open);
+        client_topic_close(client, open);
+    }
+    return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
+}
+
+/* Note what @member, of @row, reads and has. */
+static void member_fill(struct table *table, uint32_t member, const struct wire_group_member *row)
+{
+    struct subscription_walk walk;
+    struct bytes name;
+    struct subscription_part part;
+    bool *reads = table->reads + ((size_t)member * table->assign.topic_count);
+    table->assign.members[member] = (struct assign_member){.id = row->member, .reads = reads};
+    subscription_begin(&walk, row->metadata);
+    while (subscription_topic(&walk, &name)) {
+        uint32_t topic = topic_find(table, name);
+        if (topic < table->assign.topic_count) {
+            reads[topic] = true;
+        }
+    }
+    /* The generation stands behind the partitions. */
+    struct subscription_walk ahead = walk;
+    subscription_parts(&ahead);
+    while (subscription_part(&ahead, &part)) {
+    }
+    int32_t generation = subscription_generation(&ahead);
+    subscription_parts(&walk);
+    while (subscription_part(&walk, &part)) {
+        uint32_t topic = topic_find(table, part.topic);
+        if (topic == CLIENT_GROUP_TOPICS_MAX || part.number >= table->topics[topic].count) {
+            continue;
+        }
+        uint32_t place = table->topics[topic].first + part.number;
+        ASSERT(place < table->assign.partition_count);
+        if (table->assign.owners[place] == ASSIGN_NOBODY || table->since[place] < generation) {
+            table->assign.owners[place] = member;
+            table->since[place] = generation;
+        }
+    }
+}
+
+/* Fill @table from the members of @answer. Errors as share_out. */
+static enum pyr_err table_fill(struct table *table,
+                               const struct wire_group_join_answer *answer,
+                               struct pyr_error *reterr)
+{
+    struct assign *assign = &table->assign;
+    assign->member_count = answer->member_count;
+    table->rows =
+        io_alloc(table->io, answer->member_count * sizeof *table->rows, _Alignof(max_align_t));
+    table->topics = io_alloc(table->io, (CLIENT_GROUP_TOPICS_MAX + 1) * sizeof *table->topics,
+                             _Alignof(max_align_t));
+    if (!table->rows || !table->topics) {
+        return no_memory(reterr);
+    }
+    for (uint32_t member = 0; member < answer->member_count; member++) {
+        table->rows[member].member = &answer->members[member];
+        topics_add(table, &answer->members[member]);
+    }
+    qsort(table->rows, answer->member_count, sizeof *table->rows, rows_order);
+    for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
+        enum pyr_err err = topic_count(table->client, &table->topics[topic], reterr);
+        if (err != PYR_OK) {
+            return err;
+        }
+        table->topics[topic].first = assign->partition_count;
+        assign->partition_count += table->topics[topic].count;
+    }
+    size_t cells = (size_t)assign->member_count * assign->topic_count;
+    table->reads = io_alloc(table->io, cells + 1, 1);
+    table->since = io_alloc(table->io, (assign->partition_count + 1) * sizeof *table->since,
+                            _Alignof(max_align_t));
+    assign->owners = io_alloc(table->io, (assign->partition_count + 1) * sizeof *assign->owners,
+                              _Alignof(max_align_t));
+    assign->members =
+        io_alloc(table->io, assign->member_count * sizeof *assign->members, _Alignof(max_align_t));
+    assign->topics = table->topics;
+    if (!table->reads || !table->since || !assign->owners || !assign->members) {
+        return no_memory(reterr);
+    }
+    ASSERT(assign->topic_count <= CLIENT_GROUP_TOPICS_MAX);
+    memset(assign->owners, 0xff, assign->partition_count * sizeof *assign->owners);
+    for (uint32_t member = 0; member < assign->member_count; member++) {
+        member_fill(table, member, table->rows[member].member);
+    }
+    return PYR_OK;
+}
+
+static void table_free(struct table *table)
+{
+    ASSERT(table->io);
+    io_free(table->io, table->rows);
+    io_free(table->io, table->topics);
+    io_free(table->io, table->reads);
+    io_free(table->io, table->since);
+    io_free(table->io, table->assign.owners);
+    io_free(table->io, table->assign.members);
+}
+
+/* Collect the partitions of @member in @parts; return how many it has. */
+static uint32_t parts_of(const struct table *table,
+                         uint32_t member,
+                         struct subscription_part *parts)
+{
+    const struct assign_topic *topic = table->topics;
+    uint32_t count = 0;
+    ASSERT(member < table->assign.member_count);
+    for (uint32_t index = 0; index < table->assign.partition_count; index++) {
+        while (index >= topic->first + topic->count) {
+            topic++;
+        }
+        if (table->assign.owners[index] == member) {
+            parts[count++] =
+                (struct subscription_part){.topic = topic->name, .number = index - topic->first};
+        }
+    }
+    return count;
+}
+
+/* Write to @shares what each member gets; false: no memory. */
+static bool shares_fill(const struct table *table, struct shares *shares)
+{
+    uint32_t members = table->assign.member_count;
+    struct subscription_part *parts = io_alloc(
+        table->io, (table->assign.partition_count + 1) * sizeof *parts, _Alignof(max_align_t));
+    shares->rows = io_alloc(table->io, members * sizeof *shares->rows, _Alignof(max_align_t));
+    if (!parts || !shares->rows) {
+        io_free(table->io, parts);
+        return false;
+    }
+    size_t bytes = 0;
+    for (uint32_t member = 0; member < members; member++) {
+        bytes += assignment_put(parts, parts_of(table, member, parts), NULL);
+    }
+    shares->texts = io_alloc(table->io, bytes, 1);
+    uint8_t *place = shares->texts;
+    for (uint32_t member = 0; member < members && place; member++) {
+        size_t count = assignment_put(parts, parts_of(table, member, parts), place);
+        shares->rows[member] = (struct wire_group_share){.member = table->assign.members[member].id,
+                                                         .assignment = {place, count}};
+        place += count;
+    }
+    ASSERT(!place || place == shares->texts + bytes);
+    shares->count = members;
+    io_free(table->io, parts);
+    return place != NULL;
+}
+
+enum pyr_err share_out(struct client *client,
+                       const struct wire_group_join_answer *answer,
+                       struct shares *ret_shares,
+                       struct pyr_error *reterr)
+{
+    static const struct {
+        const char *name;
+        void (*share)(struct assign *assign);
+    } ways[] = {{"sticky", assign_sticky},
+                {"range", assign_range},
+                {"roundrobin", assign_round_robin}};
+
+    size_t way = 0;
+    while (way < sizeof ways / sizeof *ways &&
+           !bytes_equal(answer->protocol, bytes_of_text(ways[way].name))) {
+        way++;
+    }
+    ASSERT(answer->member_count > 0);
+    if (way == sizeof ways / sizeof *ways) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "partitions are shared out by '%.*s'",
+                       (int)answer->protocol.count, (const char *)answer->protocol.data);
+    }
+    struct table table = {.client = client, .io = client_io(client)};
+    struct shares shares = {0};
+    enum pyr_err err = table_fill(&table, answer, reterr);
+    if (err == PYR_OK) {
+        ways[way].share(&table.assign);
+        err = shares_fill(&table, &shares) ? PYR_OK : no_memory(reterr);
+    }
+    table_free(&table);
+    if (err != PYR_OK) {
+        shares_free(client, &shares);
+        return err;
+    }
+    *ret_shares = shares;
+    return PYR_OK;
+}
+
+void shares_free(struct client *client, struct shares *shares)
+{
+    struct io *io = client_io(client);
+    ASSERT(shares);
+    io_free(io, shares->rows);
+    io_free(io, shares->texts);
+    *shares = (struct shares){0};
+}

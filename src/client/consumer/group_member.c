@@ -1,0 +1,378 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/consumer/group_member - a member's life but for its steps: opening, heartbeats, closing.
+ *
+ * Heartbeats are a chore of the client's thread. What their answers say is only noted here: the
+ * program hears of it in its next step.
+ */
+#include "client/consumer/group_member.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "client/consumer/group_internal.h"
+#include "io/io.h"
+#include "record/partitioner.h"
+
+static void group_lock(struct client_group *group)
+{
+    int error = pthread_mutex_lock(&group->lock);
+    ASSERT(error == 0);
+}
+
+static void group_unlock(struct client_group *group)
+{
+    int error = pthread_mutex_unlock(&group->lock);
+    ASSERT(error == 0);
+}
+
+/* -- The coordinator -- */
+
+/* Ask the controller to make the topic that keeps groups; it may be there by now. */
+static enum pyr_err home_make(struct client *client, uint32_t timeout_ms, struct pyr_error *reterr)
+{
+    struct client_call call = {.target = CLIENT_CONTROLLER,
+                               .is_safe = true,
+                               .deadline_ns = client_deadline_ns(client, timeout_ms)};
+    struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
+                                   .as.topic_create = {.name = bytes_of_text(GROUPS_TOPIC),
+                                                       .timeout_ms = CLIENT_ANSWER_MS_MAX}};
+    uint64_t request[2] = {io_random_seed(client_io(client)), io_random_seed(client_io(client))};
+    ASSERT(sizeof request == sizeof message.as.topic_create.request);
+    memcpy(message.as.topic_create.request.value, request, sizeof request);
+    enum pyr_err err = client_ask(client, &call, &message, NULL, reterr);
+    client_call_release(client, &call);
+    return err == PYR_ERR_EXISTS ? PYR_OK : err;
+}
+
+enum pyr_err client_group_find(struct client *client,
+                               const char *name,
+                               bool is_made,
+                               uint32_t timeout_ms,
+                               struct client_group_home *ret_home,
+                               struct pyr_error *reterr)
+{
+    struct client_topic *topic = NULL;
+    ASSERT(name);
+    enum pyr_err err = client_topic_open(client, GROUPS_TOPIC, timeout_ms, &topic, reterr);
+    if (err == PYR_ERR_NOT_FOUND && is_made) {
+        err = home_make(client, timeout_ms, reterr);
+        if (err == PYR_OK) {
+            err = client_topic_open(client, GROUPS_TOPIC, timeout_ms, &topic, reterr);
+        }
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    int32_t number =
+        partitioner_partition(bytes_of_text(name), (int32_t)client_topic_partitions(client, topic));
+    ret_home->topic = topic;
+    ret_home->partition = client_topic_partition(client, topic, (uint32_t)number);
+    ret_home->log = client_partition_log(client, ret_home->partition);
+    return PYR_OK;
+}
+
+enum pyr_err group_ask(struct client_group *group,
+                       struct client_call *call,
+                       struct wire_message *message,
+                       uint32_t timeout_ms,
+                       struct pyr_error *reterr)
+{
+    ASSERT(group->home.partition);
+    *call = (struct client_call){.target = CLIENT_LEADER,
+                                 .partition = group->home.partition,
+                                 .is_safe = true,
+                                 .deadline_ns = client_deadline_ns(group->client, timeout_ms)};
+    return client_ask(group->client, call, message, NULL, reterr);
+}
+
+/* -- Verdicts -- */
+
+struct wire_group_call group_who(const struct client_group *group)
+{
+    ASSERT(group->options.name);
+    const char *instance = group->options.instance ? group->options.instance : "";
+    return (struct wire_group_call){.log = group->home.log,
+                                    .group = bytes_of_text(group->options.name),
+                                    .member = bytes_of_text(group->id),
+                                    .instance = bytes_of_text(instance),
+                                    .generation = group->generation};
+}
+
+void group_judge(struct client_group *group,
+                 enum wire_verdict verdict,
+                 int32_t generation,
+                 uint64_t asked_ns)
+{
+    group_lock(group);
+    if (generation != group->generation) { /* It has joined anew since. */
+        group_unlock(group);
+        return;
+    }
+    ASSERT(generation >= 0);
+    switch (verdict) {
+    case WIRE_VERDICT_DONE:
+    case WIRE_VERDICT_WAIT:
+        group->heard_ns = asked_ns > group->heard_ns ? asked_ns : group->heard_ns;
+        break;
+    case WIRE_VERDICT_REJOIN:
+        group->heard_ns = asked_ns > group->heard_ns ? asked_ns : group->heard_ns;
+        group->must_join = true;
+        break;
+    case WIRE_VERDICT_FENCED:
+        group->is_fenced = true;
+        group->is_lost = true;
+        break;
+    case WIRE_VERDICT_NO_MEMBER:
+    case WIRE_VERDICT_OLD:
+    case WIRE_VERDICT_PROTOCOL:
+    case WIRE_VERDICT_SESSION:
+    case WIRE_VERDICT_FULL:
+    case WIRE_VERDICT_HAS_MEMBERS:
+    case WIRE_VERDICT_NO_GROUP:
+        group->is_lost = true;
+        break;
+    }
+    group_unlock(group);
+}
+
+/* -- Heartbeats -- */
+
+static void beat_done(struct client_call *call)
+{
+    struct client_group *group = call->ctx;
+    if (call->answer.kind == WIRE_GROUP_HEARTBEAT_ANSWER &&
+        (call->error.code == PYR_OK || call->error.code == PYR_ERR_CONDITION)) {
+        group_judge(group, (enum wire_verdict)call->answer.as.group_answer.verdict,
+                    group->beat_generation, group->beat_ns);
+    }
+    client_call_release(group->client, call);
+    group_lock(group);
+    ASSERT(group->is_beating);
+    group->is_beating = false;
+    (void)pthread_cond_broadcast(&group->quiet);
+    group_unlock(group);
+}
+
+/* Return how often @group says that it lives. */
+static uint64_t beat_every_ns(const struct client_group *group)
+{
+    uint32_t third_ms = group->options.session_ms / 3;
+    ASSERT(third_ms > 0);
+    return (third_ms < CLIENT_HEARTBEAT_MS_MAX ? third_ms : CLIENT_HEARTBEAT_MS_MAX) * NS_PER_MS;
+}
+
+static void beat_run(struct client_chore *chore)
+{
+    struct client_group *group = chore->ctx;
+    uint64_t now_ns = io_now_mono_ns(group->io);
+    group_lock(group);
+    bool is_stuck = now_ns > group->stepped_ns + group->options.rebalance_ms * NS_PER_MS;
+    bool is_due = !group->is_closing && !group->is_beating && group->generation > 0 &&
+                  !group->is_lost && !is_stuck;
+    struct wire_message message = {.kind = WIRE_GROUP_HEARTBEAT, .as.group_call = group_who(group)};
+    if (is_due) {
+        ASSERT(!group->beat.answer_frame);
+        group->is_beating = true;
+        group->beat_ns = now_ns;
+        group->beat_generation = group->generation;
+        group->beat =
+            (struct client_call){.target = CLIENT_LEADER,
+                                 .partition = group->home.partition,
+                                 .is_safe = true,
+                                 .deadline_ns = now_ns + group->options.session_ms * NS_PER_MS,
+                                 .done = beat_done,
+                                 .ctx = group};
+    }
+    bool is_closing = group->is_closing;
+    group_unlock(group);
+    if (is_due && client_call_start(group->client, &group->beat, &message, NULL, NULL) != PYR_OK) {
+        group_lock(group);
+        group->is_beating = false; /* The next one may go. */
+        (void)pthread_cond_broadcast(&group->quiet);
+        group_unlock(group);
+    }
+    if (!is_closing) {
+        client_chore_start(group->client, chore, now_ns + beat_every_ns(group));
+    }
+}
+
+/* -- Opening and closing -- */
+
+/* Copy @text to *@place, which moves on; NULL stays NULL. */
+static const char *text_copy(char **place, const char *text)
+{
+    if (!text) {
+        return NULL;
+    }
+    char *copy = *place;
+    size_t bytes = strlen(text) + 1;
+    ASSERT(copy);
+    memcpy(copy, text, bytes);
+    *place += bytes;
+    return copy;
+}
+
+/* Keep copies of what @options has, in @group. */
+static enum pyr_err options_keep(struct client_group *group,
+                                 const struct client_group_options *options,
+                                 struct pyr_error *reterr)
+{
+    size_t bytes = strlen(options->name) + 1;
+    bytes += options->instance ? strlen(options->instance) + 1 : 0;
+    for (uint32_t index = 0; index < options->topic_count; index++) {
+        bytes += strlen(options->topics[index]) + 1;
+    }
+    group->texts = io_alloc(group->io, bytes, 1);
+    group->topics = io_alloc(group->io, options->topic_count * sizeof *group->topics,
+                             _Alignof(struct group_topic));
+    if (!group->texts || !group->topics) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a member of a group");
+    }
+    char *place = group->texts;
+    group->options = *options;
+    group->options.topics = NULL;
+    group->options.name = text_copy(&place, options->name);
+    group->options.instance = text_copy(&place, options->instance);
+    for (uint32_t index = 0; index < options->topic_count; index++) {
+        group->topics[index].name = text_copy(&place, options->topics[index]);
+    }
+    ASSERT(place == group->texts + bytes);
+    if (group->options.session_ms == 0) {
+        group->options.session_ms = CLIENT_SESSION_MS_DEFAULT;
+    }
+    if (group->options.rebalance_ms == 0) {
+        group->options.rebalance_ms = CLIENT_REBALANCE_MS_DEFAULT;
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err options_check(const struct client_group_options *options,
+                                  struct pyr_error *reterr)
+{
+    ASSERT(options->name);
+    size_t bytes = strlen(options->name);
+    if (bytes == 0 || bytes > GROUP_NAME_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "the name of a group has 1 to %d letters, not %zu",
+                       GROUP_NAME_BYTES_MAX, bytes);
+    }
+    if (options->instance && strlen(options->instance) > GROUP_NAME_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "the name of an instance has at most %d letters",
+                       GROUP_NAME_BYTES_MAX);
+    }
+    if (options->topic_count == 0 || options->topic_count > CLIENT_GROUP_TOPICS_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a member of a group reads 1 to %d topics, not %" PRIu32,
+                       CLIENT_GROUP_TOPICS_MAX, options->topic_count);
+    }
+    bool is_default = options->session_ms == 0;
+    if (!is_default && (options->session_ms < GROUP_SESSION_MS_MIN ||
+                        options->session_ms > GROUP_SESSION_MS_MAX)) {
+        return err_set(reterr, PYR_ERR_INVALID, "a session of %" PRIu32 " ms: from %d to %d",
+                       options->session_ms, GROUP_SESSION_MS_MIN, GROUP_SESSION_MS_MAX);
+    }
+    return PYR_OK;
+}
+
+/* Free @group, of which nothing is under way. */
+static void group_free(struct client_group *group)
+{
+    struct client *client = group->client;
+    ASSERT(!group->is_beating);
+    for (uint32_t index = 0; group->topics && index < group->options.topic_count; index++) {
+        client_topic_close(client, group->topics[index].topic);
+    }
+    client_topic_close(client, group->home.topic);
+    shares_free(client, &group->made);
+    client_call_release(client, &group->join);
+    io_free(group->io, group->had);
+    io_free(group->io, group->shares);
+    io_free(group->io, group->topics);
+    io_free(group->io, group->texts);
+    (void)pthread_cond_destroy(&group->quiet);
+    (void)pthread_mutex_destroy(&group->lock);
+    io_free(group->io, group);
+}
+
+enum pyr_err client_group_open(struct client *client,
+                               const struct client_group_options *options,
+                               struct client_group **ret_group,
+                               struct pyr_error *reterr)
+{
+    struct io *io = client_io(client);
+    enum pyr_err err = options_check(options, reterr);
+    ASSERT(options->given && options->taken);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct client_group *group = io_alloc(io, sizeof *group, _Alignof(struct client_group));
+    if (!group) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a member of a group");
+    }
+    group->client = client;
+    group->io = io;
+    group->prng = prng_of(io_random_seed(io), 0);
+    group->stepped_ns = io_now_mono_ns(io);
+    group->chore = (struct client_chore){.run = beat_run, .ctx = group};
+    int error = pthread_mutex_init(&group->lock, NULL);
+    ASSERT(error == 0);
+    error = pthread_cond_init(&group->quiet, NULL);
+    ASSERT(error == 0);
+    err = options_keep(group, options, reterr);
+    if (err == PYR_OK) {
+        err = client_group_find(client, group->options.name, true, 0, &group->home, reterr);
+    }
+    for (uint32_t index = 0; index < options->topic_count && err == PYR_OK; index++) {
+        err = client_topic_open(client, group->topics[index].name, 0, &group->topics[index].topic,
+                                reterr);
+    }
+    if (err != PYR_OK) {
+        group_free(group);
+        return err;
+    }
+    client_chore_start(client, &group->chore, group->stepped_ns + beat_every_ns(group));
+    *ret_group = group;
+    return PYR_OK;
+}
+
+/* Tell the coordinator that @group is a member no more; if it does not hear, the session ends. */
+static void group_leave(struct client_group *group)
+{
+    struct client_call call;
+    struct wire_message message = {.kind = WIRE_GROUP_LEAVE, .as.group_call = group_who(group)};
+    ASSERT(!group->options.instance);
+    if (group_ask(group, &call, &message, CLIENT_STEP_MS_MORE, NULL) == PYR_OK) {
+        group->phase = GROUP_PHASE_OUT;
+    }
+    client_call_release(group->client, &call);
+}
+
+void client_group_close(struct client_group *group)
+{
+    if (!group) {
+        return;
+    }
+    group_lock(group);
+    group->is_closing = true;
+    bool is_lost = group->is_lost || group->is_fenced;
+    group_unlock(group);
+    client_chore_stop(group->client, &group->chore);
+    group_lock(group);
+    while (group->is_beating) {
+        client_call_hurry(group->client, &group->beat);
+        (void)pthread_cond_wait(&group->quiet, &group->lock);
+    }
+    group_unlock(group);
+    group_give_back(group, is_lost);
+    group_lock(group);
+    while (group->is_committing || group->telling_count > 0) {
+        (void)pthread_cond_wait(&group->quiet, &group->lock);
+    }
+    group_unlock(group);
+    if (group->phase != GROUP_PHASE_OUT && !is_lost && !group->options.instance) {
+        group_leave(group);
+    }
+    group_free(group);
+}

@@ -1,0 +1,389 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/consumer/group_rebalance - from joining to having partitions, and back when others come or go.
+ *
+ *      OUT --an id--> JOINING --all have--> SYNCING --the chief has shared out--> IN
+ *       ^               ^  ^                   |                                   |
+ *       |               |  +-- once more ------+      taken() <--- join again -----+
+ *       +-- not known --+
+ *
+ * The coordinator answers `wait` within a second; whoever steps asks again, so that a program is
+ * never held for longer than it wants to be.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "client/consumer/group_internal.h"
+#include "client/consumer/protocol.h"
+#include "io/io.h"
+
+/* The protocols, in the order of enum client_assignor, by the names that Kafka's clients have. */
+static const char *const protocol_names[] = {"sticky", "range", "roundrobin"};
+
+enum { PROTOCOLS = sizeof protocol_names / sizeof *protocol_names };
+
+/* -- What it has -- */
+
+void group_give_back(struct client_group *group, bool is_lost)
+{
+    struct client_share *shares = group->shares;
+    if (!shares) {
+        return;
+    }
+    ASSERT(group->options.taken);
+    group->options.taken(group->options.ctx, shares, group->share_count, is_lost); /* CLG-1 */
+    io_free(group->io, shares);
+    group->shares = NULL;
+    group->share_count = 0;
+}
+
+const struct client_share *client_group_shares(const struct client_group *group,
+                                               uint32_t *ret_count)
+{
+    ASSERT(ret_count);
+    *ret_count = group->share_count;
+    return group->shares;
+}
+
+/* Return whether a topic has more partitions than when they were shared out. */
+static bool has_grown(const struct client_group *group)
+{
+    ASSERT(group->topics);
+    for (uint32_t index = 0; index < group->options.topic_count; index++) {
+        const struct group_topic *topic = &group->topics[index];
+        if (client_topic_partitions(group->client, topic->topic) != topic->partitions) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* -- Joining -- */
+
+/* Write what the member says when it joins to new memory; NULL: there is none. */
+static uint8_t *subscription_make(struct client_group *group, size_t *ret_bytes)
+{
+    uint32_t topics = group->options.topic_count;
+    struct bytes *names = io_alloc(group->io, topics * sizeof *names, _Alignof(struct bytes));
+    struct subscription_part *parts =
+        io_alloc(group->io, (group->had_count + 1) * sizeof *parts, _Alignof(max_align_t));
+    uint8_t *data = NULL;
+    if (names && parts) {
+        for (uint32_t index = 0; index < topics; index++) {
+            names[index] = bytes_of_text(group->topics[index].name);
+        }
+        for (uint32_t index = 0; index < group->had_count; index++) {
+            parts[index] = (struct subscription_part){
+                .topic = bytes_of_text(group->topics[group->had[index].topic].name),
+                .number = group->had[index].number};
+        }
+        const struct subscription said = {.topics = names,
+                                          .topic_count = topics,
+                                          .parts = parts,
+                                          .part_count = group->had_count,
+                                          .generation = group->had_generation};
+        *ret_bytes = subscription_put(&said, NULL);
+        data = io_alloc(group->io, *ret_bytes, 1);
+        if (data) {
+            size_t bytes = subscription_put(&said, data);
+            ASSERT(bytes == *ret_bytes);
+        }
+    }
+    io_free(group->io, names);
+    io_free(group->io, parts);
+    return data;
+}
+
+/* Draw an id for @group, which has none that the coordinator knows. */
+static void id_draw(struct client_group *group)
+{
+    ASSERT(group->phase == GROUP_PHASE_OUT);
+    (void)snprintf(group->id, sizeof group->id, "pyralog-%016" PRIx64 "%016" PRIx64,
+                   prng_next(&group->prng), prng_next(&group->prng));
+    group->is_new = true;
+    group->phase = GROUP_PHASE_JOINING;
+}
+
+/* Take the answer to a join, which is that of a new generation. */
+static enum pyr_err joined_take(struct client_group *group, struct pyr_error *reterr)
+{
+    const struct wire_group_join_answer *answer = &group->join.answer.as.group_join_answer;
+    ASSERT(answer->generation > 0);
+    (void)pthread_mutex_lock(&group->lock);
+    group->generation = answer->generation;
+    group->must_join = false;
+    group->is_lost = false;
+    group->heard_ns = io_now_mono_ns(group->io);
+    (void)pthread_mutex_unlock(&group->lock);
+    group->phase = GROUP_PHASE_SYNCING;
+    shares_free(group->client, &group->made);
+    for (uint32_t index = 0; index < group->options.topic_count; index++) {
+        struct group_topic *topic = &group->topics[index];
+        topic->partitions = client_topic_partitions(group->client, topic->topic);
+    }
+    bool is_chief = bytes_equal(answer->chief, bytes_of_text(group->id));
+    group->is_chief = is_chief;
+    enum pyr_err err = is_chief && !answer->is_shared && answer->member_count > 0
+                           ? share_out(group->client, answer, &group->made, reterr)
+                           : PYR_OK;
+    if (err != PYR_OK) {
+        group->phase = GROUP_PHASE_JOINING; /* To sync now would say that nobody gets anything. */
+    }
+    return err;
+}
+
+/* Ask to be in the next generation, waiting for @wait_ms. */
+static enum pyr_err join_ask(struct client_group *group, uint32_t wait_ms, struct pyr_error *reterr)
+{
+    size_t bytes = 0;
+    uint8_t *data = subscription_make(group, &bytes);
+    if (!data) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to join a group");
+    }
+    struct wire_group_protocol protocols[PROTOCOLS];
+    for (uint32_t index = 0; index < PROTOCOLS; index++) { /* The best first. */
+        uint32_t which = (group->options.assignor + index) % PROTOCOLS;
+        protocols[index] =
+            (struct wire_group_protocol){.name = bytes_of_text(protocol_names[which]),
+                                         .metadata = {data, bytes}};
+    }
+    const struct wire_group_call who = group_who(group);
+    struct wire_message message = {
+        .kind = WIRE_GROUP_JOIN,
+        .as.group_join = {.log = who.log,
+                          .group = who.group,
+                          .member = who.member,
+                          .is_new = group->is_new,
+                          .instance = who.instance,
+                          .client = bytes_of_text(client_name(group->client)),
+                          .session_ms = group->options.session_ms,
+                          .rebalance_ms = group->options.rebalance_ms,
+                          .wait_ms = wait_ms,
+                          .type = bytes_of_text("consumer"),
+                          .protocols = protocols,
+                          .protocol_count = PROTOCOLS}};
+    ASSERT(group->phase == GROUP_PHASE_JOINING);
+    client_call_release(group->client, &group->join);
+    enum pyr_err err =
+        group_ask(group, &group->join, &message, wait_ms + CLIENT_STEP_MS_MORE, reterr);
+    io_free(group->io, data);
+    return err;
+}
+
+/* Go on after @verdict, which is neither DONE nor WAIT. */
+static enum pyr_err step_back(struct client_group *group,
+                              enum wire_verdict verdict,
+                              struct pyr_error *reterr)
+{
+    switch (verdict) {
+    case WIRE_VERDICT_DONE:
+    case WIRE_VERDICT_WAIT:
+        return PYR_OK;
+    case WIRE_VERDICT_REJOIN:
+    case WIRE_VERDICT_OLD:
+        group->phase = GROUP_PHASE_JOINING;
+        return PYR_OK;
+    case WIRE_VERDICT_NO_MEMBER:
+        group->phase = GROUP_PHASE_OUT;
+        return PYR_OK;
+    case WIRE_VERDICT_FENCED:
+        (void)pthread_mutex_lock(&group->lock);
+        group->is_fenced = true;
+        (void)pthread_mutex_unlock(&group->lock);
+        return err_set(reterr, PYR_ERR_CONDITION, "instance '%s' runs elsewhere",
+                       group->options.instance);
+    case WIRE_VERDICT_PROTOCOL:
+    case WIRE_VERDICT_SESSION:
+    case WIRE_VERDICT_FULL:
+    case WIRE_VERDICT_HAS_MEMBERS:
+    case WIRE_VERDICT_NO_GROUP:
+        break;
+    }
+    ASSERT(!reterr || reterr->code != PYR_OK);
+    return PYR_ERR_CONDITION;
+}
+
+static enum pyr_err join_step(struct client_group *group,
+                              uint32_t wait_ms,
+                              struct pyr_error *reterr)
+{
+    if (group->phase == GROUP_PHASE_OUT) {
+        id_draw(group);
+    }
+    enum pyr_err err = join_ask(group, wait_ms, reterr);
+    if (err != PYR_OK && err != PYR_ERR_CONDITION) {
+        return err;
+    }
+    ASSERT(group->join.answer.kind == WIRE_GROUP_JOIN_ANSWER);
+    group->is_new = false;
+    enum wire_verdict verdict = (enum wire_verdict)group->join.answer.as.group_join_answer.verdict;
+    return verdict == WIRE_VERDICT_DONE ? joined_take(group, reterr)
+                                        : step_back(group, verdict, reterr);
+}
+
+/* -- Taking -- */
+
+/* Return which of its topics is called @name; topic_count: none. */
+static uint32_t topic_named(const struct client_group *group, struct bytes name)
+{
+    uint32_t index = 0;
+    ASSERT(group->topics);
+    while (index < group->options.topic_count &&
+           !bytes_equal(bytes_of_text(group->topics[index].name), name)) {
+        index++;
+    }
+    return index;
+}
+
+/* Fill @shares and @had, if they are not NULL, with what @assignment has; return how many there
+ * are.
+ */
+static uint32_t assignment_read(struct client_group *group,
+                                struct bytes assignment,
+                                struct client_share *shares,
+                                struct group_had *had)
+{
+    struct subscription_walk walk;
+    struct subscription_part part;
+    uint32_t count = 0;
+    assignment_begin(&walk, assignment);
+    while (subscription_part(&walk, &part)) {
+        uint32_t index = topic_named(group, part.topic);
+        struct client_topic *topic =
+            index < group->options.topic_count ? group->topics[index].topic : NULL;
+        if (!topic || part.number >= client_topic_partitions(group->client, topic)) {
+            continue; /* The chief knows more than this client: the next generation will tell. */
+        }
+        if (shares && had) {
+            shares[count] = (struct client_share){
+                .topic = group->topics[index].name,
+                .number = part.number,
+                .partition = client_topic_partition(group->client, topic, part.number),
+                .offset = -1};
+            had[count] = (struct group_had){index, part.number};
+        }
+        count++;
+    }
+    ASSERT(count <= assignment.count);
+    return count;
+}
+
+/* Take what @assignment says, and tell the program. */
+static enum pyr_err assignment_take(struct client_group *group,
+                                    struct bytes assignment,
+                                    struct pyr_error *reterr)
+{
+    uint32_t count = assignment_read(group, assignment, NULL, NULL);
+    struct client_share *shares =
+        io_alloc(group->io, (count + 1) * sizeof *shares, _Alignof(struct client_share));
+    struct group_had *had =
+        io_alloc(group->io, (count + 1) * sizeof *had, _Alignof(struct group_had));
+    enum pyr_err err =
+        shares && had ? PYR_OK
+                      : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for partitions of a group");
+    if (err == PYR_OK) {
+        uint32_t again = assignment_read(group, assignment, shares, had);
+        count = again < count ? again : count;
+        err = group_offsets(group, shares, count, reterr);
+    }
+    if (err != PYR_OK) {
+        io_free(group->io, shares);
+        io_free(group->io, had);
+        return err;
+    }
+    ASSERT(!group->shares);
+    io_free(group->io, group->had);
+    group->had = had;
+    group->had_count = count;
+    group->had_generation = group->generation;
+    group->shares = shares;
+    group->share_count = count;
+    group->phase = GROUP_PHASE_IN;
+    group->options.given(group->options.ctx, shares, count); /* CLG-1 */
+    return PYR_OK;
+}
+
+static enum pyr_err sync_step(struct client_group *group,
+                              uint32_t wait_ms,
+                              struct pyr_error *reterr)
+{
+    const struct wire_group_call who = group_who(group);
+    struct client_call call;
+    struct wire_message message = {.kind = WIRE_GROUP_SYNC,
+                                   .as.group_sync = {.log = who.log,
+                                                     .group = who.group,
+                                                     .member = who.member,
+                                                     .instance = who.instance,
+                                                     .generation = who.generation,
+                                                     .wait_ms = wait_ms,
+                                                     .shares = group->made.rows,
+                                                     .share_count = group->made.count}};
+    ASSERT(group->phase == GROUP_PHASE_SYNCING);
+    enum pyr_err err = group_ask(group, &call, &message, wait_ms + CLIENT_STEP_MS_MORE, reterr);
+    if (err == PYR_OK || err == PYR_ERR_CONDITION) {
+        const struct wire_group_sync_answer *answer = &call.answer.as.group_sync_answer;
+        ASSERT(call.answer.kind == WIRE_GROUP_SYNC_ANSWER);
+        enum wire_verdict verdict = (enum wire_verdict)answer->verdict;
+        err = verdict == WIRE_VERDICT_DONE ? assignment_take(group, answer->assignment, reterr)
+                                           : step_back(group, verdict, reterr);
+    }
+    client_call_release(group->client, &call);
+    return err;
+}
+
+/* -- Steps -- */
+
+/* Give back what @group has if it has to join anew, by @now_ns. */
+static void step_begin(struct client_group *group, uint64_t now_ns)
+{
+    (void)pthread_mutex_lock(&group->lock);
+    group->stepped_ns = now_ns;
+    uint64_t session_ns = group->options.session_ms * NS_PER_MS;
+    bool is_silent = group->generation > 0 && now_ns > group->heard_ns + session_ns;
+    bool is_lost = group->is_lost || is_silent;
+    bool must_join = group->must_join || is_lost;
+    (void)pthread_mutex_unlock(&group->lock);
+    ASSERT(now_ns > 0);
+    if (group->phase != GROUP_PHASE_IN) {
+        return;
+    }
+    if (must_join || (group->is_chief && has_grown(group))) {
+        group_give_back(group, is_lost);
+        group->phase = GROUP_PHASE_JOINING; /* Under its old id: who is not known is told so. */
+    }
+}
+
+enum pyr_err client_group_step(struct client_group *group,
+                               uint32_t timeout_ms,
+                               struct pyr_error *reterr)
+{
+    uint64_t now_ns = io_now_mono_ns(group->io);
+    uint64_t deadline_ns = now_ns + timeout_ms * NS_PER_MS;
+    enum pyr_err err = PYR_OK;
+    step_begin(group, now_ns);
+    (void)pthread_mutex_lock(&group->lock);
+    bool is_fenced = group->is_fenced;
+    (void)pthread_mutex_unlock(&group->lock);
+    if (is_fenced) {
+        group_give_back(group, true);
+        return err_set(reterr, PYR_ERR_CONDITION, "instance '%s' runs elsewhere",
+                       group->options.instance);
+    }
+    bool is_first = true;
+    while (err == PYR_OK && group->phase != GROUP_PHASE_IN) {
+        now_ns = io_now_mono_ns(group->io);
+        if (!is_first && now_ns >= deadline_ns) {
+            return err_set(reterr, PYR_ERR_TIMEOUT, "the group's partitions are being shared out");
+        }
+        is_first = false;
+        uint64_t left_ms = now_ns < deadline_ns ? (deadline_ns - now_ns) / NS_PER_MS : 0;
+        uint32_t wait_ms =
+            left_ms < CLIENT_FETCH_WAIT_MS ? (uint32_t)left_ms : CLIENT_FETCH_WAIT_MS;
+        err = group->phase == GROUP_PHASE_SYNCING ? sync_step(group, wait_ms, reterr)
+                                                  : join_step(group, wait_ms, reterr);
+    }
+    ASSERT(err != PYR_OK || group->phase == GROUP_PHASE_IN);
+    return err;
+}

@@ -1,0 +1,310 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/consumer/poll - what the partitions of a consumer have, and waiting for it.
+ *
+ * Each has a reader, which asks for more by itself. A poll looks at them in turn and takes what the
+ * first one has that has anything: records of one batch, which lie together until the next call. If
+ * none has, it sleeps until an answer comes for any of them.
+ *
+ *      reader 0  .......                  <- looked at first next time
+ *      reader 1  ####### -> this poll
+ *      reader 2  ###
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "base/assert.h"
+#include "client/consumer/internal.h"
+#include "io/io.h"
+#include "record/public_record.h"
+
+#define NS_PER_S UINT64_C(1000000000)
+
+/* -- News -- */
+
+void news_come(void *ctx)
+{
+    struct pyr_consumer *consumer = ctx;
+
+    (void)pthread_mutex_lock(&consumer->lock);
+    consumer->news++;
+    ASSERT(consumer->news > 0);
+    (void)pthread_cond_signal(&consumer->has_news);
+    (void)pthread_mutex_unlock(&consumer->lock);
+}
+
+/* Return the number of news, and in *@ret_is_woken whether somebody woke the consumer. */
+static uint64_t news_count(struct pyr_consumer *consumer, bool *ret_is_woken)
+{
+    (void)pthread_mutex_lock(&consumer->lock);
+    uint64_t news = consumer->news;
+    *ret_is_woken = consumer->is_woken;
+    consumer->is_woken = false;
+    (void)pthread_mutex_unlock(&consumer->lock);
+    ASSERT(!*ret_is_woken || news > 0);
+    return news;
+}
+
+/* Wait for more news than @seen; false: @deadline_ns has come. */
+static bool news_wait(struct pyr_consumer *consumer, uint64_t seen, uint64_t deadline_ns)
+{
+    const struct timespec until = {.tv_sec = (time_t)(deadline_ns / NS_PER_S),
+                                   .tv_nsec = (long)(deadline_ns % NS_PER_S)};
+    int error = 0;
+
+    (void)pthread_mutex_lock(&consumer->lock);
+    while (consumer->news == seen && error == 0) {
+        error = deadline_ns == IO_TIME_NEVER
+                    ? pthread_cond_wait(&consumer->has_news, &consumer->lock)
+                    : pthread_cond_timedwait(&consumer->has_news, &consumer->lock, &until);
+    }
+    bool has_news = consumer->news != seen;
+    ASSERT(consumer->news >= seen);
+    (void)pthread_mutex_unlock(&consumer->lock);
+    return has_news;
+}
+
+void pyr_consumer_wake(struct pyr_consumer *consumer)
+{
+    ASSERT(consumer->client);
+
+    if (program_check_fork(consumer->client, NULL) != PYR_OK) {
+        return;
+    }
+    (void)pthread_mutex_lock(&consumer->lock);
+    consumer->is_woken = true;
+    consumer->news++;
+    (void)pthread_cond_signal(&consumer->has_news);
+    (void)pthread_mutex_unlock(&consumer->lock);
+}
+
+/* -- Polling -- */
+
+/* See to it that there is room for the headers of one record more than have @used it. */
+static enum pyr_err headers_reserve(struct pyr_consumer *consumer,
+                                    size_t used,
+                                    struct pyr_error *reterr)
+{
+    size_t room = consumer->header_room > 0 ? 2 * consumer->header_room : RECORD_HEADERS_MAX;
+    ASSERT(used <= consumer->header_room);
+
+    if (consumer->header_room - used >= RECORD_HEADERS_MAX) {
+        return PYR_OK;
+    }
+    struct pyr_header *headers = realloc(consumer->headers, room * sizeof *headers);
+    if (!headers) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the headers of records");
+    }
+    consumer->headers = headers;
+    consumer->header_room = room;
+    return PYR_OK;
+}
+
+/* Take what @source has, @view first, and return how many records that is. */
+static size_t records_take(struct pyr_consumer *consumer,
+                           struct source *source,
+                           struct record_view *view)
+{
+    size_t count = 0;
+    size_t used = 0;
+    do {
+        struct pyr_record *record = &consumer->records[count++];
+        *record = given_view(view, consumer->headers + used);
+        used += record->header_count;
+    } while (count < consumer->options.records_max &&
+             headers_reserve(consumer, used, NULL) == PYR_OK &&
+             client_reader_more(source->reader, view));
+    /* The headers may have moved while they became more. */
+    const struct pyr_header *headers = consumer->headers;
+    for (size_t index = 0; index < count; index++) {
+        struct pyr_record *record = &consumer->records[index];
+        record->headers = record->header_count > 0 ? headers : NULL;
+        headers += record->header_count;
+    }
+    ASSERT(headers == consumer->headers + used);
+    return count;
+}
+
+/* Find out why @source has no record at its offset, and pass that by. */
+static enum pyr_err gap_take(struct source *source, struct pyr_batch *batch)
+{
+    if (client_reader_go_back(source->reader)) {
+        batch->gap = PYR_GAP_LOST;
+        batch->gap_first = client_reader_offset(source->reader);
+        return PYR_OK;
+    }
+    int64_t offset = client_reader_offset(source->reader);
+    int64_t start = client_reader_start(source->reader);
+    int64_t committed = client_reader_committed(source->reader);
+    bool is_deleted = offset < start;
+    int64_t next = is_deleted ? start : committed;
+    ASSERT(next >= 0);
+
+    if (!is_deleted && committed >= offset) {
+        return PYR_ERR_OUT_OF_RANGE; /* Not any more: ask again. */
+    }
+    client_reader_seek(source->reader, next);
+    batch->gap = is_deleted ? PYR_GAP_DELETED : PYR_GAP_LOST;
+    batch->gap_first = is_deleted ? offset : next;
+    return PYR_OK;
+}
+
+/* Return whether all that the last answer knew of was read of @source. */
+static bool source_is_at_end(const struct source *source)
+{
+    int64_t committed = client_reader_committed(source->reader);
+    ASSERT(source->topic);
+
+    return committed >= 0 && client_reader_offset(source->reader) >= committed;
+}
+
+/* See to it that it is known where @source begins. A group that has kept nothing of it keeps that
+ * first, if it is not the log's start: else who reads on after a fall would begin behind what was
+ * read here and not committed. PYR_ERR_TIMEOUT: not yet. */
+static enum pyr_err source_find(struct pyr_consumer *consumer,
+                                struct source *source,
+                                struct pyr_error *reterr)
+{
+    bool is_moving = source->place.is_time || source->place.offset == PYR_READ_END;
+    ASSERT(source->reader);
+
+    if (source->is_begun) {
+        return PYR_OK;
+    }
+    enum pyr_err err = client_reader_find(source->reader, 0, reterr);
+    if (err == PYR_OK && source->share && is_moving) {
+        err = consumer_group_mark(consumer, source);
+    }
+    source->is_begun = err == PYR_OK;
+    return err;
+}
+
+/* Take what @source has. PYR_ERR_TIMEOUT: nothing. */
+static enum pyr_err source_take(struct pyr_consumer *consumer,
+                                struct source *source,
+                                struct pyr_batch *ret_batch,
+                                struct pyr_error *reterr)
+{
+    struct record_view view;
+    struct pyr_batch batch = {.topic = client_topic_name(source->topic),
+                              .partition = source->number};
+    ASSERT(consumer->records);
+
+    enum pyr_err err = source_find(consumer, source, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    err = client_reader_next(source->reader, 0, &view, reterr);
+    if (err == PYR_OK) {
+        batch.records = consumer->records;
+        batch.record_count = records_take(consumer, source, &view);
+    } else if (err == PYR_ERR_OUT_OF_RANGE) {
+        err = gap_take(source, &batch);
+    } else if (err == PYR_ERR_TIMEOUT && !source->is_end_told && source_is_at_end(source)) {
+        err = PYR_OK;
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    batch.is_end = source_is_at_end(source);
+    source->is_end_told = batch.is_end;
+    batch.offset_next = client_reader_offset(source->reader);
+    source->offset_shown = batch.offset_next;
+    batch.offset_committed = client_reader_committed(source->reader);
+    *ret_batch = batch;
+    return PYR_OK;
+}
+
+/* Take what the first source has that has anything, beginning with the one whose turn it is. */
+static enum pyr_err sources_take(struct pyr_consumer *consumer,
+                                 struct pyr_batch *ret_batch,
+                                 struct pyr_error *reterr)
+{
+    uint32_t first = consumer->turn;
+    ASSERT(first < consumer->source_count || first == 0);
+
+    for (uint32_t step = 0; step < consumer->source_count; step++) {
+        uint32_t index = (first + step) % consumer->source_count;
+        struct source *source = &consumer->sources[index];
+        if (source->is_paused) {
+            continue;
+        }
+        enum pyr_err err = source->reader ? PYR_OK : source_begin(consumer, source, reterr);
+        if (err == PYR_OK) {
+            err = source_take(consumer, source, ret_batch, reterr);
+        }
+        if (err == PYR_ERR_TIMEOUT) {
+            continue;
+        }
+        consumer->turn = (index + 1) % consumer->source_count;
+        if (err != PYR_OK) {
+            err_wrap(reterr, "%s-%" PRIu32, client_topic_name(source->topic), source->number);
+        }
+        return err;
+    }
+    return PYR_ERR_TIMEOUT;
+}
+
+/* See to it that a poll has where to put what it hands out; note what the program is done with. */
+static enum pyr_err poll_begin(struct pyr_consumer *consumer, struct pyr_error *reterr)
+{
+    enum pyr_err err = program_check_fork(consumer->client, reterr);
+    if (err == PYR_OK) {
+        err = headers_reserve(consumer, 0, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (!consumer->records) {
+        consumer->records = calloc(consumer->options.records_max, sizeof *consumer->records);
+    }
+    for (uint32_t index = 0; index < consumer->source_count; index++) {
+        struct source *source = &consumer->sources[index];
+        ASSERT(source->offset_shown >= -1); /* Less than before where the log lost its end. */
+        source->offset_done = source->offset_shown;
+    }
+    return consumer->records ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for records");
+}
+
+/* Return until when to wait for news: a group has to be looked after meanwhile. */
+static uint64_t poll_until_ns(const struct pyr_consumer *consumer, uint64_t deadline_ns)
+{
+    uint64_t look_ns = io_now_mono_ns(consumer->client->io) + CONSUMER_GROUP_NS;
+    ASSERT(consumer->client);
+
+    return consumer->membership && look_ns < deadline_ns ? look_ns : deadline_ns;
+}
+
+enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
+                               int64_t timeout_ms,
+                               struct pyr_batch *ret_batch,
+                               struct pyr_error *reterr)
+{
+    enum pyr_err err = poll_begin(consumer, reterr);
+    ASSERT(ret_batch);
+
+    if (err != PYR_OK) {
+        return err;
+    }
+    uint64_t deadline_ns = program_deadline_ns(consumer->client, timeout_ms);
+    bool has_time = true;
+    while (has_time) {
+        bool is_woken = false;
+        uint64_t news = news_count(consumer, &is_woken);
+        if (is_woken) {
+            return err_set(reterr, PYR_ERR_CLOSED, "pyr_consumer_wake was called");
+        }
+        err = consumer->membership ? consumer_group_step(consumer, deadline_ns, reterr) : PYR_OK;
+        if (err == PYR_OK) {
+            err = sources_take(consumer, ret_batch, reterr);
+        }
+        if (err != PYR_ERR_TIMEOUT) {
+            return err;
+        }
+        uint64_t until_ns = poll_until_ns(consumer, deadline_ns);
+        has_time = news_wait(consumer, news, until_ns) || until_ns < deadline_ns;
+    }
+    return err_set(reterr, PYR_ERR_TIMEOUT, "no record came in time");
+}

@@ -1,0 +1,465 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/metadata - what the client knows of topics: where their partitions are, and who leads them.
+ *
+ * Answers to requests say most of it: a node that does not lead names who does. What they cannot
+ * say is asked of a node, for all topics that are open at once, and not more often than needed:
+ * after a topic was opened, a log was missing, or a leader was named whose address is unknown; and
+ * now and then, since a topic may have got more partitions, which nobody would tell.
+ *
+ * That a topic is missing only the controller can say: others may not have heard of it yet.
+ */
+#include <string.h>
+
+#include "base/checksum.h"
+#include "client/internal.h"
+
+uint32_t client_shard(const char *topic, uint32_t number)
+{
+    ASSERT(topic[0] != '\0');
+
+    return checksum_crc32c(0, bytes_of_text(topic)) + number;
+}
+
+/* -- What answers say -- */
+
+/* Return whether @row is about another topic than the one that was known by its name: it was
+ * deleted and made anew. */
+static bool topic_is_new(const struct client_topic *topic, const struct wire_topic *row)
+{
+    ASSERT(topic->partition_count <= topic->room);
+
+    return topic->partition_count > 0 && row->partition_count > 0 &&
+           memcmp(topic->partitions[0].partition->log.value, row->partitions[0].log.value,
+                  LOG_ID_TOPIC_BYTES) != 0;
+}
+
+/* Take @row in. False: there is no memory. */
+static bool partition_take(struct client *client,
+                           struct client_topic *topic,
+                           uint32_t index,
+                           const struct wire_partition *row)
+{
+    struct client_partition *partition = topic->partitions[index].partition;
+    ASSERT(row->replica_count <= WIRE_REPLICAS_MAX);
+
+    if (!partition) {
+        partition = io_alloc(client->io, sizeof *partition, _Alignof(struct client_partition));
+        if (!partition) {
+            return false;
+        }
+        partition->topic = topic;
+        partition->number = index;
+        partition->key = client_shard(topic->name, index);
+        topic->partitions[index].partition = partition;
+    }
+    partition->log = row->log;
+    partition->replica_count = row->replica_count;
+    for (uint32_t replica = 0; replica < row->replica_count; replica++) {
+        partition->replicas[replica] = row->replicas[replica].node.value;
+    }
+    if (row->leader.value != 0) {
+        partition->leader = row->leader.value;
+    }
+    return true;
+}
+
+/* Take @row in: what a node says of @topic. */
+static void topic_take(struct client *client,
+                       struct client_topic *topic,
+                       const struct wire_topic *row)
+{
+    ASSERT(row->partition_count <= WIRE_PARTITIONS_MAX);
+
+    if (row->partition_count > topic->room) {
+        struct partition_slot *partitions = io_alloc(
+            client->io, row->partition_count * sizeof *partitions, _Alignof(struct partition_slot));
+        if (!partitions) {
+            return; /* It is asked for again. */
+        }
+        if (topic->room > 0) {
+            memcpy(partitions, topic->partitions, topic->room * sizeof *partitions);
+        }
+        io_free(client->io, topic->partitions);
+        topic->partitions = partitions;
+        topic->room = row->partition_count;
+    }
+    bool is_new = topic_is_new(topic, row);
+    bool is_whole = row->partition_count > 0;
+    for (uint32_t index = 0; index < row->partition_count && is_whole; index++) {
+        const struct wire_partition *partition = &row->partitions[index];
+        is_whole = partition->number == index && partition_take(client, topic, index, partition);
+    }
+    /* Partitions only come, unless it is another topic: a node that says fewer has not heard yet.
+     */
+    if (is_whole && (is_new || row->partition_count > topic->partition_count)) {
+        topic->partition_count = row->partition_count;
+    }
+    topic->is_known = is_whole;
+    topic->is_missing = false;
+}
+
+static struct client_topic *topic_find(struct client *client, struct bytes name)
+{
+    ASSERT(name.count <= TOPIC_NAME_BYTES_MAX);
+
+    struct client_topic *topic = client->topics;
+    while (topic && !bytes_equal(bytes_of_text(topic->name), name)) {
+        topic = topic->next;
+    }
+    return topic;
+}
+
+/* Return whether what @call got, a METADATA_ANSWER, came from the controller itself, which knows
+ * what there is; under the lock. */
+static bool is_certain(struct client *client, const struct client_call *call)
+{
+    int32_t controller = call->answer.as.metadata_answer.controller.value;
+    const struct client_link *link = links_find(client, controller, call->lane);
+    ASSERT(call->answer.kind == WIRE_METADATA_ANSWER);
+    return link && link->connection == call->connection;
+}
+
+/* Take in what the refresh got. */
+static void metadata_take(struct client *client, const struct client_call *call)
+{
+    const struct wire_metadata_answer *answer = &call->answer.as.metadata_answer;
+    for (uint32_t index = 0; index < answer->node_count; index++) {
+        links_learn(client, answer->nodes[index].node.value, answer->nodes[index].address);
+    }
+    bool is_last_word = is_certain(client, call);
+    client->controller = answer->controller.value;
+    for (uint32_t index = 0; index < answer->topic_count; index++) {
+        const struct wire_topic *row = &answer->topics[index];
+        struct client_topic *topic = topic_find(client, row->name);
+        if (topic && row->error == PYR_OK) {
+            topic_take(client, topic, row);
+        } else if (topic && is_last_word) {
+            topic->is_missing = true;
+            ASSERT(!topic->is_missing || client->controller != 0);
+        }
+        bool is_settled = !topic || topic->is_known || topic->is_missing;
+        client->is_stale = client->is_stale || !is_settled;
+    }
+}
+
+static void refresh_done(struct client_call *call)
+{
+    struct client *client = call->ctx;
+
+    client_lock(client);
+    ASSERT(client->is_refreshing);
+    if (call->error.code == PYR_OK) {
+        metadata_take(client, call);
+    } else {
+        client->is_stale = true;
+        client->trouble = call->error;
+    }
+    client_call_release(client, call); /* Before the next refresh may use it. */
+    client->is_refreshing = false;
+    client->refresh_ns = io_now_mono_ns(client->io) + CLIENT_REFRESH_NS;
+    client_wake(client);
+    (void)pthread_cond_broadcast(&client->turns);
+    client_unlock(client);
+}
+
+/* Return whether what @call got lacks a topic of @message, though others may know it. */
+static bool is_doubtful(struct client *client,
+                        const struct client_call *call,
+                        const struct wire_message *message)
+{
+    const struct wire_metadata_answer *answer = &call->answer.as.metadata_answer;
+    bool is_missing = answer->topic_count < message->as.metadata.topic_count;
+    ASSERT(message->kind == WIRE_METADATA);
+
+    for (uint32_t index = 0; index < answer->topic_count; index++) {
+        is_missing |= answer->topics[index].error != PYR_OK;
+    }
+    if (!is_missing || call->target != CLIENT_CONTROLLER) {
+        return false;
+    }
+    client_lock(client);
+    bool is_sure = is_certain(client, call);
+    client_unlock(client);
+    return !is_sure;
+}
+
+enum pyr_err client_metadata_ask(struct client *client,
+                                 struct client_call *call,
+                                 const struct wire_message *message,
+                                 struct pyr_error *reterr)
+{
+    const struct timespec pause = {.tv_nsec = (long)CLIENT_REFRESH_NS};
+    const struct client_call asked = *call;
+    uint64_t until_ns = io_now_mono_ns(client->io) + CLIENT_MISSING_NS;
+    ASSERT(message->kind == WIRE_METADATA);
+
+    struct wire_message question = *message;
+    enum pyr_err err = client_ask(client, call, &question, NULL, reterr);
+    while (err == PYR_OK && is_doubtful(client, call, message) &&
+           io_now_mono_ns(client->io) < until_ns) {
+        client_call_release(client, call);
+        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+        *call = asked;
+        question = *message;
+        err = client_ask(client, call, &question, NULL, reterr);
+    }
+    return err;
+}
+
+/* Ask for @names, which are those of all topics that are open. */
+static void refresh_start(struct client *client, struct wire_topic_name *names, uint32_t count)
+{
+    struct wire_message message = {.kind = WIRE_METADATA,
+                                   .as.metadata = {.topics = names, .topic_count = count}};
+    struct pyr_error error;
+    ASSERT(client->is_refreshing);
+
+    client->refresh = (struct client_call){
+        .target = CLIENT_CONTROLLER,
+        .is_safe = true,
+        .deadline_ns = io_now_mono_ns(client->io) + CLIENT_PATIENCE_NS,
+        .done = refresh_done,
+        .ctx = client,
+    };
+    client_unlock(client);
+    enum pyr_err err = client_call_start(client, &client->refresh, &message, NULL, &error);
+    client_lock(client);
+    if (err != PYR_OK) {
+        client->is_refreshing = false;
+        client->is_stale = true;
+        client->refresh_ns = io_now_mono_ns(client->io) + CLIENT_REFRESH_NS;
+    }
+}
+
+/* Copy @name to *@place, which moves on. */
+static struct bytes name_copy(const char *name, uint8_t **place)
+{
+    const struct bytes copy = {*place, strlen(name)};
+    ASSERT(copy.count <= TOPIC_NAME_BYTES_MAX);
+
+    memcpy(*place, name, copy.count);
+    *place += copy.count;
+    return copy;
+}
+
+bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
+{
+    uint32_t count = 1;
+    ASSERT(now_ns > 0);
+
+    uint64_t look_ns = client->looked_ns + CLIENT_TOPICS_NS;
+    if (client->topics && look_ns <= now_ns) {
+        client->is_stale = true;
+    } else if (client->topics) {
+        *ret_next_ns = look_ns < *ret_next_ns ? look_ns : *ret_next_ns;
+    }
+    if (!client->is_stale || client->is_refreshing) {
+        return false;
+    }
+    if (client->refresh_ns > now_ns) {
+        *ret_next_ns = client->refresh_ns < *ret_next_ns ? client->refresh_ns : *ret_next_ns;
+        return false;
+    }
+    for (const struct client_topic *topic = client->topics; topic; topic = topic->next) {
+        count++;
+    }
+    /* Their names are copied: topics may be closed while the question is on its way. */
+    size_t row_bytes = sizeof(struct wire_topic_name) + TOPIC_NAME_BYTES_MAX;
+    struct wire_topic_name *names =
+        io_alloc(client->io, count * row_bytes, _Alignof(struct wire_topic_name));
+    client->refresh_ns = now_ns + CLIENT_REFRESH_NS;
+    if (!names) {
+        return false;
+    }
+    uint8_t *texts = (uint8_t *)(names + count);
+    count = 0;
+    for (const struct client_topic *topic = client->topics; topic; topic = topic->next) {
+        names[count++].name = name_copy(topic->name, &texts);
+    }
+    if (count == 0) { /* Nobody has that name: the answer has the nodes alone. */
+        names[count++].name = bytes_of_text("-");
+    }
+    client->is_stale = false;
+    client->is_refreshing = true;
+    client->looked_ns = now_ns;
+    refresh_start(client, names, count);
+    io_free(client->io, names);
+    return true;
+}
+
+/* -- Opening and closing -- */
+
+/* Return the open topic @name, which has one more holder; NULL: no memory. Under the lock. */
+static struct client_topic *topic_hold(struct client *client, const char *name)
+{
+    struct client_topic *topic = topic_find(client, bytes_of_text(name));
+    if (!topic) {
+        topic = io_alloc(client->io, sizeof *topic, _Alignof(struct client_topic));
+        if (!topic) {
+            return NULL;
+        }
+        memcpy(topic->name, name, strlen(name));
+        topic->next = client->topics;
+        client->topics = topic;
+    }
+    topic->holders++;
+    ASSERT(topic->holders > 0);
+    return topic;
+}
+
+/* Let go of @topic, under the lock. */
+static void topic_release(struct client *client, struct client_topic *topic)
+{
+    ASSERT(topic->holders > 0);
+
+    if (--topic->holders > 0) {
+        return;
+    }
+    struct client_topic **at = &client->topics;
+    while (*at && *at != topic) {
+        at = &(*at)->next;
+    }
+    *at = topic->next;
+    for (uint32_t index = 0; index < topic->room; index++) {
+        io_free(client->io, topic->partitions[index].partition);
+    }
+    io_free(client->io, topic->partitions);
+    io_free(client->io, topic);
+}
+
+/* Wait until @topic is known, or known to be missing, under the lock. */
+static enum pyr_err topic_await(struct client *client,
+                                struct client_topic *topic,
+                                uint64_t deadline_ns,
+                                struct pyr_error *reterr)
+{
+    const struct timespec until = {.tv_sec = (time_t)(deadline_ns / (1000 * NS_PER_MS)),
+                                   .tv_nsec = (long)(deadline_ns % (1000 * NS_PER_MS))};
+    ASSERT(topic->holders > 0);
+
+    while (!topic->is_known && !topic->is_missing) {
+        client->is_stale = true;
+        client_wake(client);
+        if (pthread_cond_timedwait(&client->turns, &client->lock, &until) != 0) {
+            enum pyr_err err = client->trouble.code;
+            return err != PYR_OK && err != PYR_ERR_TIMEOUT
+                       ? err_set(reterr, err, "%s", client->trouble.message)
+                       : err_set(reterr, PYR_ERR_BUSY,
+                                 "no node could say where topic '%s' is: has the cluster formed, "
+                                 "and are enough nodes up?",
+                                 topic->name);
+        }
+    }
+    return topic->is_missing
+               ? err_set(reterr, PYR_ERR_NOT_FOUND, "there is no topic '%s'", topic->name)
+               : PYR_OK;
+}
+
+enum pyr_err client_topics_open(struct client *client,
+                                const char *const *names,
+                                uint32_t count,
+                                uint32_t timeout_ms,
+                                struct client_topic **ret_topics,
+                                struct pyr_error *reterr)
+{
+    uint64_t deadline_ns = client_deadline_ns(client, timeout_ms);
+    uint32_t held = 0;
+    enum pyr_err err = PYR_OK;
+    ASSERT(ret_topics);
+
+    client_lock(client);
+    for (; held < count && err == PYR_OK; held += err == PYR_OK) {
+        size_t bytes = strlen(names[held]);
+        bool is_name = bytes > 0 && bytes <= TOPIC_NAME_BYTES_MAX;
+        struct client_topic *topic = is_name ? topic_hold(client, names[held]) : NULL;
+        if (topic) {
+            topic->is_missing = false; /* It may have been made meanwhile. */
+            ret_topics[held] = topic;
+        } else {
+            err = is_name ? err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a topic")
+                          : err_set(reterr, PYR_ERR_INVALID,
+                                    "the name of a topic has 1 to %d letters, not %zu",
+                                    TOPIC_NAME_BYTES_MAX, bytes);
+        }
+    }
+    for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
+        ASSERT(ret_topics[index]);
+        err = topic_await(client, ret_topics[index], deadline_ns, reterr);
+    }
+    while (err != PYR_OK && held > 0) {
+        topic_release(client, ret_topics[--held]);
+    }
+    client_unlock(client);
+    return err;
+}
+
+enum pyr_err client_topic_open(struct client *client,
+                               const char *name,
+                               uint32_t timeout_ms,
+                               struct client_topic **ret_topic,
+                               struct pyr_error *reterr)
+{
+    struct client_topic *topic = NULL;
+    enum pyr_err err = client_topics_open(client, &name, 1, timeout_ms, &topic, reterr);
+    ASSERT(ret_topic);
+
+    if (err == PYR_OK) {
+        *ret_topic = topic;
+    }
+    return err;
+}
+
+void client_topic_close(struct client *client, struct client_topic *topic)
+{
+    if (!topic) {
+        return;
+    }
+    client_lock(client);
+    ASSERT(client->topics);
+    topic_release(client, topic);
+    client_unlock(client);
+}
+
+void client_topics_look(struct client *client)
+{
+    client_lock(client);
+    client->is_stale = client->is_stale || client->topics;
+    client_wake(client);
+    client_unlock(client);
+}
+
+const char *client_topic_name(const struct client_topic *topic)
+{
+    ASSERT(topic->holders > 0);
+    return topic->name;
+}
+
+uint32_t client_topic_partitions(struct client *client, struct client_topic *topic)
+{
+    client_lock(client);
+    uint32_t count = topic->partition_count;
+    ASSERT(count > 0);
+    client_unlock(client);
+    return count;
+}
+
+struct client_partition *client_topic_partition(struct client *client,
+                                                struct client_topic *topic,
+                                                uint32_t number)
+{
+    client_lock(client);
+    ASSERT(number < topic->room); /* A topic made anew may have fewer than the caller counted. */
+    struct client_partition *partition = topic->partitions[number].partition;
+    client_unlock(client);
+    return partition;
+}
+
+struct log_id client_partition_log(struct client *client, const struct client_partition *partition)
+{
+    client_lock(client);
+    struct log_id log = partition->log;
+    ASSERT(partition->topic);
+    client_unlock(client);
+    return log;
+}

@@ -1,0 +1,360 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/producer/partition_producer - sequences, and the way of a batch to its receipt.
+ *
+ * A batch gets its sequence when it is sealed, which is when it is started: both under the
+ * producer's lock, so that the order of the sequences is the order of the calls in the stream.
+ */
+#include "client/producer/partition_producer.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <semaphore.h>
+
+#include "client/internal.h"
+#include "record/compress.h"
+
+/* As PRODUCE has them. */
+enum { WIRE_ACKS_NONE = 0, WIRE_ACKS_LEADER = 1, WIRE_ACKS_ALL = 2 };
+
+/* No token, and no expected end. */
+enum { WIRE_NONE = -1 };
+
+struct client_producer {
+    struct client *client;
+    struct client_producer_options options;
+    int64_t token;
+    bool has_own_number; /* Or it was given one, and cannot wait for another. */
+
+    pthread_mutex_t lock; /* Taken before the client's. Guards the rest. */
+    struct client_stream stream;
+    struct batch_stamp stamp; /* Of the next batch. */
+};
+
+/* -- Batches -- */
+
+enum pyr_err client_batch_begin(struct client *client,
+                                size_t bytes,
+                                struct client_batch *ret_batch,
+                                struct pyr_error *reterr)
+{
+    struct bytes_mut payload;
+    ASSERT(bytes > BATCH_HEADER_BYTES);
+
+    if (bytes > BATCH_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "a batch has at most %lld bytes, not %zu",
+                       (long long)BATCH_BYTES_MAX, bytes);
+    }
+    struct transport_buffer *frame = client_frame_take(client, WIRE_PRODUCE, bytes, &payload);
+    if (!frame) {
+        return err_set(reterr, PYR_ERR_BUSY, "too many bytes are under way to nodes");
+    }
+    builder_init(&ret_batch->builder, payload);
+    ret_batch->frame = frame;
+    ret_batch->packed = (struct bytes_mut){0};
+    return PYR_OK;
+}
+
+void client_batch_pack(struct client *client,
+                       struct client_batch *batch,
+                       struct adaptive *adaptive,
+                       struct bytes_mut workspace)
+{
+    struct bytes records = builder_records(&batch->builder);
+    ASSERT(!batch->packed.data);
+
+    if (!adaptive_should_try(adaptive, records.count)) {
+        return;
+    }
+    struct bytes_mut payload = {0};
+    size_t room = adaptive_room(records.count);
+    struct transport_buffer *frame =
+        client_frame_take(client, WIRE_PRODUCE, BATCH_HEADER_BYTES + room, &payload);
+    if (!frame) {
+        return;
+    }
+    struct bytes_mut out = {payload.data + BATCH_HEADER_BYTES, room};
+    size_t packed = 0;
+    uint64_t begin_ns = io_now_mono_ns(client->io);
+    if (compress_pack(records, workspace, out, &packed, NULL) != PYR_OK) {
+        packed = 0;
+    }
+    uint64_t duration_ns = io_now_mono_ns(client->io) - begin_ns;
+    if (!adaptive_learn(adaptive, records.count, packed, duration_ns)) {
+        transport_buffer_release(frame);
+        return;
+    }
+    transport_buffer_release(batch->frame);
+    batch->frame = frame;
+    batch->packed = (struct bytes_mut){payload.data, BATCH_HEADER_BYTES + packed};
+}
+
+/* Seal @batch under @stamp, packed or not. */
+static struct bytes payload_seal(struct client_batch *batch, const struct batch_stamp *stamp)
+{
+    ASSERT(batch->builder.record_count > 0);
+
+    if (!batch->packed.data) {
+        const struct bytes_mut sealed = builder_seal(&batch->builder, stamp);
+        return (struct bytes){sealed.data, sealed.count};
+    }
+    builder_seal_packed(&batch->builder, stamp, BATCH_CODEC_LZ4, batch->packed);
+    return (struct bytes){batch->packed.data, batch->packed.count};
+}
+
+void client_batch_drop(struct client_batch *batch)
+{
+    ASSERT(batch->frame);
+
+    transport_buffer_release(batch->frame);
+    batch->frame = NULL;
+}
+
+/* -- Producers -- */
+
+enum pyr_err client_number_ask(struct client *client,
+                               uint32_t timeout_ms,
+                               struct client_number *ret_number,
+                               struct pyr_error *reterr)
+{
+    struct client_call call = {.target = CLIENT_ANY,
+                               .is_safe = true,
+                               .deadline_ns = client_deadline_ns(client, timeout_ms)};
+    struct wire_message message = {.kind = WIRE_PRODUCER_ID,
+                                   .as.producer_id = {.producer = -1, .epoch = -1}};
+    enum pyr_err err = client_ask(client, &call, &message, NULL, reterr);
+    if (err == PYR_OK) {
+        const struct wire_producer_id_answer *answer = &call.answer.as.producer_id_answer;
+        *ret_number = (struct client_number){answer->producer, (int16_t)answer->epoch};
+        ASSERT(ret_number->producer >= 0);
+    } else {
+        err_wrap(reterr, "get a number for a producer");
+    }
+    client_call_release(client, &call);
+    return err;
+}
+
+/* Begin the sequences of @producer under @number. */
+static void stamp_begin(struct client_producer *producer, const struct client_number *number)
+{
+    ASSERT(number->producer >= 0);
+
+    producer->stamp.producer_id = number->producer;
+    producer->stamp.producer_epoch = number->epoch;
+    producer->stamp.base_sequence = 0;
+}
+
+/* Get a number for @producer. */
+static enum pyr_err number_renew(struct client_producer *producer, struct pyr_error *reterr)
+{
+    struct client_number number;
+    enum pyr_err err =
+        client_number_ask(producer->client, producer->options.timeout_ms, &number, reterr);
+    ASSERT(!producer->stream.first);
+    if (err == PYR_OK) {
+        stamp_begin(producer, &number);
+    }
+    return err;
+}
+
+enum pyr_err client_producer_open(struct client *client,
+                                  const struct client_producer_options *options,
+                                  struct client_producer **ret_producer,
+                                  struct pyr_error *reterr)
+{
+    struct client_producer *producer =
+        io_alloc(client->io, sizeof *producer, _Alignof(struct client_producer));
+    ASSERT(options->partition);
+
+    if (!producer) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a producer");
+    }
+    producer->client = client;
+    producer->options = *options;
+    producer->stamp = BATCH_STAMP_NONE;
+    /* What nobody answers for cannot be sent again either. */
+    producer->options.is_plain = options->is_plain || options->acks == CLIENT_ACKS_NONE;
+    (void)pthread_mutex_init(&producer->lock, NULL);
+    producer->token = options->token ? *options->token : WIRE_NONE;
+    producer->has_own_number = !options->number;
+    enum pyr_err err = PYR_OK;
+    if (options->number && !producer->options.is_plain) {
+        stamp_begin(producer, options->number);
+    } else if (!producer->options.is_plain) {
+        err = number_renew(producer, reterr);
+    }
+    if (err != PYR_OK) {
+        client_producer_close(producer);
+        return err;
+    }
+    *ret_producer = producer;
+    return PYR_OK;
+}
+
+void client_producer_close(struct client_producer *producer)
+{
+    if (producer) {
+        ASSERT(!producer->stream.first);
+        (void)pthread_mutex_destroy(&producer->lock);
+        io_free(producer->client->io, producer);
+    }
+}
+
+/* -- Appends -- */
+
+static void append_done(struct client_call *call)
+{
+    struct client_append *append = call->ctx;
+    const struct client_producer *producer = append->producer;
+    const struct wire_produce_answer *answer = &call->answer.as.produce_answer;
+    ASSERT(append->done);
+
+    append->error = call->error;
+    append->receipt = (struct client_receipt){.partition = producer->options.partition->number,
+                                              .offset = -1,
+                                              .offset_end = -1};
+    if (call->error.code == PYR_OK && call->answer.kind == WIRE_PRODUCE_ANSWER) {
+        append->receipt.epoch = answer->epoch;
+        append->receipt.offset = answer->offset;
+        append->receipt.offset_end = answer->offset_end;
+        append->receipt.copies_memory = answer->copies_memory;
+        append->receipt.copies_durable = answer->copies_durable;
+    }
+    client_call_release(producer->client, call);
+    append->done(append);
+}
+
+/* Begin anew behind a batch that failed, under the producer's lock. */
+static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_error *reterr)
+{
+    struct client *client = producer->client;
+
+    client_lock(client);
+    bool is_broken = producer->stream.is_broken;
+    bool is_empty = !producer->stream.first;
+    if (is_broken && is_empty) {
+        producer->stream = (struct client_stream){0};
+    }
+    client_unlock(client);
+    if (!is_broken) {
+        return PYR_OK;
+    }
+    if (!is_empty) {
+        return err_set(reterr, PYR_ERR_BUSY, "batches behind one that failed are still under way");
+    }
+    if (producer->stamp.producer_epoch == INT16_MAX) { /* After 32,767 failures. */
+        return producer->has_own_number
+                   ? number_renew(producer, reterr)
+                   : err_set(reterr, PYR_ERR_FAILED, "too much has failed: open a new producer");
+    }
+    producer->stamp.producer_epoch++;
+    producer->stamp.base_sequence = 0;
+    ASSERT(producer->stamp.producer_epoch > 0);
+    return PYR_OK;
+}
+
+/* Seal @batch with the next sequence and start it, under the producer's lock. */
+static enum pyr_err append_start(struct client_producer *producer,
+                                 struct client_batch *batch,
+                                 struct client_append *append,
+                                 struct pyr_error *reterr)
+{
+    static const uint8_t acks[] = {[CLIENT_ACKS_ALL] = WIRE_ACKS_ALL,
+                                   [CLIENT_ACKS_LEADER] = WIRE_ACKS_LEADER,
+                                   [CLIENT_ACKS_NONE] = WIRE_ACKS_NONE};
+    const struct client_producer_options *options = &producer->options;
+    uint32_t timeout_ms =
+        options->timeout_ms > 0 ? options->timeout_ms : producer->client->timeout_ms;
+    int32_t record_count = batch->builder.record_count;
+    uint64_t now_ns = io_now_mono_ns(producer->client->io);
+    if (append->deadline_ns == 0) {
+        append->deadline_ns = now_ns + (timeout_ms * NS_PER_MS);
+    }
+    uint64_t left_ms =
+        append->deadline_ns > now_ns ? (append->deadline_ns - now_ns) / NS_PER_MS : 0;
+    struct wire_message message = {
+        .kind = WIRE_PRODUCE,
+        .payload = payload_seal(batch, &producer->stamp),
+        .as.produce = {.log = client_partition_log(producer->client, options->partition),
+                       .acks = acks[options->acks],
+                       .timeout_ms = left_ms < CLIENT_ANSWER_MS_MAX ? (uint32_t)left_ms
+                                                                    : CLIENT_ANSWER_MS_MAX,
+                       .token = producer->token,
+                       .expected_end = append->expected_end ? *append->expected_end : WIRE_NONE}};
+    ASSERT(record_count > 0);
+
+    append->producer = producer;
+    append->call = (struct client_call){
+        .target = CLIENT_LEADER,
+        .partition = options->partition,
+        .stream = options->is_plain ? NULL : &producer->stream,
+        .lane = lane_of(options->lane, false),
+        .is_safe = !options->is_plain,
+        .is_silent = options->acks == CLIENT_ACKS_NONE,
+        .deadline_ns = append->deadline_ns,
+        .done = append_done,
+        .ctx = append,
+    };
+    enum pyr_err err =
+        client_call_start(producer->client, &append->call, &message, batch->frame, reterr);
+    if (err == PYR_OK && !options->is_plain) {
+        /* Sequences go round, as Kafka's do. */
+        producer->stamp.base_sequence =
+            (int32_t)(((uint32_t)producer->stamp.base_sequence + (uint32_t)record_count) &
+                      INT32_MAX);
+    }
+    return err;
+}
+
+enum pyr_err client_produce_start(struct client_producer *producer,
+                                  struct client_batch *batch,
+                                  struct client_append *append,
+                                  struct pyr_error *reterr)
+{
+    ASSERT(append->done);
+    ASSERT(batch->frame);
+
+    (void)pthread_mutex_lock(&producer->lock);
+    enum pyr_err err = producer->options.is_plain ? PYR_OK : stream_renew(producer, reterr);
+    if (err == PYR_OK) {
+        err = append_start(producer, batch, append, reterr);
+    } else {
+        transport_buffer_release(batch->frame);
+    }
+    (void)pthread_mutex_unlock(&producer->lock);
+    batch->frame = NULL;
+    return err;
+}
+
+static void produce_done(struct client_append *append)
+{
+    int error = sem_post(append->ctx);
+    ASSERT(error == 0);
+}
+
+enum pyr_err client_produce(struct client_producer *producer,
+                            struct client_batch *batch,
+                            struct client_receipt *ret_receipt,
+                            struct pyr_error *reterr)
+{
+    sem_t wake;
+    int error = sem_init(&wake, 0, 0);
+    struct client_append append = {.done = produce_done, .ctx = &wake};
+    ASSERT(error == 0);
+
+    enum pyr_err err = client_produce_start(producer, batch, &append, reterr);
+    if (err == PYR_OK) {
+        while (sem_wait(&wake) != 0) {
+            ASSERT(errno == EINTR);
+        }
+        err = append.error.code;
+        if (err != PYR_OK && reterr) {
+            *reterr = append.error;
+        }
+        if (err == PYR_OK && ret_receipt) {
+            *ret_receipt = append.receipt;
+        }
+    }
+    (void)sem_destroy(&wake);
+    return err;
+}

@@ -1,0 +1,393 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/producer/producer - the calls of include/pyralog/producer.h: checked, taken by lanes, waited for.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <semaphore.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "client/producer/accumulator.h"
+#include "io/io.h"
+#include "record/public_record.h"
+
+void pyr_producer_options_init(struct pyr_producer_options *options)
+{
+    ASSERT(options);
+
+    *options = (struct pyr_producer_options){.is_idempotent = true,
+                                             .linger_ms = PRODUCER_LINGER_MS_DEFAULT,
+                                             .batch_bytes = PRODUCER_BATCH_BYTES_DEFAULT,
+                                             .batch_records = PRODUCER_BATCH_RECORDS_DEFAULT,
+                                             .batches_max = PRODUCER_BATCHES_MAX_DEFAULT,
+                                             .memory_bytes_max = PRODUCER_MEMORY_BYTES_DEFAULT,
+                                             .token = -1};
+}
+
+/* -- Opening and closing -- */
+
+static enum pyr_err options_check(const struct pyr_producer_options *options,
+                                  struct pyr_error *reterr)
+{
+    ASSERT(options);
+
+    if ((uint32_t)options->acks > PYR_ACKS_NONE ||
+        (uint32_t)options->compression > PYR_COMPRESSION_LZ4 ||
+        (uint32_t)options->partitioner > PYR_PARTITIONER_TURN) {
+        return err_set(reterr, PYR_ERR_INVALID, "acks, compression or partitioner: no such value");
+    }
+    if (options->batch_bytes <= BATCH_HEADER_BYTES || options->batch_bytes > BATCH_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "batch_bytes: %u is not between %d and %lld",
+                       options->batch_bytes, BATCH_HEADER_BYTES + 1, (long long)BATCH_BYTES_MAX);
+    }
+    if (options->batch_records == 0 || options->batches_max == 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "batch_records and batches_max are at least 1");
+    }
+    return PYR_OK;
+}
+
+/* Make the lock of @producer, and what it waits on. */
+static void lock_make(struct pyr_producer *producer)
+{
+    pthread_condattr_t attributes;
+    ASSERT(!producer->lanes);
+
+    (void)pthread_mutex_init(&producer->lock, NULL);
+    (void)pthread_condattr_init(&attributes);
+    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
+    (void)pthread_cond_init(&producer->ended, &attributes);
+    (void)pthread_condattr_destroy(&attributes);
+}
+
+/* Free @producer, which may be half open, and has nothing under way. */
+static void producer_free(struct pyr_producer *producer)
+{
+    ASSERT(!producer->first);
+
+    for (uint32_t index = 0; producer->lanes && index < producer->lane_count; index++) {
+        if (producer->lanes[index]) {
+            client_producer_close(producer->lanes[index]->inner);
+            free(producer->lanes[index]);
+        }
+    }
+    client_topic_close(producer->client->client, producer->topic);
+    (void)pthread_cond_destroy(&producer->ended);
+    (void)pthread_mutex_destroy(&producer->lock);
+    free(producer->lanes);
+    free(producer->name);
+    free(producer);
+}
+
+/* Find the topic @name, and get a number. */
+static enum pyr_err producer_begin(struct pyr_producer *producer,
+                                   const char *name,
+                                   struct pyr_error *reterr)
+{
+    struct client *client = producer->client->client;
+    enum pyr_err err = program_topic_open(producer->client, name, &producer->topic, reterr);
+    ASSERT(client);
+
+    if (err == PYR_OK && producer->options.is_idempotent) {
+        err = client_number_ask(client, producer->options.timeout_ms, &producer->number, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    producer->name = strdup(name);
+    if (lanes_grow(producer)) { /* Not all begin with 0. */
+        producer->turn =
+            (uint32_t)(io_random_seed(producer->client->io) % producer->partition_count);
+    }
+    return producer->name && producer->lanes
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a producer");
+}
+
+enum pyr_err pyr_producer_open(struct pyr_client *client,
+                               const char *topic,
+                               const struct pyr_producer_options *options,
+                               struct pyr_producer **ret_producer,
+                               struct pyr_error *reterr)
+{
+    struct pyr_producer_options defaults;
+    pyr_producer_options_init(&defaults);
+    const struct pyr_producer_options *given = options ? options : &defaults;
+    enum pyr_err err = program_check_fork(client, reterr);
+    if (err == PYR_OK) {
+        err = options_check(given, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct pyr_producer *producer = calloc(1, sizeof *producer);
+    if (!producer) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a producer");
+    }
+    ASSERT(client->client);
+    producer->client = client;
+    producer->options = *given;
+    /* What nobody answers for cannot be sent again either. */
+    producer->options.is_idempotent = given->is_idempotent && given->acks != PYR_ACKS_NONE;
+    producer->chore = (struct client_chore){.run = lanes_run, .ctx = producer};
+    lock_make(producer);
+    err = producer_begin(producer, topic, reterr);
+    if (err != PYR_OK) {
+        producer_free(producer);
+        return err;
+    }
+    *ret_producer = producer;
+    return PYR_OK;
+}
+
+void pyr_producer_close(struct pyr_producer *producer)
+{
+    if (!producer || program_check_fork(producer->client, NULL) != PYR_OK) {
+        return;
+    }
+    producer_lock(producer);
+    while (producer->first || producer->pushers > 0) {
+        lanes_hurry(producer);
+        if (producer->first || producer->pushers > 0) {
+            producer_wait(producer, program_deadline_ns(producer->client, CLIENT_ANSWER_MS_MAX));
+        }
+    }
+    producer_unlock(producer);
+    client_chore_stop(producer->client->client, &producer->chore);
+    ASSERT(producer->bytes == 0);
+    producer_free(producer);
+}
+
+uint32_t pyr_producer_partitions(const struct pyr_producer *producer)
+{
+    ASSERT(producer->partition_count > 0);
+    return producer->partition_count;
+}
+
+/* -- Appending -- */
+
+/* Return whether the topic has partition @number, perhaps since a moment ago. */
+static bool has_partition(struct pyr_producer *producer, int32_t number)
+{
+    ASSERT(producer->partition_count > 0);
+
+    if (number >= 0 && (uint32_t)number >= producer->partition_count) {
+        producer_lock(producer);
+        (void)lanes_grow(producer);
+        producer_unlock(producer);
+    }
+    return number >= 0 && (uint32_t)number < producer->partition_count;
+}
+
+/* Check what was @given, and choose its partition where the program does. */
+static enum pyr_err given_begin(struct pyr_producer *producer,
+                                struct given *given,
+                                struct pyr_error *reterr)
+{
+    const struct pyr_producer_options *options = &producer->options;
+    const struct given_limit limit = {.bytes_max = BATCH_BYTES_MAX,
+                                      .reason = "16 MiB, the most of all batches"};
+    enum pyr_err err = program_check_fork(producer->client, reterr);
+    if (err == PYR_OK) {
+        err = given_check(given->records, given->count, &limit, &given->bytes, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (given->partition == PYR_PARTITION_ANY && options->partition_of) {
+        given->partition = (int32_t)options->partition_of(options->partition_ctx, given->records,
+                                                          producer->partition_count);
+    }
+    if (given->partition != PYR_PARTITION_ANY && !has_partition(producer, given->partition)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "topic '%s' has the partitions 0 to %" PRIu32 ", not %" PRId32,
+                       producer->name, producer->partition_count - 1, given->partition);
+    }
+    given->deadline_ns = options->timeout_ms > 0
+                             ? program_deadline_ns(producer->client, options->timeout_ms)
+                             : client_deadline_ns(producer->client->client, 0);
+    return PYR_OK;
+}
+
+/* Check and take what was @given, waiting for room where that is possible. */
+static enum pyr_err given_take(struct pyr_producer *producer,
+                               struct given *given,
+                               struct pyr_error *reterr)
+{
+    enum pyr_err err = given_begin(producer, given, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    producer_lock(producer);
+    bool is_telling = program_is_telling(producer->client);
+    if (is_telling && given->is_waited) {
+        err =
+            err_set(reterr, PYR_ERR_INVALID, "who is told of an append must not wait for another");
+    } else {
+        err = lanes_take(producer, given, reterr);
+    }
+    uint64_t now_ns = io_now_mono_ns(producer->client->io);
+    while (err == PYR_ERR_BUSY && !is_telling && now_ns < given->deadline_ns) {
+        uint64_t look_ns = now_ns + PRODUCER_ROOM_NS;
+        lanes_hurry(producer);
+        producer_wait(producer, look_ns < given->deadline_ns ? look_ns : given->deadline_ns);
+        err = lanes_take(producer, given, reterr);
+        now_ns = io_now_mono_ns(producer->client->io);
+    }
+    producer_unlock(producer);
+    ASSERT(err != PYR_ERR_TOO_LARGE);
+    return err;
+}
+
+/* Somebody who waits for an append. */
+struct waiter {
+    sem_t wake;
+    struct pyr_receipt receipt;
+    struct pyr_error error;
+};
+
+static void waiter_wake(void *ctx, const struct pyr_receipt *receipt, const struct pyr_error *error)
+{
+    struct waiter *waiter = ctx;
+    waiter->receipt = *receipt;
+    waiter->error = *error;
+    int failure = sem_post(&waiter->wake);
+    ASSERT(failure == 0);
+}
+
+/* Append what was @given, and wait for its end. */
+static enum pyr_err given_append(struct pyr_producer *producer,
+                                 struct given *given,
+                                 struct pyr_receipt *ret_receipt,
+                                 struct pyr_error *reterr)
+{
+    struct waiter waiter = {.error.code = PYR_OK};
+    int failure = sem_init(&waiter.wake, 0, 0);
+    ASSERT(failure == 0);
+
+    given->is_waited = true;
+    given->listener = (struct listener){.delivered = waiter_wake, .ctx = &waiter};
+    enum pyr_err err = given_take(producer, given, reterr);
+    if (err == PYR_OK) {
+        while (sem_wait(&waiter.wake) != 0) {
+            ASSERT(errno == EINTR);
+        }
+        err = waiter.error.code;
+        if (err != PYR_OK && reterr) {
+            *reterr = waiter.error;
+        }
+        if (err == PYR_OK && ret_receipt) {
+            *ret_receipt = waiter.receipt;
+        }
+    }
+    (void)sem_destroy(&waiter.wake);
+    return err;
+}
+
+enum pyr_err pyr_producer_append(struct pyr_producer *producer,
+                                 int32_t partition,
+                                 const struct pyr_record *record,
+                                 struct pyr_receipt *ret_receipt,
+                                 struct pyr_error *reterr)
+{
+    struct given given = {.records = record,
+                          .count = 1,
+                          .partition = partition,
+                          .expected_end = PYR_END_ANY};
+    ASSERT(producer);
+
+    return given_append(producer, &given, ret_receipt, reterr);
+}
+
+enum pyr_err pyr_producer_append_if(struct pyr_producer *producer,
+                                    const struct pyr_append *append,
+                                    struct pyr_receipt *ret_receipt,
+                                    struct pyr_error *reterr)
+{
+    struct given given = {.records = append->records,
+                          .count = append->record_count,
+                          .partition = append->partition,
+                          .expected_end = append->expected_end,
+                          .is_whole = true};
+    ASSERT(producer);
+
+    if (append->expected_end < PYR_END_ANY) {
+        return err_set(reterr, PYR_ERR_INVALID, "expected_end %" PRId64 ": offsets begin at 0",
+                       append->expected_end);
+    }
+    return given_append(producer, &given, ret_receipt, reterr);
+}
+
+enum pyr_err pyr_producer_start(struct pyr_producer *producer,
+                                int32_t partition,
+                                const struct pyr_record *record,
+                                pyr_delivered *delivered,
+                                void *ctx,
+                                struct pyr_error *reterr)
+{
+    struct given given = {.records = record,
+                          .count = 1,
+                          .partition = partition,
+                          .expected_end = PYR_END_ANY,
+                          .listener = {.delivered = delivered, .ctx = ctx}};
+    ASSERT(producer);
+
+    return given_take(producer, &given, reterr);
+}
+
+enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error *reterr)
+{
+    enum pyr_err err = program_check_fork(producer->client, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (program_is_telling(producer->client)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "who is told of an append must not wait for others");
+    }
+    producer_lock(producer);
+    uint64_t last = producer->parcels;
+    lanes_hurry(producer);
+    while (producer->first && producer->first->number <= last) {
+        producer_wait(producer, program_deadline_ns(producer->client, CLIENT_ANSWER_MS_MAX));
+    }
+    err = producer->trouble.code;
+    if (err != PYR_OK && reterr) {
+        *reterr = producer->trouble;
+    }
+    producer->trouble.code = PYR_OK;
+    ASSERT(!producer->first == !producer->last);
+    producer_unlock(producer);
+    return err;
+}
+
+/* -- Fencing -- */
+
+enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
+                                uint32_t partition,
+                                struct pyr_error *reterr)
+{
+    enum pyr_err err = program_check_fork(producer->client, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (producer->options.token < 0 || !has_partition(producer, (int32_t)partition)) {
+        return err_set(reterr, PYR_ERR_INVALID, "%s",
+                       producer->options.token < 0 ? "this producer has no token"
+                                                   : "the topic has no such partition");
+    }
+    struct client *client = producer->client->client;
+    struct client_partition *place = client_topic_partition(client, producer->topic, partition);
+    struct client_call call = {.target = CLIENT_LEADER, .partition = place, .is_safe = true};
+    struct wire_message message = {.kind = WIRE_RAISE_TOKEN,
+                                   .as.raise_token = {.log = client_partition_log(client, place),
+                                                      .token = producer->options.token,
+                                                      .timeout_ms = client_answer_ms(client)}};
+    err = client_ask(client, &call, &message, NULL, reterr);
+    client_call_release(client, &call);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "%s-%" PRIu32, producer->name, partition);
+    }
+    return err;
+}

@@ -1,0 +1,591 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/request - the life of a call: sent, answered, judged, sent again, ended.
+ *
+ *                    +--------------------- again ---------------------+
+ *                    v                                                 |
+ *      start --> WAITING --> SENT --> answered, lost, or silence --> judged --> ENDED, told
+ *                    |                                                           ^
+ *                    +---- its time is over -------------------------------------+
+ *
+ * A frame is written once and sent as it is each time, with the same number; an answer counts if it
+ * comes by the connection that the call was last sent by.
+ *
+ * Streams: the sequences of a producer must reach the log without a hole. So when one call of a
+ * stream has to go again, those behind it, which the log refuses for the hole, come back first, and
+ * then all go again in their order. When one fails for good the rest of its stream fails with it.
+ */
+#include <inttypes.h>
+#include <string.h>
+
+#include "client/internal.h"
+
+#define GENERATION_SHIFT 16
+
+ASSERT_STATIC(CLIENT_CALLS_MAX <= 1 << GENERATION_SHIFT, "a slot's number fits below");
+
+/* -- Lists -- */
+
+static void list_push(struct client_call **list, struct client_call *call)
+{
+    ASSERT(!call->next && !call->previous);
+
+    call->next = *list;
+    if (*list) {
+        (*list)->previous = call;
+    }
+    *list = call;
+}
+
+static void list_remove(struct client_call **list, struct client_call *call)
+{
+    ASSERT(*list);
+
+    if (call->previous) {
+        call->previous->next = call->next;
+    } else {
+        *list = call->next;
+    }
+    if (call->next) {
+        call->next->previous = call->previous;
+    }
+    call->next = NULL;
+    call->previous = NULL;
+}
+
+static void stream_push(struct client_stream *stream, struct client_call *call)
+{
+    ASSERT(!stream->first == !stream->last);
+
+    call->stream_next = NULL;
+    if (stream->last) {
+        stream->last->stream_next = call;
+    } else {
+        stream->first = call;
+    }
+    stream->last = call;
+}
+
+static void stream_remove(struct client_stream *stream, const struct client_call *call)
+{
+    struct client_call *before = NULL;
+    for (struct client_call *at = stream->first; at != call; at = at->stream_next) {
+        before = at;
+    }
+    if (before) {
+        before->stream_next = call->stream_next;
+    } else {
+        stream->first = call->stream_next;
+    }
+    if (stream->last == call) {
+        stream->last = before;
+    }
+    ASSERT(!stream->first == !stream->last);
+}
+
+struct client_call *call_find(struct client *client, uint64_t correlation)
+{
+    uint32_t index = (uint32_t)(correlation & ((1U << GENERATION_SHIFT) - 1));
+    struct client_call *call = index < CLIENT_CALLS_MAX ? client->slots[index].call : NULL;
+    ASSERT(!call || call->state != CALL_ENDED);
+
+    return call && call->correlation == correlation ? call : NULL;
+}
+
+/* -- States -- */
+
+static void call_leave(struct client *client, struct client_call *call)
+{
+    if (call->state == CALL_WAITING) {
+        list_remove(&client->waiting, call);
+    } else if (call->stream) {
+        ASSERT(call->stream->sent_count > 0);
+        call->stream->sent_count--;
+    }
+}
+
+void call_wait(struct client *client, struct client_call *call, uint64_t due_ns)
+{
+    ASSERT(call->state != CALL_WAITING);
+
+    if (call->state == CALL_SENT) {
+        call_leave(client, call);
+        call->tries++;
+        if (call->stream && call->stream->sent_count > 0) {
+            call->stream->is_draining = true;
+        }
+    }
+    call->state = CALL_WAITING;
+    call->due_ns = due_ns;
+    call->is_linking = false;
+    list_push(&client->waiting, call);
+    if (due_ns < client->wake_ns) {
+        client_wake(client);
+    }
+}
+
+void call_end(struct client *client, struct client_call *call)
+{
+    struct client_stream *stream = call->stream;
+    struct call_slot *slot = &client->slots[call->correlation & ((1U << GENERATION_SHIFT) - 1)];
+    ASSERT(slot->call == call); /* CLI-1 */
+    ASSERT(call->state != CALL_ENDED);
+
+    call_leave(client, call);
+    call->state = CALL_ENDED;
+    slot->call = NULL;
+    client->free_slots[client->free_count++] = (uint32_t)(slot - client->slots);
+    transport_buffer_release(call->frame);
+    call->frame = NULL;
+    if (call->is_open && call->error.code != PYR_OK) {
+        (void)err_recode(&call->error, PYR_ERR_TIMEOUT); /* CLI-2 */
+    }
+    if (stream) {
+        stream_remove(stream, call);
+        stream->is_broken = stream->is_broken || (call->error.code != PYR_OK && !call->is_refused);
+        if (stream->is_broken || stream->is_draining) {
+            client_wake(client); /* Those behind it may go now, or fail. */
+        }
+    }
+}
+
+void call_end_later(struct client *client, struct client_call *call)
+{
+    call_end(client, call);
+    ASSERT(call->state == CALL_ENDED);
+    list_push(&client->ended, call);
+    client_wake(client);
+}
+
+/* -- Sending -- */
+
+/* Make @call, which waits or is new, one that is sent by @link. */
+static void call_mark_sent(struct client *client,
+                           struct client_call *call,
+                           struct client_link *link,
+                           uint64_t now_ns)
+{
+    ASSERT(link->connection != 0);
+
+    if (call->state == CALL_WAITING) {
+        call_leave(client, call);
+    }
+    call->state = CALL_SENT;
+    call->connection = link->connection;
+    call->link = link;
+    call->sent_ns = now_ns;
+    client->is_used = true;
+    if (call->stream) {
+        call->stream->sent_count++;
+    }
+    uint64_t look_ns = now_ns + CLIENT_DOUBT_NS;
+    look_ns = call->deadline_ns < look_ns ? call->deadline_ns : look_ns;
+    if (look_ns < client->wake_ns) {
+        client_wake(client);
+    }
+}
+
+/* Deal with @err, for which the frame of @call did not leave. */
+static void call_unsent(struct client *client, struct client_call *call, enum pyr_err err)
+{
+    uint64_t now_ns = io_now_mono_ns(client->io);
+    ASSERT(err != PYR_OK);
+    ASSERT(call->state == CALL_SENT);
+
+    if (err == PYR_ERR_CLOSED) {
+        links_lost(client, call->connection);
+    }
+    call_wait(client, call, now_ns + (err == PYR_ERR_CLOSED ? 0 : CLIENT_BUSY_NS));
+}
+
+/* Deal with what transport_answer returned for @call. */
+static void call_gone(struct client *client, struct client_call *call, enum pyr_err err)
+{
+    ASSERT(call->state == CALL_SENT);
+
+    if (err != PYR_OK) {
+        call_unsent(client, call, err);
+    } else if (call->is_silent) {
+        call_end_later(client, call);
+    }
+}
+
+/* Return the link by which @call can go now; else see to it that it can later, and return NULL. */
+static struct client_link *call_ready(struct client *client,
+                                      struct client_call *call,
+                                      uint64_t now_ns)
+{
+    struct client_link *link = call_link(client, call, now_ns);
+    ASSERT(call->state == CALL_WAITING);
+
+    if (link && link->connection != 0) {
+        return link;
+    }
+    if (link) {
+        link->is_wanted = true;
+        call->is_linking = true;
+    } else {
+        client->is_stale = true;
+    }
+    call->due_ns = now_ns + CLIENT_LOOK_NS;
+    client_wake(client);
+    return NULL;
+}
+
+/* Send @call if it can go now, under the lock; false: it waits. */
+static bool call_send(struct client *client, struct client_call *call, uint64_t now_ns)
+{
+    struct client_link *link = call_ready(client, call, now_ns);
+    if (!link) {
+        return false;
+    }
+    call_mark_sent(client, call, link, now_ns);
+    call_gone(client, call,
+              transport_answer(client->transport, (struct connection_id){link->connection},
+                               TRANSPORT_BULK, call->frame));
+    return call->state != CALL_WAITING;
+}
+
+/* Send what of @stream can go, in its order. */
+static void stream_send(struct client *client, struct client_stream *stream, uint64_t now_ns)
+{
+    struct client_call *next = NULL;
+
+    if (stream->is_draining && stream->sent_count > 0) {
+        return; /* CLI-3 */
+    }
+    stream->is_draining = false;
+    for (struct client_call *call = stream->first; call; call = next) {
+        next = call->stream_next;
+        ASSERT(call->stream == stream);
+        bool is_due = call->state == CALL_SENT || call->due_ns <= now_ns;
+        if (!is_due || (call->state == CALL_WAITING && !call_send(client, call, now_ns))) {
+            return;
+        }
+    }
+}
+
+/* -- The keeper's part -- */
+
+/* Say that nobody could be found who leads what @call is about. Each node that was asked has said
+ * that it is not the one, which is of no use to people. */
+static void leader_miss(struct client_call *call)
+{
+    ASSERT(call->error.code == PYR_ERR_NOT_LEADER);
+
+    if (call->target == CLIENT_LEADER) {
+        (void)err_set(&call->error, PYR_ERR_NOT_LEADER,
+                      "%s-%" PRIu32 " has no leader: are enough of its nodes up?",
+                      call->partition->topic->name, call->partition->number);
+    } else if (call->target == CLIENT_CONTROLLER) {
+        (void)err_set(&call->error, PYR_ERR_NOT_LEADER,
+                      "nobody decides about topics: are enough nodes up?");
+    }
+}
+
+/* End @call, whose time is over. */
+static void call_expire(struct client *client, struct client_call *call)
+{
+    ASSERT(call->state != CALL_ENDED);
+
+    if (call->state == CALL_SENT) {
+        call->is_open = true;
+        (void)err_set(&call->error, PYR_ERR_TIMEOUT, "no answer came in time");
+    } else if (call->error.code == PYR_ERR_NOT_LEADER) {
+        leader_miss(call);
+    } else if (call->error.code == PYR_OK && client->trouble.code != PYR_OK) {
+        call->error = client->trouble;
+    } else if (call->error.code == PYR_OK) {
+        (void)err_set(&call->error, PYR_ERR_BUSY, "no node took it in time");
+    }
+    call_end_later(client, call);
+}
+
+/* Return when to take @call, which was sent and may go again, for lost. */
+static uint64_t call_patience_ns(const struct client *client, const struct client_call *call)
+{
+    const struct client_link *link = call->link;
+    uint64_t heard_ns = link->heard_ns > call->sent_ns ? link->heard_ns : call->sent_ns;
+    uint64_t doubt_ns = heard_ns + CLIENT_DOUBT_NS;
+    uint64_t end_ns = call->sent_ns + CLIENT_PATIENCE_NS;
+    ASSERT(call->state == CALL_SENT);
+
+    doubt_ns = link->trust_ns > doubt_ns ? link->trust_ns : doubt_ns;
+    bool has_others = client->node_count > 1 && call->target != CLIENT_NODE;
+    return has_others && doubt_ns < end_ns ? doubt_ns : end_ns;
+}
+
+/* Look at @call; lower *@ret_next_ns to when to look again. */
+static void call_look(struct client *client,
+                      struct client_call *call,
+                      uint64_t now_ns,
+                      uint64_t *ret_next_ns)
+{
+    ASSERT(call->state != CALL_ENDED);
+
+    if (call->deadline_ns <= now_ns) {
+        call_expire(client, call);
+        return;
+    }
+    bool is_patient = call->state != CALL_SENT || !call->is_safe;
+    uint64_t patience_ns = is_patient ? IO_TIME_NEVER : call_patience_ns(client, call);
+    if (patience_ns <= now_ns) {
+        call->link->is_doubted = client->node_count > 1;
+        call_lost(client, call, "the node is silent");
+        return;
+    }
+    if (call->state == CALL_WAITING && call->stream && call->stream->is_broken) {
+        (void)err_set(&call->error, PYR_ERR_CONDITION, "a batch before this one was not appended");
+        call_end_later(client, call);
+        return;
+    }
+    if (call->state == CALL_WAITING && call->due_ns <= now_ns) {
+        if (call->stream) {
+            stream_send(client, call->stream, now_ns);
+        } else {
+            (void)call_send(client, call, now_ns);
+        }
+    }
+    uint64_t next_ns = call->deadline_ns;
+    if (call->state == CALL_SENT && call->is_safe) {
+        next_ns = call_patience_ns(client, call);
+    } else if (call->state == CALL_WAITING && call->due_ns > now_ns) {
+        next_ns = call->due_ns;
+    }
+    next_ns = next_ns < call->deadline_ns ? next_ns : call->deadline_ns;
+    *ret_next_ns = next_ns < *ret_next_ns ? next_ns : *ret_next_ns;
+}
+
+uint64_t calls_look(struct client *client, uint64_t now_ns)
+{
+    uint64_t next_ns = IO_TIME_NEVER;
+    ASSERT(now_ns > 0);
+
+    for (uint32_t index = 0; index < client->slots_used; index++) {
+        if (client->slots[index].call) {
+            call_look(client, client->slots[index].call, now_ns, &next_ns);
+        }
+    }
+    return next_ns;
+}
+
+bool calls_tell(struct client *client)
+{
+    struct client_call *call = client->ended;
+    if (!call) {
+        return false;
+    }
+    ASSERT(call->state == CALL_ENDED);
+    list_remove(&client->ended, call);
+    client_unlock(client);
+    call->done(call);
+    client_lock(client);
+    return true;
+}
+
+void calls_relink(struct client *client)
+{
+    for (struct client_call *call = client->waiting; call; call = call->next) {
+        ASSERT(call->state == CALL_WAITING);
+        if (call->is_linking) {
+            call->is_linking = false;
+            call->due_ns = 0;
+        }
+    }
+}
+
+void calls_close(struct client *client)
+{
+    ASSERT(client->is_closing);
+
+    for (uint32_t index = 0; index < client->slots_used; index++) {
+        struct client_call *call = client->slots[index].call;
+        if (call) {
+            call->is_open = call->is_open || call->state == CALL_SENT;
+            (void)err_set(&call->error, PYR_ERR_CLOSED, "the client closes");
+            call_end_later(client, call);
+        }
+    }
+}
+
+/* -- Starting -- */
+
+/* Write the head of @message before its payload in @frame, or all of it into a new one. */
+static enum pyr_err call_encode(struct client *client,
+                                struct client_call *call,
+                                struct wire_message *message,
+                                struct transport_buffer *frame,
+                                struct pyr_error *reterr)
+{
+    size_t head = wire_head_bytes(message);
+    size_t bytes = 0;
+    bool has_frame = frame != NULL;
+    ASSERT(call->correlation == message->correlation);
+
+    if (!has_frame) {
+        frame = transport_buffer_acquire(client->transport, head + message->payload.count);
+    }
+    if (!frame) {
+        return err_set(reterr, PYR_ERR_BUSY, "too many bytes are under way to nodes");
+    }
+    call->frame = frame;
+    frame->count = (uint32_t)(head + message->payload.count);
+    if (!has_frame && message->payload.count > 0) {
+        memcpy(frame->data + head, message->payload.data, message->payload.count);
+    }
+    return wire_encode(message, (struct bytes_mut){frame->data, head}, &bytes, reterr);
+}
+
+/* Give @call a slot, and with it its number; false: all are taken. */
+static bool slot_take(struct client *client, struct client_call *call)
+{
+    uint32_t index = client->slots_used;
+    if (client->free_count > 0) {
+        index = client->free_slots[--client->free_count];
+    } else if (client->slots_used < CLIENT_CALLS_MAX) {
+        client->slots_used++;
+    } else {
+        return false;
+    }
+    struct call_slot *slot = &client->slots[index];
+    ASSERT(!slot->call);
+    call->correlation = ++slot->generation << GENERATION_SHIFT | index;
+    return true;
+}
+
+/* Return whether all calls of @stream were sent, so that the next may follow them. */
+static bool stream_is_flowing(const struct client_stream *stream)
+{
+    ASSERT(!stream->first == !stream->last);
+
+    bool is_sent = !stream->last || stream->last->state == CALL_SENT;
+    return is_sent && !stream->is_draining && !stream->is_broken;
+}
+
+/* Put @call on its way, under the lock. Return the frame to send, which is held, and by which
+ * connection; NULL: it was sent, or waits. */
+static struct transport_buffer *call_begin(struct client *client,
+                                           struct client_call *call,
+                                           struct connection_id *ret_connection)
+{
+    uint64_t now_ns = io_now_mono_ns(client->io);
+    ASSERT(call->state == CALL_ENDED);
+
+    client->slots[call->correlation & ((1U << GENERATION_SHIFT) - 1)].call = call;
+    call->state = CALL_WAITING;
+    call->due_ns = now_ns;
+    list_push(&client->waiting, call);
+    if (call->deadline_ns < client->wake_ns) {
+        client_wake(client);
+    }
+    bool is_flowing = !call->stream || stream_is_flowing(call->stream);
+    if (call->stream) {
+        stream_push(call->stream, call);
+    }
+    if (!is_flowing) {
+        stream_send(client, call->stream, now_ns);
+        return NULL;
+    }
+    struct client_link *link = call_ready(client, call, now_ns);
+    if (!link) {
+        return NULL;
+    }
+    call_mark_sent(client, call, link, now_ns);
+    ret_connection->value = link->connection;
+    return transport_buffer_retain(call->frame);
+}
+
+/* Send @frame of the call @correlation, without the lock: by now it may have ended. */
+static void call_hand_over(struct client *client,
+                           uint64_t correlation,
+                           struct connection_id connection,
+                           struct transport_buffer *frame,
+                           bool is_silent)
+{
+    enum pyr_err err = transport_answer(client->transport, connection, TRANSPORT_BULK, frame);
+    transport_buffer_release(frame);
+    if (err == PYR_OK && !is_silent) {
+        return;
+    }
+    client_lock(client);
+    struct client_call *call = call_find(client, correlation);
+    if (call && call->state == CALL_SENT && call->connection == connection.value) {
+        ASSERT(call->correlation == correlation);
+        call_gone(client, call, err);
+    }
+    client_unlock(client);
+}
+
+enum pyr_err client_call_start(struct client *client,
+                               struct client_call *call,
+                               struct wire_message *message,
+                               struct transport_buffer *frame,
+                               struct pyr_error *reterr)
+{
+    struct connection_id connection = {0};
+    ASSERT(call->done);
+    ASSERT(call->target != CLIENT_LEADER || call->partition);
+
+    call->error.code = PYR_OK;
+    call->answer.kind = WIRE_NO_KIND;
+    call->frame = frame;
+    call->tries = 0;
+    call->missing_ns = 0;
+    call->is_open = false;
+    client_lock(client);
+    bool is_taken = !client->is_closing && slot_take(client, call);
+    client_unlock(client);
+    if (!is_taken) {
+        transport_buffer_release(frame);
+        return err_set(reterr, PYR_ERR_BUSY, "%d requests are under way, which is the most",
+                       CLIENT_CALLS_MAX);
+    }
+    /* Groups are younger than the rest, which any node understands. */
+    bool is_group = message->kind >= WIRE_GROUP_JOIN || message->kind == WIRE_OFFSETS_COMMIT ||
+                    message->kind == WIRE_OFFSETS_FETCH;
+    message->version = is_group ? WIRE_VERSION_GROUPS : WIRE_VERSION_LEAST;
+    message->version = call->version > 0 ? call->version : message->version;
+    message->correlation = call->correlation;
+    if (call->target == CLIENT_LEADER) {
+        message->shard = call->partition->key;
+    }
+    enum pyr_err err = call_encode(client, call, message, frame, reterr);
+
+    client_lock(client);
+    uint64_t correlation = call->correlation;
+    bool is_silent = call->is_silent;
+    struct transport_buffer *sent = NULL;
+    if (err == PYR_OK) {
+        sent = call_begin(client, call, &connection);
+    } else {
+        client->free_slots[client->free_count++] =
+            (uint32_t)(correlation & ((1U << GENERATION_SHIFT) - 1));
+        transport_buffer_release(call->frame);
+        call->frame = NULL;
+    }
+    client_unlock(client);
+    if (sent) {
+        call_hand_over(client, correlation, connection, sent, is_silent);
+    }
+    return err;
+}
+
+void client_call_hurry(struct client *client, struct client_call *call)
+{
+    client_lock(client);
+    ASSERT(call->done);
+    call->deadline_ns = 0;
+    client_wake(client);
+    client_unlock(client);
+}
+
+void client_call_release(struct client *client, struct client_call *call)
+{
+    ASSERT(call->state == CALL_ENDED);
+
+    transport_buffer_release(call->answer_frame);
+    io_free(client->io, call->answer_rows);
+    call->answer_frame = NULL;
+    call->answer_rows = NULL;
+    call->answer.kind = WIRE_NO_KIND;
+}

@@ -1,0 +1,143 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * config/validate_node - who the nodes are, where this one listens, and who may reach it.
+ *
+ * Addresses that were left out are filled in, so that `pyralog config print` shows them: the node
+ * numbered i of a cluster on one machine has the default ports plus 10 (i - 1), or its entry of
+ * node.cluster_nodes. Without authentication whoever reaches a port may do everything, so that one
+ * that others can reach has to be wanted: network.allow_insecure.
+ */
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "config/errors.h"
+#include "config/nodes.h"
+#include "config/validate.h"
+
+/* Put the address that the listener at @port has by default on the node @id of one machine. */
+static void address_default(char *address, int64_t port, int64_t id)
+{
+    struct text text = text_of(address, CONFIG_TEXT_BYTES_MAX);
+    ASSERT(id >= 1);
+    text_format(&text, "127.0.0.1:%" PRId64, port + PORT_STEP * (id - 1));
+}
+
+/* Give every node of @nodes its address, and make this node one of them. */
+static void nodes_settle(struct config_node *node)
+{
+    struct config_nodes *nodes = &node->cluster_nodes;
+    bool is_alone = nodes->count == 0;
+    bool has_addresses = !is_alone && nodes->nodes[0].address[0] != '\0';
+    if (is_alone) {
+        bool is_added = config_nodes_add(nodes, node->node_id, (struct bytes){NULL, 0});
+        ASSERT(is_added);
+    }
+    size_t own = config_nodes_find(nodes, node->node_id);
+    ASSERT(own < nodes->count);
+    for (size_t index = 0; index < nodes->count && !has_addresses; index++) {
+        address_default(nodes->nodes[index].address, PORT_PEERS,
+                        is_alone ? 1 : nodes->nodes[index].id);
+    }
+    if (node->peer_address[0] == '\0') {
+        memcpy(node->peer_address, nodes->nodes[own].address, sizeof node->peer_address);
+    } else if (!has_addresses) {
+        memcpy(nodes->nodes[own].address, node->peer_address, sizeof node->peer_address);
+    }
+    int64_t place = is_alone || has_addresses ? 1 : node->node_id;
+    if (node->client_address[0] == '\0') {
+        address_default(node->client_address, PORT_CLIENTS, place);
+    }
+    if (node->http_address[0] == '\0') {
+        address_default(node->http_address, PORT_HTTP, place);
+    }
+}
+
+bool config_is_local(const char *address)
+{
+    static const char *const local[] = {"localhost:", "[::1]:", "ipc://", "inproc://"};
+    ASSERT(address != NULL);
+    /* 127.0.0.0/8, in digits: 127.example.com is somebody's name. */
+    if (strncmp(address, "127.", 4) == 0 && address[strspn(address, "0123456789.")] == ':') {
+        return true;
+    }
+    for (size_t index = 0; index < sizeof local / sizeof *local; index++) {
+        if (strncmp(address, local[index], strlen(local[index])) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Refuse the listener of the key @path at @address if others reach it and nobody said that they
+ * may.
+ */
+static void listener_check(const struct config_target *target,
+                           const char *path,
+                           const char *address,
+                           struct config_problems *problems)
+{
+    const struct config *config = target->values;
+    ASSERT(address[0] != '\0');
+    if (!config->node.allow_insecure && !config_is_local(address)) {
+        config_refuse(target, path,
+                      "an address of this machine alone, such as 127.0.0.1:9193; or "
+                      "network.allow_insecure true, which lets everybody who reaches it do all",
+                      problems);
+    }
+}
+
+/* Refuse what only a store inside a program does: docs/decisions/0014. */
+static void embedded_check(const struct config_target *target, struct config_problems *problems)
+{
+    const struct config *config = target->values;
+
+    const struct {
+        bool is_set;
+        const char *path;
+        const char *allowed;
+    } keys[] = {
+        {config->topic.use_mmap, "storage.segment_config.use_mmap",
+         "false: a node mends what it cannot read, and a mapping would end it instead"},
+        {config->topic.sync_on_write, "storage.segment_config.sync_on_write",
+         "false: a node syncs its journal before it acknowledges, and writes segments after"},
+        {config->topic.hand_over_at_once, "topics.defaults.hand_over_at_once",
+         "false: a node acknowledges what is on stable storage"},
+        {config->topic.compression != PYR_COMPRESSION_NONE, "topics.defaults.compression",
+         "\"none\": a node keeps batches as their producers have packed them"},
+    };
+
+    ASSERT(problems);
+
+    for (size_t index = 0; index < sizeof keys / sizeof *keys; index++) {
+        if (keys[index].is_set) {
+            config_refuse(target, keys[index].path, keys[index].allowed, problems);
+        }
+    }
+}
+
+void config_settle_node(struct config_target *target, struct config_problems *problems)
+{
+    struct config *config = target->values;
+    ASSERT(target->table == config_table());
+
+    struct config_nodes *nodes = &config->node.cluster_nodes;
+    if (nodes->count > 0 && config_nodes_find(nodes, config->node.node_id) == nodes->count) {
+        config_refuse(target, "node.node_id", "a node of node.cluster_nodes", problems);
+        return;
+    }
+    nodes_settle(&config->node);
+    if (config->topic.replication_factor > (int64_t)nodes->count) {
+        char room[CONFIG_PROBLEM_BYTES_MAX];
+        struct text what = text_of(room, sizeof room);
+        text_format(&what, "at most the nodes of node.cluster_nodes, which are %zu", nodes->count);
+        config_refuse(target, "replication.quorum.replication_factor", what.data, problems);
+    }
+    embedded_check(target, problems);
+    listener_check(target, "network.peer_address", config->node.peer_address, problems);
+    listener_check(target, "network.client_address", config->node.client_address, problems);
+    listener_check(target, "network.http_address", config->node.http_address, problems);
+    if (config->node.heartbeat_ms * HEARTBEATS_A_TIMEOUT > config->node.election_timeout_ms) {
+        config_refuse(target, "replication.heartbeat_ms",
+                      "at most a third of replication.election_timeout_ms", problems);
+    }
+}

@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * embed/kv_expire - deleting what is over its time to live, or cold, a little at each write.
+ *
+ * Readers pass over a value from the moment it is over. It goes from memory and from the log when
+ * something says that its key is deleted: a record like any other, so that whoever folds or watches
+ * the log comes to the same, and compaction needs no clock. Each write looks at the next few keys
+ * of the table for such values; so in the time in which all keys are written once, all are looked
+ * at several times.
+ *
+ * Whether a value is over for good is judged by the log's clock, which a wall clock that jumps does
+ * not move (partition/log/clock.c): at worst it goes late.
+ *
+ * What a cache has no room for any more goes in the same way (kv/cache.c).
+ *
+ * Threads: with the table's lock; it takes the store's.
+ */
+#include "base/assert.h"
+#include "embed/kv.h"
+
+static int64_t log_now_ms(struct pyr_kv *kv)
+{
+    ASSERT(kv->log);
+    store_lock(kv->log->store);
+    int64_t now_ms = partition_now_ms(kv->log->partition);
+    store_unlock(kv->log->store);
+    return now_ms;
+}
+
+/* Let go of those among @entries whose time is not over at @now_ms; return how many stay. */
+static size_t keep_over(const struct kv_entry **entries, size_t count, int64_t now_ms)
+{
+    ASSERT(count > 0);
+    size_t kept = 0;
+    for (size_t index = 0; index < count; index++) {
+        if (kv_entry_end_ms(entries[index]) <= now_ms) {
+            entries[kept++] = entries[index];
+        }
+    }
+    return kept;
+}
+
+bool kv_sweep(struct pyr_kv *kv)
+{
+    ASSERT(kv->table);
+    const struct kv_entry *entries[KV_SWEEP_MAX];
+    struct kv_entry *marks[KV_SWEEP_MAX];
+    struct kv_second_marks fields[KV_SWEEP_MAX][KV_FIELDS_MAX];
+    struct pyr_record records[KV_SWEEP_MAX];
+    struct pyr_receipt receipt = {0};
+    size_t over = kv_table_find_over(kv->table, entries);
+    size_t count = over > 0 ? over : kv_table_find_cold(kv->table, entries);
+    int64_t now_ms = count > 0 ? log_now_ms(kv) : 0;
+    if (over > 0) {
+        count = keep_over(entries, over, now_ms);
+    }
+    size_t staged = 0;
+    for (; staged < count; staged++) {
+        struct bytes key = kv_entry_key(entries[staged]);
+        const struct kv_change change = {.key = key, .is_deletion = true};
+        if (kv_table_stage(kv->table, &change, &marks[staged], NULL) != PYR_OK) {
+            break;
+        }
+        if (kv_indexes_stage(kv, entries[staged], &change, fields[staged], NULL) != PYR_OK) {
+            kv_indexes_revoke(kv, fields[staged]);
+            kv_table_revoke(kv->table, marks[staged]);
+            break;
+        }
+        records[staged] =
+            (struct pyr_record){.timestamp_ms = now_ms, .key = key.data, .key_bytes = key.count};
+    }
+    if (staged == 0) {
+        return false;
+    }
+    if (pyr_log_append_start(kv->log, records, staged, &receipt, NULL) != PYR_OK) {
+        for (size_t index = staged; index > 0; index--) {
+            kv_indexes_revoke(kv, fields[index - 1]);
+            kv_table_revoke(kv->table, marks[index - 1]);
+        }
+        return false; /* They are met again. */
+    }
+    for (size_t index = 0; index < staged; index++) {
+        kv_table_confirm(kv->table, marks[index], receipt.offset + (int64_t)index);
+        kv_indexes_confirm(kv, fields[index], receipt.offset + (int64_t)index);
+    }
+    kv_note_append(kv, &receipt, 0);
+    return true;
+}

@@ -1,0 +1,268 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * embed/kv_read_set - what a transaction goes through, its own changes among it; and whether others
+ * have changed that since.
+ *
+ * A scan steps through two things in order, the table as it was when the transaction began, and
+ * what that has written, and hands out whichever comes first; of a key that is in both, its own.
+ * Each range is noted with how far it was read, for the commit to look at.
+ */
+#include "base/assert.h"
+#include "base/mutant.h"
+#include "embed/kv_txn.h"
+
+/* -- What has changed -- */
+
+/* Return whether @span was read at @key. */
+static bool span_holds(const struct kv_span *span, struct bytes key)
+{
+    if (!span->is_over && !span->reached.data) {
+        return false; /* Nobody has asked for a key of it. */
+    }
+    bool is_from = kv_compare(key, span->first) >= 0;
+    bool is_to = !span->has_end || kv_compare(key, span->end) < 0;
+    if (!span->is_over && span->is_backward) {
+        is_from = kv_compare(key, span->reached) >= 0;
+    } else if (!span->is_over) {
+        is_to = kv_compare(key, span->reached) <= 0;
+    }
+    return is_from && is_to;
+}
+
+/* Return whether @reads tell of @key. */
+static bool reads_hold(const struct kv_reads *reads, struct bytes key)
+{
+    struct kv_view view;
+    if (!MUTANT(kv_commits_unchecked_keys) && kv_map_get(&reads->keys, key, &view)) {
+        return true;
+    }
+    const struct kv_span *span = MUTANT(kv_commits_unchecked_ranges) ? NULL : reads->spans;
+    while (span && !span_holds(span, key)) {
+        span = span->next;
+    }
+    return span;
+}
+
+/* Look at all changes since @reads were made. */
+static const struct kv_entry *changed_by_news(const struct kv_table *table,
+                                              const struct kv_reads *reads)
+{
+    ASSERT(kv_table_has_news(table, reads->version));
+    struct kv_queue_place place = {.block = NULL};
+    const struct kv_entry *entry = kv_table_news(table, &place);
+    while (entry && kv_entry_version(entry) >= reads->version) {
+        if (reads_hold(reads, kv_entry_key(entry))) { /* EMB-8 */
+            return entry;
+        }
+        entry = kv_table_news(table, &place);
+    }
+    return NULL;
+}
+
+/* Return the newest entry of a key in @span that was changed from @version on, or NULL. */
+static const struct kv_entry *span_changed(const struct kv_table *table,
+                                           const struct kv_span *span,
+                                           int64_t version)
+{
+    struct bytes first = span->first;
+    struct bytes end = span->has_end ? span->end : (struct bytes){NULL, 0};
+    if (!span->is_over && !span->reached.data) {
+        return NULL;
+    }
+    if (!span->is_over && span->is_backward) {
+        first = span->reached;
+    } else if (!span->is_over) {
+        end = span->reached;
+    }
+    const struct kv_entry *entry = NULL;
+    bool has_end = span->has_end || (!span->is_over && !span->is_backward);
+    if (!has_end || kv_compare(first, end) < 0) {
+        entry = kv_table_find_newer(table, first, end, version);
+    }
+    if (!entry && span->reached.data) { /* The last one that was seen belongs to it, too. */
+        const struct kv_entry *last = kv_table_newest(table, span->reached);
+        entry = last && kv_entry_version(last) >= version ? last : NULL;
+    }
+    return entry;
+}
+
+/* Look at all that @reads tell of. */
+static const struct kv_entry *changed_by_reads(const struct kv_table *table,
+                                               const struct kv_reads *reads)
+{
+    ASSERT(reads->version >= 0);
+    struct kv_view key;
+    bool is_there = !MUTANT(kv_commits_unchecked_keys) &&
+                    kv_map_seek(&reads->keys, (struct bytes){(const uint8_t *)"", 0}, &key);
+    for (; is_there; is_there = kv_map_next(&reads->keys, &key)) {
+        const struct kv_entry *entry = kv_table_newest(table, key.key);
+        if (entry && kv_entry_version(entry) >= reads->version) { /* EMB-8 */
+            return entry;
+        }
+    }
+    const struct kv_span *span = MUTANT(kv_commits_unchecked_ranges) ? NULL : reads->spans;
+    for (; span; span = span->next) {
+        const struct kv_entry *entry = span_changed(table, span, reads->version); /* EMB-8 */
+        if (entry) {
+            return entry;
+        }
+    }
+    return NULL;
+}
+
+const struct kv_entry *kv_reads_changed(const struct pyr_kv *kv, const struct kv_reads *reads)
+{
+    ASSERT(kv->offset_end >= reads->version);
+    uint64_t news = (uint64_t)(kv->offset_end - reads->version);
+    bool is_less = news * (1 + reads->span_count) < reads->keys.count + reads->steps;
+    return is_less && kv_table_has_news(kv->table, reads->version)
+               ? changed_by_news(kv->table, reads)
+               : changed_by_reads(kv->table, reads);
+}
+
+/* -- Scans -- */
+
+/* Return from where to where the scan that @reader has begun goes; no data of @ret_end: to the last
+ * key. @ret_is_behind: not from the first key, but behind it. */
+static void scan_bounds(const struct pyr_kv_reader *reader,
+                        struct bytes *ret_first,
+                        struct bytes *ret_end,
+                        bool *ret_is_behind)
+{
+    struct bytes after = {reader->range.after.data, reader->range.after.bytes};
+    *ret_first = kv_range_first(reader);
+    *ret_end = kv_range_end(reader);
+    if (ret_end->count == 0) {
+        ret_end->data = NULL;
+    }
+    *ret_is_behind = false;
+    if (!after.data) {
+        return;
+    }
+    if (!reader->range.is_backward && kv_compare(after, *ret_first) >= 0) {
+        *ret_first = after;
+        *ret_is_behind = true;
+    } else if (reader->range.is_backward && (!ret_end->data || kv_compare(after, *ret_end) < 0)) {
+        *ret_end = after;
+    }
+}
+
+/* Note the range of the scan that has begun; NULL: there is no memory, and @txn has failed. */
+static struct kv_span *span_add(struct pyr_kv_txn *txn)
+{
+    struct bytes first;
+    struct bytes end;
+    bool is_behind = false;
+    scan_bounds(txn->reader, &first, &end, &is_behind);
+    size_t bytes = sizeof(struct kv_span) + first.count + is_behind + end.count;
+    struct io *io = txn->kv->log->store->io;
+    struct kv_span *span =
+        kv_txn_take(txn, bytes) ? io_alloc(io, bytes, _Alignof(struct kv_span)) : NULL;
+    if (!span) {
+        struct pyr_error error;
+        (void)err_set(&error, PYR_ERR_NO_MEMORY, "no memory for what a transaction reads");
+        kv_txn_fail(txn, &error);
+        return NULL;
+    }
+    if (first.count > 0) {
+        memcpy(span->data, first.data, first.count);
+    }
+    if (end.count > 0) {
+        memcpy(span->data + first.count + is_behind, end.data, end.count);
+    }
+    /* The nearest key behind another one is that with a zero behind it. */
+    span->first = (struct bytes){span->data, first.count + is_behind};
+    span->end = (struct bytes){span->data + span->first.count, end.count};
+    span->has_end = end.data;
+    span->is_backward = txn->reader->range.is_backward;
+    span->next = txn->reads.spans;
+    txn->reads.spans = span;
+    txn->reads.span_count++;
+    return span;
+}
+
+void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
+{
+    ASSERT(txn->reader);
+    struct pyr_error error = {0};
+    txn->has_ahead = false;
+    txn->is_table_over = false;
+    if (range && range->index) {
+        (void)err_set(&error, PYR_ERR_UNSUPPORTED, "a transaction scans by keys, not by an index");
+        kv_txn_fail(txn, &error);
+        pyr_kv_rest(txn->reader);
+    } else if (pyr_kv_scan(txn->reader, range, &error) != PYR_OK) {
+        kv_txn_fail(txn, &error);
+    } else if (!span_add(txn)) {
+        pyr_kv_rest(txn->reader);
+    }
+}
+
+/* Find what @txn has written next in the direction of @span and return whether there is anything.
+ */
+static bool find_own(const struct pyr_kv_txn *txn,
+                     const struct kv_span *span,
+                     struct kv_view *ret_own)
+{
+    const struct kv_map *writes = &txn->writes;
+    if (writes->count == 0) {
+        return false;
+    }
+    if (span->is_backward) {
+        bool is_bound = span->reached.data || span->has_end;
+        struct bytes end = span->reached.data ? span->reached : span->end;
+        bool is_there =
+            is_bound ? kv_map_before(writes, end, ret_own) : kv_map_last(writes, ret_own);
+        return is_there && kv_compare(ret_own->key, span->first) >= 0;
+    }
+    bool is_there = span->reached.data ? kv_map_after(writes, span->reached, ret_own)
+                                       : kv_map_seek(writes, span->first, ret_own);
+    return is_there && (!span->has_end || kv_compare(ret_own->key, span->end) < 0);
+}
+
+/* Step to the next key of @span, put it into @ret_entry and return whether it is there: it may be
+ * one that the transaction has deleted. At the end the span is over. */
+static bool step(struct pyr_kv_txn *txn, struct kv_span *span, struct pyr_kv_entry *ret_entry)
+{
+    if (!txn->has_ahead && !txn->is_table_over) {
+        txn->has_ahead = pyr_kv_next(txn->reader, &txn->ahead);
+        txn->is_table_over = !txn->has_ahead;
+    }
+    struct bytes ahead = {txn->ahead.key, txn->ahead.key_bytes};
+    struct kv_view own;
+    bool has_own = find_own(txn, span, &own);
+    int order = has_own && txn->has_ahead ? kv_compare(own.key, ahead) : 0;
+    order = span->is_backward ? -order : order;
+    if (!has_own || order > 0) {
+        span->is_over = !txn->has_ahead;
+        span->reached = span->is_over ? span->reached : ahead;
+        *ret_entry = txn->ahead;
+        txn->has_ahead = false;
+        return !span->is_over;
+    }
+    txn->has_ahead = txn->has_ahead && order != 0; /* The same key: its own covers it. */
+    span->reached = own.key;
+    const struct kv_own *written = kv_txn_own(&own);
+    *ret_entry = (struct pyr_kv_entry){.key = own.key.data,
+                                       .key_bytes = own.key.count,
+                                       .value = written->value,
+                                       .value_bytes = written->bytes,
+                                       .version = -1};
+    return !written->is_deletion;
+}
+
+bool pyr_kv_txn_next(struct pyr_kv_txn *txn, struct pyr_kv_entry *ret_entry)
+{
+    ASSERT(txn->reader);
+    struct pyr_kv_entry entry;
+    struct kv_span *span = txn->reads.spans;
+    bool is_there = false;
+    while (span && !span->is_over && !is_there && txn->failed.code == PYR_OK) {
+        is_there = step(txn, span, &entry);
+        txn->reads.steps++;
+    }
+    if (is_there && ret_entry) {
+        *ret_entry = entry;
+    }
+    return is_there;
+}

@@ -1,0 +1,166 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * embed/kv_secondary - the indexes of a table by what is in its values: all of them at once.
+ *
+ * Each write goes to the table and to its indexes within one turn of the writer. What is shown of
+ * the indexes is shown before the table's: a scan by an index takes its moment from the table, and
+ * finds that moment there.
+ */
+#include "base/assert.h"
+#include "embed/kv.h"
+
+void kv_show(struct pyr_kv *kv, int64_t offset_end)
+{
+    ASSERT(kv->second_count <= KV_FIELDS_MAX);
+    for (uint32_t index = 0; index < kv->second_count; index++) {
+        kv_table_show(kv->seconds[index].table, offset_end);
+    }
+    kv_table_show(kv->table, offset_end);
+}
+
+void kv_settle(struct pyr_kv *kv)
+{
+    ASSERT(kv->second_count <= KV_FIELDS_MAX);
+    for (uint32_t index = 0; index < kv->second_count; index++) {
+        kv_table_settle(kv->seconds[index].table);
+    }
+    kv_table_settle(kv->table);
+}
+
+/* -- Opening -- */
+
+static enum pyr_err index_check(const struct pyr_kv_options *options,
+                                size_t at,
+                                struct pyr_error *reterr)
+{
+    const struct pyr_kv_index *index = &options->indexes[at];
+    if (!index->name || index->name[0] == 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "index %zu has no name", at);
+    }
+    for (size_t other = 0; other < at; other++) {
+        if (strcmp(options->indexes[other].name, index->name) == 0) {
+            return err_set(reterr, PYR_ERR_INVALID, "two indexes are called '%s'", index->name);
+        }
+    }
+    bool is_json = index->kind == PYR_KV_INDEX_TEXT || index->kind == PYR_KV_INDEX_NUMBER;
+    if (is_json && (!index->field || index->field[0] == 0)) {
+        return err_set(reterr, PYR_ERR_INVALID, "index '%s' names no field", index->name);
+    }
+    bool is_bytes = index->kind == PYR_KV_INDEX_BYTES;
+    if (!is_json && (!is_bytes || index->bytes == 0 || index->bytes > KV_TEXT_BYTES_MAX)) {
+        return err_set(reterr, PYR_ERR_INVALID, "index '%s' goes by 1 to %zu bytes of a value",
+                       index->name, KV_TEXT_BYTES_MAX);
+    }
+    return PYR_OK;
+}
+
+/* Copy @text, which may be NULL, to *@at, and move that behind it. */
+static const char *keep(const char *text, char **at)
+{
+    const char *kept = *at;
+    ASSERT(kept);
+    size_t bytes = text ? strlen(text) : 0;
+    if (bytes > 0) {
+        memcpy(*at, text, bytes);
+    }
+    (*at)[bytes] = 0;
+    *at += bytes + 1;
+    return kept;
+}
+
+static struct kv_field field_of(const struct pyr_kv_index *index, char **at)
+{
+    static const enum kv_field_kind kinds[] = {
+        [PYR_KV_INDEX_TEXT] = KV_FIELD_TEXT,
+        [PYR_KV_INDEX_NUMBER] = KV_FIELD_NUMBER,
+        [PYR_KV_INDEX_BYTES] = KV_FIELD_BYTES,
+    };
+
+    ASSERT(index->kind <= PYR_KV_INDEX_BYTES);
+    const char *path = keep(index->field, at);
+    return (struct kv_field){.kind = kinds[index->kind],
+                             .path = {(const uint8_t *)path, strlen(path)},
+                             .first = index->first,
+                             .bytes = index->bytes};
+}
+
+enum pyr_err kv_indexes_open(struct pyr_kv *kv,
+                             const struct pyr_kv_options *options,
+                             struct pyr_error *reterr)
+{
+    ASSERT(kv->second_count == 0);
+    struct io *io = kv->log->store->io;
+    if (options->index_count > KV_FIELDS_MAX || (options->index_count > 0 && !options->indexes)) {
+        return err_set(reterr, PYR_ERR_INVALID, "%zu indexes: at most %d are possible",
+                       options->index_count, KV_FIELDS_MAX);
+    }
+    size_t bytes = 0;
+    for (size_t index = 0; index < options->index_count; index++) {
+        enum pyr_err err = index_check(options, index, reterr);
+        if (err != PYR_OK) {
+            return err;
+        }
+        const char *field = options->indexes[index].field;
+        bytes += strlen(options->indexes[index].name) + (field ? strlen(field) : 0) + 2;
+    }
+    kv->texts = bytes > 0 ? io_alloc(io, bytes, 1) : NULL;
+    if (bytes > 0 && !kv->texts) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the names of indexes");
+    }
+    char *at = kv->texts;
+    enum pyr_err err = PYR_OK;
+    while (err == PYR_OK && kv->second_count < options->index_count) {
+        const struct pyr_kv_index *given = &options->indexes[kv->second_count];
+        struct kv_second *second = &kv->seconds[kv->second_count];
+        kv->names[kv->second_count++] = keep(given->name, &at);
+        second->field = field_of(given, &at);
+        err = kv_second_init(second, io, kv->table, io_random_seed(io), options->memory_max_size,
+                             reterr);
+    }
+    return err;
+}
+
+void kv_indexes_close(struct pyr_kv *kv)
+{
+    ASSERT(kv->second_count <= KV_FIELDS_MAX);
+    while (kv->second_count > 0) {
+        kv_second_deinit(&kv->seconds[--kv->second_count], kv->log->store->io);
+    }
+    io_free(kv->log->store->io, kv->texts);
+    kv->texts = NULL;
+}
+
+/* -- Writing -- */
+
+enum pyr_err kv_indexes_stage(struct pyr_kv *kv,
+                              const struct kv_entry *older,
+                              const struct kv_change *change,
+                              struct kv_second_marks *ret_marks,
+                              struct pyr_error *reterr)
+{
+    ASSERT(kv->second_count <= KV_FIELDS_MAX);
+    enum pyr_err err = PYR_OK;
+    for (uint32_t index = 0; index < kv->second_count; index++) {
+        ret_marks[index] = (struct kv_second_marks){.gone = NULL};
+        if (err == PYR_OK) {
+            err = kv_second_stage(&kv->seconds[index], older, change, &ret_marks[index], reterr);
+        }
+    }
+    return err;
+}
+
+void kv_indexes_confirm(struct pyr_kv *kv, const struct kv_second_marks *marks, int64_t version)
+{
+    ASSERT(version >= 0);
+    for (uint32_t index = 0; index < kv->second_count; index++) {
+        kv_second_confirm(&kv->seconds[index], &marks[index], version);
+    }
+}
+
+void kv_indexes_revoke(struct pyr_kv *kv, const struct kv_second_marks *marks)
+{
+    ASSERT(kv->second_count <= KV_FIELDS_MAX);
+    for (uint32_t index = 0; index < kv->second_count; index++) {
+        kv_second_revoke(&kv->seconds[index], &marks[index]);
+    }
+}

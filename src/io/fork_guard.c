@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * io/fork_guard - one page, wiped by a fork.
+ */
+#include "io/fork_guard.h"
+
+#include <errno.h>
+#include <sys/mman.h>
+
+#include "base/assert.h"
+#include "base/bytes.h"
+
+enum { FORK_MARK_BYTES = 4096 };
+
+enum pyr_err fork_mark_make(const uint8_t **ret_mark, struct pyr_error *reterr)
+{
+    ASSERT(ret_mark);
+
+    void *page =
+        mmap(NULL, FORK_MARK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (page == MAP_FAILED) {
+        return err_set_errno(reterr, errno, "map a page");
+    }
+    *(uint8_t *)page = 1;
+    (void)madvise(page, FORK_MARK_BYTES, MADV_WIPEONFORK); /* Without it a fork is not noticed. */
+    *ret_mark = page;
+    ASSERT(fork_mark_holds(*ret_mark));
+    return PYR_OK;
+}
+
+void fork_mark_free(const uint8_t *mark)
+{
+    if (mark) {
+        ASSERT(fork_mark_holds(mark));
+        (void)munmap(bytes_unconst(mark), FORK_MARK_BYTES);
+    }
+}

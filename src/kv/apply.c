@@ -1,0 +1,85 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * kv/apply - a table out of its log: as kv_map_replay, but with versions, times to live and readers.
+ */
+#include "kv/internal.h"
+#include "kv/replay.h"
+
+/* Records that are folded before they are shown: what stands behind them is freed then. */
+enum { FOLD_ROUND = 256 };
+
+static enum pyr_err fold_one(struct kv_table *table,
+                             const struct record_view *record,
+                             struct pyr_error *reterr)
+{
+    ASSERT(record->offset >= 0);
+    struct kv_change change = {.key = record->key,
+                               .value = record->value,
+                               .is_deletion = record_is_null(record->value)};
+    bool is_vain = change.is_deletion && !kv_table_newest(table, change.key);
+    if (record_is_null(record->key) || is_vain) {
+        return PYR_OK; /* It says nothing of any key that is there. */
+    }
+    int64_t ttl_ms = 0;
+    if (record_ttl_ms(record, &ttl_ms)) {
+        bool is_beyond = __builtin_add_overflow(record->timestamp, ttl_ms, &change.end_ms);
+        change.end_ms = is_beyond ? 0 : change.end_ms; /* It never ends. */
+    }
+    struct kv_entry *entry = NULL;
+    enum pyr_err err = kv_table_stage(table, &change, &entry, reterr);
+    if (err == PYR_OK) {
+        kv_table_confirm(table, entry, record->offset);
+    }
+    return err;
+}
+
+/* Show all below @offset_end, and let go what that replaces. */
+static void settle_below(struct kv_table *table, int64_t offset_end)
+{
+    ASSERT(offset_end >= 0);
+    kv_table_show(table, offset_end);
+    kv_table_settle(table);
+}
+
+enum pyr_err kv_table_replay(struct kv_table *table,
+                             struct bytes batches,
+                             int64_t *offset_end,
+                             struct pyr_error *reterr)
+{
+    return kv_table_replay_below(table, batches, INT64_MAX, offset_end, reterr);
+}
+
+enum pyr_err kv_table_replay_below(struct kv_table *table,
+                                   struct bytes batches,
+                                   int64_t limit,
+                                   int64_t *offset_end,
+                                   struct pyr_error *reterr)
+{
+    ASSERT(offset_end);
+    struct kv_replay replay;
+    kv_replay_begin(&replay, table->io, batches, *offset_end);
+    enum pyr_err err = PYR_OK;
+    struct record_view record;
+    bool is_cut = false;
+    for (uint64_t count = 1; err == PYR_OK && kv_replay_next(&replay, &record); count++) {
+        is_cut = record.offset >= limit;
+        if (is_cut) {
+            break;
+        }
+        err = fold_one(table, &record, NULL);
+        if (err != PYR_OK) { /* It may be full of what was replaced since the last round. */
+            settle_below(table, record.offset);
+            (void)kv_table_pack(table);
+            err = fold_one(table, &record, reterr);
+        }
+        if (count % FOLD_ROUND == 0 && err == PYR_OK) {
+            settle_below(table, record.offset + 1);
+        }
+    }
+    enum pyr_err end_err = kv_replay_end(&replay, offset_end, err == PYR_OK ? reterr : NULL);
+    *offset_end = is_cut ? limit : *offset_end;
+    if (err == PYR_OK && end_err == PYR_OK) {
+        settle_below(table, *offset_end);
+    }
+    return err == PYR_OK ? end_err : err;
+}

@@ -1,0 +1,234 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * kv/cache_pages - filling, giving back, going through.
+ */
+#include "kv/cache_pages.h"
+
+#include "base/assert.h"
+
+enum { PAGE_HEAD_BYTES = 64, PLACE_ALIGNMENT = 16 };
+
+struct kv_page {
+    struct kv_page *next; /* The one that came after it. */
+    struct kv_page *before;
+    size_t bytes;  /* With this. */
+    size_t end;    /* Where the next place begins. */
+    uint64_t live; /* Places that were not given back. */
+};
+
+ASSERT_STATIC(sizeof(struct kv_page) <= PAGE_HEAD_BYTES, "the head fits in front of places");
+
+void kv_pages_init(struct kv_pages *pages, struct kv_pool *pool)
+{
+    ASSERT(pool);
+    *pages = (struct kv_pages){.pool = pool,
+                               .page_bytes = KV_UNIT_BYTES,
+                               .bytes_wanted = pool->bytes_max};
+    while (pages->page_bytes < IO_LARGE_PAGE_BYTES &&
+           pages->page_bytes < pool->bytes_max / KV_PAGES_SHARE) {
+        pages->page_bytes *= 2;
+    }
+}
+
+static void free_page(struct kv_pages *pages, struct kv_page *page)
+{
+    ASSERT(page->bytes >= PAGE_HEAD_BYTES);
+    kv_pool_return(pages->pool, page->bytes);
+    io_free(pages->pool->io, page);
+}
+
+void kv_pages_trim(struct kv_pages *pages)
+{
+    while (pages->spare) {
+        struct kv_page *page = pages->spare;
+        pages->spare = page->next;
+        pages->spare_bytes -= page->bytes;
+        free_page(pages, page);
+    }
+    ASSERT(pages->spare_bytes == 0);
+}
+
+void kv_pages_deinit(struct kv_pages *pages)
+{
+    if (!pages->pool) {
+        return;
+    }
+    kv_pages_trim(pages);
+    while (pages->oldest) {
+        struct kv_page *page = pages->oldest;
+        pages->oldest = page->next;
+        free_page(pages, page);
+    }
+    if (pages->filling) {
+        free_page(pages, pages->filling);
+    }
+    *pages = (struct kv_pages){.pool = NULL};
+}
+
+/* -- The list of full pages -- */
+
+static void append(struct kv_pages *pages, struct kv_page *page)
+{
+    ASSERT(page != pages->newest);
+    page->next = NULL;
+    page->before = pages->newest;
+    if (pages->newest) {
+        pages->newest->next = page;
+    } else {
+        pages->oldest = page;
+        pages->cleared = 0;
+    }
+    pages->newest = page;
+    pages->count++;
+}
+
+static void take_out(struct kv_pages *pages, struct kv_page *page)
+{
+    ASSERT(pages->count > 0);
+    if (page == pages->oldest) {
+        pages->oldest = page->next;
+        pages->cleared = 0;
+    } else {
+        page->before->next = page->next;
+    }
+    if (page == pages->newest) {
+        pages->newest = page->before;
+    } else {
+        page->next->before = page->before;
+    }
+    pages->count--;
+}
+
+/* Keep @page, which nothing is in, for later; one for a single large entry goes at once. */
+static void release(struct kv_pages *pages, struct kv_page *page)
+{
+    ASSERT(page->live == 0);
+    if (page->bytes != pages->page_bytes) {
+        free_page(pages, page);
+        return;
+    }
+    page->next = pages->spare;
+    pages->spare = page;
+    pages->spare_bytes += page->bytes;
+}
+
+/* -- Places -- */
+
+/* Take a page of @bytes from io, or return NULL. */
+static struct kv_page *take_page(struct kv_pages *pages, size_t bytes, bool is_urgent)
+{
+    ASSERT(bytes >= pages->page_bytes);
+    if (!kv_pool_borrow(pages->pool, bytes, is_urgent)) { /* KV-5 */
+        return NULL;
+    }
+    struct kv_page *page = io_alloc_raw(pages->pool->io, bytes, pages->page_bytes);
+    if (page) {
+        *page = (struct kv_page){.bytes = bytes, .end = PAGE_HEAD_BYTES};
+    } else {
+        kv_pool_return(pages->pool, bytes);
+    }
+    return page;
+}
+
+void kv_pages_warm(struct kv_pages *pages, uint64_t bytes)
+{
+    ASSERT(pages->pool);
+    struct kv_page *page = NULL;
+    while (pages->spare_bytes < bytes && (page = take_page(pages, pages->page_bytes, false))) {
+        kv_pool_touch((uint8_t *)page + PAGE_HEAD_BYTES, page->bytes - PAGE_HEAD_BYTES);
+        release(pages, page);
+    }
+}
+
+/* Return an empty page with room for @bytes, or NULL. */
+static struct kv_page *make_page(struct kv_pages *pages, size_t bytes, bool is_urgent)
+{
+    size_t whole = bytes + PAGE_HEAD_BYTES;
+    whole = whole < pages->page_bytes ? pages->page_bytes : whole;
+    if (!pages->spare || whole != pages->page_bytes) {
+        return take_page(pages, whole, is_urgent);
+    }
+    struct kv_page *page = pages->spare;
+    pages->spare = page->next;
+    pages->spare_bytes -= page->bytes;
+    *page = (struct kv_page){.bytes = whole, .end = PAGE_HEAD_BYTES};
+    return page;
+}
+
+/* Return a page that has room for @bytes, or NULL. */
+static struct kv_page *page_for(struct kv_pages *pages, size_t bytes, bool is_urgent)
+{
+    ASSERT(bytes % PLACE_ALIGNMENT == 0);
+    struct kv_page *filling = pages->filling;
+    if (filling && bytes <= filling->bytes - filling->end) {
+        return filling;
+    }
+    struct kv_page *page = make_page(pages, bytes, is_urgent);
+    if (page && page->bytes != pages->page_bytes) {
+        append(pages, page); /* It is full with this one, and never filled any further. */
+        return page;
+    }
+    if (page && filling && filling->live > 0) {
+        append(pages, filling);
+    } else if (page && filling) {
+        release(pages, filling);
+    }
+    pages->filling = page ? page : filling;
+    return page;
+}
+
+void *kv_pages_take(struct kv_pages *pages, size_t bytes, bool is_urgent)
+{
+    ASSERT(bytes >= sizeof(struct kv_entry));
+    size_t whole = (size_t)align_up(bytes, PLACE_ALIGNMENT);
+    struct kv_page *page = page_for(pages, whole, is_urgent);
+    if (!page) {
+        return NULL;
+    }
+    void *place = (uint8_t *)page + page->end;
+    page->end += whole;
+    page->live++;
+    ASSERT(page->end <= page->bytes);
+    return place;
+}
+
+void kv_pages_give(struct kv_pages *pages, struct kv_entry *entry)
+{
+    struct kv_page *page =
+        (void *)((uint8_t *)entry - ((uintptr_t)entry & (pages->page_bytes - 1)));
+    ASSERT(page->live > 0);
+    page->live--;
+    if (page->live == 0 && page != pages->filling) {
+        take_out(pages, page);
+        release(pages, page);
+    }
+}
+
+/* -- Making room -- */
+
+bool kv_pages_are_short(const struct kv_pages *pages)
+{
+    const struct kv_pool *pool = pages->pool;
+    ASSERT(pool->bytes >= pages->spare_bytes);
+    uint64_t held = pool->bytes - pages->spare_bytes;
+    uint64_t margin = pool->bytes_max / KV_PAGES_SHARE + 2 * pages->page_bytes;
+    return held + margin > pages->bytes_wanted;
+}
+
+struct kv_entry *kv_pages_step(struct kv_pages *pages)
+{
+    struct kv_page *page = pages->oldest;
+    if (!page) {
+        return NULL;
+    }
+    if (pages->cleared == page->end) {
+        take_out(pages, page);
+        append(pages, page);
+        return NULL;
+    }
+    size_t at = pages->cleared == 0 ? PAGE_HEAD_BYTES : pages->cleared;
+    struct kv_entry *entry = (void *)((uint8_t *)page + at);
+    pages->cleared = at + (size_t)align_up(kv_entry_bytes(entry), PLACE_ALIGNMENT);
+    ASSERT(pages->cleared <= page->end);
+    return entry;
+}

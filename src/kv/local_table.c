@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * kv/local_table - a change in one call, and searches that pass over the marks of deletions.
+ */
+#include "kv/local_table.h"
+
+#include "kv/internal.h"
+
+/* What a row is reckoned to take beside key and value: its head, and its places in both indexes. */
+enum { ROW_BYTES = 40 };
+
+static uint64_t row_bytes(const struct kv_entry *entry)
+{
+    bool is_row = entry && !entry->is_deleted;
+    return is_row ? ROW_BYTES + (uint64_t)entry->key_bytes + entry->value_bytes : 0;
+}
+
+void kv_rows_init(struct kv_rows *rows, struct io *io, uint64_t seed, uint64_t bytes_max)
+{
+    ASSERT(io);
+    *rows = (struct kv_rows){
+        .options = {.io = io, .seed = seed, .bytes_max = bytes_max, .is_ordered = true}};
+}
+
+void kv_rows_clear(struct kv_rows *rows)
+{
+    ASSERT(rows->options.io);
+    kv_table_destroy(rows->table);
+    rows->table = NULL;
+    rows->bytes = 0;
+}
+
+enum pyr_err kv_rows_apply(struct kv_rows *rows,
+                           const struct kv_change *change,
+                           int64_t version,
+                           struct pyr_error *reterr)
+{
+    ASSERT(change->end_ms == 0);
+
+    const struct kv_entry *older = kv_rows_get(rows, change->key);
+    if (change->is_deletion && !older) {
+        return PYR_OK;
+    }
+    enum pyr_err err = rows->table ? PYR_OK : kv_table_create(&rows->options, &rows->table, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    /* A record may make several changes: it is over when a later one comes. */
+    kv_table_show(rows->table, version);
+    kv_table_settle(rows->table);
+
+    struct kv_entry *entry = NULL;
+    err = kv_table_stage(rows->table, change, &entry, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    kv_table_confirm(rows->table, entry, version);
+    ASSERT(rows->bytes >= row_bytes(older));
+    rows->bytes = rows->bytes - row_bytes(older) + row_bytes(entry);
+    return PYR_OK;
+}
+
+const struct kv_entry *kv_rows_get(const struct kv_rows *rows, struct bytes key)
+{
+    ASSERT(rows->options.io);
+    const struct kv_entry *entry = rows->table ? kv_table_newest(rows->table, key) : NULL;
+    return entry && !entry->is_deleted ? entry : NULL;
+}
+
+const struct kv_entry *kv_rows_after(const struct kv_rows *rows, struct bytes key)
+{
+    ASSERT(rows->options.io);
+    if (!rows->table) {
+        return NULL;
+    }
+    struct kv_cursor cursor;
+    kv_order_seek(&rows->table->order, key, KV_SIDE_AFTER, &cursor);
+    while (cursor.entry && cursor.entry->is_deleted) {
+        kv_order_step(&rows->table->order, &cursor, false);
+    }
+    return cursor.entry;
+}

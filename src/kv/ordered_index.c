@@ -1,0 +1,472 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * kv/ordered_index - the way down the tree, growth by copies, and steps along its leaves.
+ */
+#include "kv/ordered_index.h"
+
+#include "base/assert.h"
+#include "base/mutant.h"
+
+enum {
+    ROWS = 62, /* So that a leaf is 512 bytes. */
+    LEVELS_MAX = KV_ORDER_LEVELS_MAX,
+    AHEAD = 8, /* Rows whose entries are fetched ahead of a scan. */
+};
+
+/* A key that parts a child from the one before it. */
+struct parting {
+    uint32_t bytes;
+    uint8_t data[];
+};
+
+struct kv_order_node {
+    uint32_t count;
+    uint16_t level;     /* 0: a leaf. */
+    atomic_bool is_old; /* Another one stands in its place. */
+    uint32_t live;      /* Rows that are no holes. The writer's. */
+    _Atomic(void *) rows[ROWS];
+    struct parting *partings[]; /* Above leaves: one for each row but the first. */
+};
+
+ASSERT_STATIC(offsetof(struct kv_order_node, partings) == 512, "a leaf fills its place");
+
+/* From the root to a leaf: nodes, and the row taken in each. */
+struct path {
+    struct kv_order_node *nodes[LEVELS_MAX];
+    uint32_t rows[LEVELS_MAX];
+    uint32_t depth;
+};
+
+static void *row_of(const struct kv_order_node *node, uint32_t row)
+{
+    ASSERT(row < node->count);
+    return atomic_load_explicit(&node->rows[row], memory_order_acquire);
+}
+
+/* -- The way down -- */
+
+/* Return the child of @node that @key belongs to. */
+static uint32_t child_of(const struct kv_order_node *node, struct bytes key)
+{
+    ASSERT(node->level > 0);
+    uint32_t first = 0;
+    uint32_t end = node->count;
+    while (end - first > 1) {
+        uint32_t middle = first + (end - first) / 2;
+        const struct parting *parting = node->partings[middle];
+        bool is_there = kv_compare((struct bytes){parting->data, parting->bytes}, key) <= 0;
+        first = is_there ? middle : first;
+        end = is_there ? end : middle;
+    }
+    return first;
+}
+
+/* Return the first row of @leaf whose key is @key or above, or above only if @is_after; the count
+ * if there is none. Holes are looked past. */
+static uint32_t row_from(const struct kv_order_node *leaf, struct bytes key, bool is_after)
+{
+    ASSERT(leaf->level == 0);
+    uint32_t first = 0;
+    uint32_t end = leaf->count;
+    while (first < end) {
+        uint32_t middle = first + (end - first) / 2;
+        uint32_t at = middle;
+        const struct kv_entry *entry = row_of(leaf, at);
+        while (!entry && at > first) {
+            entry = row_of(leaf, --at);
+        }
+        int order = entry ? kv_compare(kv_entry_key(entry), key) : -1;
+        bool is_before = order < 0 || (is_after && order == 0);
+        first = is_before ? middle + 1 : first;
+        end = is_before ? end : at;
+    }
+    return first;
+}
+
+static void descend(const struct kv_order *order, struct bytes key, struct path *ret_path)
+{
+    struct kv_order_node *node = atomic_load_explicit(&order->root, memory_order_acquire);
+    ASSERT(node->level < LEVELS_MAX);
+    ret_path->depth = 0;
+    while (node->level > 0) {
+        uint32_t row = child_of(node, key);
+        ret_path->nodes[ret_path->depth] = node;
+        ret_path->rows[ret_path->depth++] = row;
+        node = row_of(node, row);
+    }
+    ret_path->nodes[ret_path->depth] = node;
+    ret_path->rows[ret_path->depth++] = 0;
+}
+
+/* Move @path to the leaf beside its own. False: there is none. */
+static bool move(struct path *path, bool is_back)
+{
+    ASSERT(path->depth > 0);
+    uint32_t at = path->depth - 1;
+    bool is_end = true;
+    while (is_end && at > 0) {
+        at--;
+        is_end = is_back ? path->rows[at] == 0 : path->rows[at] + 1 == path->nodes[at]->count;
+    }
+    if (is_end) {
+        return false;
+    }
+    path->rows[at] = is_back ? path->rows[at] - 1 : path->rows[at] + 1;
+    for (; at + 1 < path->depth; at++) {
+        struct kv_order_node *node = row_of(path->nodes[at], path->rows[at]);
+        path->nodes[at + 1] = node;
+        path->rows[at + 1] = is_back && node->count > 0 ? node->count - 1 : 0;
+    }
+    return true;
+}
+
+/* Put the first entry of @leaf from @row on into @cursor. False: only holes are left. */
+static bool take(const struct kv_order_node *leaf,
+                 uint32_t row,
+                 bool is_back,
+                 struct kv_cursor *cursor)
+{
+    ASSERT(leaf->level == 0);
+    for (; row < leaf->count; row = is_back ? row - 1 : row + 1) { /* Below 0 is past the end. */
+        const struct kv_entry *entry = row_of(leaf, row);
+        if (entry) {
+            *cursor = (struct kv_cursor){.leaf = leaf, .row = row, .entry = entry};
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Begin to fetch the entries from @row of @leaf on. */
+static void fetch_ahead(const struct kv_order_node *leaf, uint32_t row, bool is_back)
+{
+    ASSERT(leaf->level == 0);
+    for (uint32_t ahead = 0; ahead < AHEAD && row < leaf->count; ahead++) {
+        __builtin_prefetch(row_of(leaf, row));
+        row = is_back ? row - 1 : row + 1;
+    }
+}
+
+/* Put the first entry from @row of @path's leaf on, in that leaf or beyond, into @ret_cursor. */
+static void take_from(struct path *path, uint32_t row, bool is_back, struct kv_cursor *ret_cursor)
+{
+    const struct kv_order_node *leaf = path->nodes[path->depth - 1];
+    *ret_cursor = (struct kv_cursor){.leaf = leaf};
+    fetch_ahead(leaf, row, is_back);
+    while (!take(leaf, row, is_back, ret_cursor) && move(path, is_back)) {
+        leaf = path->nodes[path->depth - 1];
+        row = path->rows[path->depth - 1];
+        fetch_ahead(leaf, row, is_back);
+    }
+}
+
+void kv_order_seek(const struct kv_order *order,
+                   struct bytes key,
+                   enum kv_side side,
+                   struct kv_cursor *ret_cursor)
+{
+    ASSERT(key.data || key.count == 0);
+    struct path path;
+    descend(order, key, &path);
+    uint32_t row = row_from(path.nodes[path.depth - 1], key, side == KV_SIDE_AFTER);
+    bool is_back = side == KV_SIDE_BEFORE;
+    take_from(&path, is_back ? row - 1 : row, is_back, ret_cursor);
+}
+
+void kv_order_last(const struct kv_order *order, struct kv_cursor *ret_cursor)
+{
+    struct path path = {.depth = 0};
+    struct kv_order_node *node = atomic_load_explicit(&order->root, memory_order_acquire);
+    ASSERT(node->level < LEVELS_MAX);
+    for (; node->level > 0; node = row_of(node, node->count - 1)) {
+        path.nodes[path.depth] = node;
+        path.rows[path.depth++] = node->count - 1;
+    }
+    path.nodes[path.depth++] = node;
+    take_from(&path, node->count - 1, true, ret_cursor);
+}
+
+void kv_order_step(const struct kv_order *order, struct kv_cursor *cursor, bool is_back)
+{
+    ASSERT(cursor->entry);
+    const struct kv_order_node *leaf = cursor->leaf;
+    if (!atomic_load_explicit(&leaf->is_old, memory_order_acquire) ||
+        MUTANT(kv_steps_in_old_leaf)) { /* KV-12 */
+        uint32_t ahead = is_back ? cursor->row - AHEAD : cursor->row + AHEAD;
+        if (ahead < leaf->count) {
+            __builtin_prefetch(row_of(leaf, ahead));
+        }
+        if (take(leaf, is_back ? cursor->row - 1 : cursor->row + 1, is_back, cursor)) {
+            return;
+        }
+    }
+    kv_order_seek(order, kv_entry_key(cursor->entry), is_back ? KV_SIDE_BEFORE : KV_SIDE_AFTER,
+                  cursor);
+}
+
+/* -- Growth -- */
+
+/* What a change has made, so that it can be undone; and what takes the place of a node: itself anew
+ * and, if it was full, a second one behind it. */
+struct growth {
+    struct kv_order *order;
+    void *made[3 * LEVELS_MAX];
+    uint32_t made_count;
+    bool is_urgent;
+    bool has_failed;
+    struct kv_order_node *first;
+    struct kv_order_node *second; /* Or NULL. */
+    struct parting *parting;      /* Between them. */
+};
+
+/* What a node is to hold: one row more than there may be. */
+struct content {
+    uint32_t count;
+    uint16_t level;
+    void *rows[ROWS + 1];
+    struct parting *partings[ROWS + 1];
+};
+
+static void *make(struct growth *growth, size_t bytes)
+{
+    ASSERT(growth->made_count < 3 * LEVELS_MAX);
+    void *made =
+        growth->has_failed ? NULL : kv_pool_take(growth->order->pool, bytes, growth->is_urgent);
+    growth->has_failed = !made;
+    growth->made[growth->made_count] = made;
+    growth->made_count += made != NULL;
+    return made;
+}
+
+/* Make a node of the rows of @content from @first to @end. */
+static struct kv_order_node *make_node(struct growth *growth,
+                                       const struct content *content,
+                                       uint32_t first,
+                                       uint32_t end)
+{
+    ASSERT(end - first <= ROWS);
+    size_t bytes = sizeof(struct kv_order_node);
+    bytes += content->level > 0 ? ROWS * sizeof(struct parting *) : 0;
+    struct kv_order_node *node = make(growth, bytes);
+    if (!node) {
+        return NULL;
+    }
+    node->count = end - first;
+    node->live = end - first;
+    node->level = content->level;
+    atomic_init(&node->is_old, false);
+    for (uint32_t row = 0; row < node->count; row++) {
+        atomic_init(&node->rows[row], content->rows[first + row]);
+        if (content->level > 0) {
+            node->partings[row] = row > 0 ? content->partings[first + row] : NULL;
+        }
+    }
+    return node;
+}
+
+/* Make the shortest key that is above @left and not above @right. */
+static struct parting *make_parting(struct growth *growth, struct bytes left, struct bytes right)
+{
+    ASSERT(kv_compare(left, right) < 0); /* KV-11 */
+    uint32_t bytes = 0;
+    while (bytes < left.count && left.data[bytes] == right.data[bytes]) {
+        bytes++;
+    }
+    bytes += !MUTANT(kv_parts_too_short);
+    struct parting *parting = make(growth, sizeof *parting + bytes);
+    if (parting) {
+        parting->bytes = bytes;
+        memcpy(parting->data, right.data, bytes);
+    }
+    return parting;
+}
+
+/* Make one or two nodes of @content. If what is new, at @row, came last, the first one stays full:
+ * keys that ascend fill all leaves. */
+static void grow(struct growth *growth, const struct content *content, uint32_t row)
+{
+    ASSERT(content->count > 0);
+    growth->second = NULL;
+    if (content->count <= ROWS) {
+        growth->first = make_node(growth, content, 0, content->count);
+        return;
+    }
+    uint32_t half = row == ROWS ? ROWS : content->count / 2;
+    if (content->level > 0) {
+        growth->parting = content->partings[half];
+    } else {
+        growth->parting = make_parting(growth, kv_entry_key(content->rows[half - 1]),
+                                       kv_entry_key(content->rows[half]));
+    }
+    growth->first = make_node(growth, content, 0, half);
+    growth->second = make_node(growth, content, half, content->count);
+}
+
+/* Fill @content with the rows of @leaf that are no holes, and @entry in front of @row. Return where
+ * that stands. */
+static uint32_t leaf_content(const struct kv_order_node *leaf,
+                             uint32_t row,
+                             struct kv_entry *entry,
+                             struct content *content)
+{
+    ASSERT(row <= leaf->count);
+    uint32_t at = 0;
+    content->count = 0;
+    content->level = 0;
+    for (uint32_t from = 0; from <= leaf->count; from++) {
+        if (from == row) {
+            at = content->count;
+            content->rows[content->count++] = entry;
+        }
+        void *there = from < leaf->count ? row_of(leaf, from) : NULL;
+        if (there) {
+            content->rows[content->count++] = there;
+        }
+    }
+    return at;
+}
+
+/* Fill @content with the rows of @node, what @growth has made in the place of child @row. */
+static void node_content(const struct kv_order_node *node,
+                         uint32_t row,
+                         const struct growth *growth,
+                         struct content *content)
+{
+    ASSERT(row < node->count);
+    content->count = 0;
+    content->level = node->level;
+    for (uint32_t from = 0; from < node->count; from++) {
+        content->partings[content->count] = node->partings[from];
+        content->rows[content->count++] = from == row ? growth->first : row_of(node, from);
+        if (from == row) {
+            content->partings[content->count] = growth->parting;
+            content->rows[content->count++] = growth->second;
+        }
+    }
+}
+
+/* Put @node into sight where that of @path at @depth was, and retire what it replaces from there on
+ * down. */
+static void install(struct kv_order *order,
+                    const struct path *path,
+                    uint32_t depth,
+                    struct kv_order_node *node)
+{
+    ASSERT(depth < path->depth);
+    if (depth == 0) {
+        atomic_store_explicit(&order->root, node, memory_order_release);
+    } else {
+        atomic_store_explicit(&path->nodes[depth - 1]->rows[path->rows[depth - 1]], node,
+                              memory_order_release);
+    }
+    for (uint32_t at = depth; at < path->depth; at++) {
+        atomic_store_explicit(&path->nodes[at]->is_old, true, memory_order_release);
+        kv_epochs_retire(order->epochs, path->nodes[at], sizeof(struct kv_order_node));
+    }
+}
+
+bool kv_order_add(struct kv_order *order, struct kv_entry *entry)
+{
+    ASSERT(entry);
+    struct path path;
+    struct content content;
+    struct growth growth = {.order = order};
+    descend(order, kv_entry_key(entry), &path);
+    uint32_t depth = path.depth - 1;
+    uint32_t row = row_from(path.nodes[depth], kv_entry_key(entry), false);
+    row = leaf_content(path.nodes[depth], row, entry, &content);
+    grow(&growth, &content, row);
+    while (growth.second && depth > 0 && !growth.has_failed) {
+        depth--;
+        node_content(path.nodes[depth], path.rows[depth], &growth, &content);
+        grow(&growth, &content, path.rows[depth] + 1);
+    }
+    if (growth.second && !growth.has_failed && content.level + 1 < LEVELS_MAX) {
+        content = (struct content){.count = 2, .level = (uint16_t)(content.level + 1)};
+        content.rows[0] = growth.first;
+        content.rows[1] = growth.second;
+        content.partings[1] = growth.parting;
+        growth.first = make_node(&growth, &content, 0, 2);
+        growth.second = NULL;
+    }
+    if (growth.has_failed || growth.second) {
+        for (uint32_t index = 0; index < growth.made_count; index++) {
+            kv_pool_give(order->pool, growth.made[index]);
+        }
+        return false;
+    }
+    install(order, &path, depth, growth.first);
+    return true;
+}
+
+/* -- Changes in place -- */
+
+bool kv_order_init(struct kv_order *order, struct kv_pool *pool, struct kv_epochs *epochs)
+{
+    ASSERT(pool);
+    ASSERT(epochs);
+    *order = (struct kv_order){.pool = pool, .epochs = epochs};
+    struct growth growth = {.order = order};
+    const struct content content = {.count = 0};
+    atomic_init(&order->root, make_node(&growth, &content, 0, 0));
+    return !growth.has_failed;
+}
+
+/* Point the row of @entry, which is there, to @to, and return the way there. */
+static struct path point(struct kv_order *order, const struct kv_entry *entry, struct kv_entry *to)
+{
+    struct path path;
+    descend(order, kv_entry_key(entry), &path);
+    struct kv_order_node *leaf = path.nodes[path.depth - 1];
+    uint32_t row = row_from(leaf, kv_entry_key(entry), false);
+    ASSERT(row < leaf->count);
+    ASSERT(row_of(leaf, row) == entry);
+    atomic_store_explicit(&leaf->rows[row], to, memory_order_release);
+    return path;
+}
+
+void kv_order_replace(struct kv_order *order, const struct kv_entry *from, struct kv_entry *to)
+{
+    ASSERT(to);
+    (void)point(order, from, to);
+}
+
+/* Take the leaf of @path, which has only holes, out of the tree. Without memory it stays. */
+static void drop_leaf(struct kv_order *order, const struct path *path)
+{
+    ASSERT(path->nodes[path->depth - 1]->live == 0);
+    uint32_t depth = path->depth - 1;
+    while (depth > 0 && path->nodes[depth - 1]->count == 1) {
+        depth--; /* Its parent has nothing else. */
+    }
+    if (depth == 0) {
+        return; /* The tree is empty. */
+    }
+    depth--;
+    const struct kv_order_node *node = path->nodes[depth];
+    struct growth growth = {.order = order, .is_urgent = true};
+    struct content content = {.level = node->level};
+    uint32_t row = path->rows[depth];
+    for (uint32_t from = 0; from < node->count; from++) {
+        content.rows[content.count] = row_of(node, from);
+        content.partings[content.count] = node->partings[from];
+        content.count += from != row;
+    }
+    struct kv_order_node *copy = make_node(&growth, &content, 0, content.count);
+    if (copy) {
+        install(order, path, depth, copy);
+        struct parting *parting = node->partings[row > 0 ? row : 1]; /* The first has none. */
+        kv_epochs_retire(order->epochs, parting, parting->bytes);
+    }
+}
+
+void kv_order_remove(struct kv_order *order, const struct kv_entry *entry)
+{
+    struct path path = point(order, entry, NULL);
+    struct kv_order_node *leaf = path.nodes[path.depth - 1];
+    ASSERT(leaf->live > 0);
+    leaf->live--;
+    if (leaf->live == 0 && !MUTANT(kv_keeps_empty_leaves)) {
+        drop_leaf(order, &path);
+    }
+}

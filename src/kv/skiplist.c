@@ -1,0 +1,303 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * kv/skiplist - the skip list: one search, and what is done at the place that it found.
+ */
+#include "kv/skiplist.h"
+
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "base/checksum.h"
+
+/* One entry: its links, then its key, then its value. */
+struct kv_node {
+    int64_t version;
+    uint32_t key_bytes;
+    uint32_t value_bytes;
+    uint32_t levels; /* Chains that it is in. */
+    struct kv_node *next[];
+};
+
+/* The places in front of a key, one for each chain; NULL is the chain's beginning. */
+struct kv_place {
+    struct kv_node *before[KV_LEVELS_MAX];
+};
+
+static uint64_t node_bytes(uint32_t levels, size_t key_bytes, size_t value_bytes)
+{
+    ASSERT(levels >= 1 && levels <= KV_LEVELS_MAX);
+    return sizeof(struct kv_node) + (levels * sizeof(struct kv_node *)) + key_bytes + value_bytes;
+}
+
+static uint8_t *node_data(const struct kv_node *node)
+{
+    ASSERT(node->levels >= 1);
+    return (uint8_t *)bytes_unconst(&node->next[node->levels]);
+}
+
+static struct bytes node_key(const struct kv_node *node)
+{
+    ASSERT(node->key_bytes <= KV_KEY_BYTES_MAX);
+    return (struct bytes){.data = node_data(node), .count = node->key_bytes};
+}
+
+static struct kv_view node_view(const struct kv_node *node)
+{
+    ASSERT(node->value_bytes <= BATCH_BYTES_MAX);
+    return (struct kv_view){
+        .key = node_key(node),
+        .value = {.data = node_data(node) + node->key_bytes, .count = node->value_bytes},
+        .version = node->version,
+        .node = node,
+    };
+}
+
+/* Return below 0, 0 or above 0 as @left stands before, at or behind @right. */
+static int compare(struct bytes left, struct bytes right)
+{
+    size_t shared = left.count < right.count ? left.count : right.count;
+    int order = shared == 0 ? 0 : memcmp(left.data, right.data, shared);
+    if (order != 0) {
+        return order;
+    }
+    return left.count == right.count ? 0 : left.count < right.count ? -1 : 1;
+}
+
+/* Return how many chains the entry of @key is in: a quarter of those in one are in the next. */
+static uint32_t levels_of(const struct kv_map *map, struct bytes key)
+{
+    uint64_t hash = checksum_hash64(map->seed, key);
+    uint32_t levels = 1;
+    while (levels < KV_LEVELS_MAX && (hash & 3) == 0) {
+        hash >>= 2;
+        levels++;
+    }
+    ASSERT(levels <= KV_LEVELS_MAX);
+    return levels;
+}
+
+static struct kv_node *next_of(const struct kv_map *map, const struct kv_node *node, uint32_t level)
+{
+    ASSERT(!node || level < node->levels);
+    return node ? node->next[level] : map->first[level];
+}
+
+static void set_next(struct kv_map *map, struct kv_node *node, uint32_t level, struct kv_node *next)
+{
+    if (node) {
+        ASSERT(level < node->levels);
+        node->next[level] = next;
+    } else {
+        map->first[level] = next;
+    }
+}
+
+/* Find the place in front of the first entry at @key or above; return that entry, or NULL. */
+static struct kv_node *find(const struct kv_map *map, struct bytes key, struct kv_place *ret_place)
+{
+    ASSERT(key.data || key.count == 0);
+
+    struct kv_node *node = NULL;
+    for (uint32_t level = KV_LEVELS_MAX; level-- > 0;) {
+        struct kv_node *next = next_of(map, node, level);
+        while (next && compare(node_key(next), key) < 0) { /* KV-1 */
+            node = next;
+            next = next_of(map, node, level);
+        }
+        ret_place->before[level] = node;
+    }
+    return next_of(map, node, 0);
+}
+
+static bool is_at(const struct kv_node *node, struct bytes key)
+{
+    ASSERT(!node || compare(node_key(node), key) >= 0); /* It came from find(). */
+    return node && compare(node_key(node), key) == 0;
+}
+
+/* Take @node, which stands at @place, out of its chains and free it. */
+static void unlink_node(struct kv_map *map, const struct kv_place *place, struct kv_node *node)
+{
+    for (uint32_t level = 0; level < node->levels; level++) {
+        ASSERT(next_of(map, place->before[level], level) == node);
+        set_next(map, place->before[level], level, node->next[level]);
+    }
+    uint64_t bytes = node_bytes(node->levels, node->key_bytes, node->value_bytes);
+    ASSERT(map->bytes >= bytes); /* KV-3 */
+    ASSERT(map->count > 0);
+    map->bytes -= bytes;
+    map->count--;
+    io_free(map->io, node);
+}
+
+void kv_map_init(struct kv_map *map, struct io *io, uint64_t seed, uint64_t bytes_max)
+{
+    ASSERT(io);
+    *map = (struct kv_map){.io = io, .seed = seed, .bytes_max = bytes_max};
+}
+
+void kv_map_clear(struct kv_map *map)
+{
+    ASSERT(map->io);
+    struct kv_node *node = map->first[0];
+    while (node) {
+        struct kv_node *next = node->next[0];
+        io_free(map->io, node);
+        node = next;
+    }
+    kv_map_init(map, map->io, map->seed, map->bytes_max);
+}
+
+/* Make a node for @key and @value, in no chain yet; NULL if there is no memory. */
+static struct kv_node *make_node(const struct kv_map *map,
+                                 struct bytes key,
+                                 struct bytes value,
+                                 int64_t version)
+{
+    ASSERT(key.count <= KV_KEY_BYTES_MAX);
+    uint32_t levels = levels_of(map, key);
+    struct kv_node *node =
+        io_alloc(map->io, node_bytes(levels, key.count, value.count), _Alignof(struct kv_node));
+    if (!node) {
+        return NULL;
+    }
+    node->version = version;
+    node->key_bytes = (uint32_t)key.count;
+    node->value_bytes = (uint32_t)value.count;
+    node->levels = levels;
+    if (key.count > 0) {
+        memcpy(node_data(node), key.data, key.count);
+    }
+    if (value.count > 0) {
+        memcpy(node_data(node) + key.count, value.data, value.count);
+    }
+    return node;
+}
+
+enum pyr_err kv_map_put(struct kv_map *map,
+                        struct bytes key,
+                        struct bytes value,
+                        int64_t version,
+                        struct pyr_error *reterr)
+{
+    ASSERT(value.data || value.count == 0);
+
+    if (key.count > KV_KEY_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "a key of %zu bytes: at most %zu are possible",
+                       key.count, KV_KEY_BYTES_MAX);
+    }
+    if (value.count > (size_t)BATCH_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "a value of %zu bytes is above any record's",
+                       value.count);
+    }
+    struct kv_place place;
+    struct kv_node *old = find(map, key, &place);
+    bool is_there = is_at(old, key);
+    if (is_there && old->value_bytes == value.count) {
+        old->version = version;
+        if (value.count > 0) {
+            memmove(node_data(old) + old->key_bytes, value.data, value.count);
+        }
+        return PYR_OK;
+    }
+
+    uint64_t bytes = node_bytes(levels_of(map, key), key.count, value.count);
+    uint64_t freed = is_there ? node_bytes(old->levels, old->key_bytes, old->value_bytes) : 0;
+    if (map->bytes - freed + bytes > map->bytes_max) { /* KV-3 */
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "the map holds its %" PRIu64 " bytes",
+                       map->bytes_max);
+    }
+    struct kv_node *node = make_node(map, key, value, version);
+    if (!node) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for an entry of %" PRIu64 " bytes",
+                       bytes);
+    }
+    if (is_there) {
+        unlink_node(map, &place, old);
+    }
+    for (uint32_t level = 0; level < node->levels; level++) {
+        node->next[level] = next_of(map, place.before[level], level);
+        set_next(map, place.before[level], level, node);
+    }
+    map->bytes += bytes;
+    map->count++;
+    ASSERT(map->bytes <= map->bytes_max); /* KV-3 */
+    return PYR_OK;
+}
+
+bool kv_map_delete(struct kv_map *map, struct bytes key)
+{
+    struct kv_place place;
+    struct kv_node *node = find(map, key, &place);
+    if (!is_at(node, key)) {
+        return false;
+    }
+    unlink_node(map, &place, node);
+    return true;
+}
+
+/* Fill @ret_view from @node, if there is one, and return whether there is. */
+static bool show(const struct kv_node *node, struct kv_view *ret_view)
+{
+    if (!node) {
+        return false;
+    }
+    *ret_view = node_view(node);
+    return true;
+}
+
+bool kv_map_get(const struct kv_map *map, struct bytes key, struct kv_view *ret_view)
+{
+    struct kv_place place;
+    struct kv_node *node = find(map, key, &place);
+    return is_at(node, key) && show(node, ret_view);
+}
+
+bool kv_map_seek(const struct kv_map *map, struct bytes key, struct kv_view *ret_view)
+{
+    struct kv_place place;
+    return show(find(map, key, &place), ret_view);
+}
+
+bool kv_map_after(const struct kv_map *map, struct bytes key, struct kv_view *ret_view)
+{
+    struct kv_place place;
+    struct kv_node *node = find(map, key, &place);
+    return show(is_at(node, key) ? node->next[0] : node, ret_view);
+}
+
+bool kv_map_before(const struct kv_map *map, struct bytes key, struct kv_view *ret_view)
+{
+    ASSERT(map->io);
+    struct kv_place place;
+    (void)find(map, key, &place); /* Only the place in front of it is wanted. */
+    return show(place.before[0], ret_view);
+}
+
+bool kv_map_last(const struct kv_map *map, struct kv_view *ret_view)
+{
+    ASSERT(map->io);
+    const struct kv_node *node = NULL;
+    for (uint32_t level = KV_LEVELS_MAX; level-- > 0;) {
+        const struct kv_node *next = next_of(map, node, level);
+        while (next) {
+            node = next;
+            next = next_of(map, node, level);
+        }
+    }
+    return show(node, ret_view);
+}
+
+bool kv_map_next(const struct kv_map *map, struct kv_view *view)
+{
+    ASSERT(map->count > 0);
+    ASSERT(view->node);
+    return show(view->node->next[0], view);
+}
+
+bool kv_has_prefix(struct bytes key, struct bytes prefix)
+{
+    ASSERT(prefix.data || prefix.count == 0);
+    return key.count >= prefix.count &&
+           (prefix.count == 0 || memcmp(key.data, prefix.data, prefix.count) == 0);
+}

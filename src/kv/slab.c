@@ -1,0 +1,334 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * kv/slab - chunks, units, slabs.
+ */
+#include "kv/slab.h"
+
+#include "base/assert.h"
+
+enum {
+    SLAB_HEADER_BYTES = 64,
+    PAGE_BYTES = 4096, /* Of the machine: the smallest that there is. */
+    STEP_BYTES = 16,
+    SMALL_CLASSES = 16, /* Steps of 16 bytes. */
+    STEPS_A_DOUBLING = 8,
+    SMALL_SHIFT = 5, /* The first doubling, from 256 on, has steps of 32 bytes. */
+    CLASS_LARGE = KV_POOL_CLASSES,
+    CHUNK_SHARE = 16, /* A chunk is at most this part of what is there. */
+};
+
+#define CHUNK_BYTES_MAX ((size_t)64 << 20)
+
+/* A stretch of memory from io. */
+struct kv_chunk {
+    struct kv_chunk *next;
+    void *memory;
+};
+
+/* What a free unit or a free place holds. */
+struct kv_free {
+    struct kv_free *next;
+};
+
+/* The head of a unit with places, or of one large place. */
+struct kv_slab {
+    struct kv_slab *next; /* Among those of its size that have a free place, or that are large. */
+    struct kv_slab *prev;
+    struct kv_free *free; /* Places that were given back. */
+    uint64_t bytes;       /* Of a place. */
+    uint32_t class;
+    uint32_t places; /* That fit. */
+    uint32_t begun;  /* That were ever handed out. */
+    uint32_t used;
+};
+
+ASSERT_STATIC(sizeof(struct kv_slab) <= SLAB_HEADER_BYTES, "the header fits in front of places");
+ASSERT_STATIC(KV_UNIT_BYTES * 32 == IO_LARGE_PAGE_BYTES, "a large page is a chunk of whole units");
+
+void kv_pool_init(struct kv_pool *pool, struct io *io, uint64_t bytes_max)
+{
+    ASSERT(io);
+    *pool = (struct kv_pool){.io = io, .bytes_max = bytes_max};
+}
+
+void kv_pool_follow(struct kv_pool *pool, struct kv_pool *lead)
+{
+    ASSERT(pool->bytes == 0);
+    ASSERT(!lead->lead);
+    pool->lead = lead;
+}
+
+/* Note that @pool holds @bytes more of io or, if they are negative, less. */
+static void account(struct kv_pool *pool, int64_t bytes)
+{
+    pool->bytes += (uint64_t)bytes;
+    if (pool->lead) {
+        pool->lead->bytes_led += (uint64_t)bytes;
+    }
+    ASSERT(pool->bytes <= INT64_MAX);
+}
+
+void kv_pool_deinit(struct kv_pool *pool)
+{
+    account(pool, -(int64_t)pool->bytes);
+    while (pool->large) {
+        struct kv_slab *slab = pool->large;
+        pool->large = slab->next;
+        io_free(pool->io, slab);
+    }
+    while (pool->chunks) {
+        struct kv_chunk *chunk = pool->chunks;
+        pool->chunks = chunk->next;
+        io_free(pool->io, chunk->memory);
+        io_free(pool->io, chunk);
+    }
+    struct io *io = pool->io;
+    *pool = (struct kv_pool){.io = io};
+}
+
+static bool has_room(const struct kv_pool *pool, uint64_t bytes, bool is_urgent)
+{
+    ASSERT(bytes > 0);
+    const struct kv_pool *lead = pool->lead ? pool->lead : pool;
+    uint64_t bytes_max = lead->bytes_max + (is_urgent ? KV_POOL_URGENT_BYTES : 0);
+    return bytes <= bytes_max && lead->bytes + lead->bytes_led <= bytes_max - bytes;
+}
+
+bool kv_pool_borrow(struct kv_pool *pool, uint64_t bytes, bool is_urgent)
+{
+    ASSERT(pool->io);
+    bool may = has_room(pool, bytes, is_urgent); /* KV-5 */
+    if (may) {
+        pool->bytes_borrowed += bytes;
+        account(pool, (int64_t)bytes);
+    }
+    return may;
+}
+
+void kv_pool_return(struct kv_pool *pool, uint64_t bytes)
+{
+    ASSERT(pool->bytes_borrowed >= bytes);
+    pool->bytes_borrowed -= bytes;
+    account(pool, -(int64_t)bytes);
+}
+
+/* -- Units -- */
+
+/* Take a chunk of @bytes from io. Its pages are touched as they come into use, not now. */
+static bool add_chunk(struct kv_pool *pool, size_t bytes)
+{
+    ASSERT(bytes % KV_UNIT_BYTES == 0);
+    ASSERT(pool->fresh_bytes == 0);
+
+    struct kv_chunk *chunk = io_alloc(pool->io, sizeof *chunk, _Alignof(struct kv_chunk));
+    if (!chunk) {
+        return false;
+    }
+    size_t alignment = bytes < IO_LARGE_PAGE_BYTES ? KV_UNIT_BYTES : IO_LARGE_PAGE_BYTES;
+    chunk->memory = io_alloc_raw(pool->io, bytes, alignment);
+    if (!chunk->memory) {
+        io_free(pool->io, chunk);
+        return false;
+    }
+    chunk->next = pool->chunks;
+    pool->chunks = chunk;
+    account(pool, (int64_t)bytes);
+    pool->fresh = chunk->memory;
+    pool->fresh_bytes = bytes;
+    return true;
+}
+
+static void give_unit(struct kv_pool *pool, void *unit)
+{
+    ASSERT((uintptr_t)unit % KV_UNIT_BYTES == 0);
+    struct kv_free *free = unit;
+    free->next = pool->units;
+    pool->units = free;
+}
+
+/* Return how large the next chunk is: a large table takes more at a time, in whole large pages. */
+static size_t chunk_bytes(const struct kv_pool *pool)
+{
+    uint64_t own = pool->bytes - pool->bytes_borrowed;
+    if (own < IO_LARGE_PAGE_BYTES) {
+        return KV_UNIT_BYTES;
+    }
+    uint64_t share = align_up(own / CHUNK_SHARE, IO_LARGE_PAGE_BYTES);
+    return share < CHUNK_BYTES_MAX ? (size_t)share : CHUNK_BYTES_MAX;
+}
+
+void kv_pool_touch(uint8_t *memory, size_t bytes)
+{
+    ASSERT(memory);
+    for (size_t at = 0; at < bytes; at += PAGE_BYTES) {
+        memory[at] = 0;
+    }
+}
+
+void kv_pool_warm(struct kv_pool *pool, uint64_t bytes)
+{
+    const struct kv_pool *lead = pool->lead ? pool->lead : pool;
+    uint64_t held = lead->bytes + lead->bytes_led;
+    uint64_t room = held < lead->bytes_max ? lead->bytes_max - held : 0;
+    size_t whole = (size_t)align_up(bytes < room ? bytes : room, IO_LARGE_PAGE_BYTES);
+    whole -= whole > room ? IO_LARGE_PAGE_BYTES : 0;
+    for (; pool->fresh_bytes > 0; pool->fresh_bytes -= KV_UNIT_BYTES) {
+        give_unit(pool, pool->fresh); /* There is one fresh chunk at a time. */
+        pool->fresh += KV_UNIT_BYTES;
+    }
+    if (whole > 0 && add_chunk(pool, whole)) { /* KV-5 */
+        kv_pool_touch(pool->fresh, whole);
+    }
+}
+
+static void *take_unit(struct kv_pool *pool, bool is_urgent)
+{
+    if (pool->units) {
+        struct kv_free *unit = pool->units;
+        pool->units = unit->next;
+        return unit;
+    }
+    if (pool->fresh_bytes == 0) {
+        size_t bytes = chunk_bytes(pool);
+        bytes = has_room(pool, bytes, false) ? bytes : KV_UNIT_BYTES;
+        if (!has_room(pool, bytes, is_urgent) || !add_chunk(pool, bytes)) { /* KV-5 */
+            return NULL;
+        }
+    }
+    void *unit = pool->fresh;
+    ASSERT((uintptr_t)unit % KV_UNIT_BYTES == 0);
+    pool->fresh += KV_UNIT_BYTES;
+    pool->fresh_bytes -= KV_UNIT_BYTES;
+    return unit;
+}
+
+void *kv_pool_take_unit(struct kv_pool *pool)
+{
+    return take_unit(pool, false);
+}
+
+/* -- Slabs -- */
+
+/* Return the class of places that hold @bytes, and how large those are. */
+static uint32_t class_of(size_t bytes, uint64_t *ret_bytes)
+{
+    ASSERT(bytes > 0);
+    ASSERT(bytes <= KV_PLACE_BYTES_MAX);
+
+    if (bytes <= (size_t)SMALL_CLASSES * STEP_BYTES) {
+        uint32_t steps = (uint32_t)((bytes + STEP_BYTES - 1) / STEP_BYTES);
+        *ret_bytes = (uint64_t)steps * STEP_BYTES;
+        return steps - 1;
+    }
+    uint32_t shift = (uint32_t)(63 - __builtin_clzll(bytes - 1)) - 3;
+    uint32_t steps = (uint32_t)((bytes - 1) >> shift); /* From 8 to 15. */
+    *ret_bytes = ((uint64_t)steps + 1) << shift;
+    return SMALL_CLASSES + (shift - SMALL_SHIFT) * STEPS_A_DOUBLING + steps - STEPS_A_DOUBLING;
+}
+
+static void push_slab(struct kv_slab **first, struct kv_slab *slab)
+{
+    ASSERT(*first != slab);
+    slab->prev = NULL;
+    slab->next = *first;
+    if (*first) {
+        (*first)->prev = slab;
+    }
+    *first = slab;
+}
+
+static void remove_slab(struct kv_slab **first, struct kv_slab *slab)
+{
+    ASSERT(slab->prev || *first == slab);
+    if (slab->prev) {
+        slab->prev->next = slab->next;
+    } else {
+        *first = slab->next;
+    }
+    if (slab->next) {
+        slab->next->prev = slab->prev;
+    }
+}
+
+/* A large place is an allocation of its own. */
+static void *take_large(struct kv_pool *pool, size_t bytes, bool is_urgent)
+{
+    ASSERT(bytes > KV_PLACE_BYTES_MAX);
+    size_t whole = bytes + SLAB_HEADER_BYTES;
+    if (!has_room(pool, whole, is_urgent)) { /* KV-5 */
+        return NULL;
+    }
+    struct kv_slab *slab = io_alloc_raw(pool->io, whole, KV_UNIT_BYTES);
+    if (!slab) {
+        return NULL;
+    }
+    *slab = (struct kv_slab){.bytes = whole, .class = CLASS_LARGE};
+    push_slab(&pool->large, slab);
+    account(pool, (int64_t)whole);
+    return (uint8_t *)slab + SLAB_HEADER_BYTES;
+}
+
+void *kv_pool_take(struct kv_pool *pool, size_t bytes, bool is_urgent)
+{
+    if (bytes > KV_PLACE_BYTES_MAX) {
+        return take_large(pool, bytes, is_urgent);
+    }
+    uint64_t place_bytes = 0;
+    uint32_t class = class_of(bytes, &place_bytes);
+    ASSERT(class < KV_POOL_CLASSES);
+    struct kv_slab *slab = pool->slabs[class];
+    if (!slab) {
+        slab = take_unit(pool, is_urgent);
+        if (!slab) {
+            return NULL;
+        }
+        uint64_t places = (KV_UNIT_BYTES - SLAB_HEADER_BYTES) / place_bytes;
+        *slab = (struct kv_slab){.bytes = place_bytes, .class = class, .places = (uint32_t)places};
+        push_slab(&pool->slabs[class], slab);
+    }
+    void *place = slab->free;
+    if (slab->free) {
+        slab->free = slab->free->next;
+    } else {
+        place = (uint8_t *)slab + SLAB_HEADER_BYTES + slab->begun * slab->bytes;
+        slab->begun++;
+    }
+    slab->used++;
+    ASSERT(slab->used <= slab->places);
+    if (slab->used == slab->places) {
+        remove_slab(&pool->slabs[class], slab);
+    }
+    return place;
+}
+
+void kv_pool_give(struct kv_pool *pool, void *place)
+{
+    if (!place) {
+        return;
+    }
+    size_t past = (uintptr_t)place % KV_UNIT_BYTES;
+    if (past == 0) {
+        give_unit(pool, place);
+        return;
+    }
+    struct kv_slab *slab = (void *)((uint8_t *)place - past);
+    if (slab->class == CLASS_LARGE) {
+        ASSERT(pool->bytes >= slab->bytes);
+        account(pool, -(int64_t)slab->bytes);
+        remove_slab(&pool->large, slab);
+        io_free(pool->io, slab);
+        return;
+    }
+    ASSERT(slab->used > 0);
+    if (slab->used == slab->places) {
+        push_slab(&pool->slabs[slab->class], slab);
+    }
+    struct kv_free *free = place;
+    free->next = slab->free;
+    slab->free = free;
+    slab->used--;
+    if (slab->used == 0) {
+        remove_slab(&pool->slabs[slab->class], slab);
+        give_unit(pool, slab);
+    }
+}

@@ -1,0 +1,276 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * load/compare - parsing, the table, and the verdict.
+ */
+#include "load/compare.h"
+
+#include <cjson/cJSON.h>
+#include <errno.h>
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/strbuf.h"
+#include "cli/common/format.h"
+
+enum {
+    KEPT_BYTES_MAX = 1 << 26, /* An hour of seconds takes less than two megabytes. */
+    CHANGE_FAR = 10,
+};
+
+/* -- Reading -- */
+
+enum pyr_err kept_take(const char *name,
+                       char *text,
+                       struct kept *ret_kept,
+                       struct pyr_error *reterr)
+{
+    ASSERT(text != NULL);
+
+    struct kept kept = {.name = name, .text = text, .root = cJSON_Parse(text)};
+    const cJSON *program = cJSON_GetObjectItemCaseSensitive(kept.root, "program");
+    const cJSON *format = cJSON_GetObjectItemCaseSensitive(kept.root, "format");
+    bool has_figures =
+        cJSON_HasObjectItem(kept.root, "append") || cJSON_HasObjectItem(kept.root, "read");
+    bool is_ours = cJSON_IsString(program) && strcmp(program->valuestring, "pyralog-load") == 0;
+    if (!is_ours || !cJSON_IsNumber(format) || format->valueint != 1 || !has_figures) {
+        kept_free(&kept);
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "'%s' is no result of a load: keep one with --report=FILE.json", name);
+    }
+    *ret_kept = kept;
+    return PYR_OK;
+}
+
+enum pyr_err kept_read(const char *path, struct kept *ret_kept, struct pyr_error *reterr)
+{
+    FILE *file = fopen(path, "re");
+    if (!file) {
+        return err_set_errno(reterr, errno, "open '%s'", path);
+    }
+    char *text = NULL;
+    size_t room = 0;
+    ssize_t bytes = getdelim(&text, &room, '\0', file); /* All of it: a text has no zero. */
+    int error = ferror(file) ? errno : 0;
+    (void)fclose(file);
+    ASSERT(bytes < 0 || text != NULL);
+    if (error != 0 || bytes <= 0 || bytes > KEPT_BYTES_MAX) {
+        free(text);
+        return error != 0 ? err_set_errno(reterr, error, "read '%s'", path)
+                          : err_set(reterr, PYR_ERR_INVALID, "'%s' is %s", path,
+                                    bytes <= 0 ? "empty" : "too large for a result");
+    }
+    return kept_take(path, text, ret_kept, reterr);
+}
+
+void kept_free(struct kept *kept)
+{
+    ASSERT(kept != NULL);
+    cJSON_Delete(kept->root);
+    free(kept->text);
+    *kept = (struct kept){.name = NULL};
+}
+
+/* -- Figures -- */
+
+enum figure_kind {
+    FIGURE_RATE, /* More is better. */
+    FIGURE_BYTES,
+    FIGURE_TIME, /* Less is better. */
+};
+
+struct figure {
+    const char *name;
+    const char *field; /* Of a role; of its latency for FIGURE_TIME. */
+    enum figure_kind kind;
+    bool is_judged; /* KPT-1 */
+};
+
+static const struct figure figures[] = {
+    {"records/s", "records_per_second", FIGURE_RATE, true},
+    {"bytes/s", "bytes_per_second", FIGURE_BYTES, false},
+    {"p50", "p50", FIGURE_TIME, true},
+    {"p90", "p90", FIGURE_TIME, false},
+    {"p99", "p99", FIGURE_TIME, true},
+    {"p99.9", "p99.9", FIGURE_TIME, false},
+    {"p99.99", "p99.99", FIGURE_TIME, false},
+    {"max", "max", FIGURE_TIME, false},
+};
+
+static const char *const roles[] = {"append", "read"};
+
+#define COUNT_OF(list) (sizeof(list) / sizeof *(list))
+
+/* Return a figure of @role, negative if there is none. */
+static double figure_value(const struct kept *kept, const char *role, const struct figure *figure)
+{
+    const cJSON *tally = cJSON_GetObjectItemCaseSensitive(kept->root, role);
+    const cJSON *holder =
+        figure->kind == FIGURE_TIME ? cJSON_GetObjectItemCaseSensitive(tally, "latency_ns") : tally;
+    const cJSON *value = cJSON_GetObjectItemCaseSensitive(holder, figure->field);
+    ASSERT(kept->root != NULL);
+    return cJSON_IsNumber(value) && value->valuedouble >= 0 ? value->valuedouble : -1;
+}
+
+/* Return by how many percent @now is more than @before, which is above 0. */
+static double change_percent(double before, double now)
+{
+    ASSERT(before > 0);
+    return 100 * (now / before - 1);
+}
+
+/* Return the way from @before to @now in words: in percent, or, if it is far, as a factor. */
+static struct show change_show(double before, double now)
+{
+    struct show show;
+    ASSERT(before > 0);
+    if (now >= CHANGE_FAR * before) {
+        (void)snprintf(show.text, sizeof show.text, "x %.3g", now / before);
+    } else if (now > 0 && before >= CHANGE_FAR * now) {
+        (void)snprintf(show.text, sizeof show.text, "/ %.3g", before / now);
+    } else {
+        (void)snprintf(show.text, sizeof show.text, "%+.1f%%", change_percent(before, now));
+    }
+    return show;
+}
+
+static struct show figure_show(enum figure_kind kind, double value)
+{
+    uint64_t whole = (uint64_t)value;
+    ASSERT(value >= 0);
+    return kind == FIGURE_RATE    ? show_count(whole)
+           : kind == FIGURE_BYTES ? show_bytes(whole)
+                                  : show_duration(whole);
+}
+
+/* -- Side by side -- */
+
+static void compare_role(const struct kept *before,
+                         const struct kept *now,
+                         const char *role,
+                         FILE *out)
+{
+    ASSERT(role != NULL);
+    (void)fprintf(out, "%-12s %16s %16s %10s\n", role, "A", "B", "B to A");
+    for (size_t index = 0; index < COUNT_OF(figures); index++) {
+        const struct figure *figure = &figures[index];
+        double values[] = {figure_value(before, role, figure), figure_value(now, role, figure)};
+        if (values[0] <= 0 || values[1] < 0) {
+            continue;
+        }
+        double change = change_percent(values[0], values[1]);
+        bool is_better = figure->kind == FIGURE_TIME ? change < 0 : change > 0;
+        (void)fprintf(out, "  %-10s %16s %16s %10s%s\n", figure->name,
+                      figure_show(figure->kind, values[0]).text,
+                      figure_show(figure->kind, values[1]).text,
+                      change_show(values[0], values[1]).text,
+                      fabs(change) < 1 ? "" : (is_better ? "  better" : "  worse"));
+    }
+}
+
+/* Print @value as it was typed, more or less. */
+static void value_put(const cJSON *value, FILE *out)
+{
+    char *text = value ? cJSON_PrintUnformatted(value) : NULL;
+    (void)fprintf(out, "%s", text ? text : "none");
+    ASSERT(value || !text);
+    cJSON_free(text);
+}
+
+/* Print those fields of the objects @before and @now, or of the roots, that differ. */
+static void differences_put(const cJSON *before, const cJSON *now, FILE *out)
+{
+    const cJSON *field = NULL;
+    cJSON_ArrayForEach(field, now)
+    {
+        const cJSON *old = cJSON_GetObjectItemCaseSensitive(before, field->string);
+        /* What older results do not say cannot be told to differ. */
+        if (old && !cJSON_Compare(old, field, true)) {
+            (void)fprintf(out, "  %-12s ", field->string);
+            value_put(old, out);
+            (void)fprintf(out, " in A, ");
+            value_put(field, out);
+            (void)fprintf(out, " in B\n");
+        }
+    }
+    ASSERT(field == NULL);
+}
+
+static const char *text_of_field(const struct kept *kept, const char *name)
+{
+    const cJSON *value = cJSON_GetObjectItemCaseSensitive(kept->root, name);
+    ASSERT(kept->root != NULL);
+    return cJSON_IsString(value) ? value->valuestring : "unknown";
+}
+
+void kept_compare(const struct kept *before, const struct kept *now, FILE *out)
+{
+    ASSERT(before->root != NULL);
+    ASSERT(now->root != NULL);
+
+    (void)fprintf(out, "A: %s, started %s\nB: %s, started %s\n", before->name,
+                  text_of_field(before, "started"), now->name, text_of_field(now, "started"));
+    differences_put(cJSON_GetObjectItemCaseSensitive(before->root, "options"),
+                    cJSON_GetObjectItemCaseSensitive(now->root, "options"), out);
+    static const char *const others[] = {"version", "files", "answered"};
+    for (size_t index = 0; index < COUNT_OF(others); index++) {
+        const char *old = text_of_field(before, others[index]);
+        const char *new = text_of_field(now, others[index]);
+        if (strcmp(old, new) != 0) {
+            (void)fprintf(out, "  %-12s \"%s\" in A, \"%s\" in B\n", others[index], old, new);
+        }
+    }
+    for (size_t index = 0; index < COUNT_OF(roles); index++) {
+        if (cJSON_HasObjectItem(before->root, roles[index]) &&
+            cJSON_HasObjectItem(now->root, roles[index])) {
+            compare_role(before, now, roles[index], out);
+        }
+    }
+}
+
+/* -- The verdict -- */
+
+/* Add the figure to @worse if it is worse in @now by more than @worse_max percent; return whether
+ * it is. */
+static bool figure_judge(const struct kept *before,
+                         const struct kept *now,
+                         const char *role,
+                         const struct figure *figure,
+                         double worse_max,
+                         struct text *worse)
+{
+    double old = figure_value(before, role, figure);
+    double new = figure_value(now, role, figure);
+    ASSERT(worse_max >= 0);
+    if (!figure->is_judged || old <= 0 || new < 0) {
+        return false;
+    }
+    double change = change_percent(old, new);
+    if ((figure->kind == FIGURE_TIME ? change : -change) <= worse_max) {
+        return false;
+    }
+    text_format(worse, "%s%s %s %s, was %s (%s)", worse->count > 0 ? "; " : "", role, figure->name,
+                figure_show(figure->kind, new).text, figure_show(figure->kind, old).text,
+                change_show(old, new).text);
+    return true;
+}
+
+int kept_worse(const struct kept *before,
+               const struct kept *now,
+               double worse_max,
+               char *text,
+               size_t text_bytes)
+{
+    struct text worse = text_of(text, text_bytes);
+    int count = 0;
+    for (size_t role = 0; role < COUNT_OF(roles); role++) {
+        for (size_t index = 0; index < COUNT_OF(figures); index++) {
+            bool is_worse =
+                figure_judge(before, now, roles[role], &figures[index], worse_max, &worse);
+            count += is_worse ? 1 : 0;
+        }
+    }
+    ASSERT((count > 0) == (worse.count > 0));
+    return count;
+}

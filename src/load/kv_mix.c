@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * load/kv_mix - the mixes, and a distribution in which few keys are wanted most.
+ */
+#include "load/kv_mix.h"
+
+#include <math.h>
+
+#include "base/assert.h"
+
+#define THETA 0.99
+
+/* Of more keys than so many the sum is an integral. */
+enum { SUMMED_MAX = 10000 };
+
+const struct load_mix load_mixes[] = {
+    {"a", {50, 50, 0, 0, 0}, false},      /* Sessions: as many writes as reads. */
+    {"b", {95, 5, 0, 0, 0}, false},       /* Tags: mostly reads. */
+    {"c", {100, 0, 0, 0, 0}, false},      /* Profiles: reads alone. */
+    {"d", {95, 0, 5, 0, 0}, true},        /* News: the newest is read most. */
+    {"e", {0, 0, 5, 95, 0}, false},       /* Threads of messages: short ranges. */
+    {"f", {50, 0, 0, 0, 50}, false},      /* Records that are read, changed and written back. */
+    {"mixed", {50, 25, 0, 25, 0}, false}, /* All of it. */
+    {NULL, {0}, false},
+};
+
+/* Return the sum of 1/n^THETA for n from 1 to @count. */
+static double zeta_of(uint64_t count)
+{
+    ASSERT(count > 0);
+    double sum = 0;
+    uint64_t summed = count < SUMMED_MAX ? count : SUMMED_MAX;
+    for (uint64_t number = 1; number <= summed; number++) {
+        sum += 1 / pow((double)number, THETA);
+    }
+    double from = (double)summed + 0.5;
+    double to = (double)count + 0.5;
+    return sum + (pow(to, 1 - THETA) - pow(from, 1 - THETA)) / (1 - THETA);
+}
+
+struct load_draw load_draw_of(const struct load_mix *mix,
+                              enum load_skew skew,
+                              uint64_t keys,
+                              uint64_t seed)
+{
+    ASSERT(keys >= 2);
+    struct load_draw draw = {.mix = mix, .prng = prng_of(seed, 0), .skew = skew, .keys = keys};
+    draw.zeta = zeta_of(keys);
+    draw.eta = (1 - pow(2.0 / (double)keys, 1 - THETA)) / (1 - zeta_of(2) / draw.zeta);
+    return draw;
+}
+
+enum load_act load_draw_act(struct load_draw *draw)
+{
+    uint64_t left = prng_below(&draw->prng, 100);
+    int act = 0;
+    while (left >= draw->mix->percent[act]) {
+        left -= draw->mix->percent[act++];
+        ASSERT(act < LOAD_ACT_COUNT);
+    }
+    return (enum load_act)act;
+}
+
+/* Return a rank from 0 on, the lower the more often. */
+static uint64_t rank_of(struct load_draw *draw)
+{
+    if (draw->skew == LOAD_SKEW_UNIFORM) {
+        return prng_below(&draw->prng, draw->keys);
+    }
+    double unit = prng_unit(&draw->prng);
+    double part = unit * draw->zeta;
+    if (part < 1) {
+        return 0;
+    }
+    if (part < 1 + pow(0.5, THETA)) {
+        return 1;
+    }
+    double rank = (double)draw->keys * pow(draw->eta * unit - draw->eta + 1, 1 / (1 - THETA));
+    return rank < (double)draw->keys ? (uint64_t)rank : draw->keys - 1;
+}
+
+uint64_t load_draw_key(struct load_draw *draw, uint64_t keys)
+{
+    ASSERT(keys >= draw->keys);
+    uint64_t rank = rank_of(draw);
+    return draw->mix->is_latest ? keys - 1 - rank : rank;
+}
+
+void load_key_put(uint64_t number, char out[LOAD_KEY_BYTES])
+{
+    static const char digits[] = "0123456789abcdef";
+    uint64_t scattered = (number + 1) * UINT64_C(0x9e3779b97f4a7c15); /* Odd: no two alike. */
+    ASSERT_STATIC(LOAD_KEY_BYTES == 2 * sizeof scattered, "a key is its number");
+    for (int index = LOAD_KEY_BYTES - 1; index >= 0; index--) {
+        out[index] = digits[scattered & 15];
+        scattered >>= 4;
+    }
+}

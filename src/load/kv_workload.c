@@ -1,0 +1,359 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * load/kv_workload - threads that read and write a table, each operation measured by itself.
+ *
+ * The table is filled first, or taken as it is if a run before has left as many keys. Writers and
+ * readers are the same threads: each draws what it does next from the mix.
+ */
+#include "load/kv_workload.h"
+
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/assert.h"
+#include "base/histogram.h"
+#include "cli/common/format.h"
+#include "load/kv_mix.h"
+#include "load/preset.h"
+
+enum { FILL_BATCH = 1000, SHARE_OF_MEMORY = 4 };
+
+#define NS_A_SECOND UINT64_C(1000000000)
+
+static const char *const act_names[LOAD_ACT_COUNT] = {"get", "put", "insert", "scan", "change"};
+
+struct load_field {
+    const struct load_options *options;
+    struct pyr_store *store;
+    struct pyr_kv *kv;
+    const uint8_t *filler;
+    atomic_uint_fast64_t keys; /* Numbers that were given to keys. */
+    uint64_t stop_ns;
+    atomic_bool has_failed;
+    bool is_cache; /* What is not found is put. */
+};
+
+/* A thread. */
+struct worker {
+    struct load_field *field;
+    struct pyr_kv_reader *reader;
+    struct load_draw draw;
+    pthread_t thread;
+    bool is_started;
+    uint64_t scanned; /* Keys. */
+    struct histogram latencies[LOAD_ACT_COUNT];
+    enum pyr_err err;       /* What ended it early, */
+    struct pyr_error error; /* in words. */
+};
+
+static uint64_t now_ns(void)
+{
+    struct timespec now;
+    int error = clock_gettime(CLOCK_MONOTONIC, &now);
+    ASSERT(error == 0);
+    return (uint64_t)now.tv_sec * NS_A_SECOND + (uint64_t)now.tv_nsec;
+}
+
+/* Return the change that gives the key of @number, written to @key, a value. */
+static struct pyr_kv_write write_of(const struct load_field *field,
+                                    struct prng *prng,
+                                    uint64_t number,
+                                    char key[LOAD_KEY_BYTES])
+{
+    load_key_put(number, key);
+    const struct load_sizes *sizes = &field->options->sizes;
+    return (struct pyr_kv_write){.key = key,
+                                 .key_bytes = LOAD_KEY_BYTES,
+                                 .value = field->filler + prng_below(prng, 256),
+                                 .value_bytes = (size_t)load_sizes_draw(sizes, prng)};
+}
+
+/* -- Filling -- */
+
+/* What is put at once. */
+struct filling {
+    char keys[FILL_BATCH][LOAD_KEY_BYTES];
+    struct pyr_kv_write writes[FILL_BATCH];
+};
+
+static enum pyr_err fill(struct load_field *field, struct pyr_error *reterr)
+{
+    struct filling *filling = malloc(sizeof *filling);
+    if (!filling) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to fill the table");
+    }
+    struct prng prng = prng_of((uint64_t)field->options->seed, 1);
+    uint64_t wanted = (uint64_t)field->options->keys;
+    struct pyr_kv_stat stat;
+    pyr_kv_stat(field->kv, &stat);
+    uint64_t number = stat.keys >= wanted ? wanted : 0;
+    enum pyr_err err = PYR_OK;
+    while (number < wanted && err == PYR_OK) {
+        uint64_t count = wanted - number < FILL_BATCH ? wanted - number : FILL_BATCH;
+        for (uint64_t index = 0; index < count; index++) {
+            filling->writes[index] = write_of(field, &prng, number + index, filling->keys[index]);
+        }
+        err = pyr_kv_write(field->kv, filling->writes, (size_t)count, NULL, reterr);
+        number += count;
+    }
+    free(filling);
+    pyr_kv_stat(field->kv, &stat);
+    atomic_store(&field->keys, stat.keys > wanted ? stat.keys : wanted);
+    return err;
+}
+
+/* -- Working -- */
+
+static void scan(struct worker *worker, uint64_t number)
+{
+    char key[LOAD_KEY_BYTES];
+    load_key_put(number, key);
+    const struct pyr_kv_range range = {.first = {key, sizeof key}};
+    uint64_t left = 1 + prng_below(&worker->draw.prng, LOAD_SCAN_MAX);
+    if (pyr_kv_scan(worker->reader, &range, &worker->error) == PYR_OK) {
+        while (left > 0 && pyr_kv_next(worker->reader, NULL)) {
+            worker->scanned++;
+            left--;
+        }
+    }
+}
+
+/* Write back what stands at the key of @arg, with its first byte one higher. */
+static bool change(struct pyr_kv_txn *txn, void *arg)
+{
+    struct pyr_kv_entry entry;
+    if (!pyr_kv_txn_get(txn, arg, LOAD_KEY_BYTES, &entry)) {
+        return false;
+    }
+    uint8_t *value = malloc(entry.value_bytes + 1);
+    if (!value) {
+        return false;
+    }
+    memcpy(value, entry.value, entry.value_bytes);
+    value[0]++;
+    pyr_kv_txn_put(txn, arg, LOAD_KEY_BYTES, value, entry.value_bytes);
+    free(value);
+    return true;
+}
+
+static enum pyr_err act_once(struct worker *worker, enum load_act act)
+{
+    struct load_field *field = worker->field;
+    char key[LOAD_KEY_BYTES];
+    uint64_t number = act == LOAD_ACT_INSERT
+                          ? atomic_fetch_add(&field->keys, 1)
+                          : load_draw_key(&worker->draw, atomic_load(&field->keys));
+    struct pyr_kv_write write;
+    switch (act) {
+    case LOAD_ACT_GET:
+        load_key_put(number, key);
+        if (pyr_kv_get(worker->reader, key, sizeof key, NULL) || !field->is_cache) {
+            return PYR_OK;
+        }
+        write = write_of(field, &worker->draw.prng, number, key);
+        return pyr_kv_write(field->kv, &write, 1, NULL, &worker->error);
+    case LOAD_ACT_PUT:
+    case LOAD_ACT_INSERT:
+        write = write_of(field, &worker->draw.prng, number, key);
+        return pyr_kv_write(field->kv, &write, 1, NULL, &worker->error);
+    case LOAD_ACT_SCAN:
+        scan(worker, number);
+        return PYR_OK;
+    case LOAD_ACT_CHANGE:
+    case LOAD_ACT_COUNT:
+        load_key_put(number, key);
+        return pyr_kv_transact(field->kv, change, key, &worker->error);
+    }
+    return PYR_OK;
+}
+
+static void *work(void *arg)
+{
+    struct worker *worker = arg;
+    struct load_field *field = worker->field;
+    uint64_t begin_ns = now_ns();
+    while (begin_ns < field->stop_ns && !atomic_load(&field->has_failed)) {
+        enum load_act act = load_draw_act(&worker->draw);
+        worker->err = act_once(worker, act);
+        if (worker->err != PYR_OK) {
+            atomic_store(&field->has_failed, true);
+            return NULL;
+        }
+        uint64_t end_ns = now_ns();
+        histogram_record(&worker->latencies[act], end_ns - begin_ns, 1);
+        begin_ns = end_ns;
+    }
+    pyr_kv_rest(worker->reader);
+    return NULL;
+}
+
+/* Let all @workers work until the time is over. */
+static enum pyr_err run(struct load_field *field, struct worker *workers, struct pyr_error *reterr)
+{
+    const struct load_options *options = field->options;
+    ASSERT(workers);
+    struct load_draw draw =
+        load_draw_of(&load_mixes[options->table - 1], (enum load_skew)options->skew,
+                     (uint64_t)options->keys, (uint64_t)options->seed);
+    field->stop_ns = now_ns() + (uint64_t)options->duration_ns;
+    enum pyr_err err = PYR_OK;
+    for (int64_t index = 0; index < options->threads && err == PYR_OK; index++) {
+        struct worker *worker = &workers[index];
+        worker->field = field;
+        worker->draw = draw;
+        worker->draw.prng = prng_of((uint64_t)options->seed, 2 + (uint64_t)index);
+        err = pyr_kv_reader_open(field->kv, &worker->reader, reterr);
+        if (err == PYR_OK) {
+            worker->is_started = pthread_create(&worker->thread, NULL, work, worker) == 0;
+            err =
+                worker->is_started ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "start a thread");
+        }
+    }
+    for (int64_t index = 0; index < options->threads; index++) {
+        struct worker *worker = &workers[index];
+        if (worker->is_started) {
+            (void)pthread_join(worker->thread, NULL);
+        }
+        pyr_kv_reader_close(worker->reader);
+        if (err == PYR_OK && worker->err != PYR_OK) {
+            *reterr = worker->error;
+            err = worker->err;
+        }
+    }
+    return err;
+}
+
+/* -- The results -- */
+
+static void print_act(const struct load_options *options,
+                      const char *name,
+                      const struct histogram *latency)
+{
+    double seconds = (double)options->duration_ns / (double)NS_A_SECOND;
+    double rate = (double)latency->count / seconds;
+    uint64_t middle = histogram_percentile(latency, 50);
+    uint64_t slow = histogram_percentile(latency, 99);
+    uint64_t slowest = histogram_percentile(latency, 99.9);
+    if (options->is_json) {
+        printf(",\"%s\":{\"operations\":%" PRIu64 ",\"operations_per_second\":%.1f,\"p50\":%" PRIu64
+               ",\"p99\":%" PRIu64 ",\"p99.9\":%" PRIu64 ",\"max\":%" PRIu64 "}",
+               name, latency->count, rate, middle, slow, slowest, latency->max);
+    } else {
+        printf("%-7s %13s %10s %10s %10s %10s\n", name, show_count((uint64_t)rate).text,
+               show_duration(middle).text, show_duration(slow).text, show_duration(slowest).text,
+               show_duration(latency->max).text);
+    }
+}
+
+/* Say how often a cache had what was asked for. */
+static void print_hits(const struct load_field *field)
+{
+    ASSERT(field->kv);
+    struct pyr_kv_stat stat;
+    pyr_kv_stat(field->kv, &stat);
+    uint64_t asked = stat.hits + stat.misses;
+    double found = asked > 0 ? (double)stat.hits * 100 / (double)asked : 0;
+    if (field->is_cache && field->options->is_json) {
+        printf(",\"hits\":%" PRIu64 ",\"misses\":%" PRIu64 ",\"evicted\":%" PRIu64, stat.hits,
+               stat.misses, stat.keys_evicted);
+    } else if (field->is_cache) {
+        printf("\nfound %.1f %% of what was asked for, with %s keys\n", found,
+               show_count(stat.keys).text);
+    }
+}
+
+static void print(const struct load_field *field, struct worker *workers)
+{
+    const struct load_options *options = field->options;
+    static const char *const skews[LOAD_SKEW_COUNT] = {"zipf", "uniform"};
+    uint64_t operations = 0;
+    for (int act = 0; act < LOAD_ACT_COUNT; act++) {
+        for (int64_t index = 1; index < options->threads; index++) {
+            histogram_merge(&workers[0].latencies[act], &workers[index].latencies[act]);
+        }
+        operations += workers[0].latencies[act].count;
+    }
+    double rate = (double)operations * (double)NS_A_SECOND / (double)options->duration_ns;
+    if (options->is_json) {
+        printf("{\"table\":\"%s\",\"skew\":\"%s\",\"threads\":%" PRId64 ",\"keys\":%" PRIu64
+               ",\"operations_per_second\":%.1f",
+               load_mixes[options->table - 1].name, skews[options->skew], options->threads,
+               (uint64_t)atomic_load(&field->keys), rate);
+    } else {
+        printf("mix %s over %s keys, %s, %" PRId64 " thread%s: %s operations/s\n\n",
+               load_mixes[options->table - 1].name, show_count(atomic_load(&field->keys)).text,
+               skews[options->skew], options->threads, options->threads == 1 ? "" : "s",
+               show_count((uint64_t)rate).text);
+        printf("%-7s %13s %10s %10s %10s %10s\n", "", "a second", "p50", "p99", "p99.9", "max");
+    }
+    for (int act = 0; act < LOAD_ACT_COUNT; act++) {
+        if (workers[0].latencies[act].count > 0) {
+            print_act(options, act_names[act], &workers[0].latencies[act]);
+        }
+    }
+    print_hits(field);
+    (void)fputs(options->is_json ? "}\n" : "", stdout);
+}
+
+static enum pyr_err open_table(struct load_field *field, struct pyr_error *reterr)
+{
+    const struct load_options *options = field->options;
+    struct pyr_store_options store = load_store_options(options);
+    struct pyr_kv_options table;
+    pyr_kv_options_init(&table);
+    table.is_ordered = true;
+    uint64_t bytes = (uint64_t)options->keys * (uint64_t)(options->record_bytes + 128);
+    table.memory_max_size = bytes * SHARE_OF_MEMORY + table.memory_max_size;
+    enum pyr_err err =
+        options->preset ? load_preset_read(options->preset, &store, &table, reterr) : PYR_OK;
+    if (options->sync_text || !options->preset) {
+        table.sync = options->sync;
+        table.sync_interval_ms = options->sync_interval_ms;
+    }
+    if (options->compression != 0) {
+        table.compression = (enum pyr_compression)options->compression;
+    }
+    field->is_cache = table.is_cache;
+    err = err == PYR_OK ? pyr_store_open(options->folder, &store, &field->store, reterr) : err;
+    return err == PYR_OK ? pyr_kv_open(field->store, options->topic, &table, &field->kv, reterr)
+                         : err;
+}
+
+int load_table(const struct load_options *options)
+{
+    ASSERT(options->folder);
+    ASSERT(options->table > 0);
+    struct pyr_error error = {.code = PYR_OK};
+    struct load_field field = {.options = options};
+    size_t filler_bytes = (size_t)options->record_bytes + 256;
+    uint8_t *filler = malloc(filler_bytes);
+    struct worker *workers = calloc((size_t)options->threads, sizeof *workers);
+    enum pyr_err err = filler && workers
+                           ? PYR_OK
+                           : err_set(&error, PYR_ERR_NO_MEMORY, "no memory for the measurements");
+    if (err == PYR_OK) {
+        struct prng prng = prng_of((uint64_t)options->seed, 0);
+        prng_fill(&prng, (struct bytes_mut){filler, filler_bytes});
+        field.filler = filler;
+        err = open_table(&field, &error);
+    }
+    if (err == PYR_OK) {
+        err = fill(&field, &error);
+    }
+    if (err == PYR_OK) {
+        err = run(&field, workers, &error);
+    }
+    if (err == PYR_OK) {
+        print(&field, workers);
+    }
+    pyr_kv_close(field.kv);
+    pyr_store_close(field.store);
+    free(workers);
+    free(filler);
+    return err == PYR_OK ? 0 : args_fail(load_command(), &error);
+}

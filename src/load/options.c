@@ -1,0 +1,556 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * load/options - the table of pyralog-load, and what follows from it.
+ */
+#include "load/options.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/limits.h"
+#include "client/producer/partition_producer.h"
+#include "load/kv_mix.h"
+#include "load/record.h"
+
+enum {
+    THREADS_MAX = 1024,
+    PARTITIONS_MAX = 100000,
+    BATCH_MAX = 1 << 20,
+    READ_BATCH = 1000,
+    DEMO_THREADS = 16,
+    SYNC_INTERVAL_MS = 5,
+    WORSE_MAX = 1000, /* Percent. */
+    TABLE_KEYS = 1000000,
+};
+
+/* 31 years. */
+#define DURATION_MAX_NS INT64_C(1000000000000000000)
+#define NS_PER_MS       INT64_C(1000000)
+#define DURATION_NS     (INT64_C(10000) * NS_PER_MS)
+#define TIMEOUT_MAX_NS  (INT64_C(3600000) * NS_PER_MS)
+
+/* Behind the modes stand other words for them, those of `pyralog produce` and `pyralog consume`. */
+static const char *const mode_names[] = {"append", "read", "mixed", "produce", "consume"};
+static const char *const table_names[] = {"none", "a", "b", "c", "d", "e", "f", "mixed"};
+static const char *const skew_names[] = {"zipf", "uniform"};
+static const char *const order_names[] = {"sequential", "random"};
+static const char *const backend_names[] = {"auto", "posix", "uring"};
+static const char *const compression_names[] = {"none", "lz4"};
+static const char *const acks_names[] = {"all", "leader", "none"};
+static const char *const level_names[] = {"leader", "local", "quorum"};
+
+#define FIELD(name) .field = offsetof(struct load_options, name)
+#define NAMES(list) .names = (list), .name_count = sizeof(list) / sizeof *(list)
+
+static const struct args_option load_table[] = {
+    {"embedded", "DIR", NULL, "folder of the store, made if it is missing", ARGS_TEXT,
+     FIELD(folder)},
+    {"cluster", "ADDRESS", NULL,
+     "a node of a cluster, host:port, or several with commas: load a topic of it, made if it is "
+     "missing",
+     ARGS_TEXT, FIELD(cluster)},
+    {"demo", NULL, NULL,
+     "load a log in a temporary folder for 10 s in a process of its own, kill that with -9, "
+     "recover, and verify that everything acknowledged is there",
+     ARGS_FLAG, FIELD(is_demo)},
+    {"mode", "MODE", "append",
+     "append (or produce), read (or consume), or mixed: --threads append while --readers wait for "
+     "what they append",
+     ARGS_CHOICE, FIELD(mode), NAMES(mode_names), .heading = "How it is loaded:"},
+    {"size", "SIZES", "100B",
+     "bytes of a record's value, 32B or more: 100B for all, 100B..4KiB for any between, "
+     "100B:90,64KiB:10 for nine of ten and one of ten",
+     ARGS_TEXT, FIELD(sizes_text)},
+    {"batch", "RECORDS", NULL,
+     "records of one append, which is one measured operation; when reading, of one measured "
+     "operation (default: 1; 1000 when reading sequentially)",
+     ARGS_NUMBER, FIELD(batch), .range = {1, BATCH_MAX}},
+    {"threads", "N", NULL, "threads that append, or read (default: 1; 16 with --demo)", ARGS_NUMBER,
+     FIELD(threads), .range = {1, THREADS_MAX}},
+    {"readers", "N", "1", "mixed: threads that read", ARGS_NUMBER, FIELD(readers),
+     .range = {1, THREADS_MAX}},
+    {"async", "N", "0",
+     "appends that a thread may have outstanding; 0: it waits for each before the next",
+     ARGS_NUMBER, FIELD(async_max), .range = {0, 65536}},
+    {"rate", "RECORDS", NULL,
+     "records a second, of all threads together; latency counts from when each append was due "
+     "(default: as fast as it goes)",
+     ARGS_NUMBER, FIELD(rate), .range = {1, 1000000000}},
+    {"duration", "TIME", NULL,
+     "how long, without the warm-up (default: 10s, or without limit if --count is given; reading "
+     "sequentially: once through the log)",
+     ARGS_DURATION, FIELD(duration_ns), .range = {1, DURATION_MAX_NS}},
+    {"count", "RECORDS", NULL, "how many records, of all threads together", ARGS_NUMBER,
+     FIELD(count), .range = {1, INT64_MAX}},
+    {"warmup", "TIME", "0s", "time before anything is counted", ARGS_DURATION, FIELD(warmup_ns),
+     .range = {0, DURATION_MAX_NS}},
+    {"order", "ORDER", "sequential", "reading: sequential or random", ARGS_CHOICE, FIELD(order),
+     NAMES(order_names)},
+    {"keys", "N", "0", "give each record one of N keys; 0: none", ARGS_NUMBER, FIELD(keys),
+     .range = {0, UINT32_MAX}},
+    {"partitions", "N", NULL,
+     "logs of the store, or of the topic; each thread goes round (default: 1; all of a topic that "
+     "is there)",
+     ARGS_NUMBER, FIELD(partitions), .range = {1, PARTITIONS_MAX}},
+    {"topic", "NAME", "load", "name of the topic, or of the logs", ARGS_TEXT, FIELD(topic)},
+    {"sync", "POLICY", NULL,
+     "what an acknowledgement means: always (on stable storage), batch:5ms (in memory, on stable "
+     "storage that much later), os (in memory, with the kernel within 1 ms), os-now (with the "
+     "kernel) (default: always; what a topic has that is there)",
+     ARGS_TEXT, FIELD(sync_text)},
+    {"compression", "NAME", "none",
+     "how batches are packed: none or lz4, where that saves an eighth or more", ARGS_CHOICE,
+     FIELD(compression), NAMES(compression_names)},
+    {"seed", "N", "1", "seed of keys, sizes, filler and random offsets", ARGS_NUMBER, FIELD(seed),
+     .range = {0, INT64_MAX}},
+    {"acks", "ACKS", "all",
+     "what an append waits for: all (it is committed), leader (which has it in memory), or none",
+     ARGS_CHOICE, FIELD(acks), NAMES(acks_names), .heading = "With --cluster:"},
+    {"level", "LEVEL", "leader",
+     "what is read: leader (all that is committed), quorum (the same, and a quorum was asked), or "
+     "local (what the node knows of, which may lag)",
+     ARGS_CHOICE, FIELD(level), NAMES(level_names)},
+    {"timeout", "TIME", "30s", "how long an append may take before the load gives up",
+     ARGS_DURATION, FIELD(timeout_ns), .range = {NS_PER_MS, TIMEOUT_MAX_NS}},
+    {"table", "MIX", "none",
+     "load a table instead of a log, which keeps --keys keys (default: 1000000): a (half of it "
+     "reads, half writes), b (95% reads), c (reads), d (95% reads, mostly of what is new), e (95% "
+     "scans), f (half reads, half transactions), as YCSB has them; or mixed (50% reads, 25% "
+     "writes, "
+     "25% scans)",
+     ARGS_CHOICE, FIELD(table), NAMES(table_names), .heading = "A table, with --embedded:"},
+    {"skew", "NAME", "zipf", "which keys are wanted: zipf (few of them mostly) or uniform",
+     ARGS_CHOICE, FIELD(skew), NAMES(skew_names)},
+    {"preset", "FILE", NULL,
+     "options of the store and the table, such as configs/tables/cache.json", ARGS_TEXT,
+     FIELD(preset)},
+    {"backend", "NAME", "auto", "how files are written: auto, posix or uring", ARGS_CHOICE,
+     FIELD(backend), NAMES(backend_names), .heading = "With --embedded or --demo:"},
+    {"segment-bytes", "BYTES", NULL, "bytes of a segment file (default: the library's)", ARGS_BYTES,
+     FIELD(segment_bytes), .range = {1, INT64_MAX}},
+    {"wal-file-bytes", "BYTES", NULL, "bytes of a journal file (default: the library's)",
+     ARGS_BYTES, FIELD(wal_file_bytes), .range = {WAL_FILE_BYTES_MIN, WAL_FILE_BYTES_MAX}},
+    {"wal-files", "N", NULL, "the most journal files (default: the library's)", ARGS_NUMBER,
+     FIELD(wal_files), .range = {WAL_FILES_MIN, WAL_FILES_MAX}},
+    {"shards", "N", "0",
+     "journals of the store; another number than it has changes that first; 0: what it has",
+     ARGS_NUMBER, FIELD(shards), .range = {0, STORE_SHARDS_MAX}},
+    {"cache-bytes", "BYTES", NULL, "bytes of the write cache (default: the library's)", ARGS_BYTES,
+     FIELD(cache_bytes), .range = {1, INT64_MAX}},
+    {"no-cache", NULL, NULL, "every append goes to its segment at once", ARGS_FLAG,
+     FIELD(without_cache)},
+    {"mmap", NULL, NULL, "read through mappings", ARGS_FLAG, FIELD(use_mmap)},
+    {"verify", NULL, NULL,
+     "then read everything back: nothing acknowledged may be missing, repeated, out of order or "
+     "changed",
+     ARGS_FLAG, FIELD(must_verify), .heading = "The proof:"},
+    {"ack-file", "FILE", NULL,
+     "write a line for each acknowledged append to FILE (added at its end; may be a pipe)",
+     ARGS_TEXT, FIELD(ack_file)},
+    {"verify-against", "FILE", NULL, "only verify, against the lines that --ack-file wrote",
+     ARGS_TEXT, FIELD(verify_against)},
+    {"report", "FILE", NULL,
+     "write the results to FILE, too: a page with plots if it ends in .html, one JSON object in "
+     ".json, a line a second in .csv; may stand several times",
+     ARGS_LIST, FIELD(reports), .heading = "The results:"},
+    {"json", NULL, NULL, "print one JSON object, as pyralog-load(1) describes it", ARGS_FLAG,
+     FIELD(is_json)},
+    {"quiet", NULL, NULL, "no live line on a terminal", ARGS_FLAG, FIELD(is_quiet)},
+    {"compare", NULL, NULL, "load nothing; hold the second of two kept results against the first",
+     ARGS_FLAG, FIELD(is_compare)},
+    {"baseline", "FILE", NULL, "hold this load's result against a kept one", ARGS_TEXT,
+     FIELD(baseline)},
+    {"fail-over", "PERCENT", NULL,
+     "with --compare or --baseline: end with status 4 if throughput, p50 or p99 is worse by more, "
+     "such as 10%",
+     ARGS_TEXT, FIELD(fail_over)},
+};
+
+static const char *const load_usage[] = {
+    "pyralog-load --embedded=DIR [--mode=append|read|mixed] [options]",
+    "pyralog-load --cluster=ADDRESS [--mode=append|read|mixed] [options]",
+    "pyralog-load --embedded=DIR --table=MIX [options]",
+    "pyralog-load --embedded=DIR|--cluster=ADDRESS --verify-against=FILE",
+    "pyralog-load --compare A.json B.json [--fail-over=PERCENT] [--report=FILE.html]",
+    "pyralog-load --demo [options]",
+    NULL,
+};
+
+static const char *const load_about[] = {
+    "Latency is that of one append (with --batch, of the batch) until it is acknowledged,",
+    "in mixed mode also from the append to its arrival at a reader. Sizes are written 100B,",
+    "64KiB, 1MiB; times 500us, 5ms, 10s, 1m.",
+    NULL,
+};
+
+static const char *const load_examples[] = {
+    "pyralog-load --cluster=127.0.0.1:9192 --threads=64 --verify --report=load.html",
+    "pyralog-load --cluster=127.0.0.1:9192 --rate=10000 --report=old.json",
+    "pyralog-load --cluster=127.0.0.1:9192 --rate=10000 --baseline=old.json --fail-over=10%",
+    "pyralog-load --embedded=/tmp/log --threads=64 --size=100B..4KiB --duration=10s",
+    "pyralog-load --embedded=/tmp/log --mode=read --json",
+    "pyralog-load --embedded=/tmp/table --table=b --threads=2 --sync=os",
+    NULL,
+};
+
+static const char *const load_statuses[] = {
+    "0  done; with a verification: it passed",
+    "1  failed, or interrupted",
+    "2  wrong usage",
+    "3  corrupt data, or a verification that did not pass",
+    "4  worse by more than --fail-over",
+    NULL,
+};
+
+static const struct args_command load_program = {
+    .words = "pyralog-load",
+    .summary = "load a log, embedded or of a cluster, measure it, and verify what it kept",
+    .usage = load_usage,
+    .about = load_about,
+    .options = load_table,
+    .option_count = sizeof load_table / sizeof *load_table,
+    .operand = "A.json",
+    .operands_max = 2,
+    .examples = load_examples,
+    .statuses = load_statuses,
+};
+
+const struct args_command *load_command(void)
+{
+    ASSERT_STATIC(sizeof mode_names / sizeof *mode_names == LOAD_MODE_COUNT + 2,
+                  "a name a mode, and two more");
+    ASSERT_STATIC(sizeof skew_names / sizeof *skew_names == LOAD_SKEW_COUNT, "a name a skew");
+    ASSERT_STATIC(sizeof order_names / sizeof *order_names == LOAD_ORDER_RANDOM + 1,
+                  "a name an order");
+    return &load_program;
+}
+
+const char *load_mode_name(const struct load_options *options)
+{
+    ASSERT(options->mode < LOAD_MODE_COUNT);
+    return mode_names[options->mode];
+}
+
+/* Read the policy: always, batch, batch:TIME, os, os-now. */
+static enum pyr_err sync_settle(struct load_options *options, struct pyr_error *reterr)
+{
+    const char *text = options->sync_text ? options->sync_text : "always";
+    ASSERT(text[0] != '\0' || options->sync_text);
+
+    options->sync_interval_ms = SYNC_INTERVAL_MS;
+    if (strcmp(text, "always") == 0) {
+        options->sync = PYR_SYNC_ALWAYS;
+        return PYR_OK;
+    }
+    if (strcmp(text, "os") == 0 || strcmp(text, "os-now") == 0) {
+        options->sync = PYR_SYNC_OS;
+        options->hand_over_at_once = text[2] != '\0';
+        return PYR_OK;
+    }
+    if (strncmp(text, "batch", 5) != 0 || (text[5] != '\0' && text[5] != ':')) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--sync: '%s' is none of always, batch:TIME, os, os-now", text);
+    }
+    options->sync = PYR_SYNC_BATCH;
+    if (text[5] == '\0') {
+        return PYR_OK;
+    }
+    int64_t interval_ns = 0;
+    const struct parse_range range = {NS_PER_MS, INT64_C(3600000) * NS_PER_MS};
+    enum pyr_err err = parse_duration_ns(text + 6, range, &interval_ns, reterr);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "--sync: batch");
+        return err;
+    }
+    options->sync_interval_ms = (uint32_t)(interval_ns / NS_PER_MS);
+    return PYR_OK;
+}
+
+/* Return whether @options say something that only a store in this process can do. */
+static bool has_files(const struct load_options *options)
+{
+    int64_t sizes = options->segment_bytes | options->wal_file_bytes | options->wal_files |
+                    options->shards | options->cache_bytes;
+    ASSERT(sizes >= 0);
+    return options->folder || options->is_demo || options->backend != 0 || options->without_cache ||
+           options->use_mmap || sizes > 0;
+}
+
+/* Refuse what the demonstration has no use for, and a load without a place. */
+static enum pyr_err place_agree(const struct load_options *options, struct pyr_error *reterr)
+{
+    ASSERT(options->topic != NULL);
+
+    if (options->is_demo && options->folder) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--demo uses a temporary folder of its own: leave --embedded out");
+    }
+    bool is_other = options->verify_against || options->ack_file || options->count > 0 ||
+                    options->mode != LOAD_MODE_APPEND;
+    if (options->is_demo && is_other) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--demo appends and verifies: leave --mode, --count, --ack-file and "
+                       "--verify-against out");
+    }
+    if (!options->is_demo && !options->folder && !options->cluster) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--embedded=DIR or --cluster=ADDRESS is missing (or --demo); pyralog-load "
+                       "--help explains");
+    }
+    if (options->cluster && has_files(options)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--cluster: its nodes know how they keep files: leave --embedded, --demo, "
+                       "--backend and what concerns files out");
+    }
+    if (options->cluster && options->sync_text && strncmp(options->sync_text, "os", 2) == 0) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--sync: replicas sync for their readers in any case: a topic has always "
+                       "or batch:TIME");
+    }
+    if (!options->cluster && (options->acks != 0 || options->level != 0)) {
+        return err_set(reterr, PYR_ERR_INVALID, "--acks and --level need --cluster");
+    }
+    return PYR_OK;
+}
+
+/* Refuse what a table has no use for. */
+static enum pyr_err table_agree(const struct load_options *options, struct pyr_error *reterr)
+{
+    ASSERT(options->table >= 0);
+    if (options->table == 0) {
+        return options->preset ? err_set(reterr, PYR_ERR_INVALID, "--preset is for a --table")
+                               : PYR_OK;
+    }
+    bool is_of_log = options->mode != LOAD_MODE_APPEND || options->order != LOAD_ORDER_SEQUENTIAL ||
+                     options->batch > 0 || options->async_max > 0 || options->rate > 0 ||
+                     options->count > 0 || options->warmup_ns > 0 || options->partitions > 0;
+    bool is_proof = options->must_verify || options->ack_file || options->verify_against ||
+                    options->reports.count > 0 || options->baseline;
+    if (!options->folder || is_of_log || is_proof) {
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "--table needs --embedded, and takes only --keys, --skew, --size, --threads, "
+            "--duration, --topic, --seed, --preset, --json, and how files are kept");
+    }
+    return PYR_OK;
+}
+
+/* Refuse options that contradict each other. */
+static enum pyr_err options_agree(const struct load_options *options, struct pyr_error *reterr)
+{
+    enum pyr_err err = place_agree(options, reterr);
+    err = err == PYR_OK ? table_agree(options, reterr) : err;
+    if (err != PYR_OK) {
+        return err;
+    }
+    ASSERT(options->mode < LOAD_MODE_COUNT);
+    if (options->verify_against && options->ack_file) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--verify-against appends nothing: leave --ack-file out");
+    }
+    if (options->mode == LOAD_MODE_READ &&
+        (options->ack_file || options->async_max > 0 || options->must_verify)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--mode=read appends nothing: leave --ack-file, --async and --verify out");
+    }
+    if (options->acks == CLIENT_ACKS_NONE && (options->ack_file || options->must_verify)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--acks=none: nothing is acknowledged that could be proved: leave "
+                       "--ack-file and --verify out");
+    }
+    if ((options->verify_against || options->is_demo) &&
+        (options->reports.count > 0 || options->baseline)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--report and --baseline are for a load: leave them out of --demo and "
+                       "--verify-against");
+    }
+    return PYR_OK;
+}
+
+/* -- Results -- */
+
+enum load_report_kind load_report_kind(const char *path)
+{
+    static const char *const endings[] = {".html", ".json", ".csv"};
+    size_t bytes = strlen(path);
+    ASSERT(path != NULL);
+    for (size_t index = 0; index < sizeof endings / sizeof *endings; index++) {
+        size_t ending = strlen(endings[index]);
+        if (bytes > ending && strcmp(path + bytes - ending, endings[index]) == 0) {
+            return (enum load_report_kind)index;
+        }
+    }
+    return LOAD_REPORT_UNKNOWN;
+}
+
+/* Read "10%", with or without its sign and a fraction. */
+static enum pyr_err worse_settle(struct load_options *options, struct pyr_error *reterr)
+{
+    if (!options->fail_over) {
+        return PYR_OK;
+    }
+    char *end = NULL;
+    double percent = strtod(options->fail_over, &end);
+    bool is_number = end != options->fail_over && strspn(options->fail_over, "0123456789") > 0;
+    end += *end == '%' ? 1 : 0;
+    if (!is_number || *end != '\0' || !(percent >= 0 && percent <= WORSE_MAX)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--fail-over: '%s' is no part of a hundred: write it as 10%%",
+                       options->fail_over);
+    }
+    if (!options->is_compare && !options->baseline) {
+        return err_set(reterr, PYR_ERR_INVALID, "--fail-over needs --baseline or --compare");
+    }
+    options->worse_max = percent;
+    ASSERT(options->worse_max >= 0);
+    return PYR_OK;
+}
+
+/* Look at where the results go, and what they are compared with. */
+static enum pyr_err results_settle(struct load_options *options,
+                                   const struct args_found *found,
+                                   struct pyr_error *reterr)
+{
+    ASSERT(found->operand_count <= 2);
+    if (!options->is_compare && found->operand_count > 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "unexpected argument '%s'", found->operands[0]);
+    }
+    if (options->is_compare && found->operand_count < 2) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--compare takes two results: pyralog-load --compare A.json B.json");
+    }
+    if (options->is_compare && (options->folder || options->cluster || options->is_demo ||
+                                options->baseline || options->is_json)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--compare loads nothing: only --fail-over and --report go with it");
+    }
+    for (size_t index = 0; index < options->reports.count; index++) {
+        const char *path = options->reports.texts[index];
+        enum load_report_kind kind = load_report_kind(path);
+        if (kind == LOAD_REPORT_UNKNOWN) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "--report: '%s' ends in none of .html, .json, .csv", path);
+        }
+        if (options->is_compare && kind != LOAD_REPORT_HTML) {
+            return err_set(reterr, PYR_ERR_INVALID, "--report: a comparison is written as .html");
+        }
+    }
+    options->compared[0] = found->operands[0];
+    options->compared[1] = found->operands[1];
+    return worse_settle(options, reterr);
+}
+
+/* Fill in the defaults that depend on the mode. */
+static void defaults_settle(struct load_options *options)
+{
+    bool is_one_pass = options->mode == LOAD_MODE_READ && options->order == LOAD_ORDER_SEQUENTIAL;
+    if (options->table > 0 && options->keys == 0) {
+        options->keys = TABLE_KEYS;
+    }
+    if (options->batch == 0) {
+        options->batch = is_one_pass ? READ_BATCH : 1;
+    }
+    if (options->threads == 0) {
+        options->threads = options->is_demo ? DEMO_THREADS : 1;
+    }
+    if (options->duration_ns == 0 && options->count == 0 && !is_one_pass) {
+        options->duration_ns = DURATION_NS;
+    }
+    /* What a topic has is known once the cluster was asked. */
+    if (options->partitions == 0 && !options->cluster) {
+        options->partitions = 1;
+    }
+    ASSERT(options->batch > 0);
+}
+
+enum pyr_err load_options_settle(struct load_options *options,
+                                 const struct args_found *found,
+                                 struct pyr_error *reterr)
+{
+    options->mode -= options->mode >= LOAD_MODE_COUNT ? LOAD_MODE_COUNT : 0;
+    enum pyr_err err = results_settle(options, found, reterr);
+    if (err != PYR_OK || options->is_compare) {
+        return err;
+    }
+    err = options_agree(options, reterr);
+    if (err == PYR_OK) {
+        err = sync_settle(options, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    const struct parse_range range = {LOAD_RECORD_BYTES_MIN, BATCH_BYTES_MAX};
+    err = load_sizes_parse(options->sizes_text, range, &options->sizes, reterr);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "--size");
+        return err;
+    }
+    options->record_bytes = options->sizes.bytes_max;
+    defaults_settle(options);
+    ASSERT(options->record_bytes >= LOAD_RECORD_BYTES_MIN);
+    /* A record's own numbers take a few bytes; the library knows exactly how many. */
+    bool is_appending = options->mode != LOAD_MODE_READ;
+    if (is_appending && options->record_bytes * options->batch > BATCH_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--size times --batch is %" PRId64 " bytes, a batch has at most %" PRId64,
+                       options->record_bytes * options->batch, (int64_t)BATCH_BYTES_MAX);
+    }
+    return PYR_OK;
+}
+
+struct pyr_store_options load_store_options(const struct load_options *options)
+{
+    struct pyr_store_options store;
+    pyr_store_options_init(&store);
+    ASSERT(store.cache_max_size > 0);
+
+    store.backend = (enum pyr_backend)options->backend;
+    store.must_exist = options->mode == LOAD_MODE_READ || options->must_exist;
+    store.cache_enabled = !options->without_cache;
+    if (options->cache_bytes > 0) {
+        store.cache_max_size = (uint64_t)options->cache_bytes;
+    }
+    if (options->wal_file_bytes > 0) {
+        store.wal_file_bytes = (uint64_t)options->wal_file_bytes;
+    }
+    if (options->wal_files > 0) {
+        store.wal_files_max = (uint32_t)options->wal_files;
+    }
+    store.shards = (uint32_t)options->shards;
+    return store;
+}
+
+struct pyr_log_options load_log_options(const struct load_options *options)
+{
+    struct pyr_log_options log;
+    pyr_log_options_init(&log);
+    ASSERT(log.segment_max_size > 0);
+
+    log.sync = options->sync;
+    log.sync_interval_ms = options->sync_interval_ms;
+    log.hand_over_at_once = options->hand_over_at_once;
+    log.use_mmap = options->use_mmap;
+    log.compression = (enum pyr_compression)options->compression;
+    if (options->segment_bytes > 0) {
+        log.segment_max_size = (uint64_t)options->segment_bytes;
+    }
+    return log;
+}
+
+uint32_t load_writer_count(const struct load_options *options)
+{
+    ASSERT(options->threads > 0);
+    return options->mode == LOAD_MODE_READ ? 0 : (uint32_t)options->threads;
+}
+
+uint32_t load_reader_count(const struct load_options *options)
+{
+    ASSERT(options->threads > 0);
+
+    if (options->mode == LOAD_MODE_READ) {
+        return (uint32_t)options->threads;
+    }
+    return options->mode == LOAD_MODE_MIXED ? (uint32_t)options->readers : 0;
+}

@@ -1,0 +1,186 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * load/preset - the keys that a preset may have, and reading one.
+ */
+#include "load/preset.h"
+
+#include <cjson/cJSON.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/parse.h"
+#include "base/strbuf.h"
+#include "config/json_scan.h"
+
+#define NS_PER_MS INT64_C(1000000)
+
+enum kind { KIND_BYTES, KIND_MS, KIND_COUNT, KIND_FLAG, KIND_SYNC, KIND_COMPRESSION };
+
+/* What is read into. */
+struct preset {
+    struct pyr_store_options store;
+    struct pyr_kv_options table;
+};
+
+static const struct {
+    const char *section;
+    const char *name;
+    enum kind kind;
+    size_t at;
+} rows[] = {
+
+    {"store", "cache_max_size", KIND_BYTES, offsetof(struct preset, store.cache_max_size)},
+    {"store", "max_buffer_time_ms", KIND_MS, offsetof(struct preset, store.max_buffer_time_ms)},
+    {"store", "wal_file_bytes", KIND_BYTES, offsetof(struct preset, store.wal_file_bytes)},
+    {"store", "wal_files_max", KIND_COUNT, offsetof(struct preset, store.wal_files_max)},
+    {"table", "sync", KIND_SYNC, offsetof(struct preset, table.sync)},
+    {"table", "sync_interval_ms", KIND_MS, offsetof(struct preset, table.sync_interval_ms)},
+    {"table", "is_ordered", KIND_FLAG, offsetof(struct preset, table.is_ordered)},
+    {"table", "is_cache", KIND_FLAG, offsetof(struct preset, table.is_cache)},
+    {"table", "memory_max_size", KIND_BYTES, offsetof(struct preset, table.memory_max_size)},
+    {"table", "memory_warm_bytes", KIND_BYTES, offsetof(struct preset, table.memory_warm_bytes)},
+    {"table", "segment_max_size", KIND_BYTES, offsetof(struct preset, table.segment_max_size)},
+    {"table", "compression", KIND_COMPRESSION, offsetof(struct preset, table.compression)},
+};
+
+/* Read the text of a value into @field. */
+static enum pyr_err put_text(enum kind kind,
+                             const char *text,
+                             void *field,
+                             struct pyr_error *reterr)
+{
+    static const char *const syncs[] = {"always", "batch", "os"};
+    static const char *const packings[] = {"none", "lz4"};
+    static const struct parse_range range = {0, INT64_MAX};
+
+    ASSERT(kind != KIND_FLAG);
+    int64_t number = 0;
+    size_t choice = 0;
+    enum pyr_err err = PYR_OK;
+    if (kind == KIND_BYTES) {
+        err = parse_bytes(text, range, &number, reterr);
+        uint64_t bytes = (uint64_t)number;
+        memcpy(field, &bytes, err == PYR_OK ? sizeof bytes : 0);
+    } else if (kind == KIND_MS) {
+        err = parse_duration_ns(text, (struct parse_range){0, UINT32_MAX * NS_PER_MS}, &number,
+                                reterr);
+        uint32_t time_ms = (uint32_t)(number / NS_PER_MS);
+        memcpy(field, &time_ms, err == PYR_OK ? sizeof time_ms : 0);
+    } else if (kind == KIND_SYNC) {
+        err = parse_choice(text, syncs, 3, &choice, reterr);
+        enum pyr_sync sync = (enum pyr_sync)choice;
+        memcpy(field, &sync, err == PYR_OK ? sizeof sync : 0);
+    } else {
+        err = parse_choice(text, packings, 2, &choice, reterr);
+        enum pyr_compression packing = (enum pyr_compression)choice;
+        memcpy(field, &packing, err == PYR_OK ? sizeof packing : 0);
+    }
+    return err;
+}
+
+/* Read @item into what it names of @preset. */
+static enum pyr_err put(struct preset *preset,
+                        const char *section,
+                        const cJSON *item,
+                        struct pyr_error *reterr)
+{
+    size_t row = 0;
+    while (row < sizeof rows / sizeof *rows &&
+           (strcmp(rows[row].section, section) != 0 || strcmp(rows[row].name, item->string) != 0)) {
+        row++;
+    }
+    if (row == sizeof rows / sizeof *rows) {
+        return err_set(reterr, PYR_ERR_INVALID, "no preset has '%s.%s'", section, item->string);
+    }
+    uint8_t *field = (uint8_t *)preset + rows[row].at;
+    enum kind kind = rows[row].kind;
+    enum pyr_err err = PYR_OK;
+    if (kind == KIND_FLAG && cJSON_IsBool(item)) {
+        bool is_on = cJSON_IsTrue(item);
+        memcpy(field, &is_on, sizeof is_on);
+    } else if (kind == KIND_COUNT && cJSON_IsNumber(item) && item->valueint >= 0) {
+        uint32_t count = (uint32_t)item->valueint;
+        memcpy(field, &count, sizeof count);
+    } else if (kind != KIND_FLAG && kind != KIND_COUNT && cJSON_IsString(item)) {
+        err = put_text(kind, item->valuestring, field, reterr);
+    } else {
+        err = err_set(reterr, PYR_ERR_INVALID, "not a value that fits");
+    }
+    if (err != PYR_OK) {
+        err_wrap(reterr, "'%s.%s'", section, item->string);
+    }
+    return err;
+}
+
+/* Read all keys of @tree, which is an object of objects. */
+static enum pyr_err put_all(struct preset *preset, const cJSON *tree, struct pyr_error *reterr)
+{
+    ASSERT(preset);
+    enum pyr_err err = PYR_OK;
+    for (const cJSON *part = tree ? tree->child : NULL; part && err == PYR_OK; part = part->next) {
+        const cJSON *item = part->child;
+        if (!cJSON_IsObject(part) || !part->string) {
+            return err_set(reterr, PYR_ERR_INVALID, "a preset has a \"store\" and a \"table\"");
+        }
+        for (; item && err == PYR_OK; item = item->next) {
+            err = put(preset, part->string, item, reterr);
+        }
+    }
+    return err;
+}
+
+/* A file on its way into a preset. */
+struct reading {
+    uint8_t text[CONFIG_FILE_BYTES_MAX];
+    struct config_scan scan;
+};
+
+/* Put the bytes of the file @path into the scan of @reading, without comments. */
+static enum pyr_err scan_file(const char *path, struct reading *reading, struct pyr_error *reterr)
+{
+    FILE *file = fopen(path, "re");
+    if (!file) {
+        return err_set_errno(reterr, errno, "open");
+    }
+    size_t count = fread(reading->text, 1, sizeof reading->text, file);
+    (void)fclose(file);
+    char room[CONFIG_PROBLEM_BYTES_MAX];
+    struct text why = text_of(room, sizeof room);
+    struct config_spot spot = {0};
+    return config_scan((struct bytes){reading->text, count}, &reading->scan, &spot, &why)
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_INVALID, "line %u, column %u: %s", spot.line, spot.column,
+                         why.data);
+}
+
+enum pyr_err load_preset_read(const char *path,
+                              struct pyr_store_options *store,
+                              struct pyr_kv_options *table,
+                              struct pyr_error *reterr)
+{
+    ASSERT(path);
+    struct reading *reading = calloc(1, sizeof *reading);
+    if (!reading) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to read '%s'", path);
+    }
+    struct preset preset = {.store = *store, .table = *table};
+    enum pyr_err err = scan_file(path, reading, reterr);
+    cJSON *tree = err == PYR_OK
+                      ? cJSON_ParseWithLength(reading->scan.plain, reading->scan.plain_count)
+                      : NULL;
+    if (err == PYR_OK) {
+        err = put_all(&preset, tree, reterr);
+    }
+    cJSON_Delete(tree);
+    free(reading);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "preset '%s'", path);
+        return err;
+    }
+    *store = preset.store;
+    *table = preset.table;
+    return PYR_OK;
+}

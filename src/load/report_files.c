@@ -1,0 +1,265 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * load/report_files - writing files, and the two ways to compare.
+ */
+#include "load/report_files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "cli/common/json.h"
+#include "load/compare.h"
+
+/* Where the page wants the results. */
+#define PAGE_MARK "@RESULTS@"
+
+enum { WORSE_BYTES = 512 };
+
+/* -- The page -- */
+
+/* Print the JSON @text so that nothing in it can end the element of the page it stands in. */
+static void page_put_json(const char *text, FILE *out)
+{
+    ASSERT(text != NULL);
+    while (*text) {
+        size_t plain = strcspn(text, "<");
+        (void)fwrite(text, 1, plain, out);
+        text += plain;
+        if (*text == '<') {
+            (void)fputs("\\u003c", out); /* It stands in strings only. */
+            text++;
+        }
+    }
+}
+
+/* Print the page of @count results, of which two are compared. */
+static void page_put(const struct kept *results, size_t count, FILE *out)
+{
+    const char *page = (const char *)load_page;
+    const char *mark = memmem(page, load_bytes, ">" PAGE_MARK, strlen(">" PAGE_MARK));
+    ASSERT(mark != NULL);
+    ASSERT(count > 0);
+
+    mark++;
+    (void)fwrite(page, 1, (size_t)(mark - page), out);
+    (void)fputs("{\"names\":[", out);
+    for (size_t index = 0; index < count; index++) {
+        (void)fputs(index > 0 ? "," : "", out);
+        char *name = NULL;
+        size_t bytes = 0;
+        FILE *memory = open_memstream(&name, &bytes);
+        if (memory) {
+            json_string_to(memory, bytes_of_text(results[index].name));
+            (void)fclose(memory);
+        }
+        page_put_json(name ? name : "\"\"", out);
+        free(name);
+    }
+    (void)fputs("],\"runs\":[", out);
+    for (size_t index = 0; index < count; index++) {
+        (void)fputs(index > 0 ? "," : "", out);
+        page_put_json(results[index].text, out);
+    }
+    (void)fputs("]}", out);
+    mark += strlen(PAGE_MARK);
+    (void)fwrite(mark, 1, load_bytes - (size_t)(mark - page), out);
+}
+
+/* -- Files -- */
+
+/* Return @report as JSON; NULL: there is no memory. Gives: free. */
+static char *report_to_text(const struct load_report *report)
+{
+    char *text = NULL;
+    size_t bytes = 0;
+    FILE *memory = open_memstream(&text, &bytes);
+    if (!memory) {
+        return NULL;
+    }
+    report_json(report, memory);
+    bool is_whole = !ferror(memory);
+    is_whole = fclose(memory) == 0 && is_whole;
+    ASSERT(!is_whole || bytes > 0);
+    if (!is_whole) {
+        free(text);
+        return NULL;
+    }
+    return text;
+}
+
+/* Open the file at @path for a report, and say so if that fails. */
+static enum pyr_err file_open(const char *path, FILE **ret_file, struct pyr_error *reterr)
+{
+    FILE *file = fopen(path, "we");
+    ASSERT(path != NULL);
+    if (!file) {
+        return err_set_errno(reterr, errno, "--report: create '%s'", path);
+    }
+    *ret_file = file;
+    return PYR_OK;
+}
+
+/* Close @file, all of which must have arrived. */
+static enum pyr_err file_close(const char *path, FILE *file, struct pyr_error *reterr)
+{
+    bool is_written = fflush(file) == 0 && !ferror(file);
+    int error = errno;
+    ASSERT(path != NULL);
+    if (fclose(file) != 0 && is_written) {
+        is_written = false;
+        error = errno;
+    }
+    return is_written ? PYR_OK : err_set_errno(reterr, error, "--report: write '%s'", path);
+}
+
+/* Write the page of @count results to @path. */
+static enum pyr_err page_write(const char *path,
+                               const struct kept *results,
+                               size_t count,
+                               struct pyr_error *reterr)
+{
+    FILE *file = NULL;
+    enum pyr_err err = file_open(path, &file, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    ASSERT(count > 0);
+    page_put(results, count, file);
+    return file_close(path, file, reterr);
+}
+
+static enum pyr_err report_write(const struct load_report *report,
+                                 const char *path,
+                                 struct pyr_error *reterr)
+{
+    enum load_report_kind kind = load_report_kind(path);
+    ASSERT(kind != LOAD_REPORT_UNKNOWN);
+    if (kind == LOAD_REPORT_HTML) {
+        const struct kept result = {.name = "", .text = report_to_text(report)};
+        enum pyr_err err = result.text
+                               ? page_write(path, &result, 1, reterr)
+                               : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for '%s'", path);
+        free(result.text);
+        return err;
+    }
+    FILE *file = NULL;
+    enum pyr_err err = file_open(path, &file, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (kind == LOAD_REPORT_JSON) {
+        report_json(report, file);
+    } else {
+        report_csv(report, file);
+    }
+    return file_close(path, file, reterr);
+}
+
+enum pyr_err results_prepare(const struct load_options *options, struct pyr_error *reterr)
+{
+    for (size_t index = 0; index < options->reports.count; index++) {
+        const char *path = options->reports.texts[index];
+        /* What is there stays until there is something new. */
+        int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0666);
+        if (fd < 0) {
+            return err_set_errno(reterr, errno, "--report: create '%s'", path);
+        }
+        (void)close(fd);
+    }
+    if (!options->baseline) {
+        return PYR_OK;
+    }
+    struct kept baseline = {.name = NULL};
+    enum pyr_err err = kept_read(options->baseline, &baseline, reterr);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "--baseline");
+        return err;
+    }
+    ASSERT(baseline.root != NULL);
+    kept_free(&baseline);
+    return PYR_OK;
+}
+
+enum pyr_err results_write(const struct load_report *report, struct pyr_error *reterr)
+{
+    const struct args_list *paths = &report->options->reports;
+    enum pyr_err err = PYR_OK;
+    ASSERT(report->result != NULL);
+    for (size_t index = 0; index < paths->count && err == PYR_OK; index++) {
+        err = report_write(report, paths->texts[index], reterr);
+    }
+    return err;
+}
+
+/* -- Comparing -- */
+
+/* Say what is worse in @now than --fail-over allows, and return the exit status. */
+static int compare_judge(const struct load_options *options,
+                         const struct kept *before,
+                         const struct kept *now)
+{
+    char worse[WORSE_BYTES];
+    ASSERT(options->worse_max >= 0);
+    if (!options->fail_over ||
+        kept_worse(before, now, options->worse_max, worse, sizeof worse) == 0) {
+        return 0;
+    }
+    (void)fflush(stdout);
+    (void)fprintf(stderr, "pyralog-load: worse than '%s' by more than %g%%: %s\n", before->name,
+                  options->worse_max, worse);
+    return RESULTS_STATUS_WORSE;
+}
+
+enum pyr_err results_judge(const struct load_report *report,
+                           int *ret_status,
+                           struct pyr_error *reterr)
+{
+    const struct load_options *options = report->options;
+    struct kept before = {.name = NULL};
+    struct kept now = {.name = NULL};
+    ASSERT(options->baseline != NULL);
+
+    enum pyr_err err = kept_read(options->baseline, &before, reterr);
+    char *text = err == PYR_OK ? report_to_text(report) : NULL;
+    if (err == PYR_OK) {
+        err = text ? kept_take("this load", text, &now, reterr)
+                   : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a comparison");
+    }
+    if (err == PYR_OK) {
+        if (!options->is_json) {
+            (void)printf("compared:\n");
+            kept_compare(&before, &now, stdout);
+        }
+        *ret_status = compare_judge(options, &before, &now);
+    }
+    kept_free(&before);
+    kept_free(&now);
+    return err;
+}
+
+int results_compare(const struct load_options *options)
+{
+    struct kept results[2] = {{.name = NULL}, {.name = NULL}};
+    struct pyr_error error = {.code = PYR_OK};
+    int status = 0;
+    ASSERT(options->is_compare);
+
+    enum pyr_err err = kept_read(options->compared[0], &results[0], &error);
+    if (err == PYR_OK) {
+        err = kept_read(options->compared[1], &results[1], &error);
+    }
+    for (size_t index = 0; index < options->reports.count && err == PYR_OK; index++) {
+        err = page_write(options->reports.texts[index], results, 2, &error);
+    }
+    if (err == PYR_OK) {
+        kept_compare(&results[0], &results[1], stdout);
+        status = compare_judge(options, &results[0], &results[1]);
+    }
+    kept_free(&results[0]);
+    kept_free(&results[1]);
+    return err == PYR_OK ? status : args_fail(load_command(), &error);
+}

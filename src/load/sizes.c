@@ -1,0 +1,116 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * load/sizes - reading and drawing.
+ */
+#include "load/sizes.h"
+
+#include <string.h>
+
+#include "base/assert.h"
+
+enum {
+    PART_BYTES = 64,
+    WEIGHT_MAX = 1000000,
+};
+
+/* Read "FIRST..LAST" or "BYTES", and cut it in doing so. */
+static enum pyr_err bytes_parse(char *text,
+                                struct parse_range range,
+                                struct parse_range *ret_bytes,
+                                struct pyr_error *reterr)
+{
+    struct parse_range bytes = range;
+    char *dots = strstr(text, "..");
+    if (dots) {
+        *dots = '\0';
+    }
+    enum pyr_err err = parse_bytes(text, range, &bytes.min, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    bytes.max = bytes.min;
+    if (dots) {
+        range.min = bytes.min;
+        err = parse_bytes(dots + 2, range, &bytes.max, reterr);
+    }
+    ASSERT(err != PYR_OK || bytes.min <= bytes.max);
+    *ret_bytes = bytes;
+    return err;
+}
+
+/* Read a part, with or without ":WEIGHT", and add it to @sizes. */
+static enum pyr_err part_parse(char *text,
+                               struct parse_range range,
+                               struct load_sizes *sizes,
+                               struct pyr_error *reterr)
+{
+    const struct parse_range weights = {1, WEIGHT_MAX};
+    int64_t weight = 1;
+    enum pyr_err err = PYR_OK;
+    char *colon = strchr(text, ':');
+    ASSERT(sizes->count < LOAD_SIZES_MAX);
+    if (colon) {
+        *colon = '\0';
+        err = parse_number(colon + 1, weights, &weight, reterr);
+    }
+    struct parse_range bytes = range;
+    if (err == PYR_OK) {
+        err = bytes_parse(text, range, &bytes, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    uint64_t before = sizes->count > 0 ? sizes->parts[sizes->count - 1].weight_end : 0;
+    sizes->parts[sizes->count].bytes = bytes;
+    sizes->parts[sizes->count].weight_end = before + (uint64_t)weight;
+    sizes->count++;
+    sizes->bytes_max = bytes.max > sizes->bytes_max ? bytes.max : sizes->bytes_max;
+    return PYR_OK;
+}
+
+enum pyr_err load_sizes_parse(const char *text,
+                              struct parse_range range,
+                              struct load_sizes *ret_sizes,
+                              struct pyr_error *reterr)
+{
+    struct load_sizes sizes = {.count = 0};
+    enum pyr_err err = PYR_OK;
+    ASSERT(text != NULL);
+
+    for (const char *at = text; at && err == PYR_OK; at = strchr(at, ',')) {
+        char part[PART_BYTES];
+        at += *at == ',' ? 1 : 0;
+        size_t bytes = strcspn(at, ",");
+        if (bytes >= sizeof part || sizes.count == LOAD_SIZES_MAX) {
+            return err_set(reterr, PYR_ERR_INVALID, "'%s' has more than %d parts, or a long one",
+                           text, LOAD_SIZES_MAX);
+        }
+        memcpy(part, at, bytes);
+        part[bytes] = '\0';
+        err = part_parse(part, range, &sizes, reterr);
+    }
+    if (err == PYR_OK) {
+        ASSERT(sizes.count > 0);
+        *ret_sizes = sizes;
+    }
+    return err;
+}
+
+int64_t load_sizes_draw(const struct load_sizes *sizes, struct prng *prng)
+{
+    ASSERT(sizes->count > 0);
+
+    /* Alike records, the usual case, cost no draw. */
+    uint32_t part = 0;
+    if (sizes->count > 1) {
+        uint64_t drawn = prng_below(prng, sizes->parts[sizes->count - 1].weight_end);
+        while (drawn >= sizes->parts[part].weight_end) {
+            part++;
+        }
+    }
+    struct parse_range bytes = sizes->parts[part].bytes;
+    int64_t drawn = bytes.min == bytes.max ? bytes.min : prng_between(prng, bytes.min, bytes.max);
+    ASSERT(drawn >= bytes.min); /* SIZ-1 */
+    ASSERT(drawn <= bytes.max); /* SIZ-1 */
+    return drawn;
+}

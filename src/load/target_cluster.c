@@ -1,0 +1,581 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * load/target_cluster - a topic of a cluster, through the client.
+ *
+ * Each writer is a producer of its own, for each partition that it appends to, and has a connection
+ * of its own up to LINKS_MAX. An append that got no answer is sent again under its sequence,
+ * so that nodes may fall and come back during a load, and the proof still holds.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <semaphore.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "base/assert.h"
+#include "cli/common/connect.h"
+#include "cli/common/format.h"
+#include "cli/common/topic_print.h"
+#include "client/consumer/fetcher.h"
+#include "client/producer/partition_producer.h"
+#include "io/io.h"
+#include "load/target.h"
+#include "record/compress.h"
+
+enum {
+    LINKS_MAX = 64,
+    LOOK_MS = 100,     /* Who waits for an answer looks this often whether all are to stop, */
+    PARTING_LOOKS = 5, /* and then waits this much longer. */
+};
+
+#define NS_PER_MS     INT64_C(1000000)
+#define NS_PER_SECOND INT64_C(1000000000)
+
+/* An append under way. */
+struct lane_append {
+    struct client_append append;
+    sem_t ended;
+};
+
+/* What one writer has. */
+struct lane {
+    struct client_producer **producers; /* One for each partition, once it was appended to. */
+    struct lane_append *appends;        /* A ring. */
+    uint64_t started;
+    uint64_t taken;             /* Whose end was. */
+    struct adaptive adaptive;   /* Whether packing pays. */
+    struct bytes_mut workspace; /* For that; none: batches are not packed. */
+};
+
+struct cluster_target {
+    struct load_target target; /* First. */
+    struct load_options *options;
+    struct reach reach;
+    struct client_topic *topic;
+    struct lane *lanes;
+    uint32_t lane_count;
+    uint32_t appends_max; /* Of a lane. */
+    atomic_uint reader_count;
+};
+
+struct target_reader {
+    struct cluster_target *cluster;
+    struct client_reader *reader; /* NULL: there is nothing to read. */
+    uint32_t partition;
+    uint32_t lane;
+    bool is_following;
+    int64_t offset_end; /* Unless it follows. */
+};
+
+static struct cluster_target *cluster_of(struct load_target *target)
+{
+    ASSERT(target->ops != NULL);
+    return (struct cluster_target *)target;
+}
+
+/* -- Appending -- */
+
+static void lane_append_done(struct client_append *append)
+{
+    struct lane_append *ended = append->ctx;
+    int error = sem_post(&ended->ended);
+    ASSERT(error == 0);
+}
+
+/* Make a batch of @records. */
+static enum pyr_err batch_make(struct cluster_target *cluster,
+                               const struct target_batch *wanted,
+                               struct client_batch *ret_batch,
+                               struct pyr_error *reterr)
+{
+    size_t bytes = BATCH_HEADER_BYTES;
+    int64_t now_ms = io_now_wall_ms(cluster->reach.io);
+    ASSERT(wanted->count > 0);
+    for (size_t index = 0; index < wanted->count; index++) {
+        const struct pyr_record *one = &wanted->records[index];
+        const struct record record = {.key = {one->key, one->key_bytes},
+                                      .value = {one->value, one->value_bytes}};
+        bytes += builder_record_bytes_max(&record);
+    }
+    enum pyr_err err = client_batch_begin(cluster->reach.client, bytes, ret_batch, reterr);
+    for (size_t index = 0; index < wanted->count && err == PYR_OK; index++) {
+        const struct pyr_record *one = &wanted->records[index];
+        const struct record record = {.timestamp = now_ms,
+                                      .key = {one->key, one->key_bytes},
+                                      .value = {one->value, one->value_bytes}};
+        err = builder_add(&ret_batch->builder, &record, reterr);
+        ASSERT(err == PYR_OK); /* There was room for all. */
+    }
+    return err;
+}
+
+/* Return the producer of @lane for @partition, which is made at its first use. */
+static enum pyr_err producer_take(struct cluster_target *cluster,
+                                  uint32_t lane,
+                                  uint32_t partition,
+                                  struct client_producer **ret_producer,
+                                  struct pyr_error *reterr)
+{
+    struct client_producer **producer = &cluster->lanes[lane].producers[partition];
+    struct client *client = cluster->reach.client;
+    const struct client_producer_options options = {
+        .partition = client_topic_partition(client, cluster->topic, partition),
+        .acks = (enum client_acks)cluster->options->acks,
+        .lane = lane};
+    ASSERT(lane < cluster->lane_count);
+    enum pyr_err err =
+        *producer ? PYR_OK : client_producer_open(client, &options, producer, reterr);
+    *ret_producer = *producer;
+    return err;
+}
+
+/* Wait for the end of @append at most @timeout_ns (negative: without limit); false: it goes on. */
+static bool lane_append_wait(struct lane_append *append, int64_t timeout_ns)
+{
+    struct timespec until;
+    int error = clock_gettime(CLOCK_REALTIME, &until);
+    ASSERT(error == 0);
+    int64_t until_ns = until.tv_nsec + (timeout_ns > 0 ? timeout_ns : 0);
+    until.tv_sec += until_ns / NS_PER_SECOND;
+    until.tv_nsec = until_ns % NS_PER_SECOND;
+    do {
+        error = timeout_ns < 0 ? sem_wait(&append->ended) : sem_timedwait(&append->ended, &until);
+    } while (error != 0 && errno == EINTR);
+    return error == 0;
+}
+
+/* Return @why a call to @cluster failed in the words of who waited for it. */
+static enum pyr_err failure_tell(struct cluster_target *cluster,
+                                 const struct pyr_error *why,
+                                 struct pyr_error *reterr)
+{
+    bool is_late = why->code == PYR_ERR_TIMEOUT || why->code == PYR_ERR_NOT_LEADER;
+    ASSERT(why->code != PYR_OK);
+    if (!is_late) {
+        return err_set(reterr, why->code, "%s", why->message);
+    }
+    /* To the crew a time-out would say that it goes on. */
+    return err_set(
+        reterr, PYR_ERR_BUSY,
+        "no leader answered for %s: pyralog cluster status and the logs of the nodes say "
+        "why",
+        show_duration((uint64_t)cluster->options->timeout_ns).text);
+}
+
+/* Wait for the end of @append without limit; but soon after all are to stop, give it up. */
+static void lane_append_end(struct cluster_target *cluster, struct lane_append *append)
+{
+    const atomic_bool *must_stop = cluster->target.must_stop;
+    int looks = 0;
+    while (looks < PARTING_LOOKS && !lane_append_wait(append, LOOK_MS * NS_PER_MS)) {
+        looks += must_stop && atomic_load(must_stop) ? 1 : 0;
+    }
+    if (looks == PARTING_LOOKS) {
+        client_call_hurry(cluster->reach.client, &append->append.call);
+        bool has_ended = lane_append_wait(append, -1);
+        ASSERT(has_ended);
+    }
+}
+
+static enum pyr_err cluster_wait(struct load_target *target,
+                                 struct target_append *append,
+                                 int64_t timeout_ns,
+                                 struct pyr_error *reterr)
+{
+    struct cluster_target *cluster = cluster_of(target);
+    struct lane *lane = &cluster->lanes[append->lane];
+    struct lane_append *waited = append->state;
+    const struct client_append *done = &waited->append;
+    ASSERT(lane->taken < lane->started);
+
+    if (timeout_ns < 0) {
+        lane_append_end(cluster, waited);
+    } else if (!lane_append_wait(waited, timeout_ns)) {
+        return PYR_ERR_TIMEOUT;
+    }
+    lane->taken++;
+    append->offset = done->receipt.offset;
+    append->offset_end = done->receipt.offset_end;
+    return done->error.code == PYR_OK ? PYR_OK : failure_tell(cluster, &done->error, reterr);
+}
+
+static enum pyr_err cluster_append(struct load_target *target,
+                                   const struct target_batch *batch,
+                                   struct target_append *ret_append,
+                                   struct pyr_error *reterr)
+{
+    struct cluster_target *cluster = cluster_of(target);
+    struct lane *lane = &cluster->lanes[batch->lane];
+    struct lane_append *next = &lane->appends[lane->started % cluster->appends_max];
+    struct client_producer *producer = NULL;
+    struct client_batch made;
+    ASSERT(batch->lane < cluster->lane_count);
+
+    enum pyr_err err = producer_take(cluster, batch->lane, batch->partition, &producer, reterr);
+    if (err == PYR_OK) {
+        err = batch_make(cluster, batch, &made, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (lane->workspace.data) {
+        client_batch_pack(cluster->reach.client, &made, &lane->adaptive, lane->workspace);
+    }
+    next->append = (struct client_append){.done = lane_append_done, .ctx = next};
+    *ret_append = (struct target_append){.lane = batch->lane,
+                                         .partition = batch->partition,
+                                         .offset = -1,
+                                         .state = next};
+    err = client_produce_start(producer, &made, &next->append, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    lane->started++;
+    return batch->is_async ? PYR_OK : cluster_wait(target, ret_append, -1, reterr);
+}
+
+static enum pyr_err cluster_sync(struct load_target *target,
+                                 uint32_t partition,
+                                 struct pyr_error *reterr)
+{
+    (void)reterr; /* It cannot fail: what a cluster acknowledges is committed. */
+    ASSERT(partition < (uint32_t)cluster_of(target)->options->partitions);
+    return PYR_OK;
+}
+
+/* -- Reading -- */
+
+static enum pyr_err cluster_bounds(struct load_target *target,
+                                   uint32_t partition,
+                                   struct target_bounds *ret_bounds,
+                                   struct pyr_error *reterr)
+{
+    struct cluster_target *cluster = cluster_of(target);
+    struct client *client = cluster->reach.client;
+    struct client_partition *asked = client_topic_partition(client, cluster->topic, partition);
+    struct pyr_error error = {.code = PYR_OK};
+    enum pyr_err err =
+        client_find(client, asked, CLIENT_PLACE_START, 0, &ret_bounds->first, &error);
+    if (err == PYR_OK) {
+        err = client_find(client, asked, CLIENT_PLACE_END, 0, &ret_bounds->committed, &error);
+    }
+    ASSERT(err != PYR_OK || ret_bounds->first <= ret_bounds->committed);
+    return err == PYR_OK ? PYR_OK : failure_tell(cluster, &error, reterr);
+}
+
+static enum pyr_err cluster_reader_seek(struct target_reader *reader,
+                                        int64_t offset,
+                                        struct pyr_error *reterr)
+{
+    struct cluster_target *cluster = reader->cluster;
+    struct client *client = cluster->reach.client;
+    struct target_bounds bounds = {.first = 0};
+    enum pyr_err err = cluster_bounds(&cluster->target, reader->partition, &bounds, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct client_reader_options options = {
+        .partition = client_topic_partition(client, cluster->topic, reader->partition),
+        .level = (enum client_level)cluster->options->level,
+        .lane = reader->lane,
+        .offset = offset == PYR_READ_FIRST ? bounds.first
+                  : offset == PYR_READ_END ? bounds.committed
+                                           : offset,
+        .offset_end = reader->is_following ? 0 : bounds.committed};
+    ASSERT(options.offset >= 0);
+    client_reader_close(reader->reader);
+    reader->reader = NULL;
+    reader->offset_end = bounds.committed;
+    return options.offset < bounds.committed || reader->is_following
+               ? client_reader_open(client, &options, &reader->reader, reterr)
+               : PYR_OK;
+}
+
+static enum pyr_err cluster_reader_open(struct load_target *target,
+                                        uint32_t partition,
+                                        int64_t place,
+                                        struct target_reader **ret_reader,
+                                        struct pyr_error *reterr)
+{
+    struct target_reader *reader = calloc(1, sizeof *reader);
+    ASSERT(place < 0);
+    if (!reader) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a reader");
+    }
+    reader->cluster = cluster_of(target);
+    reader->partition = partition;
+    reader->lane =
+        cluster_of(target)->lane_count + atomic_fetch_add(&cluster_of(target)->reader_count, 1);
+    reader->is_following = place == PYR_READ_END;
+    enum pyr_err err = cluster_reader_seek(reader, place, reterr);
+    if (err != PYR_OK) {
+        free(reader);
+        return err;
+    }
+    *ret_reader = reader;
+    return PYR_OK;
+}
+
+static enum pyr_err cluster_reader_next(struct target_reader *reader,
+                                        int64_t timeout_ms,
+                                        struct pyr_record *ret_record,
+                                        struct pyr_error *reterr)
+{
+    struct record_view view;
+    ASSERT(timeout_ms >= 0);
+    if (!reader->reader) {
+        return err_set(reterr, PYR_ERR_TIMEOUT, "there is nothing to read");
+    }
+    enum pyr_err err = client_reader_next(reader->reader,
+                                          reader->is_following ? (uint32_t)timeout_ms
+                                                               : reader->cluster->reach.timeout_ms,
+                                          &view, reterr);
+    if (err == PYR_OK) {
+        *ret_record = (struct pyr_record){.offset = view.offset,
+                                          .key = view.key.data,
+                                          .key_bytes = view.key.count,
+                                          .value = view.value.data,
+                                          .value_bytes = view.value.count};
+    }
+    if (err == PYR_ERR_TIMEOUT && !reader->is_following) {
+        return err_set(reterr, PYR_ERR_BUSY, "nobody gave the records that are there");
+    }
+    return err == PYR_ERR_NOT_FOUND ? PYR_ERR_TIMEOUT : err;
+}
+
+static int64_t cluster_reader_offset(const struct target_reader *reader)
+{
+    ASSERT(reader->offset_end >= 0);
+    return reader->reader ? client_reader_offset(reader->reader) : reader->offset_end;
+}
+
+static void cluster_reader_close(struct target_reader *reader)
+{
+    if (reader) {
+        ASSERT(reader->cluster != NULL);
+        client_reader_close(reader->reader);
+        free(reader);
+    }
+}
+
+/* -- Opening and closing -- */
+
+/* End the appends of @lane that are under way, as there are after a failure. */
+static void lane_end(struct cluster_target *cluster, struct lane *lane)
+{
+    ASSERT(lane->taken <= lane->started);
+    for (; lane->taken < lane->started; lane->taken++) {
+        struct lane_append *append = &lane->appends[lane->taken % cluster->appends_max];
+        if (!lane_append_wait(append, 0)) {
+            client_call_hurry(cluster->reach.client, &append->append.call);
+            bool has_ended = lane_append_wait(append, -1);
+            ASSERT(has_ended);
+        }
+    }
+}
+
+static void lane_close(struct cluster_target *cluster, struct lane *lane)
+{
+    int64_t partitions = cluster->options->partitions;
+    ASSERT(partitions > 0);
+    lane_end(cluster, lane);
+    for (int64_t index = 0; lane->producers && index < partitions; index++) {
+        client_producer_close(lane->producers[index]);
+    }
+    for (uint32_t index = 0; lane->appends && index < cluster->appends_max; index++) {
+        (void)sem_destroy(&lane->appends[index].ended);
+    }
+    free(lane->workspace.data);
+    free(lane->producers);
+    free(lane->appends);
+}
+
+static void cluster_close(struct load_target *target)
+{
+    struct cluster_target *cluster = cluster_of(target);
+    for (uint32_t index = 0; cluster->lanes && index < cluster->lane_count; index++) {
+        lane_close(cluster, &cluster->lanes[index]);
+    }
+    if (cluster->reach.client) {
+        client_topic_close(cluster->reach.client, cluster->topic);
+    }
+    reach_close(&cluster->reach);
+    free(cluster->lanes);
+    free(cluster);
+}
+
+/* Make what @lane needs to pack, if @options ask for it; false: there is no memory. */
+static bool workspace_make(struct lane *lane, const struct load_options *options)
+{
+    size_t bytes = compress_pack_workspace_bytes() + COMPRESS_WORKSPACE_ALIGNMENT;
+    ASSERT(!lane->workspace.data);
+    if (options->compression != PYR_COMPRESSION_LZ4) {
+        return true;
+    }
+    bytes -= bytes % COMPRESS_WORKSPACE_ALIGNMENT;
+    lane->workspace = (struct bytes_mut){aligned_alloc(COMPRESS_WORKSPACE_ALIGNMENT, bytes), bytes};
+    return lane->workspace.data != NULL;
+}
+
+/* Make what the writers need. */
+static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error *reterr)
+{
+    const struct load_options *options = cluster->options;
+    cluster->lane_count = load_writer_count(options);
+    cluster->appends_max = options->async_max > 0 ? (uint32_t)options->async_max : 1;
+    cluster->lanes = calloc(cluster->lane_count + 1, sizeof *cluster->lanes);
+    bool has_memory = cluster->lanes != NULL;
+    ASSERT(cluster->appends_max > 0);
+    for (uint32_t index = 0; has_memory && index < cluster->lane_count; index++) {
+        struct lane *lane = &cluster->lanes[index];
+        lane->producers = calloc((size_t)options->partitions, sizeof(struct client_producer *));
+        lane->appends = calloc(cluster->appends_max, sizeof *lane->appends);
+        has_memory = lane->producers && lane->appends && workspace_make(lane, options);
+        for (uint32_t append = 0; has_memory && append < cluster->appends_max; append++) {
+            (void)sem_init(&lane->appends[append].ended, 0, 0);
+        }
+    }
+    return has_memory ? PYR_OK
+                      : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %" PRIu32 " writers",
+                                cluster->lane_count);
+}
+
+/* Make the topic of @options, unless somebody else just did. */
+static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error *reterr)
+{
+    const struct load_options *options = cluster->options;
+    struct client_call call = {.target = CLIENT_CONTROLLER, .is_safe = true};
+    struct wire_message message = {
+        .kind = WIRE_TOPIC_CREATE,
+        .as.topic_create = {.request = reach_uuid(&cluster->reach),
+                            .name = bytes_of_text(options->topic),
+                            .partition_count =
+                                options->partitions > 0 ? (uint32_t)options->partitions : 1,
+                            .settings = {.sync = (uint8_t)options->sync,
+                                         .sync_interval_ms = options->sync_interval_ms},
+                            .timeout_ms = cluster->reach.timeout_ms}};
+    ASSERT(options->mode != LOAD_MODE_READ);
+    enum pyr_err err = client_ask(cluster->reach.client, &call, &message, NULL, reterr);
+    client_call_release(cluster->reach.client, &call);
+    return err == PYR_ERR_EXISTS ? PYR_OK : err;
+}
+
+/* Say what the topic @topic is like, and when its appends are answered. */
+static void topic_words(struct cluster_target *cluster, const struct wire_topic *topic)
+{
+    static const char *const early[] = {
+        [CLIENT_ACKS_LEADER] = "when the leader has it in memory",
+        [CLIENT_ACKS_NONE] = "by nobody: it counts once it is sent",
+    };
+    const struct load_options *options = cluster->options;
+    const struct wire_settings *settings = &topic->settings;
+    struct target_words *words = &cluster->target.words;
+    const char *copies = settings->write_quorum == 1 ? "is" : "are";
+    ASSERT(settings->write_quorum > 0);
+
+    (void)snprintf(words->place, sizeof words->place,
+                   "topic %s of %s: %" PRIu32 " partition%s, %" PRIu32 " cop%s", options->topic,
+                   options->cluster, topic->partition_count, topic->partition_count == 1 ? "" : "s",
+                   settings->replication_factor, settings->replication_factor == 1 ? "y" : "ies");
+    (void)snprintf(words->sync, sizeof words->sync, "%s", topic_sync(topic));
+    if (options->acks != CLIENT_ACKS_ALL) {
+        (void)snprintf(words->answered, sizeof words->answered, "%s", early[options->acks]);
+        return;
+    }
+    int bytes = snprintf(words->answered, sizeof words->answered,
+                         "when %" PRIu32 " of %" PRIu32 " copies %s %s", settings->write_quorum,
+                         settings->replication_factor, copies,
+                         settings->sync == PYR_SYNC_ALWAYS ? "on stable storage" : "in memory");
+    if (settings->sync != PYR_SYNC_ALWAYS) {
+        uint32_t most_ms = (uint32_t)(REPLICA_SYNC_NS_MAX / NS_PER_MS);
+        (void)snprintf(words->answered + bytes, sizeof words->answered - (size_t)bytes,
+                       ", synced within %" PRIu32 " ms",
+                       settings->sync_interval_ms < most_ms ? settings->sync_interval_ms : most_ms);
+    }
+}
+
+/* Say what the topic is like, hold it against what was typed, and fill in what was not. */
+static enum pyr_err topic_describe(struct cluster_target *cluster, struct pyr_error *reterr)
+{
+    struct load_options *options = cluster->options;
+    struct client_call call;
+    enum pyr_err err = reach_metadata(&cluster->reach, options->topic, &call, reterr);
+    if (err == PYR_OK) {
+        const struct wire_topic *topic = &call.answer.as.metadata_answer.topics[0];
+        topic_words(cluster, topic);
+        if (options->partitions == 0) {
+            options->partitions = topic->partition_count;
+        }
+        if (topic->partition_count < options->partitions) {
+            err = err_set(reterr, PYR_ERR_INVALID, "--partitions: topic '%s' has %" PRIu32,
+                          options->topic, topic->partition_count);
+        } else if (options->sync_text && topic->settings.sync != (uint8_t)options->sync) {
+            err = err_set(reterr, PYR_ERR_INVALID,
+                          "--sync: the policy of topic '%s' is %s: leave it out, or take another "
+                          "--topic",
+                          options->topic, topic_sync(topic));
+        }
+    }
+    client_call_release(cluster->reach.client, &call);
+    return err;
+}
+
+/* Reach the cluster, and see to it that the topic is there. */
+static enum pyr_err cluster_begin(struct cluster_target *cluster, struct pyr_error *reterr)
+{
+    const struct load_options *options = cluster->options;
+    uint32_t threads = load_writer_count(options) + load_reader_count(options);
+    const struct reach_options reach = {.addresses = options->cluster,
+                                        .timeout_ns = options->timeout_ns};
+    enum pyr_err err =
+        reach_begin(&reach, threads < LINKS_MAX ? threads : LINKS_MAX, &cluster->reach, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    err = topic_describe(cluster, reterr);
+    if (err == PYR_ERR_NOT_FOUND && options->mode != LOAD_MODE_READ && !options->must_exist) {
+        err = topic_make(cluster, reterr);
+        err = err == PYR_OK ? topic_describe(cluster, reterr) : err;
+    }
+    if (err == PYR_OK) {
+        err = client_topic_open(cluster->reach.client, options->topic, 0, &cluster->topic, reterr);
+    }
+    ASSERT(err != PYR_OK || cluster->topic);
+    return err;
+}
+
+enum pyr_err target_cluster_open(struct load_options *options,
+                                 struct load_target **ret_target,
+                                 struct pyr_error *reterr)
+{
+    static const struct target_ops ops = {
+        .close = cluster_close,
+        .append = cluster_append,
+        .wait = cluster_wait,
+        .sync = cluster_sync,
+        .bounds = cluster_bounds,
+        .reader_open = cluster_reader_open,
+        .reader_next = cluster_reader_next,
+        .reader_seek = cluster_reader_seek,
+        .reader_offset = cluster_reader_offset,
+        .reader_close = cluster_reader_close,
+    };
+    struct cluster_target *cluster = calloc(1, sizeof *cluster);
+    ASSERT(options->cluster != NULL);
+    if (!cluster) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a client");
+    }
+    cluster->target.ops = &ops;
+    cluster->options = options;
+    enum pyr_err err = cluster_begin(cluster, reterr);
+    if (err == PYR_OK) {
+        err = lanes_make(cluster, reterr);
+    }
+    if (err != PYR_OK) {
+        cluster_close(&cluster->target);
+        return err;
+    }
+    *ret_target = &cluster->target;
+    return PYR_OK;
+}

@@ -1,0 +1,257 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * load/target_embedded - a store in this process, by the public header alone.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "base/assert.h"
+#include "load/target.h"
+
+#define NS_PER_MS INT64_C(1000000)
+#define NAP_NS    INT64_C(20000) /* Between two looks for an acknowledgement. */
+
+struct store_target {
+    struct load_target target; /* First. */
+    const struct load_options *options;
+    struct pyr_store *store;
+    struct pyr_log **logs; /* One for each partition. */
+};
+
+struct target_reader {
+    struct pyr_reader *reader;
+    int64_t offset;
+};
+
+static struct store_target *store_of(struct load_target *target)
+{
+    ASSERT(target->ops != NULL);
+    return (struct store_target *)target;
+}
+
+/* -- Appending -- */
+
+static enum pyr_err store_append(struct load_target *target,
+                                 const struct target_batch *batch,
+                                 struct target_append *ret_append,
+                                 struct pyr_error *reterr)
+{
+    struct pyr_log *log = store_of(target)->logs[batch->partition];
+    struct pyr_receipt receipt;
+    ASSERT(batch->count > 0);
+
+    enum pyr_err err =
+        batch->is_async ? pyr_log_append_start(log, batch->records, batch->count, &receipt, reterr)
+        : batch->count == 1
+            ? pyr_log_append(log, batch->records, &receipt, reterr)
+            : pyr_log_append_batch(log, batch->records, batch->count, &receipt, reterr);
+    if (err == PYR_OK) {
+        *ret_append = (struct target_append){.lane = batch->lane,
+                                             .partition = batch->partition,
+                                             .offset = receipt.offset,
+                                             .offset_end = receipt.offset_end};
+    }
+    return err;
+}
+
+static enum pyr_err store_wait(struct load_target *target,
+                               struct target_append *append,
+                               int64_t timeout_ns,
+                               struct pyr_error *reterr)
+{
+    struct pyr_log *log = store_of(target)->logs[append->partition];
+    int64_t timeout_ms = timeout_ns < 0 ? -1 : timeout_ns / NS_PER_MS;
+    ASSERT(append->offset_end > append->offset);
+    if (timeout_ms == 0 && timeout_ns > 0) { /* A log waits for whole milliseconds only. */
+        const struct timespec nap = {.tv_nsec = timeout_ns < NAP_NS ? timeout_ns : NAP_NS};
+        (void)nanosleep(&nap, NULL);
+    }
+    /* "Not yet" is the usual answer to who only looks, and needs no sentence. */
+    enum pyr_err err =
+        pyr_log_wait(log, append->offset_end, timeout_ms, timeout_ms == 0 ? NULL : reterr);
+    bool has_failed = err != PYR_OK && err != PYR_ERR_TIMEOUT;
+    return has_failed && timeout_ms == 0 ? pyr_log_wait(log, append->offset_end, 0, reterr) : err;
+}
+
+static enum pyr_err store_sync(struct load_target *target,
+                               uint32_t partition,
+                               struct pyr_error *reterr)
+{
+    ASSERT(store_of(target)->logs != NULL);
+    return pyr_log_sync(store_of(target)->logs[partition], reterr);
+}
+
+/* -- Reading -- */
+
+static enum pyr_err store_bounds(struct load_target *target,
+                                 uint32_t partition,
+                                 struct target_bounds *ret_bounds,
+                                 struct pyr_error *reterr)
+{
+    struct pyr_log_stat stat;
+    (void)reterr; /* It cannot fail. */
+    pyr_log_stat(store_of(target)->logs[partition], &stat);
+    ASSERT(stat.offset_first <= stat.offset_committed);
+    *ret_bounds = (struct target_bounds){stat.offset_first, stat.offset_committed};
+    return PYR_OK;
+}
+
+static enum pyr_err store_reader_open(struct load_target *target,
+                                      uint32_t partition,
+                                      int64_t place,
+                                      struct target_reader **ret_reader,
+                                      struct pyr_error *reterr)
+{
+    struct target_reader *reader = calloc(1, sizeof *reader);
+    ASSERT(place < 0);
+    if (!reader) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a reader");
+    }
+    enum pyr_err err =
+        pyr_reader_open(store_of(target)->logs[partition], place, &reader->reader, reterr);
+    if (err != PYR_OK) {
+        free(reader);
+        return err;
+    }
+    *ret_reader = reader;
+    return PYR_OK;
+}
+
+static enum pyr_err store_reader_next(struct target_reader *reader,
+                                      int64_t timeout_ms,
+                                      struct pyr_record *ret_record,
+                                      struct pyr_error *reterr)
+{
+    enum pyr_err err = pyr_reader_next(reader->reader, timeout_ms, ret_record, reterr);
+    if (err == PYR_OK) {
+        reader->offset = ret_record->offset + 1;
+        ASSERT(reader->offset > 0);
+    }
+    return err;
+}
+
+static enum pyr_err store_reader_seek(struct target_reader *reader,
+                                      int64_t offset,
+                                      struct pyr_error *reterr)
+{
+    ASSERT(reader->reader != NULL);
+    return pyr_reader_seek(reader->reader, offset, reterr);
+}
+
+static int64_t store_reader_offset(const struct target_reader *reader)
+{
+    ASSERT(reader->offset >= 0);
+    return reader->offset;
+}
+
+static void store_reader_close(struct target_reader *reader)
+{
+    if (reader) {
+        ASSERT(reader->reader != NULL);
+        pyr_reader_close(reader->reader);
+        free(reader);
+    }
+}
+
+/* -- Opening and closing -- */
+
+static void store_close(struct load_target *target)
+{
+    struct store_target *store = store_of(target);
+    for (int64_t index = 0; store->logs && index < store->options->partitions; index++) {
+        pyr_log_close(store->logs[index]);
+    }
+    pyr_store_close(store->store);
+    free(store->logs);
+    free(store);
+}
+
+static enum pyr_err logs_open(struct store_target *store, struct pyr_error *reterr)
+{
+    const struct load_options *options = store->options;
+    struct pyr_log_options log_options = load_log_options(options);
+    enum pyr_err err = PYR_OK;
+    ASSERT(options->partitions > 0);
+    for (int64_t index = 0; index < options->partitions && err == PYR_OK; index++) {
+        err = pyr_store_log(store->store, options->topic, (uint32_t)index, &log_options,
+                            &store->logs[index], reterr);
+    }
+    return err;
+}
+
+/* Say where the store is, and what its policy means. */
+static void store_describe(struct store_target *store)
+{
+    const struct load_options *options = store->options;
+    struct target_words *words = &store->target.words;
+    const char *answered = "when it is on stable storage";
+    ASSERT(store->store != NULL);
+
+    (void)snprintf(words->place, sizeof words->place, "%s", pyr_store_describe(store->store));
+    (void)snprintf(words->sync, sizeof words->sync, "%s",
+                   options->sync_text ? options->sync_text : "always");
+    if (options->sync == PYR_SYNC_BATCH) {
+        (void)snprintf(words->answered, sizeof words->answered,
+                       "when it is in memory; on stable storage it is within %" PRIu32 " ms",
+                       options->sync_interval_ms);
+        return;
+    }
+    if (options->sync == PYR_SYNC_OS) {
+        answered = options->hand_over_at_once
+                       ? "when the kernel has it"
+                       : "when it is in memory; the kernel has it within 1 ms";
+    }
+    (void)snprintf(words->answered, sizeof words->answered, "%s", answered);
+}
+
+enum pyr_err target_store_open(const struct load_options *options,
+                               struct load_target **ret_target,
+                               struct pyr_error *reterr)
+{
+    static const struct target_ops ops = {
+        .close = store_close,
+        .append = store_append,
+        .wait = store_wait,
+        .sync = store_sync,
+        .bounds = store_bounds,
+        .reader_open = store_reader_open,
+        .reader_next = store_reader_next,
+        .reader_seek = store_reader_seek,
+        .reader_offset = store_reader_offset,
+        .reader_close = store_reader_close,
+    };
+    struct pyr_store_options store_options = load_store_options(options);
+    struct store_target *store = calloc(1, sizeof *store);
+    ASSERT(options->folder != NULL);
+    if (!store) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a store");
+    }
+    store->target.ops = &ops;
+    store->options = options;
+    store->logs = calloc((size_t)options->partitions, sizeof(struct pyr_log *));
+    enum pyr_err err = store->logs
+                           ? pyr_store_open(options->folder, &store_options, &store->store, reterr)
+                           : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for logs");
+    if (err == PYR_OK) {
+        err = logs_open(store, reterr);
+    }
+    if (err != PYR_OK) {
+        store_close(&store->target);
+        return err;
+    }
+    pyr_store_recovery(store->store, &store->target.recovery);
+    store_describe(store);
+    *ret_target = &store->target;
+    return PYR_OK;
+}
+
+enum pyr_err target_open(struct load_options *options,
+                         struct load_target **ret_target,
+                         struct pyr_error *reterr)
+{
+    ASSERT(!options->folder != !options->cluster);
+    return options->cluster ? target_cluster_open(options, ret_target, reterr)
+                            : target_store_open(options, ret_target, reterr);
+}

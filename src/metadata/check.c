@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * metadata/check - the metadata's fold held against itself: what must be true of every one.
+ */
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "metadata/image_internal.h"
+#include "metadata/index.h"
+
+/* Check that @topic has the partitions that it says, and alone its name if it is alive. */
+static enum pyr_err check_topic(const struct cluster_meta *meta,
+                                const struct cluster_topic *topic,
+                                struct pyr_error *reterr)
+{
+    ASSERT(topic->partition_count >= 1);
+    struct cluster_topic named;
+    if (topic->state == CLUSTER_TOPIC_ALIVE &&
+        (!cluster_meta_topic_named(meta, topic->name, &named) ||
+         !topic_id_equal(&named.id, &topic->id))) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "topic '%s' is alive twice", topic->name);
+    }
+    struct cluster_partition partition = {.topic = topic->id, .number = -1};
+    int32_t count = 0;
+    while (cluster_meta_partition_next(meta, &partition)) {
+        count++;
+        if (partition.replica_count != topic->rules.voter_count) {
+            return err_set(
+                reterr, PYR_ERR_CORRUPT,
+                "topic '%s': partition %" PRId32 " has %" PRId32 " replicas, not %" PRId32,
+                topic->name, partition.number, partition.replica_count, topic->rules.voter_count);
+        }
+    }
+    int32_t expected = topic->state == CLUSTER_TOPIC_GONE ? 0 : topic->partition_count;
+    if (count != expected) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "topic '%s' has %" PRId32 " partitions, not %" PRId32, topic->name, count,
+                       expected);
+    }
+    return PYR_OK;
+}
+
+/* Check @fact by itself, and put its rows into @index. */
+static enum pyr_err check_fact(const struct cluster_meta *meta,
+                               const struct kv_entry *entry,
+                               struct kv_map *index,
+                               struct pyr_error *reterr)
+{
+    ASSERT(kv_entry_version(entry) < meta->offset_end);
+    struct cluster_fact fact = fold_fact(entry);
+    struct cluster_topic topic;
+    enum pyr_err err = PYR_OK;
+    if (fact.kind == CLUSTER_KIND_TOPIC) {
+        err = check_topic(meta, &fact.as.topic, reterr);
+    } else if (fact.kind == CLUSTER_KIND_PARTITION &&
+               !cluster_meta_topic(meta, &fact.as.partition.topic, &topic)) {
+        err = err_set(reterr, PYR_ERR_CORRUPT, "a partition without a topic");
+    }
+    return err == PYR_OK ? index_put(index, &fact, reterr) : err;
+}
+
+/* Check that @left and @right hold the same. */
+static enum pyr_err check_alike(const struct kv_map *left,
+                                const struct kv_map *right,
+                                struct pyr_error *reterr)
+{
+    ASSERT(left != right);
+    struct kv_view one;
+    struct kv_view other;
+    bool has_one = kv_map_seek(left, (struct bytes){0}, &one);
+    bool has_other = kv_map_seek(right, (struct bytes){0}, &other);
+    while (has_one && has_other && bytes_equal(one.key, other.key) &&
+           bytes_equal(one.value, other.value)) {
+        has_one = kv_map_next(left, &one);
+        has_other = kv_map_next(right, &other);
+    }
+    if (has_one || has_other) {
+        const struct bytes *key = has_one ? &one.key : &other.key;
+        return err_set(reterr, PYR_ERR_CORRUPT, "the index is not what the facts come to: row '%c'",
+                       key->data[0]);
+    }
+    return PYR_OK;
+}
+
+enum pyr_err cluster_meta_check(const struct cluster_meta *meta, struct pyr_error *reterr)
+{
+    ASSERT(meta);
+
+    struct kv_map index;
+    kv_map_init(&index, meta->io, meta->index.seed, meta->index.bytes_max);
+    enum pyr_err err = PYR_OK;
+    const struct kv_entry *entry = kv_rows_after(&meta->facts, (struct bytes){0});
+    while (entry && err == PYR_OK) {
+        err = check_fact(meta, entry, &index, reterr);
+        entry = kv_rows_after(&meta->facts, kv_entry_key(entry));
+    }
+    if (err == PYR_OK) {
+        err = check_alike(&index, &meta->index, reterr); /* META-2 */
+    }
+    kv_map_clear(&index);
+    return err;
+}

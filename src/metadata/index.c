@@ -1,0 +1,231 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * metadata/index - making and unmaking rows, kind by kind.
+ */
+#include "metadata/index.h"
+
+#include "base/assert.h"
+#include "base/endian.h"
+
+struct index_key index_key(enum index_letter letter)
+{
+    return (struct index_key){.count = 1, .data = {(uint8_t)letter}};
+}
+
+void index_key_add(struct index_key *key, const void *data, size_t count)
+{
+    ASSERT(key->count + count <= INDEX_KEY_BYTES_MAX);
+    memcpy(key->data + key->count, data, count);
+    key->count += count;
+}
+
+void index_key_add_number(struct index_key *key, uint64_t value, size_t count)
+{
+    uint8_t data[sizeof value];
+    ASSERT(count <= sizeof data);
+    put_be64(data, value);
+    index_key_add(key, data + sizeof data - count, count);
+}
+
+struct bytes index_key_bytes(const struct index_key *key)
+{
+    ASSERT(key->count >= 1);
+    return (struct bytes){.data = key->data, .count = key->count};
+}
+
+/* Return how many hold @partition: those who should, and who left but may be needed yet. */
+static int32_t held_count(const struct cluster_partition *partition)
+{
+    ASSERT(partition->replica_count >= 1);
+    return partition->replica_count + (partition->is_settled ? 0 : partition->left_count);
+}
+
+/* Return the key of the row that says that node @index of these holds it. */
+static struct index_key held_key(const struct cluster_partition *partition, int32_t index)
+{
+    ASSERT(index < held_count(partition));
+    const struct quorum_member *holder = index < partition->replica_count
+                                             ? &partition->replicas[index]
+                                             : &partition->left[index - partition->replica_count];
+    struct index_key key = index_key(INDEX_HELD);
+    index_key_add_number(&key, (uint64_t)holder->node.value, sizeof(uint16_t));
+    index_key_add(&key, partition->topic.value, TOPIC_ID_BYTES);
+    index_key_add_number(&key, (uint64_t)partition->number, sizeof(uint32_t));
+    return key;
+}
+
+struct index_key index_group_key(const struct cluster_partition *partition)
+{
+    ASSERT(partition->replica_count >= 1);
+    ASSERT(partition->replica_count <= REPLICATION_FACTOR_MAX);
+    int32_t nodes[REPLICATION_FACTOR_MAX];
+    int32_t count = partition->replica_count;
+    for (int32_t index = 0; index < count; index++) {
+        int32_t node = partition->replicas[index].node.value;
+        int32_t place = index;
+        for (; place > 0 && nodes[place - 1] > node; place--) {
+            nodes[place] = nodes[place - 1];
+        }
+        nodes[place] = node;
+    }
+    struct index_key key = index_key(INDEX_GROUP);
+    index_key_add_number(&key, (uint64_t)count, 1);
+    for (int32_t index = 0; index < count; index++) {
+        index_key_add_number(&key, (uint64_t)nodes[index], sizeof(uint16_t));
+    }
+    return key;
+}
+
+/* Return the keys of a topic that is not alive: by name, and by time. */
+static struct index_key deleted_key(const struct cluster_topic *topic)
+{
+    ASSERT(topic->state != CLUSTER_TOPIC_ALIVE);
+    struct index_key key = index_key(INDEX_DELETED);
+    index_key_add(&key, topic->name, strlen(topic->name) + 1);
+    index_key_add_number(&key, (uint64_t)topic->since_ms, sizeof(uint64_t));
+    index_key_add(&key, topic->id.value, TOPIC_ID_BYTES);
+    return key;
+}
+
+static struct index_key waiting_key(const struct cluster_topic *topic)
+{
+    ASSERT(topic->since_ms >= 0);
+    struct index_key key = index_key(INDEX_WAITING);
+    index_key_add_number(&key, (uint64_t)topic->state, 1);
+    index_key_add_number(&key, (uint64_t)topic->since_ms, sizeof(uint64_t));
+    index_key_add(&key, topic->id.value, TOPIC_ID_BYTES);
+    return key;
+}
+
+static struct index_key name_key(const struct cluster_topic *topic)
+{
+    ASSERT(topic->name[0] != 0);
+    struct index_key key = index_key(INDEX_NAME);
+    index_key_add(&key, topic->name, strlen(topic->name));
+    return key;
+}
+
+static struct index_key request_key(const struct cluster_request *request)
+{
+    ASSERT(request->time_ms >= 0);
+    struct index_key key = index_key(INDEX_REQUEST);
+    index_key_add_number(&key, (uint64_t)request->time_ms, sizeof(uint64_t));
+    index_key_add(&key, request->id.value, REQUEST_ID_BYTES);
+    return key;
+}
+
+/* Add @change to how many partitions the group of @partition holds; at 0 its row goes. */
+static enum pyr_err count_group(struct kv_map *index,
+                                const struct cluster_partition *partition,
+                                int32_t change,
+                                struct pyr_error *reterr)
+{
+    struct index_key key = index_group_key(partition);
+    struct kv_view view;
+    bool is_there = kv_map_get(index, index_key_bytes(&key), &view);
+    uint32_t count = is_there ? get_le32(view.value.data) : 0;
+    ASSERT(change > 0 || count > 0);
+    count += (uint32_t)change;
+    if (count == 0) {
+        (void)kv_map_delete(index, index_key_bytes(&key)); /* It is there. */
+        return PYR_OK;
+    }
+    uint8_t value[sizeof count];
+    put_le32(value, count);
+    return kv_map_put(index, index_key_bytes(&key), (struct bytes){value, sizeof value}, 0, reterr);
+}
+
+static enum pyr_err put_row(struct kv_map *index, struct index_key key, struct pyr_error *reterr)
+{
+    return kv_map_put(index, index_key_bytes(&key), (struct bytes){0}, 0, reterr);
+}
+
+static enum pyr_err put_topic(struct kv_map *index,
+                              const struct cluster_topic *topic,
+                              struct pyr_error *reterr)
+{
+    ASSERT(topic->since_ms >= 0);
+    if (topic->state == CLUSTER_TOPIC_ALIVE) {
+        struct index_key key = name_key(topic);
+        return kv_map_put(index, index_key_bytes(&key),
+                          (struct bytes){topic->id.value, TOPIC_ID_BYTES}, 0, reterr);
+    }
+    enum pyr_err err = put_row(index, waiting_key(topic), reterr);
+    if (err == PYR_OK && topic->state == CLUSTER_TOPIC_DELETED) {
+        err = put_row(index, deleted_key(topic), reterr);
+    }
+    return err;
+}
+
+static enum pyr_err put_partition(struct kv_map *index,
+                                  const struct cluster_partition *partition,
+                                  struct pyr_error *reterr)
+{
+    ASSERT(partition->number >= 0);
+    enum pyr_err err = count_group(index, partition, 1, reterr);
+    for (int32_t place = 0; place < held_count(partition) && err == PYR_OK; place++) {
+        err = put_row(index, held_key(partition, place), reterr);
+    }
+    return err;
+}
+
+enum pyr_err index_put(struct kv_map *index,
+                       const struct cluster_fact *fact,
+                       struct pyr_error *reterr)
+{
+    ASSERT(!fact->is_retracted);
+    switch (fact->kind) {
+    case CLUSTER_KIND_TOPIC:
+        return put_topic(index, &fact->as.topic, reterr);
+    case CLUSTER_KIND_PARTITION:
+        return put_partition(index, &fact->as.partition, reterr);
+    case CLUSTER_KIND_REQUEST:
+        return put_row(index, request_key(&fact->as.request), reterr);
+    case CLUSTER_KIND_NONE:
+    case CLUSTER_KIND_CLUSTER:
+    case CLUSTER_KIND_NODE:
+        break;
+    }
+    return PYR_OK;
+}
+
+static void delete_row(struct kv_map *index, struct index_key key)
+{
+    (void)kv_map_delete(index, index_key_bytes(&key)); /* A fold that failed may miss some. */
+}
+
+static void delete_topic(struct kv_map *index, const struct cluster_topic *topic)
+{
+    struct index_key name = name_key(topic);
+    struct kv_view view;
+    if (topic->state != CLUSTER_TOPIC_ALIVE) {
+        delete_row(index, deleted_key(topic));
+        delete_row(index, waiting_key(topic));
+    } else if (kv_map_get(index, index_key_bytes(&name), &view) &&
+               memcmp(view.value.data, topic->id.value, TOPIC_ID_BYTES) == 0) {
+        delete_row(index, name);
+    }
+}
+
+void index_delete(struct kv_map *index, const struct cluster_fact *fact)
+{
+    ASSERT(!fact->is_retracted);
+    switch (fact->kind) {
+    case CLUSTER_KIND_TOPIC:
+        delete_topic(index, &fact->as.topic);
+        break;
+    case CLUSTER_KIND_PARTITION:
+        (void)count_group(index, &fact->as.partition, -1, NULL); /* The value keeps its length. */
+        for (int32_t place = 0; place < held_count(&fact->as.partition); place++) {
+            delete_row(index, held_key(&fact->as.partition, place));
+        }
+        break;
+    case CLUSTER_KIND_REQUEST:
+        delete_row(index, request_key(&fact->as.request));
+        break;
+    case CLUSTER_KIND_NONE:
+    case CLUSTER_KIND_CLUSTER:
+    case CLUSTER_KIND_NODE:
+        break;
+    }
+}

@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * metadata/leader_balance - the hand-over under way, and if there is none, the next.
+ */
+#include "metadata/leader_balance.h"
+
+#include "base/assert.h"
+
+/* The rest after failures doubles up to this often. */
+#define DOUBLINGS_MAX 6U
+
+void balance_init(struct balance *balance, const struct balance_pace *pace)
+{
+    ASSERT(pace->timeout_ns > 0);
+    *balance = (struct balance){.pace = *pace};
+}
+
+void balance_node(struct balance *balance, struct node_id node, bool is_alive, uint64_t now_ns)
+{
+    ASSERT(node.value >= 1);
+    ASSERT(node.value < EPOCH_NODES);
+    ASSERT(now_ns > 0);
+    uint64_t *alive_ns = &balance->alive_ns[node.value];
+    if (!is_alive) {
+        *alive_ns = 0;
+    } else if (*alive_ns == 0) {
+        *alive_ns = now_ns;
+    }
+}
+
+/* Return the index of the log that was moved last among @rows; @row_count: it is none of them. */
+static size_t find_last(const struct balance *balance,
+                        const struct balance_row *rows,
+                        size_t row_count)
+{
+    ASSERT(rows || row_count == 0);
+    size_t index = 0;
+    while (index < row_count && !log_id_equal(&rows[index].log, &balance->log)) {
+        index++;
+    }
+    return index;
+}
+
+/* Look what became of the hand-over under way; @is_done: the log has left the rows. */
+static void follow_up(struct balance *balance, bool is_done, uint64_t now_ns)
+{
+    ASSERT(balance->is_moving);
+    bool is_late = now_ns > balance->began_ns + balance->pace.timeout_ns;
+    if (!is_done && !is_late) {
+        return;
+    }
+    balance->is_moving = false;
+    balance->moves++;
+    balance->moves_failed += !is_done;
+    balance->failures = is_done ? 0 : balance->failures + 1;
+    uint32_t doublings = balance->failures < DOUBLINGS_MAX ? balance->failures : DOUBLINGS_MAX;
+    balance->next_ns = now_ns + (balance->pace.rest_ns << doublings);
+}
+
+static bool may_move(const struct balance *balance, const struct balance_row *row, uint64_t now_ns)
+{
+    ASSERT(row->preferred.value >= 1);
+    ASSERT(row->preferred.value < EPOCH_NODES);
+    uint64_t alive_ns = balance->alive_ns[row->preferred.value];
+    return row->is_level && alive_ns != 0 &&
+           now_ns >= alive_ns + balance->pace.settle_ns; /* BAL-2 */
+}
+
+bool balance_choose(struct balance *balance,
+                    const struct balance_row *rows,
+                    size_t row_count,
+                    uint64_t now_ns,
+                    size_t *ret_index)
+{
+    size_t last = find_last(balance, rows, row_count);
+    if (balance->is_moving) {
+        follow_up(balance, last == row_count, now_ns);
+    }
+    last = last == row_count ? row_count - 1 : last;
+    if (balance->is_moving || now_ns < balance->next_ns) { /* BAL-1 */
+        return false;
+    }
+    for (size_t step = 1; step <= row_count; step++) {
+        size_t index = (last + step) % row_count; /* What was moved last comes last. */
+        if (may_move(balance, &rows[index], now_ns)) {
+            balance->is_moving = true;
+            balance->log = rows[index].log;
+            balance->began_ns = now_ns;
+            *ret_index = index;
+            return true;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,21 @@
+# SPDX-License-Identifier: Apache-2.0
+metadata_lib = static_library('metadata',
+  'leader_balance.c',
+  'check.c',
+  'result.c',
+  'decommission.c',
+  'records.c',
+  'index.c',
+  'query.c',
+  'image.c',
+  'reassignment.c',
+  'nodes.c',
+  'partitions.c',
+  'placement.c',
+  'periodic.c',
+  'topics.c',
+  include_directories: includes, implicit_include_directories: false,
+  dependencies: [base_dep, record_dep, quorum_dep, io_dep, replication_dep, partition_dep, kv_dep], pic: true,
+  gnu_symbol_visibility: 'hidden')
+metadata_dep = declare_dependency(link_with: metadata_lib, include_directories: includes,
+  dependencies: [base_dep, record_dep, quorum_dep, io_dep, replication_dep, partition_dep, kv_dep])

@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * metadata/periodic - what the controller decides unasked: topics whose time is over, requests that
+ * nobody will repeat, partitions that have opened.
+ */
+#include "base/assert.h"
+#include "metadata/topics.h"
+
+/* More than come with a decision, so that those that are too many become fewer. */
+enum { FORGOTTEN_MAX = 4 };
+
+enum pyr_err cluster_requests_forget(const struct cluster_desk *desk,
+                                     struct cluster_decision *decision,
+                                     struct pyr_error *reterr)
+{
+    uint32_t count = cluster_meta_counts(desk->meta).requests;
+    uint32_t count_max = desk->requests_max > 0 ? desk->requests_max : CLUSTER_REQUESTS_MAX;
+    struct cluster_request request = {0};
+    enum pyr_err err = PYR_OK;
+    ASSERT(decision->time_ms >= 0);
+    for (int turn = 0; err == PYR_OK && turn < FORGOTTEN_MAX && count >= count_max; turn++) {
+        bool is_there = cluster_meta_request_next(desk->meta, &request);
+        ASSERT(is_there);
+        struct cluster_fact fact = {.kind = CLUSTER_KIND_REQUEST,
+                                    .is_retracted = true,
+                                    .as.request = request};
+        err = cluster_decision_add(decision, &fact, reterr);
+        count--;
+    }
+    return err;
+}
+
+/* Add to @decision that @topic is gone, and its partitions are taken back. */
+static enum pyr_err add_gone(const struct cluster_desk *desk,
+                             struct cluster_decision *decision,
+                             struct pyr_error *reterr)
+{
+    ASSERT(decision->topic.state == CLUSTER_TOPIC_DELETED);
+    struct cluster_topic *topic = &decision->topic;
+    topic->state = CLUSTER_TOPIC_GONE;
+    topic->since_ms = decision->time_ms;
+    struct cluster_fact fact = {.kind = CLUSTER_KIND_TOPIC, .as.topic = *topic};
+    enum pyr_err err = cluster_decision_add(decision, &fact, reterr);
+
+    struct cluster_partition partition = {.topic = topic->id, .number = -1};
+    while (err == PYR_OK && cluster_meta_partition_next(desk->meta, &partition)) {
+        fact = (struct cluster_fact){.kind = CLUSTER_KIND_PARTITION,
+                                     .is_retracted = true,
+                                     .as.partition = partition};
+        err = cluster_decision_add(decision, &fact, reterr); /* TOP-3 */
+    }
+    return err;
+}
+
+enum pyr_err cluster_topics_sweep(const struct cluster_desk *desk,
+                                  int64_t grace_ms,
+                                  struct cluster_decision *ret_decision,
+                                  struct pyr_error *reterr)
+{
+    ASSERT(grace_ms >= 0);
+
+    struct cluster_decision decision;
+    cluster_decision_begin(&decision, desk->meta, desk->now_ms, desk->memory);
+    enum pyr_err err = PYR_OK;
+    struct cluster_topic *topic = &decision.topic;
+    if (cluster_meta_topic_waiting(desk->meta, CLUSTER_TOPIC_DELETED, topic) &&
+        topic->since_ms <= desk->now_ms - grace_ms) {
+        err = add_gone(desk, &decision, reterr);
+    } else if (cluster_meta_topic_waiting(desk->meta, CLUSTER_TOPIC_GONE, topic) &&
+               (topic->since_ms <= desk->now_ms - CLUSTER_GONE_MS ||
+                cluster_meta_counts(desk->meta).topics_gone > CLUSTER_GONE_MAX)) {
+        struct cluster_fact fact = {.kind = CLUSTER_KIND_TOPIC,
+                                    .is_retracted = true,
+                                    .as.topic = *topic};
+        err = cluster_decision_add(&decision, &fact, reterr);
+    }
+    if (err == PYR_OK) {
+        cluster_decision_end(&decision);
+        *ret_decision = decision;
+    }
+    return err;
+}
+
+enum pyr_err cluster_partitions_opened(const struct cluster_desk *desk,
+                                       const struct log_id *logs,
+                                       size_t log_count,
+                                       struct cluster_decision *ret_decision,
+                                       struct pyr_error *reterr)
+{
+    ASSERT(logs || log_count == 0);
+
+    struct cluster_decision decision;
+    cluster_decision_begin(&decision, desk->meta, desk->now_ms, desk->memory);
+    enum pyr_err err = PYR_OK;
+    for (size_t index = 0; index < log_count && err == PYR_OK; index++) {
+        struct cluster_fact fact = {.kind = CLUSTER_KIND_PARTITION};
+        if (cluster_meta_log(desk->meta, &logs[index], &fact.as.partition) &&
+            !fact.as.partition.is_opened) {
+            fact.as.partition.is_opened = true;
+            err = cluster_decision_add(&decision, &fact, reterr);
+        }
+    }
+    if (err == PYR_OK) {
+        cluster_decision_end(&decision);
+        *ret_decision = decision;
+    }
+    return err;
+}

@@ -1,0 +1,391 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * metadata/placement - the node that holds least, its group that holds least, or a new group.
+ */
+#include "metadata/placement.h"
+
+#include <inttypes.h>
+
+#include "base/assert.h"
+
+/* A new group is made for balance alone if its nodes hold so many replicas less than those of the
+ * best one there is: more than what chance brings about. */
+#define SLACK_REPLICAS 8
+
+/* Where a list of groups ends. */
+#define NO_GROUP UINT32_MAX
+
+struct placed_node {
+    struct node_id id;
+    int32_t rack;     /* Index of the first node of the same rack. */
+    int32_t partners; /* Other nodes with which it shares a group. */
+    struct cluster_load load;
+    uint32_t group_first; /* The groups that it is in: a list. */
+};
+
+/* Nodes, by their index, and for each of them the next group that it is in. */
+struct placed_group {
+    int32_t nodes[REPLICATION_FACTOR_MAX];
+    uint32_t next[REPLICATION_FACTOR_MAX];
+};
+
+struct placement {
+    struct io *io;
+    int32_t replica_count;
+    int32_t scatter_width;
+    int32_t rack_nodes_max; /* Of one group in one rack; 0: not known yet. */
+    int32_t node_count;
+    uint32_t group_count;
+    struct placed_node nodes[EPOCH_NODES];
+    char racks[EPOCH_NODES][CLUSTER_NAME_BYTES_MAX + 1]; /* Their names, by node. */
+    struct placed_group groups[PLACEMENT_GROUPS_MAX];
+    uint64_t partners[EPOCH_NODES][EPOCH_NODES / 64]; /* A bit for each pair that shares a group. */
+};
+
+/* A group in the making. */
+struct choice {
+    int32_t count;
+    int32_t nodes[REPLICATION_FACTOR_MAX];
+};
+
+enum pyr_err placement_create(struct io *io,
+                              int32_t replica_count,
+                              int32_t scatter_width,
+                              struct placement **ret_placement,
+                              struct pyr_error *reterr)
+{
+    ASSERT(replica_count >= 1);
+    ASSERT(replica_count <= REPLICATION_FACTOR_MAX);
+    ASSERT(scatter_width >= 0);
+
+    struct placement *placement = io_alloc(io, sizeof *placement, _Alignof(struct placement));
+    if (!placement) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to place partitions");
+    }
+    placement->io = io;
+    placement->replica_count = replica_count;
+    placement->scatter_width = scatter_width > 0 ? scatter_width : PLACEMENT_SCATTER_WIDTH_DEFAULT;
+    *ret_placement = placement;
+    return PYR_OK;
+}
+
+void placement_destroy(struct placement *placement)
+{
+    if (placement) {
+        io_free(placement->io, placement);
+    }
+}
+
+void placement_add_node(struct placement *placement,
+                        struct node_id id,
+                        const char *rack,
+                        struct cluster_load load)
+{
+    ASSERT(placement->node_count < EPOCH_NODES - 1);
+    ASSERT(placement->group_count == 0);
+    ASSERT(strlen(rack) <= CLUSTER_NAME_BYTES_MAX);
+
+    int32_t index = placement->node_count++;
+    struct placed_node *node = &placement->nodes[index];
+    *node = (struct placed_node){.id = id, .rack = index, .load = load, .group_first = NO_GROUP};
+    memcpy(placement->racks[index], rack, strlen(rack) + 1);
+    for (int32_t other = 0; other < index && rack[0] != 0; other++) {
+        if (strcmp(placement->racks[other], rack) == 0) {
+            node->rack = other;
+            break;
+        }
+    }
+    placement->rack_nodes_max = 0;
+}
+
+/* Return how many nodes of one rack a group may have at the least, so that there are groups. */
+static int32_t rack_nodes_max(const struct placement *placement)
+{
+    ASSERT(placement->replica_count >= 1);
+    int32_t counts[EPOCH_NODES] = {0};
+    for (int32_t index = 0; index < placement->node_count; index++) {
+        counts[placement->nodes[index].rack]++;
+    }
+    for (int32_t most = 1; most < placement->replica_count; most++) {
+        int32_t possible = 0;
+        for (int32_t rack = 0; rack < placement->node_count; rack++) {
+            possible += counts[rack] < most ? counts[rack] : most;
+        }
+        if (possible >= placement->replica_count) {
+            return most;
+        }
+    }
+    return placement->replica_count;
+}
+
+static bool are_partners(const struct placement *placement, int32_t left, int32_t right)
+{
+    ASSERT(left < placement->node_count);
+    ASSERT(right < placement->node_count);
+    return (placement->partners[left][right / 64] >> (right % 64) & 1) != 0;
+}
+
+/* Make node @index know the others of @choice, and count those that are new. */
+static void make_partners(struct placement *placement, const struct choice *choice, int32_t index)
+{
+    for (int32_t place = 0; place < choice->count; place++) {
+        int32_t other = choice->nodes[place];
+        if (other != index && !are_partners(placement, index, other)) {
+            placement->partners[index][other / 64] |= UINT64_C(1) << (other % 64);
+            placement->nodes[index].partners++;
+        }
+    }
+}
+
+/* Remember the group of @choice, if there is room: if not, it only serves one partition. */
+static void keep_group(struct placement *placement, const struct choice *choice)
+{
+    ASSERT(choice->count == placement->replica_count);
+    if (placement->group_count == PLACEMENT_GROUPS_MAX) {
+        return;
+    }
+    uint32_t number = placement->group_count++;
+    struct placed_group *group = &placement->groups[number];
+    for (int32_t place = 0; place < choice->count; place++) {
+        struct placed_node *node = &placement->nodes[choice->nodes[place]];
+        group->nodes[place] = choice->nodes[place];
+        group->next[place] = node->group_first;
+        node->group_first = number;
+        make_partners(placement, choice, choice->nodes[place]);
+    }
+}
+
+/* Return how many nodes of @choice stand in @rack. */
+static int32_t count_in_rack(const struct placement *placement,
+                             const struct choice *choice,
+                             int32_t rack)
+{
+    ASSERT(choice->count <= placement->replica_count);
+    int32_t count = 0;
+    for (int32_t place = 0; place < choice->count; place++) {
+        count += placement->nodes[choice->nodes[place]].rack == rack;
+    }
+    return count;
+}
+
+void placement_add_group(struct placement *placement, const struct cluster_group *group)
+{
+    ASSERT(group->node_count >= 1);
+    if (group->node_count != placement->replica_count) {
+        return;
+    }
+    if (placement->rack_nodes_max == 0) {
+        placement->rack_nodes_max = rack_nodes_max(placement);
+    }
+    struct choice choice = {0};
+    for (int32_t index = 0; index < placement->node_count && choice.count < group->node_count;
+         index++) {
+        if (node_id_equal(placement->nodes[index].id, group->nodes[choice.count]) &&
+            count_in_rack(placement, &choice, placement->nodes[index].rack) <
+                placement->rack_nodes_max) {
+            choice.nodes[choice.count++] = index; /* Both ascend. */
+        }
+    }
+    if (choice.count == group->node_count) {
+        keep_group(placement, &choice);
+    }
+}
+
+/* Return how little @index suits @choice as its next member, the best having the least; UINT64_MAX:
+ * not at all. The order of the wishes: racks; a node that wants partners; one that is new to all;
+ * one that holds little; and then chance. */
+static uint64_t unfitness(const struct placement *placement,
+                          const struct choice *choice,
+                          int32_t index,
+                          bool wants_partners,
+                          struct prng *prng)
+{
+    const struct placed_node *node = &placement->nodes[index];
+    uint64_t in_rack = (uint64_t)count_in_rack(placement, choice, node->rack);
+    uint64_t known = 0;
+    for (int32_t place = 0; place < choice->count; place++) {
+        if (choice->nodes[place] == index) {
+            return UINT64_MAX;
+        }
+        known += are_partners(placement, choice->nodes[place], index);
+    }
+    if (in_rack >= (uint64_t)placement->rack_nodes_max) {
+        return UINT64_MAX;
+    }
+    uint64_t is_full = wants_partners && node->partners >= placement->scatter_width;
+    known = wants_partners ? known : 0;
+    return in_rack << 60 | is_full << 56 | known << 52 | (uint64_t)node->load.replicas << 12 |
+           (prng_next(prng) & 0xfff);
+}
+
+/* Return the node that suits @choice best as its next member. */
+static int32_t best_member(const struct placement *placement,
+                           const struct choice *choice,
+                           bool wants_partners,
+                           struct prng *prng)
+{
+    uint64_t least = UINT64_MAX;
+    int32_t best = -1;
+    for (int32_t index = 0; index < placement->node_count; index++) {
+        uint64_t value = unfitness(placement, choice, index, wants_partners, prng);
+        if (value < least) {
+            least = value;
+            best = index;
+        }
+    }
+    ASSERT(best >= 0); /* rack_nodes_max leaves room for as many as are needed. PLC-1 */
+    return best;
+}
+
+/* Return a new group around node @first: of new partners, or of nodes that hold little. */
+static struct choice make_group(const struct placement *placement,
+                                struct prng *prng,
+                                int32_t first,
+                                bool wants_partners)
+{
+    ASSERT(first < placement->node_count);
+    struct choice choice = {.count = 1, .nodes = {first}};
+    while (choice.count < placement->replica_count) {
+        int32_t member = best_member(placement, &choice, wants_partners, prng);
+        choice.nodes[choice.count++] = member;
+    }
+    return choice;
+}
+
+/* Return whether @choice brings its first node a new partner. */
+static bool has_new_partner(const struct placement *placement, const struct choice *choice)
+{
+    ASSERT(choice->count >= 1);
+    bool has_new = false;
+    for (int32_t place = 1; place < choice->count; place++) {
+        has_new = has_new || !are_partners(placement, choice->nodes[0], choice->nodes[place]);
+    }
+    return has_new;
+}
+
+/* Return how many replicas the nodes of @choice hold together. */
+static uint64_t sum_of(const struct placement *placement, const struct choice *choice)
+{
+    ASSERT(choice->count == placement->replica_count);
+    uint64_t sum = 0;
+    for (int32_t place = 0; place < choice->count; place++) {
+        sum += placement->nodes[choice->nodes[place]].load.replicas;
+    }
+    return sum;
+}
+
+/* Put the group of node @first that holds least into @ret_choice; false: it is in none. */
+static bool find_group(const struct placement *placement, int32_t first, struct choice *ret_choice)
+{
+    ASSERT(first < placement->node_count);
+    uint64_t least = UINT64_MAX;
+    uint32_t number = placement->nodes[first].group_first;
+    while (number != NO_GROUP) {
+        const struct placed_group *group = &placement->groups[number];
+        struct choice choice = {.count = placement->replica_count};
+        memcpy(choice.nodes, group->nodes, sizeof group->nodes);
+        uint64_t sum = sum_of(placement, &choice);
+        if (sum < least) {
+            least = sum;
+            *ret_choice = choice;
+        }
+        int32_t place = 0;
+        while (group->nodes[place] != first) {
+            place++;
+        }
+        number = group->next[place];
+    }
+    return least < UINT64_MAX;
+}
+
+/* Return the group for a partition that node @first gets, which holds least. */
+static struct choice choose_group(struct placement *placement, struct prng *prng, int32_t first)
+{
+    if (placement->nodes[first].partners < placement->scatter_width) {
+        struct choice wider = make_group(placement, prng, first, true);
+        if (has_new_partner(placement, &wider)) {
+            keep_group(placement, &wider); /* PLC-2 */
+            return wider;
+        }
+    }
+    struct choice old;
+    bool has_old = find_group(placement, first, &old);
+    uint64_t least =
+        (uint64_t)placement->nodes[first].load.replicas * (uint64_t)placement->replica_count;
+    if (has_old && sum_of(placement, &old) <= least + SLACK_REPLICAS) {
+        return old; /* No group could hold much less. */
+    }
+    struct choice new = make_group(placement, prng, first, false);
+    if (has_old && sum_of(placement, &old) <= sum_of(placement, &new) + SLACK_REPLICAS) {
+        return old;
+    }
+    keep_group(placement, &new);
+    return new;
+}
+
+/* Return the node that holds least, of several the next one from some place on. */
+static int32_t least_loaded(const struct placement *placement, struct prng *prng)
+{
+    ASSERT(placement->node_count > 0);
+    int32_t first = (int32_t)prng_below(prng, (uint64_t)placement->node_count);
+    int32_t best = first;
+    for (int32_t step = 1; step < placement->node_count; step++) {
+        int32_t index = first + step;
+        index -= index >= placement->node_count ? placement->node_count : 0;
+        if (placement->nodes[index].load.replicas < placement->nodes[best].load.replicas) {
+            best = index;
+        }
+    }
+    return best;
+}
+
+/* Order @choice: who leads least first, the others by chance. */
+static void order(const struct placement *placement, struct prng *prng, struct choice *choice)
+{
+    ASSERT(choice->count == placement->replica_count);
+    for (int32_t place = choice->count - 1; place > 0; place--) {
+        int32_t other = (int32_t)prng_below(prng, (uint64_t)place + 1);
+        int32_t node = choice->nodes[place];
+        choice->nodes[place] = choice->nodes[other];
+        choice->nodes[other] = node;
+    }
+    for (int32_t place = 1; place < choice->count; place++) {
+        int32_t node = choice->nodes[place];
+        if (placement->nodes[node].load.preferred <
+            placement->nodes[choice->nodes[0]].load.preferred) {
+            choice->nodes[place] = choice->nodes[0];
+            choice->nodes[0] = node;
+        }
+    }
+}
+
+enum pyr_err placement_choose(struct placement *placement,
+                              struct prng *prng,
+                              struct node_id *ret_nodes,
+                              struct pyr_error *reterr)
+{
+    if (placement->node_count < placement->replica_count) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "%" PRId32 " replicas need as many nodes; the cluster has %" PRId32,
+                       placement->replica_count, placement->node_count);
+    }
+    if (placement->rack_nodes_max == 0) {
+        placement->rack_nodes_max = rack_nodes_max(placement);
+    }
+    int32_t first = least_loaded(placement, prng);
+    struct choice choice = choose_group(placement, prng, first);
+    order(placement, prng, &choice);
+    for (int32_t place = 0; place < choice.count; place++) {
+        struct placed_node *node = &placement->nodes[choice.nodes[place]];
+        node->load.replicas++;
+        node->load.preferred += place == 0;
+        ret_nodes[place] = node->id;
+    }
+    return PYR_OK;
+}
+
+uint32_t placement_groups(const struct placement *placement)
+{
+    ASSERT(placement->group_count <= PLACEMENT_GROUPS_MAX);
+    return placement->group_count;
+}

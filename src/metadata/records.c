@@ -1,0 +1,562 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * metadata/records - each fact's bytes, written and read in the same order.
+ */
+#include "metadata/records.h"
+
+#include "base/assert.h"
+#include "base/endian.h"
+
+/* The version of every value that is written, and the newest that is read. */
+#define FACT_VERSION 1
+
+/* But for partitions that were given to others than at first, and topics with other quorums. */
+#define FACT_VERSION_MOVED 2
+
+/* And nodes that are to hold nothing: this version says so. */
+#define FACT_VERSION_LEAVING 2
+
+/* And partitions that went to other nodes, not only to other disks of the same. */
+#define FACT_VERSION_LEFT 3
+
+/* Where a log's id has the partition's number: its last four bytes. */
+#define LOG_ID_TOPIC_BYTES 12
+
+ASSERT_STATIC(TOPIC_ID_BYTES == LOG_ID_BYTES, "a log's id is its topic's, with a number");
+ASSERT_STATIC(PARTITION_POLICY_ALWAYS == 0 && PARTITION_POLICY_BATCH == 1 &&
+                  PARTITION_POLICY_OS == 2,
+              "the policies' numbers stand in the log");
+
+/* Bytes being written; there is room, since every fact fits. */
+struct writer {
+    uint8_t *data;
+    size_t count;
+};
+
+/* Bytes being read. What is behind the end reads as zeros, and is_short tells. */
+struct reader {
+    struct bytes rest;
+    bool is_short;
+};
+
+static void put_bytes(struct writer *writer, const void *data, size_t count)
+{
+    ASSERT(writer->count + count <= CLUSTER_VALUE_BYTES_MAX);
+    memcpy(writer->data + writer->count, data, count);
+    writer->count += count;
+}
+
+static void put_8(struct writer *writer, uint8_t value)
+{
+    ASSERT(writer->count < CLUSTER_VALUE_BYTES_MAX);
+    writer->data[writer->count++] = value;
+}
+
+static void put_32(struct writer *writer, uint32_t value)
+{
+    ASSERT(writer->count + sizeof value <= CLUSTER_VALUE_BYTES_MAX);
+    put_le32(writer->data + writer->count, value);
+    writer->count += sizeof value;
+}
+
+static void put_64(struct writer *writer, uint64_t value)
+{
+    ASSERT(writer->count + sizeof value <= CLUSTER_VALUE_BYTES_MAX);
+    put_le64(writer->data + writer->count, value);
+    writer->count += sizeof value;
+}
+
+/* Put @text, of at most @count_max bytes, behind its length in two bytes. */
+static void put_text(struct writer *writer, const char *text, size_t count_max)
+{
+    size_t count = strnlen(text, count_max + 1);
+    ASSERT(count <= count_max);
+    put_le16(writer->data + writer->count, (uint16_t)count);
+    writer->count += sizeof(uint16_t);
+    put_bytes(writer, text, count);
+}
+
+static void take_bytes(struct reader *reader, void *ret_data, size_t count)
+{
+    ASSERT(reader->rest.data || reader->rest.count == 0);
+    if (reader->rest.count < count) {
+        reader->is_short = true;
+        memset(ret_data, 0, count);
+        return;
+    }
+    memcpy(ret_data, reader->rest.data, count);
+    reader->rest.data += count;
+    reader->rest.count -= count;
+}
+
+static uint8_t take_8(struct reader *reader)
+{
+    uint8_t value = 0;
+    take_bytes(reader, &value, sizeof value);
+    return value;
+}
+
+static uint32_t take_32(struct reader *reader)
+{
+    uint8_t data[sizeof(uint32_t)];
+    take_bytes(reader, data, sizeof data);
+    return get_le32(data);
+}
+
+static uint64_t take_64(struct reader *reader)
+{
+    uint8_t data[sizeof(uint64_t)];
+    take_bytes(reader, data, sizeof data);
+    return get_le64(data);
+}
+
+/* Take a text of at most @count_max bytes, with no zero in it, into @ret_text. */
+static void take_text(struct reader *reader, char *ret_text, size_t count_max)
+{
+    ASSERT(count_max <= UINT16_MAX);
+    uint8_t head[sizeof(uint16_t)];
+    take_bytes(reader, head, sizeof head);
+    size_t count = get_le16(head);
+    if (count > count_max) {
+        reader->is_short = true;
+        count = 0;
+    }
+    take_bytes(reader, ret_text, count);
+    ret_text[count] = 0;
+    reader->is_short = reader->is_short || strlen(ret_text) != count;
+}
+
+/* -- The values -- */
+
+static void put_self(struct writer *writer, const struct cluster_self *self)
+{
+    put_bytes(writer, self->id.value, CLUSTER_ID_BYTES);
+    put_text(writer, self->name, CLUSTER_NAME_BYTES_MAX);
+}
+
+static bool take_self(struct reader *reader, struct cluster_self *ret_self)
+{
+    take_bytes(reader, ret_self->id.value, CLUSTER_ID_BYTES);
+    take_text(reader, ret_self->name, CLUSTER_NAME_BYTES_MAX);
+    return true;
+}
+
+static void put_node(struct writer *writer, const struct cluster_node *node)
+{
+    ASSERT(storage_id_is_set(&node->storage));
+    ASSERT(node->shard_count >= 1);
+    put_bytes(writer, node->storage.value, STORAGE_ID_BYTES);
+    put_32(writer, (uint32_t)node->shard_count);
+    put_text(writer, node->peer_address, ADDRESS_BYTES_MAX);
+    put_text(writer, node->client_address, ADDRESS_BYTES_MAX);
+    put_text(writer, node->rack, CLUSTER_NAME_BYTES_MAX);
+}
+
+static bool take_node(struct reader *reader, uint8_t version, struct cluster_node *ret_node)
+{
+    take_bytes(reader, ret_node->storage.value, STORAGE_ID_BYTES);
+    ret_node->shard_count = (int32_t)take_32(reader);
+    take_text(reader, ret_node->peer_address, ADDRESS_BYTES_MAX);
+    take_text(reader, ret_node->client_address, ADDRESS_BYTES_MAX);
+    take_text(reader, ret_node->rack, CLUSTER_NAME_BYTES_MAX);
+    ret_node->is_leaving = version >= FACT_VERSION_LEAVING;
+    return storage_id_is_set(&ret_node->storage) && ret_node->shard_count >= 1 &&
+           ret_node->shard_count <= FOLDER_SHARDS_MAX;
+}
+
+static void put_settings(struct writer *writer, const struct cluster_settings *settings)
+{
+    ASSERT(settings->policy <= PARTITION_POLICY_OS);
+    put_8(writer, (uint8_t)settings->policy);
+    put_32(writer, settings->interval_ms);
+    put_8(writer, settings->hand_over_at_once);
+    put_8(writer, settings->is_compacted);
+    put_64(writer, settings->segment_bytes);
+    put_64(writer, settings->segment_age_ms);
+    put_64(writer, settings->retention_ms);
+    put_64(writer, settings->retention_bytes);
+}
+
+static bool take_settings(struct reader *reader, struct cluster_settings *ret_settings)
+{
+    uint8_t policy = take_8(reader);
+    ret_settings->policy = (enum partition_policy)policy;
+    ret_settings->interval_ms = take_32(reader);
+    ret_settings->hand_over_at_once = take_8(reader) != 0;
+    ret_settings->is_compacted = take_8(reader) != 0;
+    ret_settings->segment_bytes = take_64(reader);
+    ret_settings->segment_age_ms = take_64(reader);
+    ret_settings->retention_ms = take_64(reader);
+    ret_settings->retention_bytes = take_64(reader);
+    return policy <= PARTITION_POLICY_OS;
+}
+
+static void put_rules(struct writer *writer, const struct quorum_rules *rules)
+{
+    ASSERT(rules->voter_count > 0);
+    put_8(writer, (uint8_t)rules->voter_count);
+    put_8(writer, (uint8_t)rules->write_quorum);
+    put_8(writer, (uint8_t)rules->read_quorum);
+    put_8(writer, rules->unclean_election);
+}
+
+/* Take rules into @ret_rules; false if they cannot be. */
+static bool take_rules(struct reader *reader, struct quorum_rules *ret_rules)
+{
+    ret_rules->voter_count = take_8(reader);
+    ret_rules->write_quorum = take_8(reader);
+    ret_rules->read_quorum = take_8(reader);
+    ret_rules->unclean_election = take_8(reader) != 0;
+    return ret_rules->voter_count <= REPLICATION_FACTOR_MAX &&
+           quorum_rules_check(ret_rules, NULL) == PYR_OK;
+}
+
+static void put_topic(struct writer *writer, const struct cluster_topic *topic)
+{
+    ASSERT(topic->partition_count >= 1);
+    ASSERT(topic->partition_count <= TOPIC_PARTITIONS_MAX);
+    ASSERT(topic->state >= CLUSTER_TOPIC_ALIVE);
+    ASSERT(topic->state <= CLUSTER_TOPIC_GONE);
+    put_text(writer, topic->name, TOPIC_NAME_BYTES_MAX);
+    put_32(writer, (uint32_t)topic->partition_count);
+    put_rules(writer, &topic->rules);
+    put_settings(writer, &topic->settings);
+    put_8(writer, (uint8_t)topic->state);
+    put_64(writer, (uint64_t)topic->since_ms);
+    if (topic->first_rules.voter_count > 0) {
+        put_rules(writer, &topic->first_rules);
+    }
+}
+
+static bool take_topic(struct reader *reader, uint8_t version, struct cluster_topic *ret_topic)
+{
+    take_text(reader, ret_topic->name, TOPIC_NAME_BYTES_MAX);
+    ret_topic->partition_count = (int32_t)take_32(reader);
+    bool has_rules = take_rules(reader, &ret_topic->rules);
+    bool has_settings = take_settings(reader, &ret_topic->settings);
+    uint8_t state = take_8(reader);
+    ret_topic->state = (enum cluster_topic_state)state;
+    ret_topic->since_ms = (int64_t)take_64(reader);
+    if (version == FACT_VERSION_MOVED) {
+        has_rules = has_rules && take_rules(reader, &ret_topic->first_rules);
+    }
+    return has_rules && has_settings && state >= CLUSTER_TOPIC_ALIVE &&
+           state <= CLUSTER_TOPIC_GONE && ret_topic->name[0] != 0 && ret_topic->since_ms >= 0 &&
+           ret_topic->partition_count >= 1 && ret_topic->partition_count <= TOPIC_PARTITIONS_MAX;
+}
+
+static void put_members(struct writer *writer, const struct quorum_member *members, int32_t count)
+{
+    ASSERT(count >= 1);
+    ASSERT(count <= REPLICATION_FACTOR_MAX);
+
+    put_8(writer, (uint8_t)count);
+    for (int32_t index = 0; index < count; index++) {
+        put_32(writer, (uint32_t)members[index].node.value);
+        put_bytes(writer, members[index].storage.value, STORAGE_ID_BYTES);
+    }
+}
+
+static void put_partition(struct writer *writer, const struct cluster_partition *partition)
+{
+    put_8(writer, partition->is_opened);
+    put_members(writer, partition->replicas, partition->replica_count);
+    if (partition->first_count > 0) {
+        put_members(writer, partition->first, partition->first_count);
+    }
+    if (partition->moves > 0) {
+        ASSERT(partition->first_count > 0);
+        put_32(writer, partition->moves);
+        put_8(writer, partition->is_settled);
+        put_8(writer, partition->left_count > 0);
+    }
+    if (partition->left_count > 0) {
+        put_members(writer, partition->left, partition->left_count);
+    }
+}
+
+/* Take members into @ret_members; return how many, 0 if they cannot be. */
+static int32_t take_members(struct reader *reader, struct quorum_member *ret_members)
+{
+    int32_t count = take_8(reader);
+    if (count < 1 || count > REPLICATION_FACTOR_MAX) {
+        return 0;
+    }
+    for (int32_t index = 0; index < count; index++) {
+        struct quorum_member *member = &ret_members[index];
+        member->node.value = (int32_t)take_32(reader);
+        take_bytes(reader, member->storage.value, STORAGE_ID_BYTES);
+        if (member->node.value < 1 || member->node.value >= EPOCH_NODES) {
+            return 0;
+        }
+    }
+    return count;
+}
+
+/* Take who left @ret_partition, and when; false if that cannot be. */
+static bool take_left(struct reader *reader, struct cluster_partition *ret_partition)
+{
+    ASSERT(ret_partition->moves == 0);
+    ret_partition->moves = take_32(reader);
+    ret_partition->is_settled = take_8(reader) != 0;
+    bool has_left = take_8(reader) != 0;
+    ret_partition->left_count = has_left ? take_members(reader, ret_partition->left) : 0;
+    return ret_partition->moves > 0 && has_left == (ret_partition->left_count > 0);
+}
+
+static bool take_partition(struct reader *reader,
+                           uint8_t version,
+                           struct cluster_partition *ret_partition)
+{
+    ret_partition->is_opened = take_8(reader) != 0;
+    ret_partition->replica_count = take_members(reader, ret_partition->replicas);
+    if (version >= FACT_VERSION_MOVED) {
+        ret_partition->first_count = take_members(reader, ret_partition->first);
+    }
+    return ret_partition->replica_count > 0 &&
+           (version == FACT_VERSION || ret_partition->first_count > 0) &&
+           (version < FACT_VERSION_LEFT || take_left(reader, ret_partition));
+}
+
+/* Return the version in which the value of @fact is written. */
+static uint8_t version_of(const struct cluster_fact *fact)
+{
+    ASSERT(!fact->is_retracted);
+
+    if (fact->kind == CLUSTER_KIND_PARTITION && fact->as.partition.moves > 0) {
+        return FACT_VERSION_LEFT;
+    }
+    if (fact->kind == CLUSTER_KIND_NODE && fact->as.node.is_leaving) {
+        return FACT_VERSION_LEAVING;
+    }
+    bool is_moved =
+        (fact->kind == CLUSTER_KIND_PARTITION && fact->as.partition.first_count > 0) ||
+        (fact->kind == CLUSTER_KIND_TOPIC && fact->as.topic.first_rules.voter_count > 0);
+    return is_moved ? FACT_VERSION_MOVED : FACT_VERSION;
+}
+
+static void put_request(struct writer *writer, const struct cluster_request *request)
+{
+    ASSERT(request->action >= CLUSTER_ACTION_CREATE);
+    ASSERT(request->action <= CLUSTER_ACTION_RESTORE);
+    put_8(writer, (uint8_t)request->action);
+    put_bytes(writer, request->topic.value, TOPIC_ID_BYTES);
+    put_64(writer, (uint64_t)request->time_ms);
+}
+
+static bool take_request(struct reader *reader, struct cluster_request *ret_request)
+{
+    uint8_t action = take_8(reader);
+    ret_request->action = (enum cluster_action)action;
+    take_bytes(reader, ret_request->topic.value, TOPIC_ID_BYTES);
+    ret_request->time_ms = (int64_t)take_64(reader);
+    return action >= CLUSTER_ACTION_CREATE && action <= CLUSTER_ACTION_RESTORE &&
+           ret_request->time_ms >= 0;
+}
+
+/* -- The keys -- */
+
+static void put_key(struct writer *writer, const struct cluster_fact *fact)
+{
+    put_8(writer, (uint8_t)fact->kind);
+    switch (fact->kind) {
+    case CLUSTER_KIND_NODE:
+        ASSERT(fact->as.node.id.value >= 1);
+        ASSERT(fact->as.node.id.value < EPOCH_NODES);
+        put_be16(writer->data + writer->count, (uint16_t)fact->as.node.id.value);
+        writer->count += sizeof(uint16_t);
+        break;
+    case CLUSTER_KIND_TOPIC:
+        put_bytes(writer, fact->as.topic.id.value, TOPIC_ID_BYTES);
+        break;
+    case CLUSTER_KIND_PARTITION:
+        ASSERT(fact->as.partition.number >= 0);
+        put_bytes(writer, fact->as.partition.topic.value, TOPIC_ID_BYTES);
+        put_be32(writer->data + writer->count, (uint32_t)fact->as.partition.number);
+        writer->count += sizeof(uint32_t);
+        break;
+    case CLUSTER_KIND_REQUEST:
+        put_bytes(writer, fact->as.request.id.value, REQUEST_ID_BYTES);
+        break;
+    case CLUSTER_KIND_NONE:
+    case CLUSTER_KIND_CLUSTER:
+        break;
+    }
+}
+
+/* Read what the key says into @ret_fact; false: it is none of ours. A kind that is not known is
+ * NONE. */
+static bool take_key(struct bytes key, struct cluster_fact *ret_fact)
+{
+    struct reader reader = {.rest = key};
+    uint8_t kind = take_8(&reader);
+    if (reader.is_short || kind > CLUSTER_KIND_REQUEST) {
+        ret_fact->kind = CLUSTER_KIND_NONE;
+        return !reader.is_short;
+    }
+    ret_fact->kind = (enum cluster_kind)kind;
+    uint8_t number[sizeof(uint32_t)] = {0};
+    bool is_in_range = true;
+    switch (ret_fact->kind) {
+    case CLUSTER_KIND_NODE:
+        take_bytes(&reader, number, sizeof(uint16_t));
+        ret_fact->as.node.id.value = get_be16(number);
+        is_in_range = ret_fact->as.node.id.value >= 1 && ret_fact->as.node.id.value < EPOCH_NODES;
+        break;
+    case CLUSTER_KIND_TOPIC:
+        take_bytes(&reader, ret_fact->as.topic.id.value, TOPIC_ID_BYTES);
+        break;
+    case CLUSTER_KIND_PARTITION:
+        take_bytes(&reader, ret_fact->as.partition.topic.value, TOPIC_ID_BYTES);
+        take_bytes(&reader, number, sizeof number);
+        is_in_range = get_be32(number) < TOPIC_PARTITIONS_MAX;
+        ret_fact->as.partition.number = is_in_range ? (int32_t)get_be32(number) : 0;
+        ret_fact->as.partition.log =
+            cluster_log_id(&ret_fact->as.partition.topic, ret_fact->as.partition.number);
+        break;
+    case CLUSTER_KIND_REQUEST:
+        take_bytes(&reader, ret_fact->as.request.id.value, REQUEST_ID_BYTES);
+        break;
+    case CLUSTER_KIND_NONE:
+        is_in_range = false;
+        break;
+    case CLUSTER_KIND_CLUSTER:
+        break;
+    }
+    return is_in_range && !reader.is_short && reader.rest.count == 0;
+}
+
+bool topic_id_equal(const struct topic_id *left, const struct topic_id *right)
+{
+    ASSERT(left);
+    ASSERT(right);
+    return memcmp(left->value, right->value, TOPIC_ID_BYTES) == 0;
+}
+
+struct log_id cluster_log_id(const struct topic_id *topic, int32_t number)
+{
+    ASSERT(topic);
+    ASSERT(number >= 0);
+    ASSERT(number < TOPIC_PARTITIONS_MAX);
+
+    struct log_id log;
+    memcpy(log.value, topic->value, LOG_ID_TOPIC_BYTES);
+    put_be32(log.value + LOG_ID_TOPIC_BYTES, (uint32_t)number + 1);
+    return log;
+}
+
+struct log_id cluster_own_log(const struct cluster_id *cluster)
+{
+    ASSERT(cluster);
+
+    struct topic_id topic;
+    memcpy(topic.value, cluster->value, TOPIC_ID_BYTES);
+    memset(topic.value + TOPIC_ID_BYTES - 4, 0, 4);
+    return cluster_log_id(&topic, 0);
+}
+
+struct topic_id cluster_log_topic(const struct log_id *log, int32_t *ret_number)
+{
+    struct topic_id topic = {{0}};
+    memcpy(topic.value, log->value, LOG_ID_TOPIC_BYTES);
+    uint32_t place = get_be32(log->value + LOG_ID_TOPIC_BYTES);
+    *ret_number = place >= 1 && place <= TOPIC_PARTITIONS_MAX ? (int32_t)place - 1 : -1;
+    return topic;
+}
+
+void cluster_fact_write(const struct cluster_fact *fact, struct cluster_record *ret_record)
+{
+    ASSERT(fact->kind != CLUSTER_KIND_NONE);
+
+    /* cppcheck-suppress ctuuninitvar ; what lies there is not looked at. */
+    struct writer key = {.data = ret_record->key};
+    put_key(&key, fact);
+    ASSERT(key.count <= CLUSTER_KEY_BYTES_MAX);
+    ret_record->key_bytes = key.count;
+
+    struct writer value = {.data = ret_record->value};
+    if (!fact->is_retracted) {
+        put_8(&value, version_of(fact));
+        switch (fact->kind) {
+        case CLUSTER_KIND_CLUSTER:
+            put_self(&value, &fact->as.self);
+            break;
+        case CLUSTER_KIND_NODE:
+            put_node(&value, &fact->as.node);
+            break;
+        case CLUSTER_KIND_TOPIC:
+            put_topic(&value, &fact->as.topic);
+            break;
+        case CLUSTER_KIND_PARTITION:
+            put_partition(&value, &fact->as.partition);
+            break;
+        case CLUSTER_KIND_REQUEST:
+            put_request(&value, &fact->as.request);
+            break;
+        case CLUSTER_KIND_NONE:
+            break;
+        }
+    }
+    ASSERT(value.count <= CLUSTER_VALUE_BYTES_MAX);
+    ret_record->value_bytes = value.count;
+}
+
+/* Read the value of @fact, whose key was read, behind its version; false: it is none of ours. */
+static bool take_value(struct reader *reader, uint8_t version, struct cluster_fact *fact)
+{
+    ASSERT(!fact->is_retracted);
+    bool is_valid = false;
+    switch (fact->kind) {
+    case CLUSTER_KIND_CLUSTER:
+        is_valid = take_self(reader, &fact->as.self);
+        break;
+    case CLUSTER_KIND_NODE:
+        is_valid = take_node(reader, version, &fact->as.node);
+        break;
+    case CLUSTER_KIND_TOPIC:
+        is_valid = take_topic(reader, version, &fact->as.topic);
+        break;
+    case CLUSTER_KIND_PARTITION:
+        is_valid = take_partition(reader, version, &fact->as.partition);
+        break;
+    case CLUSTER_KIND_REQUEST:
+        is_valid = take_request(reader, &fact->as.request);
+        break;
+    case CLUSTER_KIND_NONE:
+        break;
+    }
+    return is_valid && !reader->is_short && reader->rest.count == 0;
+}
+
+enum pyr_err cluster_fact_read(struct bytes key,
+                               struct bytes value,
+                               struct cluster_fact *ret_fact,
+                               struct pyr_error *reterr)
+{
+    struct cluster_fact fact = {.is_retracted = value.data == NULL};
+    if (!take_key(key, &fact)) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "a key of %zu bytes that is none of the metadata's",
+                       key.count);
+    }
+    if (fact.kind != CLUSTER_KIND_NONE && !fact.is_retracted) {
+        struct reader reader = {.rest = value};
+        uint8_t version = take_8(&reader);
+        uint8_t newest = fact.kind == CLUSTER_KIND_PARTITION ? FACT_VERSION_LEFT
+                         : fact.kind == CLUSTER_KIND_TOPIC   ? FACT_VERSION_MOVED
+                         : fact.kind == CLUSTER_KIND_NODE    ? FACT_VERSION_LEAVING
+                                                             : FACT_VERSION;
+        if (version > newest) {
+            return err_set(reterr, PYR_ERR_VERSION,
+                           "metadata of kind %d in version %d, this program knows %d",
+                           (int)fact.kind, version, newest);
+        }
+        if (version < FACT_VERSION || !take_value(&reader, version, &fact)) {
+            return err_set(reterr, PYR_ERR_CORRUPT,
+                           "metadata of kind %d with %zu bytes that "
+                           "say nothing valid",
+                           (int)fact.kind, value.count);
+        }
+    }
+    *ret_fact = fact;
+    return PYR_OK;
+}

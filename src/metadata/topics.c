@@ -1,0 +1,508 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * metadata/topics - each decision: was it made before, may it be, and the records that say it.
+ */
+#include "metadata/topics.h"
+
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "base/mutant.h"
+#include "metadata/decommission.h"
+#include "metadata/partitions.h"
+
+/* Replicas of a partition if nobody says how many. */
+#define REPLICAS_DEFAULT 3
+
+/* Begin @ret_decision on what @desk has. */
+static void begin(const struct cluster_desk *desk, struct cluster_decision *ret_decision)
+{
+    ASSERT(desk->now_ms >= 0);
+    cluster_decision_begin(ret_decision, desk->meta, desk->now_ms, desk->memory);
+}
+
+static bool is_set(const struct request_id *id)
+{
+    ASSERT(id);
+    static const struct request_id none = {{0}};
+    return memcmp(id, &none, sizeof none) != 0;
+}
+
+/* Return whether @topic is what @choice says. */
+static bool is_chosen(const struct cluster_choice *choice, const struct cluster_topic *topic)
+{
+    static const struct topic_id none = {{0}};
+    if (!topic_id_equal(&choice->topic, &none)) {
+        return topic_id_equal(&choice->topic, &topic->id);
+    }
+    ASSERT(choice->name);
+    return strcmp(choice->name, topic->name) == 0;
+}
+
+/* Begin @ret_decision, and tell in it whether @choice was carried out before, and on which topic. A
+ * request id that stands for another action or topic is a mistake of the client. */
+static enum pyr_err find_repeat(const struct cluster_desk *desk,
+                                const struct cluster_choice *choice,
+                                enum cluster_action action,
+                                struct cluster_decision *ret_decision,
+                                struct pyr_error *reterr)
+{
+    begin(desk, ret_decision);
+    struct cluster_request request = {0};
+    struct cluster_topic topic = {0};
+    if (!is_set(&choice->request) ||
+        !cluster_meta_request(desk->meta, &choice->request, &request)) {
+        return PYR_OK;
+    }
+    bool is_known = cluster_meta_topic(desk->meta, &request.topic, &topic);
+    topic.id = request.topic; /* All that is left of one that is long gone. */
+    if (request.action != action || (is_known && !is_chosen(choice, &topic))) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the request's id was used before, for another request about topic '%s'",
+                       topic.name);
+    }
+    ret_decision->topic = topic; /* TOP-2 */
+    ret_decision->is_repeat = true;
+    return PYR_OK;
+}
+
+/* Add @topic as it is from now on and, under @id, that the request was carried out. */
+static enum pyr_err add_topic(const struct cluster_desk *desk,
+                              struct cluster_decision *decision,
+                              const struct cluster_topic *topic,
+                              const struct request_id *id,
+                              enum cluster_action action,
+                              struct pyr_error *reterr)
+{
+    ASSERT(topic->name[0] != 0);
+    struct cluster_fact fact = {.kind = CLUSTER_KIND_TOPIC, .as.topic = *topic};
+    enum pyr_err err = cluster_decision_add(decision, &fact, reterr);
+    if (err == PYR_OK && is_set(id)) {
+        fact = (struct cluster_fact){.kind = CLUSTER_KIND_REQUEST,
+                                     .as.request = {.id = *id,
+                                                    .action = action,
+                                                    .topic = topic->id,
+                                                    .time_ms = decision->time_ms}};
+        err = cluster_decision_add(decision, &fact, reterr);
+    }
+    if (err == PYR_OK) {
+        err = cluster_requests_forget(desk, decision, reterr);
+    }
+    decision->topic = *topic;
+    return err;
+}
+
+static bool is_own_name(const char *name)
+{
+    ASSERT(name);
+    return strncmp(name, "__", 2) == 0;
+}
+
+enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr)
+{
+    ASSERT(name);
+    size_t count = strnlen(name, TOPIC_NAME_BYTES_MAX + 1);
+    if (count == 0 || count > TOPIC_NAME_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "a topic's name has from 1 to %d letters",
+                       TOPIC_NAME_BYTES_MAX);
+    }
+    static const char allowed[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
+    if (strspn(name, allowed) != count) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "topic '%s': a name has letters, digits, '.', '_' and '-' only", name);
+    }
+    if (strspn(name, ".") == count) {
+        return err_set(reterr, PYR_ERR_INVALID, "topic '%s': a name is not dots alone", name);
+    }
+    if (is_own_name(name)) {
+        return err_set(reterr, PYR_ERR_INVALID, "topic '%s': names in '__' are the cluster's own",
+                       name);
+    }
+    return PYR_OK;
+}
+
+/* Check that this version carries out all of @settings. */
+static enum pyr_err check_settings(const struct cluster_settings *settings,
+                                   struct pyr_error *reterr)
+{
+    if (settings->segment_bytes != 0 && (settings->segment_bytes < SEGMENT_BYTES_MIN ||
+                                         settings->segment_bytes > (uint64_t)SEGMENT_BYTES_MAX)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "segment_bytes %" PRIu64 " is not from %" PRIu64 " to %" PRId64,
+                       settings->segment_bytes, SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX);
+    }
+    if (settings->policy > PARTITION_POLICY_OS) {
+        return err_set(reterr, PYR_ERR_INVALID, "sync %d: there is no such policy",
+                       (int)settings->policy);
+    }
+    return PYR_OK;
+}
+
+/* Put the defaults of @creation, in a cluster of @node_count nodes, into its zeros. */
+static struct cluster_topic fill_in(const struct cluster_creation *creation, uint32_t node_count)
+{
+    ASSERT(creation->name);
+    struct cluster_topic topic = {.partition_count = creation->partition_count,
+                                  .rules = creation->rules,
+                                  .settings = creation->settings,
+                                  .state = CLUSTER_TOPIC_ALIVE};
+    struct quorum_rules *rules = &topic.rules;
+    if (topic.partition_count == 0) {
+        topic.partition_count = 1;
+    }
+    if (topic.settings.policy != PARTITION_POLICY_ALWAYS && topic.settings.interval_ms == 0) {
+        topic.settings.interval_ms = SYNC_INTERVAL_MS_DEFAULT;
+    }
+    if (rules->voter_count == 0) {
+        rules->voter_count = node_count < REPLICAS_DEFAULT ? (int32_t)node_count : REPLICAS_DEFAULT;
+    }
+    if (rules->write_quorum == 0) {
+        rules->write_quorum = rules->voter_count / 2 + 1;
+    }
+    if (rules->read_quorum == 0) {
+        rules->read_quorum = rules->voter_count / 2 + 1;
+    }
+    return topic;
+}
+
+/* Check whether @topic may get its last @new_count partitions. */
+static enum pyr_err check_partitions(const struct cluster_desk *desk,
+                                     const struct cluster_topic *topic,
+                                     int32_t new_count,
+                                     struct pyr_error *reterr)
+{
+    uint32_t count = cluster_meta_counts(desk->meta).partitions;
+    ASSERT(new_count <= topic->partition_count);
+    if (topic->partition_count < 1 || topic->partition_count > TOPIC_PARTITIONS_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " partitions: from 1 to %d are possible",
+                       topic->partition_count, TOPIC_PARTITIONS_MAX);
+    }
+    if (count + (uint32_t)new_count > CLUSTER_PARTITIONS_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "%" PRId32 " more partitions than the %" PRIu32
+                       " there are: at most %d are possible",
+                       new_count, count, CLUSTER_PARTITIONS_MAX);
+    }
+    return PYR_OK;
+}
+
+/* Check whether @topic may be made. */
+static enum pyr_err check_new(const struct cluster_desk *desk,
+                              const struct cluster_topic *topic,
+                              struct pyr_error *reterr)
+{
+    ASSERT(topic->state == CLUSTER_TOPIC_ALIVE);
+    struct cluster_counts counts = cluster_meta_counts(desk->meta);
+    if (topic->rules.voter_count > REPLICATION_FACTOR_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " replicas: at most %d are possible",
+                       topic->rules.voter_count, REPLICATION_FACTOR_MAX);
+    }
+    if (counts.topics - counts.topics_gone >= CLUSTER_TOPICS_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "the cluster has its %d topics, deleted ones "
+                       "that can be restored included",
+                       CLUSTER_TOPICS_MAX);
+    }
+    enum pyr_err err = check_partitions(desk, topic, topic->partition_count, reterr);
+    if (err == PYR_OK) {
+        err = quorum_rules_check(&topic->rules, reterr);
+    }
+    return err == PYR_OK ? check_settings(&topic->settings, reterr) : err;
+}
+
+/* Draw an id that no topic has. */
+static struct topic_id draw_id(const struct cluster_desk *desk)
+{
+    struct topic_id id = {{0}};
+    struct log_id log = {{0}};
+    prng_fill(desk->prng, (struct bytes_mut){log.value, LOG_ID_BYTES});
+    int32_t number = 0;
+    id = cluster_log_topic(&log, &number);
+    struct cluster_topic topic = {0};
+    ASSERT(!cluster_meta_topic(desk->meta, &id, &topic)); /* 96 random bits. */
+    return id;
+}
+
+enum pyr_err cluster_topic_create(const struct cluster_desk *desk,
+                                  const struct cluster_creation *creation,
+                                  struct cluster_decision *ret_decision,
+                                  struct pyr_error *reterr)
+{
+    ASSERT(!creation->is_own || is_own_name(creation->name));
+    enum pyr_err err = PYR_OK;
+    if (!creation->is_own) {
+        err = cluster_topic_name_check(creation->name, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct cluster_decision decision;
+    struct cluster_choice choice = {.request = creation->request, .name = creation->name};
+    err = find_repeat(desk, &choice, CLUSTER_ACTION_CREATE, &decision, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (decision.is_repeat && !MUTANT(create_twice)) {
+        *ret_decision = decision;
+        return PYR_OK;
+    }
+    struct cluster_topic topic = {0};
+    if (cluster_meta_topic_named(desk->meta, creation->name, &topic) &&
+        !decision.is_repeat) { /* TOP-1 */
+        return err_set(reterr, PYR_ERR_EXISTS, "topic '%s' exists", creation->name);
+    }
+    topic = fill_in(creation, cluster_nodes_staying(desk->meta));
+    err = check_new(desk, &topic, reterr);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "topic '%s'", creation->name);
+        return err;
+    }
+    begin(desk, &decision);
+    topic.id = draw_id(desk);
+    topic.since_ms = decision.time_ms;
+    memcpy(topic.name, creation->name, strlen(creation->name) + 1);
+    err = add_topic(desk, &decision, &topic, &creation->request, CLUSTER_ACTION_CREATE, reterr);
+    if (err == PYR_OK) {
+        err = cluster_partitions_add(desk, &topic, 0, &decision, reterr); /* TOP-3 */
+    }
+    if (err != PYR_OK) {
+        err_wrap(reterr, "topic '%s'", creation->name);
+        return err;
+    }
+    cluster_decision_end(&decision);
+    *ret_decision = decision;
+    return PYR_OK;
+}
+
+/* Find the topic of @choice, which is in @state. */
+static enum pyr_err find_topic(const struct cluster_desk *desk,
+                               const struct cluster_choice *choice,
+                               enum cluster_topic_state state,
+                               struct cluster_topic *ret_topic,
+                               struct pyr_error *reterr)
+{
+    ASSERT(state != CLUSTER_TOPIC_GONE);
+    struct cluster_topic topic = {0};
+    bool is_there = cluster_meta_topic(desk->meta, &choice->topic, &topic);
+    const char *name = is_there ? topic.name : choice->name ? choice->name : "";
+    if (!is_there && state == CLUSTER_TOPIC_ALIVE) {
+        is_there = cluster_meta_topic_named(desk->meta, name, &topic);
+    } else if (!is_there) {
+        is_there = cluster_meta_topic_deleted(desk->meta, name, &topic);
+    }
+    if (!is_there || !is_chosen(choice, &topic) || topic.state != state) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       state == CLUSTER_TOPIC_ALIVE ? "there is no topic '%s'"
+                                                    : "no topic '%s' can be restored",
+                       name);
+    }
+    if (is_own_name(topic.name)) {
+        return err_set(reterr, PYR_ERR_INVALID, "topic '%s' is the cluster's own", topic.name);
+    }
+    *ret_topic = topic;
+    return PYR_OK;
+}
+
+/* Decide that @topic is from now on what it says, for request @id. */
+static enum pyr_err decide_topic(const struct cluster_desk *desk,
+                                 struct cluster_topic *topic,
+                                 const struct request_id *id,
+                                 enum cluster_action action,
+                                 struct cluster_decision *ret_decision,
+                                 struct pyr_error *reterr)
+{
+    struct cluster_decision decision;
+    struct cluster_topic before;
+    bool is_there = cluster_meta_topic(desk->meta, &topic->id, &before);
+    ASSERT(is_there);
+    begin(desk, &decision);
+    if (action != CLUSTER_ACTION_ALTER) {
+        topic->since_ms = decision.time_ms;
+    }
+    enum pyr_err err = add_topic(desk, &decision, topic, id, action, reterr);
+    if (err == PYR_OK && action == CLUSTER_ACTION_ALTER) {
+        err = cluster_topic_resize(desk, topic, &decision, reterr);
+    }
+    if (err == PYR_OK && topic->partition_count > before.partition_count) {
+        err = cluster_partitions_add(desk, topic, before.partition_count, &decision,
+                                     reterr); /* TOP-3 */
+    }
+    if (err == PYR_OK) {
+        cluster_decision_end(&decision);
+        *ret_decision = decision;
+    }
+    return err;
+}
+
+/* Return whether @wanted, a number of an alteration, is another than @before; 0 is as before. */
+static bool is_other(int32_t wanted, int32_t before)
+{
+    ASSERT(before >= 1);
+    return wanted != 0 && wanted != before;
+}
+
+/* Give @topic the settings of @wanted; what requests do not name stays as it was. */
+static enum pyr_err alter_settings(struct cluster_topic *topic,
+                                   const struct cluster_settings *wanted,
+                                   struct pyr_error *reterr)
+{
+    const struct cluster_settings before = topic->settings;
+    struct cluster_settings *settings = &topic->settings;
+    ASSERT(topic->state == CLUSTER_TOPIC_ALIVE);
+
+    *settings = *wanted;
+    settings->segment_age_ms = before.segment_age_ms;
+    settings->hand_over_at_once = before.hand_over_at_once;
+    if (settings->interval_ms == 0) {
+        settings->interval_ms = before.interval_ms;
+    }
+    if (settings->policy != PARTITION_POLICY_ALWAYS && settings->interval_ms == 0) {
+        settings->interval_ms = SYNC_INTERVAL_MS_DEFAULT;
+    }
+    return check_settings(settings, reterr);
+}
+
+/* Give @topic as many partitions as @wanted; 0: as before. */
+static enum pyr_err alter_partitions(const struct cluster_desk *desk,
+                                     struct cluster_topic *topic,
+                                     int32_t wanted,
+                                     struct pyr_error *reterr)
+{
+    int32_t before = topic->partition_count;
+    if (!is_other(wanted, before)) {
+        return PYR_OK;
+    }
+    if (wanted < before) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "it has %" PRId32 " partitions, and can only get more", before);
+    }
+    topic->partition_count = wanted;
+    return check_partitions(desk, topic, wanted - before, reterr);
+}
+
+/* Give @topic the quorums of @wanted, where it has some. Its logs follow: who leads one changes its
+ * configuration (partition/replica/replica.h). */
+static enum pyr_err alter_quorums(struct cluster_topic *topic,
+                                  const struct quorum_rules *wanted,
+                                  struct pyr_error *reterr)
+{
+    struct quorum_rules rules = topic->rules;
+    ASSERT(rules.voter_count > 0);
+    if (is_other(wanted->voter_count,
+                 rules.voter_count)) { /* With majorities, unless it says more. */
+        rules.voter_count = wanted->voter_count;
+        rules.write_quorum = rules.read_quorum = wanted->voter_count / 2 + 1;
+    }
+    rules.write_quorum = wanted->write_quorum != 0 ? wanted->write_quorum : rules.write_quorum;
+    rules.read_quorum = wanted->read_quorum != 0 ? wanted->read_quorum : rules.read_quorum;
+    bool is_same = rules.voter_count == topic->rules.voter_count &&
+                   rules.write_quorum == topic->rules.write_quorum &&
+                   rules.read_quorum == topic->rules.read_quorum;
+    enum pyr_err err =
+        rules.voter_count > REPLICATION_FACTOR_MAX
+            ? err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " replicas: at most %d are possible",
+                      rules.voter_count, REPLICATION_FACTOR_MAX)
+            : quorum_rules_check(&rules, reterr);
+    if (err == PYR_OK && !is_same) {
+        bool is_first = topic->first_rules.voter_count == 0;
+        topic->first_rules = is_first ? topic->rules : topic->first_rules;
+        topic->rules = rules;
+    }
+    return err;
+}
+
+enum pyr_err cluster_topic_alter(const struct cluster_desk *desk,
+                                 const struct cluster_alteration *alteration,
+                                 struct cluster_decision *ret_decision,
+                                 struct pyr_error *reterr)
+{
+    const struct cluster_choice *choice = &alteration->choice;
+    struct cluster_decision decision;
+    enum pyr_err err = find_repeat(desk, choice, CLUSTER_ACTION_ALTER, &decision, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (decision.is_repeat) {
+        *ret_decision = decision;
+        return PYR_OK;
+    }
+    struct cluster_topic topic = {0};
+    err = find_topic(desk, choice, CLUSTER_TOPIC_ALIVE, &topic, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (alteration->version != 0 && alteration->version != topic.version) {
+        return err_set(reterr, PYR_ERR_CONDITION, "topic '%s' was changed meanwhile", topic.name);
+    }
+    if (alteration->rules.unclean_election != topic.rules.unclean_election) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "topic '%s': unclean_election cannot be changed yet: make another topic",
+                       topic.name);
+    }
+    err = alter_settings(&topic, &alteration->settings, reterr);
+    if (err == PYR_OK) {
+        err = alter_quorums(&topic, &alteration->rules, reterr);
+    }
+    if (err == PYR_OK) {
+        err = alter_partitions(desk, &topic, alteration->partition_count, reterr);
+    }
+    if (err != PYR_OK) {
+        err_wrap(reterr, "topic '%s'", topic.name);
+        return err;
+    }
+    return decide_topic(desk, &topic, &choice->request, CLUSTER_ACTION_ALTER, ret_decision, reterr);
+}
+
+enum pyr_err cluster_topic_delete(const struct cluster_desk *desk,
+                                  const struct cluster_choice *choice,
+                                  struct cluster_decision *ret_decision,
+                                  struct pyr_error *reterr)
+{
+    struct cluster_decision decision;
+    enum pyr_err err = find_repeat(desk, choice, CLUSTER_ACTION_DELETE, &decision, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (decision.is_repeat && !MUTANT(delete_twice)) {
+        *ret_decision = decision;
+        return PYR_OK;
+    }
+    struct cluster_topic topic = {0};
+    err = find_topic(desk, choice, CLUSTER_TOPIC_ALIVE, &topic, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    topic.state = CLUSTER_TOPIC_DELETED;
+    return decide_topic(desk, &topic, &choice->request, CLUSTER_ACTION_DELETE, ret_decision,
+                        reterr);
+}
+
+enum pyr_err cluster_topic_restore(const struct cluster_desk *desk,
+                                   const struct cluster_choice *choice,
+                                   struct cluster_decision *ret_decision,
+                                   struct pyr_error *reterr)
+{
+    struct cluster_decision decision;
+    enum pyr_err err = find_repeat(desk, choice, CLUSTER_ACTION_RESTORE, &decision, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (decision.is_repeat) {
+        *ret_decision = decision;
+        return PYR_OK;
+    }
+    struct cluster_topic topic = {0};
+    err = find_topic(desk, choice, CLUSTER_TOPIC_DELETED, &topic, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct cluster_topic namesake = {0};
+    if (cluster_meta_topic_named(desk->meta, topic.name, &namesake)) { /* TOP-1 */
+        return err_set(reterr, PYR_ERR_EXISTS,
+                       "topic '%s' exists: delete it first, to restore the one before", topic.name);
+    }
+    topic.state = CLUSTER_TOPIC_ALIVE;
+    return decide_topic(desk, &topic, &choice->request, CLUSTER_ACTION_RESTORE, ret_decision,
+                        reterr);
+}

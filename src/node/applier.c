@@ -1,0 +1,84 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * node/applier - from the cache at once, from segments in pieces, each read on the pool.
+ */
+#include "node/applier.h"
+
+#include "node/reading.h"
+
+/* Tell people that @feed cannot be read, for @error, and try again after a while: a disk that fails
+ * does not get better by being asked without a pause. */
+static void feed_fail(struct feed *feed, const struct pyr_error *error)
+{
+    struct station *station = feed->resident->station;
+    ASSERT(error->code != PYR_OK);
+
+    station_tell(station, feed->trouble, "%s", error->message);
+    feed->retry_ns = station->now_ns + FEED_RETRY_NS;
+    resident_rest(feed->resident, feed->retry_ns);
+}
+
+static void feed_read(struct reading *reading)
+{
+    struct feed *feed = reading->ctx;
+    ASSERT(feed->is_reading);
+
+    feed->is_reading = false;
+    if (reading->err == PYR_OK) {
+        feed->take(feed->ctx, reading->run.data);
+    } else if (reading->err != PYR_ERR_BUSY) {
+        feed_fail(feed, &reading->error);
+    }
+    resident_wake(feed->resident);
+}
+
+/* Begin to read @view, which is of a segment, from @offset on. */
+static void segment_read(struct feed *feed, const struct partition_view *view, int64_t offset)
+{
+    struct pyr_error error;
+    const struct reading reading = {.resident = feed->resident,
+                                    .done = feed_read,
+                                    .ctx = feed,
+                                    .view = view->segment,
+                                    .offset = offset,
+                                    .offset_end = view->offset_end,
+                                    .bytes_max = feed->bytes_max};
+    ASSERT(view->kind == PARTITION_VIEW_SEGMENT);
+
+    feed->is_reading = true; /* Before, since it may be over when the call returns. */
+    if (reading_start(&reading, &error) != PYR_OK) {
+        feed->is_reading = false;
+        feed_fail(feed, &error);
+    }
+}
+
+void feed_step(struct feed *feed)
+{
+    ASSERT(feed->resident);
+
+    struct partition *partition = feed->resident->partition;
+    struct pyr_error error;
+    bool has_more = !feed->is_reading && feed->retry_ns <= feed->resident->station->now_ns;
+    while (has_more) {
+        int64_t offset = feed->end(feed->ctx);
+        struct cache_place place = {0};
+        struct partition_view view;
+        if (offset < partition->offset_start && feed->restart) {
+            feed->restart(feed->ctx, partition->offset_start);
+            offset = partition->offset_start;
+        }
+        ASSERT(feed->end(feed->ctx) == offset);
+        if (partition_view_take(partition, offset, &place, &view, &error) != PYR_OK) {
+            feed_fail(feed, &error);
+            return;
+        }
+        has_more = view.kind == PARTITION_VIEW_CACHE;
+        if (view.kind == PARTITION_VIEW_SEGMENT) {
+            segment_read(feed, &view, offset);
+        } else if (view.kind == PARTITION_VIEW_CACHE) {
+            feed->take(feed->ctx, view.data);
+            partition_view_release(partition, &view);
+            has_more = feed->end(feed->ctx) > offset;
+        }
+    }
+}

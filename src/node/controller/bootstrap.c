@@ -1,0 +1,394 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * node/controller/bootstrap - a cluster is formed once; the steps are drawn in bootstrap.h.
+ */
+#include "node/controller/bootstrap.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#define REPEAT_NS UINT64_C(500000000)
+
+/* Starts of a node that came to its cluster later are counted from as many of these on as have
+ * passed since 1970. */
+#define START_MS 8000
+
+/* -- What is kept -- */
+
+/* Make @identity the node's, durably. False: it stays as it was, and the step is tried again. */
+static bool identity_keep(struct station *station, const struct identity *identity)
+{
+    struct pyr_error error;
+    ASSERT(station->node->identity->state != IDENTITY_FORMED); /* NID-1 */
+
+    if (identity_save(station->node->folder, identity, &error) != PYR_OK) {
+        station_tell(station, "formation_failed", "%s", error.message);
+        return false;
+    }
+    struct identity *kept = station->node->identity;
+    kept->cluster = identity->cluster;
+    kept->proposer = identity->proposer;
+    kept->seat_count = identity->seat_count;
+    memcpy(kept->seats, identity->seats, sizeof kept->seats);
+    kept->incarnation = identity->incarnation;
+    kept->state = identity->state; /* Last: other threads go by it. */
+    return true;
+}
+
+static bool cluster_equal(const struct cluster_id *left, const uint8_t *right)
+{
+    ASSERT(right);
+
+    return memcmp(left->value, right, CLUSTER_ID_BYTES) == 0;
+}
+
+/* Return what FORM and its answer have in common: so no answer to an older proposal counts. */
+static uint64_t cluster_number(const struct cluster_id *cluster)
+{
+    ASSERT(cluster);
+
+    uint64_t number = 0;
+    memcpy(&number, cluster->value, sizeof number);
+    return number;
+}
+
+/* -- What is said -- */
+
+/* Tell @to of the cluster that the node keeps, as @kind. */
+static void form_send(struct station *station, struct node_id to, enum wire_kind kind)
+{
+    const struct identity *identity = station->node->identity;
+    struct wire_founder founders[CLUSTER_SEATS_MAX];
+    ASSERT(identity->state != IDENTITY_BLANK);
+
+    for (uint32_t seat = 0; seat < identity->seat_count; seat++) {
+        const char *address = station->node->seats[seat].address;
+        founders[seat] =
+            (struct wire_founder){.node = identity->seats[seat].node,
+                                  .storage = identity->seats[seat].storage,
+                                  .address = {(const uint8_t *)address, strlen(address)}};
+    }
+    struct wire_message message = {.kind = kind,
+                                   .correlation = cluster_number(&identity->cluster),
+                                   .as.form = {.metadata = cluster_own_log(&identity->cluster),
+                                               .founders = founders,
+                                               .founder_count = identity->seat_count}};
+    memcpy(message.as.form.cluster.value, identity->cluster.value, CLUSTER_ID_BYTES);
+    station_send(station, to, STATION_PRIORITY_DATA, &message);
+}
+
+/* Answer @to, whose proposal the node has, or refuses because of @error. */
+static void answer_send(struct station *station, struct node_id to, const struct pyr_error *error)
+{
+    ASSERT(station->office);
+
+    struct wire_message message = {
+        .kind = WIRE_FORM_ANSWER,
+        .correlation = cluster_number(&station->node->identity->cluster),
+        .as.outcome = {.error = error->code,
+                       .message = {(const uint8_t *)error->message, strlen(error->message)}}};
+    station_send(station, to, STATION_PRIORITY_DATA, &message);
+}
+
+/* -- The lowest node -- */
+
+/* Draw a cluster of all seats, once the storage of each is known. */
+static void cluster_propose(struct formation *formation)
+{
+    ASSERT(formation->station->node->seat_count <= CLUSTER_SEATS_MAX);
+
+    struct station *station = formation->station;
+    const struct station_node *node = station->node;
+    struct identity identity = *node->identity;
+    identity.state = IDENTITY_PROPOSED;
+    identity.proposer = node->self.storage;
+    identity.seat_count = node->seat_count;
+    uint32_t missing = 0;
+    for (uint32_t seat = 0; seat < node->seat_count; seat++) {
+        const struct neighbour *neighbour = station_neighbour(station, node->seats[seat].node);
+        bool is_self = node_id_equal(node->seats[seat].node, node->self.node);
+        missing += !is_self && !neighbour;
+        identity.seats[seat] = is_self || !neighbour ? node->self : neighbour->member;
+    }
+    if (missing > 0) {
+        if (missing != formation->told_missing) {
+            station_tell(station, "formation_waits",
+                         "%" PRIu32 " of %" PRIu32 " nodes not heard yet", missing,
+                         node->seat_count);
+        }
+        formation->told_missing = missing;
+        return;
+    }
+    for (size_t at = 0; at < CLUSTER_ID_BYTES; at += sizeof(uint64_t)) {
+        uint64_t random = prng_next(&station->prng);
+        memcpy(identity.cluster.value + at, &random, sizeof random);
+    }
+    (void)identity_keep(station, &identity);
+}
+
+/* Return whether some seat has another storage than in the proposal: its disk was emptied since. */
+static bool proposal_is_old(const struct formation *formation)
+{
+    ASSERT(formation->station->office);
+
+    struct station *station = formation->station;
+    const struct identity *identity = station->node->identity;
+    for (uint32_t seat = 0; seat < identity->seat_count; seat++) {
+        const struct quorum_member *member = &identity->seats[seat];
+        const struct neighbour *neighbour = station_neighbour(station, member->node);
+        if (neighbour && !storage_id_equal(&neighbour->member.storage, &member->storage)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Send the proposal to those who have not answered; open the cluster when all have (FRM-2). */
+static void proposal_go_on(struct formation *formation)
+{
+    ASSERT(formation->station->node->identity->state == IDENTITY_PROPOSED);
+
+    struct station *station = formation->station;
+    const struct station_node *node = station->node;
+    struct identity identity = *node->identity;
+    uint32_t missing = 0;
+    for (uint32_t seat = 0; seat < identity.seat_count; seat++) {
+        bool is_self = node_id_equal(identity.seats[seat].node, node->self.node);
+        if (!is_self && !formation->has_answered[seat]) {
+            form_send(station, identity.seats[seat].node, WIRE_FORM);
+            missing++;
+        }
+    }
+    if (missing > 0) {
+        return;
+    }
+    identity.state = IDENTITY_FORMED;
+    if (!identity_keep(station, &identity)) {
+        return;
+    }
+    station_tell(station, "cluster_formed", "cluster '%s' of %" PRIu32 " nodes", node->cluster_name,
+                 identity.seat_count);
+    for (uint32_t seat = 0; seat < identity.seat_count; seat++) {
+        if (!node_id_equal(identity.seats[seat].node, node->self.node)) {
+            form_send(station, identity.seats[seat].node, WIRE_FORMED);
+        }
+    }
+}
+
+/* Say to all that the node has the proposal, or none: whoever belongs to a cluster answers. */
+static void answer_repeat(struct station *station)
+{
+    const struct station_node *node = station->node;
+    ASSERT(node->identity->state != IDENTITY_FORMED);
+
+    for (uint32_t seat = 0; seat < node->seat_count; seat++) {
+        if (!node_id_equal(node->seats[seat].node, node->self.node)) {
+            answer_send(station, node->seats[seat].node, &(struct pyr_error){0});
+        }
+    }
+}
+
+bool formation_step(struct formation *formation)
+{
+    struct station *station = formation->station;
+    const struct station_node *node = station->node;
+    const struct identity *identity = node->identity;
+    ASSERT(node->seat_count > 0);
+
+    if (identity->state == IDENTITY_FORMED) {
+        return true;
+    }
+    if (formation->next_ns > station->now_ns) {
+        return false;
+    }
+    formation->next_ns = station->now_ns + REPEAT_NS;
+    bool is_lowest = node_id_equal(node->seats[0].node, node->self.node);
+    bool is_new = identity->state == IDENTITY_BLANK || proposal_is_old(formation);
+    if (is_lowest && is_new) {
+        memset(formation->has_answered, 0, sizeof formation->has_answered);
+        cluster_propose(formation);
+    }
+    if (is_lowest && identity->state == IDENTITY_PROPOSED) {
+        proposal_go_on(formation);
+    }
+    if (identity->state != IDENTITY_FORMED) {
+        answer_repeat(station);
+    }
+    return node->identity->state == IDENTITY_FORMED;
+}
+
+/* -- The others -- */
+
+/* Return PYR_OK if this node may belong to the cluster that @message proposes. */
+static enum pyr_err form_check(const struct station *station,
+                               const struct wire_message *message,
+                               struct pyr_error *reterr)
+{
+    ASSERT(message->kind == WIRE_FORM);
+
+    const struct station_node *node = station->node;
+    const struct identity *identity = node->identity;
+    const struct wire_form *form = &message->as.form;
+    ASSERT(identity->state != IDENTITY_FORMED);
+    if (identity->state == IDENTITY_PROPOSED &&
+        !storage_id_equal(&identity->proposer, &message->sender.storage)) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "node %d has a proposal of another storage; if that is gone for good, empty "
+                       "the data folders of all nodes",
+                       node->self.node.value);
+    }
+    bool is_alike = form->founder_count == node->seat_count;
+    bool has_self = false;
+    for (uint32_t seat = 0; is_alike && seat < node->seat_count; seat++) {
+        is_alike = node_id_equal(form->founders[seat].node, node->seats[seat].node);
+        has_self |= node_id_equal(form->founders[seat].node, node->self.node) &&
+                    storage_id_equal(&form->founders[seat].storage, &node->self.storage);
+    }
+    if (!is_alike || !has_self) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "node %d is configured with other node.cluster_nodes than node %d",
+                       node->self.node.value, message->sender.node.value);
+    }
+    return PYR_OK;
+}
+
+/* Put the cluster that @message is about into @identity: who proposed it, and who founded it. */
+static void cluster_take(struct identity *identity, const struct wire_message *message)
+{
+    const struct wire_form *form = &message->as.form;
+    ASSERT(form->founder_count <= CLUSTER_SEATS_MAX);
+
+    identity->proposer = message->sender.storage;
+    identity->seat_count = form->founder_count;
+    memcpy(identity->cluster.value, form->cluster.value, CLUSTER_ID_BYTES);
+    for (uint32_t seat = 0; seat < form->founder_count; seat++) {
+        identity->seats[seat] = (struct quorum_member){.node = form->founders[seat].node,
+                                                       .storage = form->founders[seat].storage};
+    }
+}
+
+/* Keep what @message proposes, and answer. */
+static void form_take(struct station *station, const struct wire_message *message)
+{
+    ASSERT(message->kind == WIRE_FORM);
+
+    const struct wire_form *form = &message->as.form;
+    struct pyr_error error = {0};
+    struct identity identity = *station->node->identity;
+    bool is_known =
+        identity.state != IDENTITY_BLANK && cluster_equal(&identity.cluster, form->cluster.value);
+    if (!is_known && identity.state == IDENTITY_FORMED) { /* NID-1 */
+        form_send(station, message->sender.node, WIRE_FORMED);
+        return;
+    }
+    if (!is_known && form_check(station, message, &error) == PYR_OK) {
+        identity.state = IDENTITY_PROPOSED;
+        cluster_take(&identity, message);
+        if (!identity_keep(station, &identity)) {
+            return;
+        }
+    }
+    if (error.code != PYR_OK) {
+        station_tell(station, "formation_refused", "%s", error.message);
+    }
+    answer_send(station, message->sender.node, &error);
+}
+
+/* Take the answer @message of a seat: it has the proposal. Who is neither the lowest node nor
+ * formed has nothing to do with that; if it hurried on to repeat its own answer, two would never
+ * cease. */
+static void answer_take(struct formation *formation, const struct wire_message *message)
+{
+    ASSERT(message->kind == WIRE_FORM_ANSWER);
+
+    struct station *station = formation->station;
+    const struct identity *identity = station->node->identity;
+    const struct wire_outcome *outcome = &message->as.outcome;
+    if (outcome->error != PYR_OK) { /* Whatever it was about. */
+        station_tell(station, "formation_refused", "node %d: %.*s", message->sender.node.value,
+                     (int)outcome->message.count, (const char *)outcome->message.data);
+        return;
+    }
+    bool is_ours = message->correlation == cluster_number(&identity->cluster);
+    if (!is_ours && identity->state == IDENTITY_FORMED) {
+        form_send(station, message->sender.node, WIRE_FORMED);
+    }
+    for (uint32_t seat = 0; is_ours && seat < identity->seat_count; seat++) {
+        const struct quorum_member *member = &identity->seats[seat];
+        if (!node_id_equal(member->node, message->sender.node) ||
+            !storage_id_equal(&member->storage, &message->sender.storage)) {
+            continue;
+        }
+        if (identity->state == IDENTITY_FORMED) {
+            form_send(station, member->node, WIRE_FORMED);
+        } else if (node_id_equal(station->node->seats[0].node, station->node->self.node)) {
+            formation->has_answered[seat] = true;
+            formation->next_ns = 0;
+        }
+    }
+}
+
+/* Return whether this node may belong to the formed cluster of which @message tells, though it had
+ * no part in its formation. */
+static bool may_join(const struct station *station, const struct wire_message *message)
+{
+    const struct identity *identity = station->node->identity;
+    const struct wire_form *form = &message->as.form;
+    ASSERT(message->kind == WIRE_FORMED);
+
+    if (identity->state == IDENTITY_FORMED || form->founder_count == 0 ||
+        form->founder_count > CLUSTER_SEATS_MAX) {
+        return false; /* NID-1 */
+    }
+    bool may_join = identity->state == IDENTITY_BLANK ||
+                    storage_id_equal(&identity->proposer, &station->node->self.storage);
+    const struct quorum_member sender = {message->sender.node, message->sender.storage};
+    for (uint32_t seat = 0; seat < identity->seat_count; seat++) {
+        may_join = may_join || quorum_member_equal(&identity->seats[seat], &sender);
+    }
+    return may_join;
+}
+
+/* Belong to the formed cluster of which @message tells. */
+static void cluster_join(struct station *station, const struct wire_message *message)
+{
+    struct identity identity = *station->node->identity;
+    ASSERT(message->as.form.founder_count <= CLUSTER_SEATS_MAX);
+
+    /* On a disk that is lost its starts were counted from 1 on, and what follows from their numbers
+     * must not come again: those of producers (metadata_manager.c), or their appends pass for repeats. */
+    uint64_t passed = (uint64_t)io_now_wall_ms(station->io) / START_MS;
+    identity.incarnation = passed > identity.incarnation ? passed : identity.incarnation;
+    identity.state = IDENTITY_FORMED;
+    cluster_take(&identity, message);
+    if (identity_keep(station, &identity)) {
+        station_tell(station, "cluster_joined",
+                     "cluster '%s', with an empty folder: its replicas are copied from others",
+                     station->node->cluster_name);
+    }
+}
+
+void formation_take(struct formation *formation, const struct wire_message *message)
+{
+    struct station *station = formation->station;
+    struct identity identity = *station->node->identity;
+    if (message->kind == WIRE_FORM) {
+        form_take(station, message);
+        return;
+    }
+    if (message->kind == WIRE_FORM_ANSWER) {
+        answer_take(formation, message);
+        return;
+    }
+    ASSERT(message->kind == WIRE_FORMED);
+    if (identity.state == IDENTITY_PROPOSED &&
+        cluster_equal(&identity.cluster, message->as.form.cluster.value)) {
+        identity.state = IDENTITY_FORMED;
+        if (identity_keep(station, &identity)) {
+            station_tell(station, "cluster_formed", "cluster '%s' of %" PRIu32 " nodes",
+                         station->node->cluster_name, identity.seat_count);
+        }
+    } else if (may_join(station, message)) {
+        cluster_join(station, message);
+    }
+}

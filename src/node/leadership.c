@@ -1,0 +1,222 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * node/leadership - who should lead: on request, before a stop, and in the long run.
+ *
+ *      LEADER_MOVE       the node that the request names
+ *      a stop            who has most of the log
+ *      every second      the preferred leader, if it is alive and level (metadata/leader_balance.h), of a
+ *                        log that was led here for a while: what an operator moves stays so long
+ *
+ * Only who leads can give that away, so each station looks after its own logs.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "metadata/leader_balance.h"
+#include "node/peer/heartbeat.h"
+
+enum { ROWS_MAX = 256 };
+
+#define LOOK_NS   UINT64_C(1000000000)
+#define SETTLE_NS UINT64_C(10000000000)
+#define REST_NS   UINT64_C(200000000)
+#define LED_NS    UINT64_C(30000000000)
+
+/* Return whether @resident is led from here. */
+static bool is_led(const struct resident *resident)
+{
+    int32_t epoch = 0;
+    ASSERT(resident->member);
+
+    return member_leads(resident->member, &epoch);
+}
+
+/* Return the number of the voter @node of @resident's log, or QUORUM_NO_MEMBER. */
+static int32_t voter_find(const struct resident *resident, struct node_id node)
+{
+    const struct quorum_set *set = &member_replica(resident->member)->set;
+    ASSERT(set->member_count > 0);
+
+    for (int32_t number = 0; number < set->member_count; number++) {
+        if (node_id_equal(set->members[number].node, node)) {
+            return number;
+        }
+    }
+    return QUORUM_NO_MEMBER;
+}
+
+void leader_move(struct resident *resident, struct request *request, struct node_id to)
+{
+    ASSERT(request->kind == WIRE_LEADER_MOVE);
+
+    struct station *station = resident->station;
+    const struct replica *replica = member_replica(resident->member);
+    struct pyr_error error;
+    int32_t number = voter_find(resident, to);
+    enum pyr_err err = PYR_OK;
+    if (!is_led(resident)) {
+        err = err_set(&error, PYR_ERR_NOT_LEADER, "log '%s' is not led from here",
+                      resident->partition->name);
+    } else if (number == QUORUM_NO_MEMBER) {
+        err = err_set(&error, PYR_ERR_INVALID, "node %d has no vote in log '%s'", to.value,
+                      resident->partition->name);
+    }
+    if (err != PYR_OK || number < 0) {
+        request_refuse(station, request, &error, resident_leader(resident));
+        return;
+    }
+    member_hand_over(resident->member, &replica->set.members[number]);
+    resident_wake(resident);
+    request_answer(station, request, &(struct wire_message){.kind = WIRE_LEADER_MOVE_ANSWER});
+}
+
+/* Return whether voter @number of @resident's log has given its copy away, for all that is known
+ * here: it is to hold none, and keeps silent though it is asked. */
+static bool has_left(const struct resident *resident, int32_t number)
+{
+    const struct replica *replica = member_replica(resident->member);
+    bool has = resident->has_wish && (replica_unheard(replica) >> number & 1) != 0;
+    ASSERT(number < replica->set.member_count);
+
+    for (int32_t index = 0; has && index < resident->wanted.rules.voter_count; index++) {
+        has = !quorum_member_equal(&resident->wanted.voters[index], &replica->set.members[number]);
+    }
+    return has;
+}
+
+/* Return a bit for each voter of @resident's log whose node answers with that disk. */
+static uint32_t voters_alive(const struct resident *resident)
+{
+    const struct quorum_set *set = &member_replica(resident->member)->set;
+    uint32_t alive = 0;
+    ASSERT(set->member_count > 0);
+
+    for (int32_t number = 0; number < set->member_count; number++) {
+        const struct quorum_member *voter = &set->members[number];
+        const struct neighbour *neighbour = station_neighbour(resident->station, voter->node);
+        bool is_there = neighbour && beats_is_alive(neighbour) &&
+                        storage_id_same_disk(&neighbour->member.storage, &voter->storage);
+        alive |= (uint32_t)(is_there && !has_left(resident, number)) << number;
+    }
+    return alive;
+}
+
+void voters_bury(struct resident *resident,
+                 struct request *request,
+                 const struct wire_voters_bury *asked)
+{
+    struct node_id nodes[WIRE_REPLICAS_MAX];
+    struct pyr_error error;
+    int64_t missing = 0;
+    enum pyr_err err = PYR_OK;
+    ASSERT(request->kind == WIRE_VOTERS_BURY);
+    ASSERT(asked->node_count <= WIRE_REPLICAS_MAX);
+
+    for (uint32_t index = 0; index < asked->node_count && err == PYR_OK; index++) {
+        nodes[index] = asked->nodes[index].node;
+        if (nodes[index].value <= 0) {
+            err = err_set(&error, PYR_ERR_INVALID, "there is no node %d", nodes[index].value);
+        }
+    }
+    if (err == PYR_OK) {
+        const struct replica_order order = {nodes, (int32_t)asked->node_count,
+                                            voters_alive(resident)};
+        err = member_bury(resident->member, &order, &missing, &error);
+    }
+    if (err != PYR_OK) {
+        request_refuse(resident->station, request, &error, (struct node_id){0});
+        return;
+    }
+    char text[96];
+    (void)snprintf(text, sizeof text,
+                   missing > 0 ? "%" PRId64 " records are known to be missing"
+                               : "no record is known to be missing, and some may be",
+                   missing);
+    resident_wake(resident);
+    request_answer(resident->station, request,
+                   &(struct wire_message){.kind = WIRE_VOTERS_BURY_ANSWER,
+                                          .as.log_answer.message = bytes_of_text(text)});
+}
+
+void resident_hand_over(struct resident *resident)
+{
+    ASSERT(member_replica(resident->member)->role == REPLICA_LEADER);
+
+    const struct replica *replica = member_replica(resident->member);
+    int32_t best = QUORUM_NO_MEMBER;
+    for (int32_t number = 0; number < replica->set.member_count; number++) {
+        bool is_better =
+            best == QUORUM_NO_MEMBER || replica->matches[number] > replica->matches[best];
+        best = number != replica->number && is_better ? number : best;
+    }
+    if (best != QUORUM_NO_MEMBER) {
+        member_hand_over(resident->member, &replica->set.members[best]);
+        resident_wake(resident);
+    }
+}
+
+/* Fill @ret_row if another node should lead the log of @resident, which leads it. */
+static bool row_of(struct resident *resident, struct balance_row *ret_row)
+{
+    const struct replica *replica = member_replica(resident->member);
+    struct node_id self = resident->station->node->self.node;
+    int32_t number = voter_find(resident, resident->preferred);
+    ASSERT(resident->preferred.value > 0);
+
+    int32_t epoch = 0;
+    bool is_mine = node_id_equal(resident->preferred, self) || number == QUORUM_NO_MEMBER;
+    if (is_mine || !member_leads(resident->member, &epoch)) {
+        return false;
+    }
+    if (resident->led_epoch != epoch) {
+        resident->led_epoch = epoch;
+        resident->led_ns = resident->station->now_ns;
+    }
+    if (resident->station->now_ns - resident->led_ns < LED_NS) {
+        return false;
+    }
+    *ret_row = (struct balance_row){.log = resident->id,
+                                    .preferred = resident->preferred,
+                                    .is_level = replica->matches[number] >= replica->committed};
+    return true;
+}
+
+void leading_step(struct station *station)
+{
+    struct balance_row rows[ROWS_MAX];
+    struct balance *balance = station->balance;
+    size_t count = 0;
+    size_t chosen = 0;
+    ASSERT(balance);
+
+    if (station->lead_ns > station->now_ns || station->is_stopping) {
+        return;
+    }
+    station->lead_ns = station->now_ns + LOOK_NS;
+    for (uint32_t number = 0; number < station->neighbour_count; number++) {
+        const struct neighbour *neighbour = &station->neighbours[number];
+        balance_node(balance, neighbour->member.node, beats_is_alive(neighbour), station->now_ns);
+    }
+    for (struct resident *one = station->all; one && count < ROWS_MAX; one = one->all_next) {
+        count += row_of(one, &rows[count]);
+    }
+    if (balance_choose(balance, rows, count, station->now_ns, &chosen)) {
+        struct resident *resident = resident_find(station, &rows[chosen].log);
+        int32_t number = voter_find(resident, rows[chosen].preferred);
+        member_hand_over(resident->member, &member_replica(resident->member)->set.members[number]);
+    }
+}
+
+bool leading_begin(struct station *station)
+{
+    const struct balance_pace pace = {.settle_ns = SETTLE_NS,
+                                      .rest_ns = REST_NS,
+                                      .timeout_ns = 4 * station->node->timeout_ns};
+    ASSERT(!station->balance);
+
+    station->balance = io_alloc(station->io, sizeof(struct balance), _Alignof(struct balance));
+    if (station->balance) {
+        balance_init(station->balance, &pace);
+    }
+    return station->balance != NULL;
+}

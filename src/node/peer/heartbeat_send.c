@@ -1,0 +1,353 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * node/peer/heartbeat_send - the list of what a shard leads, chained in the order of its changes.
+ *
+ *     rows[0] <-> s, version 2 <-> p, version 4 <-> r, not led, version 5 <-> rows[0]
+ *                            followed 3 ^          the next beat: p, r; 3 -> 5
+ *
+ * A change moves its row to the end, so that a beat finds what is new by walking back from there.
+ * A row that left stays until the peer has heard of it. A row that changes again before any beat
+ * carried it keeps its place. If the peer follows no list of ours the list begins anew, with
+ * versions above all that were sent, and nothing counts that answers an older beat.
+ *
+ * What the peer has of a row: if its last change is of a version that the peer follows, all of it.
+ * A busy log changes with every beat; its peer still has its epoch, if that is of a version that a
+ * whole beat has brought. (One that was cut off names a version, too, but not what moved behind
+ * it.)
+ *
+ * Turns and versions begin at a number drawn for the run, so that what belonged to another one
+ * shows.
+ */
+#include "base/assert.h"
+#include "base/endian.h"
+#include "node/peer/heartbeat_list.h"
+
+/* Rows at first; they double. */
+#define ROWS_FIRST 16U
+
+static struct bytes key_of(const struct log_id *log)
+{
+    ASSERT(log);
+    return (struct bytes){.data = log->value, .count = LOG_ID_BYTES};
+}
+
+/* Return the number of @log's row; 0: it has none. */
+static uint32_t find(const struct beats_out *out, const struct log_id *log)
+{
+    struct kv_view view;
+    if (!kv_map_get(&out->numbers, key_of(log), &view)) {
+        return 0;
+    }
+    uint32_t number = get_le32(view.value.data);
+    ASSERT(number > 0);
+    ASSERT(number < out->row_count);
+    return number;
+}
+
+static void unchain(struct beats_out *out, uint32_t number)
+{
+    struct beats_out_row *row = &out->rows[number];
+    ASSERT(out->rows[row->previous].next == number);
+    ASSERT(out->rows[row->next].previous == number);
+    out->rows[row->previous].next = row->next;
+    out->rows[row->next].previous = row->previous;
+}
+
+static void chain_last(struct beats_out *out, uint32_t number)
+{
+    struct beats_out_row *row = &out->rows[number];
+    ASSERT(number > 0);
+    row->previous = out->rows[0].previous;
+    row->next = 0;
+    out->rows[row->previous].next = number;
+    out->rows[0].previous = number;
+}
+
+/* Take row @number, which is in no chain, out of use. */
+static void free_row(struct beats_out *out, uint32_t number)
+{
+    bool was_there = kv_map_delete(&out->numbers, key_of(&out->rows[number].led.log));
+    ASSERT(was_there);
+    out->rows[number] = (struct beats_out_row){.next = out->free_first};
+    out->free_first = number;
+}
+
+/* Begin the list anew: the peer follows none of ours, and whatever it says of older ones is void.
+ */
+static void renew(struct beats_out *out)
+{
+    ASSERT(out->version_sent <= out->version);
+    out->version_first = ++out->version;
+    out->version_sent = out->version_first;
+    out->followed = 0;
+    out->covered = 0;
+    out->whole_first = UINT64_MAX;
+    out->confirmed_ns = 0;
+    out->answered_turn = out->turn;
+    uint32_t number = out->rows ? out->rows[0].next : 0;
+    while (number != 0) {
+        struct beats_out_row *row = &out->rows[number];
+        uint32_t next = row->next;
+        if (row->is_led) {
+            row->version = ++out->version;
+            row->since = row->version;
+        } else {
+            unchain(out, number);
+            free_row(out, number);
+        }
+        number = next;
+    }
+    out->unled_count = 0;
+}
+
+/* Make room for one more row. */
+static enum pyr_err grow(struct beats_out *out, struct pyr_error *reterr)
+{
+    ASSERT(out->row_count <= out->row_room);
+    if (out->free_first != 0 || out->row_count < out->row_room) {
+        return PYR_OK;
+    }
+    if (out->row_count > SHARD_PARTITIONS_MAX && out->unled_count > 0) {
+        renew(out); /* Rows that left, for a peer that does not answer. */
+        return PYR_OK;
+    }
+    if (out->row_count > SHARD_PARTITIONS_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "a shard leads at most %d logs",
+                       SHARD_PARTITIONS_MAX);
+    }
+    uint32_t room = out->row_room == 0 ? ROWS_FIRST : 2 * out->row_room;
+    struct beats_out_row *rows =
+        io_alloc(out->io, room * sizeof *rows, _Alignof(struct beats_out_row));
+    if (!rows) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the heartbeats of %u logs", room);
+    }
+    if (out->rows) {
+        memcpy(rows, out->rows, out->row_count * sizeof *rows);
+        io_free(out->io, out->rows);
+    }
+    out->rows = rows;
+    out->row_room = room;
+    out->row_count = out->row_count == 0 ? 1 : out->row_count;
+    return PYR_OK;
+}
+
+/* Add a row for @log, led in no epoch yet, and tell its number. */
+static enum pyr_err add_row(struct beats_out *out,
+                            const struct log_id *log,
+                            uint32_t *ret_number,
+                            struct pyr_error *reterr)
+{
+    enum pyr_err err = grow(out, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    uint32_t number = out->free_first != 0 ? out->free_first : out->row_count;
+    uint8_t value[sizeof number];
+    put_le32(value, number);
+    err = kv_map_put(&out->numbers, key_of(log), (struct bytes){value, sizeof value}, 0, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (out->free_first != 0) {
+        out->free_first = out->rows[number].next;
+    } else {
+        out->row_count++;
+    }
+    out->rows[number] = (struct beats_out_row){.led.log = *log, .version = out->version_first};
+    chain_last(out, number);
+    *ret_number = number;
+    return PYR_OK;
+}
+
+/* Note that row @number changed: it stands last, with a new version, unless no beat had it yet. */
+static void touch(struct beats_out *out, uint32_t number)
+{
+    struct beats_out_row *row = &out->rows[number];
+    ASSERT(row->version <= out->version);
+    if (row->version <= out->version_sent) {
+        unchain(out, number);
+        chain_last(out, number);
+        row->version = ++out->version;
+    }
+}
+
+void beats_out_init(struct beats_out *out, struct io *io, uint64_t run)
+{
+    ASSERT(io);
+    uint64_t first = (run >> 2) + 1;
+    *out = (struct beats_out){.io = io,
+                              .run = run,
+                              .turn_first = first,
+                              .turn = first,
+                              .version_first = first,
+                              .version = first,
+                              .version_sent = first,
+                              .whole_first = UINT64_MAX,
+                              .answered_turn = first};
+    kv_map_init(&out->numbers, io, run, UINT64_MAX);
+}
+
+void beats_out_deinit(struct beats_out *out)
+{
+    ASSERT(out->io);
+    kv_map_clear(&out->numbers);
+    io_free(out->io, out->rows);
+    beats_out_init(out, out->io, out->run);
+}
+
+enum pyr_err beats_out_lead(struct beats_out *out,
+                            const struct beat_led *led,
+                            struct pyr_error *reterr)
+{
+    ASSERT(led->committed >= 0);
+    ASSERT(led->epoch > 0);
+    uint32_t number = find(out, &led->log);
+    if (number == 0) {
+        enum pyr_err err = add_row(out, &led->log, &number, reterr);
+        if (err != PYR_OK) {
+            return err;
+        }
+    }
+    struct beats_out_row *row = &out->rows[number];
+    bool is_new = !row->is_led || row->led.epoch != led->epoch;
+    if (!is_new && row->led.committed == led->committed) {
+        return PYR_OK;
+    }
+    touch(out, number);
+    out->unled_count -= !row->is_led && row->led.epoch != 0;
+    row->led = *led;
+    row->is_led = true;
+    row->since = is_new ? row->version : row->since;
+    return PYR_OK;
+}
+
+void beats_out_leave(struct beats_out *out, const struct log_id *log)
+{
+    ASSERT(log);
+    uint32_t number = find(out, log);
+    if (number == 0 || !out->rows[number].is_led) {
+        return;
+    }
+    if (out->version_sent == out->version_first) {
+        unchain(out, number); /* No beat had anything. */
+        free_row(out, number);
+        return;
+    }
+    touch(out, number);
+    out->rows[number].is_led = false;
+    out->unled_count++;
+}
+
+/* Return the first row behind @version. */
+static uint32_t first_behind(const struct beats_out *out, uint64_t version)
+{
+    ASSERT(out->rows);
+    if (version == 0) {
+        return out->rows[0].next;
+    }
+    uint32_t number = 0;
+    while (out->rows[number].previous != 0 &&
+           out->rows[out->rows[number].previous].version > version) {
+        number = out->rows[number].previous;
+    }
+    return number;
+}
+
+void beats_out_beat(struct beats_out *out,
+                    uint64_t now_ns,
+                    struct beat_led *leds,
+                    struct log_id *unleds,
+                    uint32_t count_max,
+                    struct beat *ret_beat)
+{
+    ASSERT(count_max > 0);
+    struct beat beat = {.run = out->run,
+                        .turn = ++out->turn,
+                        .sent_ns = now_ns,
+                        .list_before = out->followed,
+                        .list_version = out->version,
+                        .is_full = out->followed == 0,
+                        .leds = leds,
+                        .unleds = unleds};
+    uint32_t number = out->rows ? first_behind(out, out->followed) : 0;
+    while (number != 0) {
+        const struct beats_out_row *row = &out->rows[number];
+        if (beat.led_count == count_max || beat.unled_count == count_max) {
+            beat.list_version = out->rows[row->previous].version; /* The rest goes next time. */
+            out->whole_first = UINT64_MAX;
+            break;
+        }
+        if (row->is_led) {
+            leds[beat.led_count++] = row->led;
+        } else {
+            unleds[beat.unled_count++] = row->led.log;
+        }
+        number = row->next;
+    }
+    if (number == 0 && out->whole_first == UINT64_MAX) {
+        out->whole_first = beat.list_version;
+    }
+    if (beat.list_version > out->version_sent) {
+        out->version_sent = beat.list_version;
+    }
+    *ret_beat = beat;
+}
+
+/* Forget the rows that left and of which the peer, which until now followed @before, has heard. */
+static void forget_left(struct beats_out *out, uint64_t before)
+{
+    ASSERT(out->rows || out->unled_count == 0);
+    uint32_t number = out->unled_count > 0 ? first_behind(out, before) : 0;
+    while (number != 0 && out->rows[number].version <= out->followed) {
+        uint32_t next = out->rows[number].next;
+        if (!out->rows[number].is_led) {
+            unchain(out, number);
+            free_row(out, number);
+            out->unled_count--;
+        }
+        number = next;
+    }
+}
+
+bool beats_out_answer(struct beats_out *out, const struct beat_answer *answer)
+{
+    ASSERT(answer->exceptions || answer->exception_count == 0);
+    if (answer->turn <= out->answered_turn || answer->turn > out->turn) { /* BEA-3 */
+        return false;
+    }
+    out->answered_turn = answer->turn;
+    uint64_t before = out->followed;
+    if (answer->list_version < out->version_first || answer->list_version < before ||
+        answer->list_version > out->version_sent) {
+        renew(out);
+        return true;
+    }
+    out->answers++;
+    out->followed = answer->list_version;
+    out->covered = out->followed >= out->whole_first ? out->followed : out->covered;
+    out->confirmed_ns = answer->sent_ns;
+    forget_left(out, before);
+    for (uint32_t index = 0; index < answer->exception_count; index++) {
+        uint32_t number = find(out, &answer->exceptions[index].log);
+        if (number != 0) {
+            out->rows[number].excepted = out->answers;
+        }
+    }
+    return true;
+}
+
+uint64_t beats_out_confirmed_ns(const struct beats_out *out,
+                                const struct log_id *log,
+                                int32_t epoch)
+{
+    ASSERT(out->followed <= out->version_sent);
+    uint32_t number = find(out, log);
+    if (number == 0) {
+        return 0;
+    }
+    const struct beats_out_row *row = &out->rows[number];
+    bool is_known = row->version <= out->followed || row->since <= out->covered;
+    bool is_confirmed = is_known && row->is_led && row->led.epoch == epoch &&
+                        row->excepted != out->answers; /* BEA-2 */
+    return is_confirmed ? out->confirmed_ns : 0;
+}

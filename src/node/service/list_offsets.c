@@ -1,0 +1,119 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * node/service/list_offsets - where in a log something begins: its start, its commit end, or a time.
+ *
+ * Of a time the first batch is told that has a record as new; the records before it in that batch
+ * are the reader's to pass over, since the batch is what a fetch gives. Segments are searched on
+ * the pool, by their points; what is only in the cache is walked, batch by batch.
+ */
+#include <inttypes.h>
+
+#include "node/reading.h"
+#include "record/batch.h"
+
+enum { FIND_START = 0, FIND_END = 1, FIND_TIME = 2 };
+
+static void find_answer(struct resident *resident, struct request *request, int64_t offset)
+{
+    ASSERT(offset >= 0);
+    ASSERT(request->kind == WIRE_FIND_OFFSET);
+
+    struct wire_message answer = {.kind = WIRE_FIND_OFFSET_ANSWER,
+                                  .as.find_offset_answer = {.offset = offset, .timestamp_ms = -1}};
+    request_answer(resident->station, request, &answer);
+}
+
+/* Look for @timestamp_ms in the cache from @offset on; answer with the commit end if it is not
+ * there. */
+static void find_cached(struct resident *resident, struct request *request, int64_t offset)
+{
+    ASSERT(offset >= 0);
+
+    struct partition *partition = resident->partition;
+    struct cache_place place = {0};
+    struct partition_view view = {0};
+    int64_t timestamp_ms = request->as.find.timestamp_ms;
+    int64_t found = -1;
+    offset = offset > partition->offset_start ? offset : partition->offset_start;
+    while (found < 0 && offset < partition->offset_committed &&
+           partition_view_take(partition, offset, &place, &view, NULL) == PYR_OK &&
+           view.kind == PARTITION_VIEW_CACHE) {
+        struct bytes rest = view.data;
+        struct batch_header header;
+        while (found < 0 && rest.count > 0 && batch_header_read(rest, &header, NULL) == PYR_OK) {
+            bool is_new = !batch_is_control(&header) && header.max_timestamp >= timestamp_ms;
+            found = is_new ? header.base_offset : -1;
+            rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
+        }
+        offset = view.offset_next;
+        partition_view_release(partition, &view);
+    }
+    partition_view_release(partition, &view); /* Of another kind: written meanwhile. */
+    find_answer(resident, request, found >= 0 ? found : offset);
+}
+
+static void find_read(struct reading *reading)
+{
+    ASSERT(reading->is_search);
+
+    struct request *request = reading->ctx;
+    struct resident *resident = reading->resident;
+    if (reading->err == PYR_OK) {
+        find_answer(resident, request, reading->offset_found);
+        return;
+    }
+    bool has_none = reading->err == PYR_ERR_OUT_OF_RANGE || reading->err == PYR_ERR_BUSY;
+    if (has_none) {
+        find_cached(resident, request, reading->offset_end);
+        return;
+    }
+    request_refuse(resident->station, request, &reading->error, resident_leader(resident));
+}
+
+static void find_time(struct resident *resident, struct request *request)
+{
+    ASSERT(request->as.find.at == FIND_TIME);
+
+    struct partition *partition = resident->partition;
+    struct pyr_error error;
+    struct reading reading = {.resident = resident,
+                              .done = find_read,
+                              .ctx = request,
+                              .offset_end = partition->offset_written,
+                              .timestamp_ms = request->as.find.timestamp_ms,
+                              .is_search = true};
+    enum pyr_err err =
+        segment_log_view_time(partition->segments, reading.timestamp_ms, &reading.view, &error);
+    if (err == PYR_ERR_NOT_FOUND) {
+        find_cached(resident, request, partition->offset_written);
+        return;
+    }
+    if (err == PYR_OK) {
+        err = reading_start(&reading, &error);
+    }
+    if (err != PYR_OK) {
+        request_refuse(resident->station, request, &error, resident_leader(resident));
+    }
+}
+
+void find_begin(struct resident *resident, struct request *request)
+{
+    ASSERT(request->kind == WIRE_FIND_OFFSET);
+
+    struct pyr_error error;
+    switch (request->as.find.at) {
+    case FIND_START:
+        find_answer(resident, request, resident->partition->offset_start);
+        return;
+    case FIND_END:
+        find_answer(resident, request, resident->partition->offset_committed);
+        return;
+    case FIND_TIME:
+        find_time(resident, request);
+        return;
+    default:
+        (void)err_set(&error, PYR_ERR_INVALID, "at %u: 0 (start), 1 (end) and 2 (time) are known",
+                      request->as.find.at);
+        request_refuse(resident->station, request, &error, (struct node_id){0});
+    }
+}

@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * partition/replica/peer_acks - what others told of their disks survives a crash of this one.
+ *
+ *      B: durable up to 900 --> core of A --note, once a second--> journal of A --> checkpoint's
+ * row all lose power, and the disk of B its last writes B: what did I tell you? --> A, which has
+ * started, too: 900
+ *
+ * Whoever starts asks others what it had told them (replication/rollback_check.c). Were that in their
+ * memory only, a power cut of all nodes would hide what one disk has lost. It costs no write of its
+ * own: the journal gets a note with each write to a segment, at most once a second for a log, for
+ * which nobody waits (commit_note). What was told is in there.
+ *
+ * So what is known after a crash is up to a second or two old. An older copy of a disk is found out
+ * by it, and so is one that lost more than that. For what was lost in the last moments, the others'
+ * own logs have to do: see `furthest` in replication/rollback_check.c.
+ *
+ * Rows are only believed under the configuration that they were noted under. Between two of them a
+ * replica may have left, been removed with all its data, and come back to the same disk.
+ *
+ *      offset where the configuration ends (8); each: node (4), promise (4), end (8), storage (16)
+ */
+#include "base/endian.h"
+#include "partition/replica/internal.h"
+#include "partition/shard/internal.h"
+
+enum {
+    HEAD_BYTES = 8,
+    ROW_BYTES = 32,
+    HEARD_BYTES_MAX = HEAD_BYTES + REPLICA_PEERS_MAX * ROW_BYTES,
+};
+
+void heard_keep(struct partition *partition, struct bytes heard)
+{
+    ASSERT(partition->heard || partition->heard_bytes == 0);
+    ASSERT(heard.count == 0 || heard.data != partition->heard);
+
+    if (heard.count != partition->heard_bytes) {
+        struct io *io = partition->shard->io;
+        io_free(io, partition->heard);
+        bool is_ours = heard.count > 0 && heard.count <= HEARD_BYTES_MAX;
+        partition->heard = is_ours ? io_alloc(io, heard.count, 1) : NULL;
+        partition->heard_bytes = partition->heard ? (uint32_t)heard.count : 0;
+    }
+    if (partition->heard_bytes > 0) { /* Else there is no memory: it is advice. */
+        memcpy(partition->heard, heard.data, partition->heard_bytes);
+    }
+}
+
+void heard_gather(struct partition *partition)
+{
+    ASSERT(partition->is_replicated);
+    ASSERT(partition->heard || partition->heard_bytes == 0);
+
+    const struct member *member = partition->member;
+    if (!member || member->is_blind) {
+        return; /* What was known before is still true. */
+    }
+    const struct replica *replica = &member->replica;
+    uint8_t heard[HEARD_BYTES_MAX];
+    size_t bytes = HEAD_BYTES;
+    put_le64(heard, (uint64_t)replica->config_end);
+    for (int32_t peer = 0; peer < replica->peer_count; peer++) {
+        struct quorum_position seen = replica_told(replica, peer);
+        if (seen.epoch == EPOCH_NONE || peer == replica->peer) {
+            continue;
+        }
+        const struct quorum_member *who = replica_peer(replica, peer);
+        uint8_t *row = heard + bytes;
+        put_le32(row, (uint32_t)who->node.value);
+        put_le32(row + 4, (uint32_t)seen.epoch);
+        put_le64(row + 8, (uint64_t)seen.end);
+        memcpy(row + 16, who->storage.value, sizeof who->storage.value);
+        bytes += ROW_BYTES;
+    }
+    ASSERT(bytes <= sizeof heard);
+    heard_keep(partition, (struct bytes){heard, bytes});
+}
+
+void heard_tell(struct member *member)
+{
+    const struct partition *partition = member->partition;
+    struct replica *replica = &member->replica;
+    bool is_ours = partition->heard_bytes >= HEAD_BYTES &&
+                   (int64_t)get_le64(partition->heard) == replica->config_end;
+    ASSERT(!member->is_blind);
+    ASSERT(partition->heard_bytes <= HEARD_BYTES_MAX);
+
+    if (!is_ours || MUTANT(heard_in_memory_only)) {
+        return;
+    }
+    for (size_t at = HEAD_BYTES; at + ROW_BYTES <= partition->heard_bytes; at += ROW_BYTES) {
+        const uint8_t *row = partition->heard + at;
+        struct quorum_member who = {.node = {(int32_t)get_le32(row)}};
+        memcpy(who.storage.value, row + 16, sizeof who.storage.value);
+        struct quorum_position seen = {(int32_t)get_le32(row + 4), (int64_t)get_le64(row + 8)};
+        replica_remember(replica, &who, seen);
+    }
+}

@@ -1,0 +1,257 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * partition/replica/propose - appends of a leader, and what becomes of them.
+ *
+ * An append goes into the own journal, and at the end of the shard's turn to the followers,
+ * together with all others of that turn; it is committed when W of them, this one or others, have
+ * it on stable storage. Nobody has to be remembered for that: an append is an epoch and an end, and
+ * the table of epochs says of any such pair whether it stands in the log.
+ *
+ *      epoch at that end    commit point
+ *      the same             past it           committed
+ *      the same             below it          open; or acknowledged, where W hold it
+ *      another, or none     past its offset   lost: something else stands there for good
+ *      another, or none     below             open: it was cut here, but another leader may have it
+ *
+ * Of what lies before the table begins nothing is known but that it is over. That is so of old
+ * appends only where the log was emptied since (install_snapshot.c).
+ */
+#include <inttypes.h>
+
+#include "partition/replica/internal.h"
+#include "partition/shard/internal.h"
+#include "quorum/commit.h"
+#include "record/control.h"
+
+enum pyr_err propose_check(const struct member *member, struct pyr_error *reterr)
+{
+    ASSERT(member->partition);
+
+    enum pyr_err err = member_health(member, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    uint32_t awaited = replica_awaited(&member->replica);
+    if (awaited != 0) {
+        return err_set(reterr, PYR_ERR_NOT_LEADER,
+                       "log '%s' is not led from here: after a crash it waits for node %" PRId32
+                       " to say what was acknowledged from memory",
+                       member->partition->name,
+                       member->replica.set.members[__builtin_ctz(awaited)].node.value);
+    }
+    if (member->is_stopping || !replica_takes_proposals(&member->replica)) {
+        return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s' is not led from here",
+                       member->partition->name);
+    }
+    ASSERT(!member_waits(member)); /* Who leads, and has opened its epoch, is asked for nothing. */
+    return PYR_OK;
+}
+
+enum pyr_err member_reserve(struct member *member,
+                            size_t bytes,
+                            struct bytes_mut *ret_room,
+                            struct pyr_error *reterr)
+{
+    ASSERT(!member->has_reserved);
+    ASSERT(bytes > 0);
+
+    /* What stands for an append that is refused finds room where that was to be. */
+    size_t least = CONTROL_BATCH_BYTES_MAX;
+    enum pyr_err err = propose_check(member, reterr);
+    if (err == PYR_OK) {
+        err = partition_reserve(member->partition, bytes > least ? bytes : least, ret_room, reterr);
+    }
+    member->has_reserved = err == PYR_OK;
+    return err;
+}
+
+void member_unreserve(struct member *member)
+{
+    ASSERT(member->partition);
+
+    if (member->has_reserved) {
+        partition_unreserve(member->partition);
+        member->has_reserved = false;
+    }
+}
+
+enum pyr_err propose_reserved(struct member *member, struct pyr_error *reterr)
+{
+    ASSERT(member->partition);
+
+    enum pyr_err err = propose_check(member, reterr);
+    if (err == PYR_OK && !member->has_reserved) { /* It was led by somebody else meanwhile. */
+        err = err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s' was not led from here for a while",
+                      member->partition->name);
+    }
+    if (err != PYR_OK) {
+        member_unreserve(member);
+    }
+    ASSERT(err != PYR_OK || member->has_reserved);
+    return err;
+}
+
+enum pyr_err member_append(struct member *member,
+                           size_t bytes,
+                           uint64_t since_ns,
+                           struct member_proposal *ret_proposal,
+                           struct pyr_error *reterr)
+{
+    ASSERT(bytes > 0);
+    ASSERT(ret_proposal);
+
+    enum pyr_err err = propose_reserved(member, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    int64_t offset = 0;
+    err = partition_append(member->partition, bytes, since_ns, &offset, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    member->has_reserved = false;
+    *ret_proposal = (struct member_proposal){.epoch = member->partition->epoch,
+                                             .offset = offset,
+                                             .offset_end = member->partition->offset_end};
+    member_note(member); /* It goes out with all that this turn appends. */
+    return PYR_OK;
+}
+
+enum pyr_err propose_control(struct member *member,
+                             const struct control *control,
+                             struct member_proposal *ret_proposal,
+                             struct pyr_error *reterr)
+{
+    struct partition *partition = member->partition;
+    struct cache_chunk *chunk = partition->cached.last;
+    ASSERT(cache_is_reserved(&partition->cached));
+    ASSERT(chunk->bytes_max - chunk->bytes_used >= CONTROL_BATCH_BYTES_MAX);
+
+    uint8_t held[CONTROL_BATCH_BYTES_MAX];
+    uint8_t *room = chunk->data + chunk->bytes_used;
+    memcpy(held, room, sizeof held);
+    size_t bytes =
+        control_build((struct bytes_mut){room, sizeof held}, control, clock_now_ms(partition))
+            .count;
+    enum pyr_err err = member_append(member, bytes, 0, ret_proposal, reterr);
+    if (err != PYR_OK && member->has_reserved) {
+        memcpy(room, held, sizeof held);
+    }
+    return err;
+}
+
+/* Return whether @proposal stands in the log. The core may not have been told yet of what its
+ * leader appended in this turn. */
+static bool is_there(const struct member *member, const struct member_proposal *proposal)
+{
+    const struct replica *replica = &member->replica;
+    ASSERT(member->partition);
+    ASSERT(proposal->offset < proposal->offset_end);
+
+    if (replica->role == REPLICA_LEADER && proposal->epoch == replica->promise) {
+        return proposal->offset_end <= member->partition->offset_end;
+    }
+    return proposal->offset_end <= replica->epochs.offset_end &&
+           epochs_before(&replica->epochs, proposal->offset_end) == proposal->epoch;
+}
+
+int64_t propose_acknowledged_end(const struct member *member)
+{
+    const struct replica *replica = &member->replica;
+    int64_t committed = member->partition->offset_committed;
+    ASSERT(replica->set.half_count >= 1);
+
+    if (replica->role != REPLICA_LEADER) {
+        return committed;
+    }
+    int64_t end = replica_held_end(replica);
+    if (quorum_set_may_lose(&replica->set)) {
+        int64_t durable = quorum_durable_end(&replica->set, replica->matches);
+        end = durable > end ? durable : end;
+    }
+    return end > committed ? end : committed;
+}
+
+enum member_fate member_fate(const struct member *member, const struct member_proposal *proposal)
+{
+    const struct epoch_table *epochs = &member->replica.epochs;
+    int64_t committed = member->partition->offset_committed;
+    ASSERT(committed <= member->partition->offset_end);
+
+    /* Behind what is committed of a newer epoch nothing older can ever stand. */
+    bool is_overtaken =
+        committed > proposal->offset || epochs_before(epochs, committed) > proposal->epoch;
+    if (!is_there(member, proposal)) {
+        bool is_gone = epochs->count > 0 && proposal->offset_end <= epochs->rows[0].offset_start;
+        enum member_fate over = is_gone ? MEMBER_FATE_UNKNOWN : MEMBER_FATE_LOST;
+        return is_overtaken ? over : MEMBER_FATE_OPEN;
+    }
+    if (committed >= proposal->offset_end) {
+        return MEMBER_FATE_COMMITTED;
+    }
+    bool is_own = proposal->epoch == member->replica.promise;
+    return is_own && propose_acknowledged_end(member) >= proposal->offset_end
+               ? MEMBER_FATE_ACKNOWLEDGED
+               : MEMBER_FATE_OPEN;
+}
+
+enum pyr_err member_receipt(const struct member *member,
+                            const struct member_proposal *proposal,
+                            struct member_receipt *ret_receipt,
+                            struct pyr_error *reterr)
+{
+    const struct replica *replica = &member->replica;
+    ASSERT(member->partition);
+    ASSERT(proposal->offset < proposal->offset_end);
+
+    if (replica->role != REPLICA_LEADER || member->failure.code != PYR_OK) {
+        return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s': only its leader knows who has what",
+                       member->partition->name);
+    }
+    if (!is_there(member, proposal)) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "log '%s': what was appended at offset %" PRId64 " is not there",
+                       member->partition->name, proposal->offset);
+    }
+    struct member_receipt receipt = {.epoch = proposal->epoch, .offset = proposal->offset};
+    for (int32_t number = 0; number < replica->set.member_count; number++) {
+        receipt.copies += replica_holds(replica, number) >= proposal->offset_end;
+        receipt.copies_durable += replica->matches[number] >= proposal->offset_end;
+    }
+    *ret_receipt = receipt;
+    return PYR_OK;
+}
+
+void member_wait(struct member *member, struct member_waiter *waiter)
+{
+    const struct member_waiter *last = member->waiters_last;
+    ASSERT(waiter->proposal.offset < waiter->proposal.offset_end);
+    ASSERT(!last || last->proposal.epoch <= waiter->proposal.epoch);
+
+    waiter->next = NULL;
+    if (last) {
+        member->waiters_last->next = waiter;
+    } else {
+        member->waiters_first = waiter;
+    }
+    member->waiters_last = waiter;
+}
+
+struct member_waiter *member_settled(struct member *member)
+{
+    struct member_waiter *waiter = member->waiters_first;
+    ASSERT(member->partition);
+    ASSERT(!waiter == !member->waiters_last);
+
+    if (!waiter) {
+        return NULL;
+    }
+    waiter->fate = member_fate(member, &waiter->proposal);
+    if (waiter->fate == MEMBER_FATE_OPEN) {
+        return NULL;
+    }
+    member->waiters_first = waiter->next;
+    member->waiters_last = waiter->next ? member->waiters_last : NULL;
+    waiter->next = NULL;
+    return waiter;
+}

@@ -1,0 +1,588 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * partition/replica/repair - what a replica's disk has lost of a log, another replica gives back.
+ *
+ *      scrub, a read, the feed: damage at 4711
+ *          |
+ *          v
+ *  +-> SEEKING (job)   a read is wrong as a whole: which batch is it? As the scrub looks
+ *  |   FINDING (job)   the stored points around it: from 4700 to 4730
+ *  |   ASKING          MEND 4700..4730 --> one replica after the other
+ *  |                   <-- MEND_ANSWER, as often as it takes
+ *  +-- WRITING (job)   proven by the points' digests, written in its place (segment/repair.h)
+ *
+ * Then it seeks again from 4700. That reads back what was written, and finds the next stretch at
+ * once: a write that was lost spoils dozens in a row.
+ *
+ * The log goes on all the while; readers of that stretch meet the damage until it is gone, and go
+ * elsewhere. Only what is committed is in segments (PAR-9), so every replica has the same there,
+ * and who answers needs no epoch and no vote: the points say whether it is true.
+ *
+ * One stretch at a time, and one question that is answered here. What nobody has is tried again
+ * after a while; it may be that the others were away. What is gone everywhere, since the log begins
+ * later now, goes here as well, with the start; only who cannot read its members for it has to be
+ * told (repair_config.c).
+ *
+ * Threads: the shard's owner; the jobs on the pool.   Memory: the stretch.
+ */
+#include "segment/repair.h"
+
+#include <inttypes.h>
+
+#include "partition/replica/internal.h"
+#include "partition/shard/internal.h"
+#include "quorum/commit.h"
+#include "segment/read.h"
+
+enum {
+    ASKS_PER_PEER = 3,
+    SEEK_BYTES = 8 << 20,    /* What one read may have wanted, and more. */
+    LOAN_BYTES = 256 * 1024, /* Of one answer, but for one batch that is larger. */
+};
+
+#define MEND_RETRY_NS UINT64_C(10000000000)
+
+enum mend_state { MEND_SEEKING, MEND_FINDING, MEND_ASKING, MEND_WRITING };
+
+/* A stretch that is being mended. */
+struct member_mend {
+    struct io_job job;
+    struct member *member;
+    enum mend_state state;
+    bool is_done;    /* The job is. */
+    bool is_written; /* The segment may be written to. */
+    int64_t offset;  /* Where the damage was met. */
+    int64_t wrote;   /* Where the stretch ends that was written last; 0: none was. */
+    struct segment_scrub scrub;
+    struct segment_view view;
+    struct segment_mend place;
+    struct bytes_mut room;
+    size_t count; /* Of batches that have come, */
+    int64_t next; /* up to here. */
+    uint32_t asks;
+    uint64_t asked_ns;
+    enum pyr_err err;
+    struct pyr_error error;
+};
+
+/* Batches that are read for another replica. */
+struct member_loan {
+    struct io_job job;
+    struct member *member;
+    struct quorum_member to;
+    struct replica_message message;
+    struct segment_view view;
+    struct bytes_mut buffer;
+    struct segment_run run;
+    enum pyr_err err;
+    bool is_done;
+};
+
+static uint64_t now_of(const struct member *member)
+{
+    ASSERT(member->partition);
+    ASSERT(member->partition->shard->io);
+
+    return io_now_mono_ns(member->partition->shard->io);
+}
+
+/* -- Who has damage -- */
+
+void partition_damaged(struct partition *partition, int64_t offset)
+{
+    struct member *member = partition->member;
+    ASSERT(offset >= 0);
+    ASSERT(offset <= partition->offset_end);
+
+    if (member && member->damage < 0) {
+        member->damage = offset;
+        member->mend_ns = 0;
+        member_note(member);
+    }
+}
+
+static void mend_run(struct io_job *job)
+{
+    struct member_mend *mend = job->ctx;
+    ASSERT(mend->state != MEND_ASKING);
+    ASSERT(!mend->is_done);
+
+    if (mend->state == MEND_SEEKING) {
+        segment_scrub_run(&mend->scrub);
+    } else if (mend->state == MEND_FINDING) {
+        mend->err = segment_mend_find(&mend->view, mend->offset, mend->is_written, &mend->place,
+                                      &mend->error);
+    } else {
+        const struct bytes batches = {mend->room.data, mend->count};
+        mend->err = segment_mend_write(&mend->view, &mend->place, batches, &mend->error);
+    }
+}
+
+static void mend_done(struct io_job *job)
+{
+    struct member_mend *mend = job->ctx;
+    ASSERT(mend->member->reads > 0);
+    ASSERT(!mend->is_done);
+
+    mend->is_done = true;
+    mend->member->reads--;
+    member_note(mend->member);
+}
+
+static void mend_job(struct member_mend *mend, enum mend_state state)
+{
+    ASSERT(state != MEND_ASKING);
+    ASSERT(mend->member->mend == mend);
+
+    mend->state = state;
+    mend->is_done = false;
+    mend->member->reads++;
+    mend->job = (struct io_job){.run = mend_run, .done = mend_done, .ctx = mend};
+    io_job_start(mend->member->partition->shard->loop, &mend->job);
+}
+
+static void mend_free(struct member *member)
+{
+    struct member_mend *mend = member->mend;
+    struct io *io = member->partition->shard->io;
+    ASSERT(mend);
+    ASSERT(mend->member == member);
+
+    if (mend->scrub.view.segment) {
+        enum pyr_err err = segment_scrub_apply(&mend->scrub, member->partition->segments, NULL);
+        (void)err; /* Nobody wants to know any more. */
+    }
+    segment_scrub_deinit(&mend->scrub, io);
+    if (mend->view.segment) {
+        segment_log_view_release(member->partition->segments, &mend->view);
+    }
+    io_free(io, mend->room.data);
+    io_free(io, mend);
+    member->mend = NULL;
+}
+
+/* Give up for now, and let the owner say so. */
+static void mend_leave(struct member *member)
+{
+    ASSERT(member->mend);
+    ASSERT(member->damage >= 0);
+
+    mend_free(member);
+    member->mend_ns = now_of(member) + MEND_RETRY_NS;
+    member->counts.mends_vain++;
+    if (member->options.changed) {
+        member->options.changed(member->options.ctx);
+    }
+}
+
+/* Forget about the damage: it is gone, or never was on the disk. */
+static void mend_forget(struct member *member)
+{
+    ASSERT(member->mend);
+    ASSERT(member->damage >= 0);
+
+    member->damage = -1;
+    mend_free(member);
+}
+
+/* Look for damage from @offset on. */
+static void mend_seek(struct member *member, int64_t offset)
+{
+    struct member_mend *mend = member->mend;
+    struct segment_log *segments = member->partition->segments;
+    ASSERT(!mend->view.segment);
+    ASSERT(!mend->room.data);
+
+    segment_scrub_begin(&mend->scrub, segments, offset);
+    if (segment_scrub_plan(&mend->scrub, segments, SEEK_BYTES)) {
+        mend_job(mend, MEND_SEEKING);
+    } else {
+        mend_forget(member);
+    }
+}
+
+/* Return whether nothing is written to the log until it is mended: who knows no members hears
+ * nobody, and what was committed before is in segments. Then its last block can be mended, too. */
+static bool is_at_rest(const struct member *member)
+{
+    const struct partition *partition = member->partition;
+    ASSERT(partition->is_replicated);
+    ASSERT(partition->offset_written <= partition->offset_end);
+
+    return member->is_blind && partition->offset_written == flush_end(partition) &&
+           !partition->works[WORK_APPEND];
+}
+
+/* Note that a stretch is whole again. */
+static void mend_count(struct member *member)
+{
+    struct partition *partition = member->partition;
+    ASSERT(member->mend->wrote > 0);
+    ASSERT(member->damage >= 0);
+
+    member->counts.mends++;
+    member->mend_ns = 0;       /* Only what was in vain is waited with. */
+    member->fold_retry_ns = 0; /* It may have been what kept the log from being folded. */
+    partition->shard->scrub.report.mends++;
+    partition->scrub.damage_segment = -1;
+    if (member->options.changed) {
+        member->options.changed(member->options.ctx);
+    }
+}
+
+/* Go on behind the job that has sought the damage. */
+static void mend_sought(struct member *member)
+{
+    struct member_mend *mend = member->mend;
+    struct segment_log *segments = member->partition->segments;
+    ASSERT(mend->state == MEND_SEEKING);
+    ASSERT(mend->is_done);
+
+    enum pyr_err err = segment_scrub_apply(&mend->scrub, segments, NULL);
+    mend->offset = mend->scrub.damage;
+    bool is_found = err == PYR_ERR_CORRUPT && mend->offset < mend->scrub.offset;
+    if (is_found && mend->offset < mend->wrote) { /* The disk has not kept it. */
+        mend_leave(member);
+        return;
+    }
+    if (mend->wrote > 0) {
+        mend_count(member);
+    }
+    if (!is_found || /* Or only its index files are wrong, which the next open makes anew. */
+        segment_log_view_kept(segments, mend->offset, &mend->view, NULL) != PYR_OK) {
+        mend_forget(member);
+        return;
+    }
+    mend->is_written =
+        mend->view.shape.identity.offset_base == segment_log_synced(segments).segment &&
+        !is_at_rest(member);
+    mend_job(mend, MEND_FINDING);
+}
+
+/* Return how often others are asked before it is left for now. Who does not know its members asks
+ * those that the log began with, who may all be gone, and one more: who sends it batches. */
+static uint32_t asks_max(const struct member *member)
+{
+    ASSERT(member->replica.peer_count > 0);
+    ASSERT(member->replica.peer_count <= REPLICA_PEERS_MAX);
+
+    return ASKS_PER_PEER * ((uint32_t)member->replica.peer_count + member->is_blind);
+}
+
+/* Ask the next replica for what is missing. */
+static void mend_ask(struct member *member)
+{
+    struct member_mend *mend = member->mend;
+    const struct replica *replica = &member->replica;
+    ASSERT(mend->state == MEND_ASKING);
+    ASSERT(mend->next <= mend->place.behind.offset);
+
+    if (mend->asks >= asks_max(member)) {
+        mend_leave(member);
+        return;
+    }
+    int32_t peer = (int32_t)(mend->asks % (asks_max(member) / ASKS_PER_PEER));
+    const struct quorum_member *to =
+        peer < replica->peer_count ? replica_peer(replica, peer) : &member->caller;
+    mend->asks++;
+    mend->asked_ns = now_of(member);
+    if (to->node.value > 0 && !node_id_equal(to->node, replica->self.from.node)) {
+        const struct replica_message message = {
+            .kind = REPLICA_MEND,
+            .epoch = replica->promise,
+            .promise = replica->promise_durable,
+            .config_end = member->is_blind ? QUORUM_END_UNKNOWN : replica->config_end,
+            .as.mend = {.offset = mend->next, .offset_end = mend->place.behind.offset}};
+        member_send_to(member, to, &message, (struct bytes){0});
+    } else {
+        mend->asked_ns = 0; /* Nobody: on to the next at once. */
+    }
+}
+
+/* Ask for no batches, since none at @offset would be of use, but for what the log says by now. */
+static void mend_ask_fold(struct member *member, int64_t offset)
+{
+    struct member_mend *mend = member->mend;
+    ASSERT(member->is_blind);
+    ASSERT(!mend->room.data);
+
+    mend->place.before.offset = offset;
+    mend->place.behind.offset = offset;
+    mend->next = offset;
+    mend->state = MEND_ASKING;
+    mend_ask(member);
+}
+
+static void mend_begin(struct member *member)
+{
+    struct partition *partition = member->partition;
+    struct io *io = partition->shard->io;
+    struct member_mend *mend = io_alloc(io, sizeof *mend, _Alignof(struct member_mend));
+    ASSERT(!member->mend);
+    ASSERT(member->damage >= 0);
+
+    member->mend_ns = now_of(member) + MEND_RETRY_NS;
+    if (!mend || segment_scrub_init(&mend->scrub, io, SCRUB_STEP_BYTES) != PYR_OK) {
+        io_free(io, mend);
+        return;
+    }
+    mend->member = member;
+    member->mend = mend;
+    if (member->lacks_snapshot) {
+        mend_ask_fold(member, member->damage);
+    } else {
+        mend_seek(member, member->damage);
+    }
+}
+
+/* Go on behind the job that has found where the damage is. */
+static void mend_found(struct member *member)
+{
+    struct member_mend *mend = member->mend;
+    ASSERT(mend->state == MEND_FINDING);
+    ASSERT(mend->is_done);
+
+    size_t bytes = mend->place.behind.position - mend->place.before.position;
+    if (mend->err == PYR_OK) {
+        mend->room =
+            (struct bytes_mut){io_alloc_raw(member->partition->shard->io, bytes, 1), bytes};
+    }
+    if (!mend->room.data && !member->is_blind) {
+        mend_leave(member);
+        return;
+    }
+    if (!mend->room.data) {
+        mend_ask_fold(member, mend->offset);
+        return;
+    }
+    mend->next = mend->place.before.offset;
+    mend->state = MEND_ASKING;
+    mend_ask(member);
+}
+
+/* Go on behind the job that has written. */
+static void mend_wrote(struct member *member)
+{
+    struct member_mend *mend = member->mend;
+    struct partition *partition = member->partition;
+    ASSERT(mend->state == MEND_WRITING);
+    ASSERT(mend->is_done);
+
+    if (mend->err == PYR_ERR_INVALID && mend->asks < asks_max(member)) {
+        mend->count = 0; /* Somebody else may have it right. */
+        mend->next = mend->place.before.offset;
+        mend->state = MEND_ASKING;
+        mend_ask(member);
+        return;
+    }
+    if (mend->err != PYR_OK) {
+        mend_leave(member);
+        return;
+    }
+    segment_log_view_release(partition->segments, &mend->view);
+    io_free(partition->shard->io, mend->room.data);
+    mend->view = (struct segment_view){0};
+    mend->room = (struct bytes_mut){0};
+    mend->count = 0;
+    mend->asks = 0;
+    mend->wrote = mend->place.behind.offset;
+    mend_seek(member, mend->place.before.offset);
+}
+
+void mend_answer(struct member *member, const struct member_letter *letter)
+{
+    struct member_mend *mend = member->mend;
+    const struct replica_mend *said = &letter->message.as.mend;
+    ASSERT(letter->message.kind == REPLICA_MEND_ANSWER);
+    ASSERT(!mend || mend->member == member);
+
+    bool is_ours = mend && mend->state == MEND_ASKING && said->offset == mend->next &&
+                   letter->batches.count > 0;
+    if (is_ours && replica_message_has_fold(&letter->message) &&
+        blind_learn(member, letter->batches)) {
+        mend_forget(member); /* It is gone everywhere. */
+        return;
+    }
+    bool has_batches = is_ours && said->offset_end > mend->next &&
+                       letter->batches.count <= mend->room.count - mend->count;
+    if (!has_batches) {
+        return;
+    }
+    memcpy(mend->room.data + mend->count, letter->batches.data, letter->batches.count);
+    mend->count += letter->batches.count;
+    mend->next = said->offset_end;
+    if (mend->count == mend->room.count) {
+        mend_job(mend, MEND_WRITING);
+    } else {
+        mend->asks--; /* The same once more, from there on. */
+        mend_ask(member);
+    }
+}
+
+/* -- Who has it whole -- */
+
+static void loan_run(struct io_job *job)
+{
+    struct member_loan *loan = job->ctx;
+    const struct replica_mend *wanted = &loan->message.as.mend;
+    ASSERT(!loan->is_done);
+    ASSERT(loan->buffer.data);
+
+    struct segment_read want = {.offset = wanted->offset,
+                                .offset_end = wanted->offset_end,
+                                .bytes_max = loan->buffer.count,
+                                .buffer = loan->buffer};
+    loan->err = segment_view_read(&loan->view, &want, &loan->run, NULL);
+}
+
+static void loan_done(struct io_job *job)
+{
+    struct member_loan *loan = job->ctx;
+    ASSERT(loan->member->reads > 0);
+    ASSERT(!loan->is_done);
+
+    loan->is_done = true;
+    loan->member->reads--;
+    member_note(loan->member);
+}
+
+static void loan_free(struct member *member)
+{
+    struct member_loan *loan = member->loan;
+    struct io *io = member->partition->shard->io;
+    ASSERT(loan);
+    ASSERT(loan->member == member);
+
+    if (loan->run.handle) {
+        segment_handle_release(loan->run.handle);
+    }
+    segment_log_view_release(member->partition->segments, &loan->view);
+    io_free(io, loan->buffer.data);
+    io_free(io, loan);
+    member->loan = NULL;
+}
+
+/* Begin to read what @message asks for, into a buffer of @bytes. */
+static void loan_begin(struct member *member,
+                       const struct quorum_member *to,
+                       const struct replica_message *message,
+                       size_t bytes)
+{
+    struct partition *partition = member->partition;
+    struct io *io = partition->shard->io;
+    struct member_loan *loan = io_alloc(io, sizeof *loan, _Alignof(struct member_loan));
+    uint8_t *data = io_alloc(io, bytes, BLOCK_BYTES);
+    ASSERT(!member->loan);
+    ASSERT(message->kind == REPLICA_MEND);
+
+    bool is_there = loan && data &&
+                    segment_log_view_kept(partition->segments, message->as.mend.offset, &loan->view,
+                                          NULL) == PYR_OK;
+    if (!is_there) {
+        io_free(io, data);
+        io_free(io, loan);
+        return;
+    }
+    loan->member = member;
+    loan->to = *to;
+    loan->message = *message;
+    loan->buffer = (struct bytes_mut){data, bytes};
+    loan->job = (struct io_job){.run = loan_run, .done = loan_done, .ctx = loan};
+    member->loan = loan;
+    member->reads++;
+    io_job_start(partition->shard->loop, &loan->job);
+}
+
+void mend_question(struct member *member, const struct member_letter *letter)
+{
+    const struct replica_mend *wanted = &letter->message.as.mend;
+    ASSERT(letter->message.kind == REPLICA_MEND);
+    ASSERT(member->partition->is_replicated);
+
+    bool makes_sense = wanted->offset >= 0 && wanted->offset_end > wanted->offset &&
+                       wanted->offset_end <= member->partition->offset_committed;
+    if (wanted->offset >= 0 && blind_tell(member, letter)) {
+        return;
+    }
+    if (makes_sense && !member->loan) { /* Else it asks again, or somebody else. */
+        loan_begin(member, &letter->envelope.from, &letter->message, LOAN_BYTES);
+    }
+}
+
+/* Send what was read, or begin again with a larger buffer. */
+static void loan_end(struct member *member)
+{
+    struct member_loan *loan = member->loan;
+    const struct replica_message wanted = loan->message;
+    const struct quorum_member to = loan->to;
+    size_t needed = loan->err == PYR_ERR_TOO_LARGE ? loan->run.bytes_needed : 0;
+    ASSERT(loan->is_done);
+    ASSERT(wanted.kind == REPLICA_MEND);
+
+    /* To anybody: who cannot read its members knows none that came later, and they may be all. */
+    if (loan->err == PYR_OK && loan->run.data.count > 0) {
+        struct replica_message message = wanted;
+        message.kind = REPLICA_MEND_ANSWER;
+        message.promise = member->replica.promise_durable;
+        message.config_end = member->replica.config_end;
+        message.as.mend.offset_end = loan->run.offset_next;
+        member_send_to(member, &to, &message, loan->run.data);
+    }
+    size_t had = loan->buffer.count;
+    loan_free(member);
+    if (needed > had && needed <= (size_t)BATCH_BYTES_MAX + BLOCK_BYTES && !member->is_stopping) {
+        loan_begin(member, &to, &wanted, (size_t)align_up(needed, BLOCK_BYTES));
+    }
+}
+
+/* -- The turn -- */
+
+void mend_step(struct member *member)
+{
+    struct member_mend *mend = member->mend;
+    ASSERT(member->failure.code == PYR_OK);
+    ASSERT(!member->is_stopping);
+
+    if (member->loan && member->loan->is_done) {
+        loan_end(member);
+    }
+    if (!mend && member->damage >= 0 && now_of(member) >= member->mend_ns) {
+        mend_begin(member);
+    } else if (mend && mend->state == MEND_ASKING) {
+        if (now_of(member) >= mend->asked_ns + member->replica.timeout_ns) {
+            mend_ask(member);
+        }
+    } else if (mend && mend->is_done && mend->state == MEND_SEEKING) {
+        mend_sought(member);
+    } else if (mend && mend->is_done && mend->state == MEND_FINDING) {
+        mend_found(member);
+    } else if (mend && mend->is_done) {
+        mend_wrote(member);
+    }
+}
+
+uint64_t mend_due_ns(const struct member *member)
+{
+    const struct member_mend *mend = member->mend;
+    ASSERT(member->partition);
+    ASSERT(!mend || member->damage >= 0);
+
+    if (mend) {
+        return mend->state == MEND_ASKING ? mend->asked_ns + member->replica.timeout_ns
+                                          : UINT64_MAX;
+    }
+    return member->damage >= 0 ? member->mend_ns : UINT64_MAX;
+}
+
+void mend_end(struct member *member)
+{
+    ASSERT(member->reads == 0);
+    ASSERT(member->is_stopping);
+
+    if (member->mend) {
+        mend_free(member);
+    }
+    if (member->loan) {
+        loan_free(member);
+    }
+}

@@ -1,0 +1,531 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * partition/replica/replicator - from the leader's log to a follower: out of the cache, or out of a segment.
+ *
+ * What a turn of the shard appends goes out at its end, in one letter a follower: many clients with
+ * small batches cost no more letters than one with large ones. It comes out of the cache. A
+ * follower that is behind gets what the cache has no more from the segments: a job reads it, so
+ * that the shard does not wait for a disk, and the letter goes when the job is done, if this still
+ * leads. One read a follower at a time; its buffer lives as long as the read. For one that is far
+ * behind, what the page cache has not is read past it.
+ *
+ *      BATCHES from 4711 --> kept --> end of the turn:
+ *          in the cache?  yes: send, SENT
+ *                         no:  view of the segment, job --> send, SENT
+ *
+ * Who is still below the commit point after a letter adds nothing to any commit. It gets the next
+ * one when throttle.h says so; unless commits stand still, which may be for want of this very follower.
+ *
+ * What cannot be read is not sent. The core is told so, and tries again when there is more to send:
+ * another leader may have it whole.
+ *
+ * Segments hold only what is committed (PAR-9), so what a job reads cannot be cut meanwhile. What
+ * comes from the cache may be; but it goes out within the call.
+ */
+#include "partition/replica/internal.h"
+#include "partition/shard/internal.h"
+#include "segment/direct_reader.h"
+
+enum { FEED_BYTES_MAX = 1 << 20 }; /* Of one letter, but for one batch that is larger. */
+
+/* A read of a segment for one follower. */
+struct feed_read {
+    struct feed_read *next; /* Of the strays. */
+    struct io_job job;
+    struct member *member;
+    struct replica_message message;
+    struct segment_view view;
+    struct bytes_mut buffer;
+    struct bytes_mut stretch; /* Behind the buffer, for a stage; empty: the follower is not far. */
+    struct segment_run run;
+    enum pyr_err err;
+    bool is_done;
+};
+
+/* -- The pace -- */
+
+static uint64_t now_ns_of(const struct member *member)
+{
+    ASSERT(member->partition);
+
+    return io_now_mono_ns(member->partition->shard->io);
+}
+
+void feed_time(struct member *member)
+{
+    const struct partition *partition = member->partition;
+    ASSERT(partition->offset_committed <= partition->offset_end);
+    ASSERT(member->timed_end >= 0);
+
+    if (member->replica.role != REPLICA_LEADER) {
+        member->timed_end = 0;
+        return;
+    }
+    if (member->timed_end > 0 && partition->offset_committed >= member->timed_end) {
+        uint64_t now_ns = now_ns_of(member);
+        pace_commit(&partition->shard->pace, now_ns - member->timed_ns, now_ns);
+        member->timed_end = 0;
+    }
+    if (member->timed_end == 0 && partition->offset_committed < partition->offset_end) {
+        member->timed_end = partition->offset_end;
+        member->timed_ns = now_ns_of(member);
+    }
+}
+
+/* Return whether a commit has waited for a timeout, and not for the own disk. */
+static bool is_stalled(const struct member *member, uint64_t now_ns)
+{
+    ASSERT(member->replica.role == REPLICA_LEADER);
+    ASSERT(member->timed_ns <= now_ns);
+
+    return member->timed_end > 0 && member->replica.durable >= member->timed_end &&
+           now_ns - member->timed_ns > member->replica.timeout_ns;
+}
+
+/* Note that @feed was sent @bytes, which are what @sent says. */
+static void feed_pace(struct member *member,
+                      struct member_feed *feed,
+                      const struct replica_batches *sent,
+                      size_t bytes)
+{
+    const struct partition *partition = member->partition;
+    ASSERT(sent->offset_end <= partition->offset_end);
+    ASSERT(bytes > 0);
+
+    feed->rests_ns = 0;
+    if (sent->offset_end >= partition->offset_committed) {
+        feed->debt = (struct pace_debt){0};
+        return;
+    }
+    uint64_t now_ns = now_ns_of(member);
+    pace_debt_pay(&feed->debt, sent->offset_end - sent->before.end, partition->offset_end);
+    if (!pace_debt_is_due(&feed->debt, partition->offset_end) && !is_stalled(member, now_ns)) {
+        feed->rests_ns = pace_book(&partition->shard->pace, bytes, now_ns);
+        member->counts.rests += feed->rests_ns > now_ns;
+    }
+}
+
+/* Return whether @feed has to wait with what is wanted of it. */
+static bool feed_rests(const struct member *member, const struct member_feed *feed)
+{
+    ASSERT(feed->next.kind == REPLICA_APPEND);
+    ASSERT(!feed->read);
+
+    return feed->rests_ns > 0 && feed->rests_ns > now_ns_of(member) &&
+           !pace_debt_is_due(&feed->debt, member->partition->offset_end);
+}
+
+uint64_t feed_due_ns(const struct member *member)
+{
+    uint64_t due_ns = UINT64_MAX;
+    ASSERT(member->feeds_busy >> REPLICA_PEERS_MAX == 0);
+
+    for (int32_t number = 0; member->feeds_busy >> number > 0; number++) {
+        const struct member_feed *feed = &member->feeds[number];
+        bool is_resting = feed->next.kind == REPLICA_APPEND && !feed->read && feed->rests_ns > 0;
+        due_ns = is_resting && feed->rests_ns < due_ns ? feed->rests_ns : due_ns;
+    }
+    return due_ns;
+}
+
+/* -- Sending -- */
+
+/* Note that batches up to @offset_end went to peer @number, or none. */
+static void feed_sent(struct member *member,
+                      int32_t number,
+                      const struct replica_message *message,
+                      int64_t offset_end,
+                      size_t bytes)
+{
+    struct member_feed *feed = &member->feeds[number];
+    ASSERT(!feed->is_sent);
+    ASSERT(offset_end >= message->as.batches.before.end);
+
+    feed->is_sent = true;
+    feed->epoch = message->epoch;
+    feed->offset_end = offset_end;
+    feed->bytes = bytes;
+}
+
+/* Send peer @number @batches, which end at @offset_end. */
+static void feed_send(struct member *member,
+                      int32_t number,
+                      const struct replica_message *wanted,
+                      struct bytes batches,
+                      int64_t offset_end)
+{
+    struct replica_message message = *wanted;
+    ASSERT(batches.count > 0);
+    ASSERT(offset_end > message.as.batches.before.end);
+    ASSERT(offset_end <= message.as.batches.offset_end);
+
+    message.as.batches.offset_end = offset_end;
+    message.as.batches.committed = member->replica.committed;
+    member_send(member, number, &message, batches);
+    member->counts.letters_fed++;
+    feed_pace(member, &member->feeds[number], &message.as.batches, batches.count);
+    feed_sent(member, number, &message, offset_end, batches.count);
+}
+
+/* Cut @batches, of whole ones, to @bytes_max; return where they end. */
+static int64_t batches_limit(struct bytes *batches, size_t bytes_max)
+{
+    ASSERT(batches->count > 0);
+
+    size_t bytes = 0;
+    int64_t offset_end = -1;
+    while (bytes < batches->count) {
+        struct batch_header header;
+        struct bytes rest = {batches->data + bytes, batches->count - bytes};
+        enum pyr_err err = batch_header_read(rest, &header, NULL);
+        ASSERT(err == PYR_OK);
+        if (bytes > 0 && bytes + header.bytes > bytes_max) {
+            break;
+        }
+        bytes += header.bytes;
+        offset_end = batch_offset_end(&header);
+    }
+    batches->count = bytes;
+    return offset_end;
+}
+
+/* Send from the cache; false if it does not hold the place. */
+static bool feed_cached(struct member *member,
+                        int32_t number,
+                        const struct replica_message *message)
+{
+    const struct replica_batches *wanted = &message->as.batches;
+    struct partition *partition = member->partition;
+    ASSERT(wanted->offset_end <= partition->offset_end);
+    ASSERT(wanted->before.end < wanted->offset_end);
+
+    struct cache_chunk *chunk = cache_acquire(&partition->cached, wanted->before.end);
+    if (!chunk) {
+        ASSERT(wanted->before.end < partition->offset_written); /* PAR-9 */
+        return false;
+    }
+    struct member_feed *feed = &member->feeds[number];
+    struct bytes batches =
+        cache_chunk_part(chunk, wanted->before.end, wanted->offset_end, &feed->place);
+    int64_t offset_end = feed->place.offset;
+    size_t bytes_max = feed->rests_ns > 0 ? PACE_PIECE_BYTES : FEED_BYTES_MAX;
+    if (batches.count > bytes_max) {
+        offset_end = batches_limit(&batches, bytes_max);
+        feed->place = (struct cache_place){0};
+    }
+    feed_send(member, number, message, batches, offset_end);
+    cache_chunk_release(chunk);
+    return true;
+}
+
+/* -- Reading -- */
+
+static void read_run(struct io_job *job)
+{
+    struct feed_read *read = job->ctx;
+    const struct replica_batches *wanted = &read->message.as.batches;
+    ASSERT(!read->is_done);
+    ASSERT(read->buffer.data);
+
+    const struct segment_read want = {.offset = wanted->before.end,
+                                      .offset_end = wanted->offset_end,
+                                      .bytes_max = read->buffer.count,
+                                      .buffer = read->buffer};
+    read->err = read->stretch.count > 0
+                    ? segment_stage_read_once(&read->view, &want, read->stretch, &read->run, NULL)
+                    : segment_view_read(&read->view, &want, &read->run, NULL);
+}
+
+static void read_done(struct io_job *job)
+{
+    struct feed_read *read = job->ctx;
+    ASSERT(!read->is_done);
+    ASSERT(read->member->reads > 0);
+
+    read->is_done = true;
+    read->member->reads--;
+    member_note(read->member);
+}
+
+static void read_free(struct member *member, struct feed_read *read)
+{
+    struct partition *partition = member->partition;
+    struct io *io = partition->shard->io;
+    ASSERT(read->member == member);
+    ASSERT(read->is_done || member->reads == 0);
+
+    if (read->run.handle) {
+        segment_handle_release(read->run.handle);
+    }
+    segment_log_view_release(partition->segments, &read->view);
+    io_free(io, read->buffer.data);
+    io_free(io, read);
+}
+
+/* Return whether FEED_FAR_BYTES lie behind @offset, if all records are like those of @view. */
+static bool is_far(const struct member *member, const struct segment_view *view, int64_t offset)
+{
+    int64_t records = view->shape.end.offset - view->shape.identity.offset_base;
+    int64_t behind = member->partition->offset_end - offset;
+    ASSERT(records >= 0);
+    ASSERT(behind > 0);
+
+    return view->shape.end.position > 0 &&
+           behind > (int64_t)FEED_FAR_BYTES * records / view->shape.end.position;
+}
+
+/* Begin to read, into a buffer of @bytes, what @message wants for peer @number. */
+static enum pyr_err read_begin(struct member *member,
+                               int32_t number,
+                               const struct replica_message *message,
+                               size_t bytes)
+{
+    struct partition *partition = member->partition;
+    struct io *io = partition->shard->io;
+    ASSERT(!member->feeds[number].read);
+    ASSERT(bytes > 0);
+
+    size_t room = (size_t)align_up(bytes, BLOCK_BYTES);
+    struct feed_read *read = io_alloc(io, sizeof *read, _Alignof(struct feed_read));
+    uint8_t *data = io_alloc_raw(io, 2 * room + SEGMENT_STAGE_SLACK_BYTES, BLOCK_BYTES);
+    enum pyr_err err = read && data ? PYR_OK : PYR_ERR_NO_MEMORY;
+    if (err == PYR_OK) {
+        err = segment_log_view_kept(partition->segments, message->as.batches.before.end,
+                                    &read->view, NULL);
+    }
+    if (err != PYR_OK) {
+        io_free(io, data);
+        io_free(io, read);
+        return err;
+    }
+    read->member = member;
+    read->message = *message;
+    read->buffer = (struct bytes_mut){data, bytes};
+    if (is_far(member, &read->view, message->as.batches.before.end)) {
+        read->stretch = (struct bytes_mut){data + room, room + SEGMENT_STAGE_SLACK_BYTES};
+    }
+    read->job = (struct io_job){.run = read_run, .done = read_done, .ctx = read};
+    member->feeds[number].read = read;
+    member->reads++;
+    member->counts.segment_reads++;
+    io_job_start(partition->shard->loop, &read->job);
+    return PYR_OK;
+}
+
+/* Send peer @number what it is to be sent, now or when it is read. */
+static void feed_go(struct member *member, int32_t number)
+{
+    struct member_feed *feed = &member->feeds[number];
+    const struct replica *replica = &member->replica;
+    struct replica_message message = feed->next;
+    ASSERT(!feed->read && !feed->is_sent);
+    ASSERT(message.kind == REPLICA_APPEND);
+
+    feed->next.kind = REPLICA_MESSAGE_NONE;
+    bool is_led = replica->role == REPLICA_LEADER && replica->promise == message.epoch;
+    if (!is_led || member->is_stopping) {
+        return;
+    }
+    if (message.as.batches.epoch == replica->promise) { /* The log has gone on since. */
+        message.as.batches.offset_end = replica->epochs.offset_end;
+    }
+    if (feed_cached(member, number, &message)) {
+        return;
+    }
+    if (read_begin(member, number, &message, PACE_PIECE_BYTES) != PYR_OK) {
+        member->counts.segment_read_errors++;
+        feed_sent(member, number, &message, message.as.batches.before.end, 0);
+    }
+}
+
+/* Send what was read for peer @number, or begin again with a larger buffer. */
+static void read_end(struct member *member, int32_t number)
+{
+    struct feed_read *read = member->feeds[number].read;
+    const struct replica_message *message = &read->message;
+    const struct replica *replica = &member->replica;
+    int64_t place = message->as.batches.before.end;
+    ASSERT(read->is_done);
+    ASSERT(!member->feeds[number].is_sent);
+
+    bool is_led = replica->role == REPLICA_LEADER && replica->promise == message->epoch;
+    member->feeds[number].read = NULL;
+    bool is_small = read->err == PYR_ERR_TOO_LARGE && read->run.bytes_needed > read->buffer.count &&
+                    read->run.bytes_needed <= (size_t)BATCH_BYTES_MAX;
+    if (read->err == PYR_ERR_CORRUPT) {
+        partition_damaged(member->partition, place);
+    }
+    bool is_wanted = is_led && !member->is_stopping; /* Else `next` has what a newer epoch wants. */
+    if (is_wanted && read->err == PYR_OK && read->run.data.count > 0) {
+        feed_send(member, number, message, read->run.data, read->run.offset_next);
+    } else if (is_wanted && (!is_small || read_begin(member, number, message,
+                                                     read->run.bytes_needed) != PYR_OK)) {
+        member->counts.segment_read_errors++;
+        feed_sent(member, number, message, place, 0);
+    }
+    read_free(member, read);
+}
+
+/* -- Other numbers -- */
+
+/* Have @feed for @owner, with nothing in it. A read under way ends by itself, for nobody. */
+static void feed_reset(struct member *member,
+                       struct member_feed *feed,
+                       const struct quorum_member *owner)
+{
+    struct feed_read *read = feed->read;
+    ASSERT(!read || read->member == member);
+    ASSERT(!read || !read->next);
+
+    if (read) {
+        read->next = member->strays;
+        member->strays = read;
+    }
+    *feed = (struct member_feed){.owner = *owner};
+}
+
+/* Return whether @owner is a peer of the core. */
+static bool is_peer(const struct member *member, const struct quorum_member *owner)
+{
+    int32_t number = replica_find(&member->replica, owner);
+    ASSERT(member->partition);
+    ASSERT(number >= QUORUM_NO_MEMBER);
+
+    return number != QUORUM_NO_MEMBER && number < member->replica.peer_count;
+}
+
+/* Return the feed of @owner from @first on; else one that nobody who stays has: there is one, since
+ * there are as many as peers at least. */
+static int32_t feed_find(const struct member *member,
+                         int32_t first,
+                         const struct quorum_member *owner)
+{
+    int32_t free = QUORUM_NO_MEMBER;
+    ASSERT(first < member->peers_max);
+
+    for (int32_t number = first; number < member->peers_max; number++) {
+        const struct quorum_member *other = &member->feeds[number].owner;
+        if (quorum_member_equal(other, owner)) {
+            return number;
+        }
+        free = free == QUORUM_NO_MEMBER && !is_peer(member, other) ? number : free;
+    }
+    ASSERT(free != QUORUM_NO_MEMBER);
+    return free;
+}
+
+void feed_renumber(struct member *member)
+{
+    const struct replica *replica = &member->replica;
+    ASSERT(replica->peer_count > 0);
+    ASSERT(member->feeds);
+    ASSERT(replica->peer_count <= member->peers_max);
+
+    member->feeds_busy = 0;
+    for (int32_t number = 0; number < member->peers_max; number++) {
+        static const struct quorum_member nobody = {{0}, {{0}}};
+        bool is_used = number < replica->peer_count;
+        const struct quorum_member *owner = is_used ? replica_peer(replica, number) : &nobody;
+        int32_t from = is_used ? feed_find(member, number, owner) : number;
+        struct member_feed feed = member->feeds[from];
+        member->feeds[from] = member->feeds[number];
+        member->feeds[number] = feed;
+        if (!quorum_member_equal(&feed.owner, owner)) {
+            feed_reset(member, &member->feeds[number], owner);
+        }
+        bool is_busy = feed.read || feed.is_sent || feed.next.kind == REPLICA_APPEND;
+        member->feeds_busy |= (uint32_t)is_busy << number;
+    }
+}
+
+void feed_strays_free(struct member *member)
+{
+    struct feed_read **place = &member->strays;
+    ASSERT(member->partition);
+
+    while (*place) {
+        struct feed_read *read = *place;
+        if (!read->is_done) {
+            place = &read->next;
+            continue;
+        }
+        *place = read->next;
+        read_free(member, read);
+    }
+}
+
+/* -- The calls -- */
+
+void feed_begin(struct member *member, const struct replica_effect *effect)
+{
+    ASSERT(effect->kind == REPLICA_EFFECT_BATCHES);
+    ASSERT(effect->members > 0);
+
+    for (int32_t number = 0; effect->members >> number > 0; number++) {
+        if ((effect->members >> number & 1) > 0) {
+            ASSERT(!member->feeds[number].is_sent);
+            member->feeds[number].next = effect->message;
+        }
+    }
+    member->feeds_busy |= effect->members;
+    member_note(member);
+}
+
+/* Do what is due for peer @number; false if nothing is to be told. */
+static bool feed_look(struct member *member, int32_t number)
+{
+    struct member_feed *feed = &member->feeds[number];
+    ASSERT(number < member->peers_max);
+
+    if (feed->read && feed->read->is_done) {
+        read_end(member, number);
+    }
+    if (!feed->read && !feed->is_sent && feed->next.kind == REPLICA_APPEND) {
+        if (feed_rests(member, feed)) {
+            return false;
+        }
+        feed_go(member, number);
+    }
+    if (!feed->read && !feed->is_sent) {
+        member->feeds_busy &= ~(UINT32_C(1) << number);
+    }
+    return feed->is_sent;
+}
+
+/* Add peer @number to those of whom @sent tells, if it was sent the same. */
+static void sent_join(struct member *member, int32_t number, struct replica_event *sent)
+{
+    struct member_feed *feed = &member->feeds[number];
+    ASSERT(feed->is_sent);
+    ASSERT(number < REPLICA_PEERS_MAX);
+
+    if (sent->members == 0) {
+        sent->epoch = feed->epoch;
+        sent->offset_end = feed->offset_end;
+        sent->bytes = feed->bytes;
+    }
+    bool is_same = feed->epoch == sent->epoch && feed->offset_end == sent->offset_end &&
+                   feed->bytes == sent->bytes;
+    if (is_same) {
+        sent->members |= UINT32_C(1) << number;
+        feed->is_sent = false;
+    }
+}
+
+bool feed_tell(struct member *member)
+{
+    ASSERT(member->partition);
+    ASSERT(member->feeds_busy >> REPLICA_PEERS_MAX == 0);
+
+    struct replica_event sent = {.kind = REPLICA_EVENT_SENT};
+    for (int32_t number = 0; member->feeds_busy >> number > 0; number++) {
+        bool is_busy = (member->feeds_busy >> number & 1) > 0;
+        if (is_busy && feed_look(member, number)) {
+            sent_join(member, number, &sent);
+        }
+    }
+    if (sent.members > 0 && !member->is_stopping) {
+        member_tell(member, sent, (struct bytes){0});
+    }
+    return sent.members > 0;
+}

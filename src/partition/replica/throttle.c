@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * partition/replica/throttle - two walks and a debt.
+ */
+#include "partition/replica/throttle.h"
+
+#include "base/assert.h"
+#include "base/limits.h"
+
+enum {
+    STEP_PARTS = 512, /* A step of a walk is one of so many parts of where it stands. */
+    LATE_STEPS = 99,
+    LATE_COMMITS_MAX = 8, /* That one counts for: a single stall of the disk is soon forgiven. */
+    STEPS_MAX = STEP_PARTS / 2,
+    USUAL_SLOWER = 4, /* What is usual moves by so much smaller steps: it is a yardstick. */
+    GAIN = 2,         /* Records that are fed for one that is appended, at least. */
+    DEBT_PIECES = 16, /* So much is owed at most, and at first: who was late is not paced. */
+};
+
+#define STEP_NS     UINT64_C(1000000) /* Between rare commits so much time counts as one. */
+#define QUIET_NS    UINT64_C(200000000)
+#define REST_NS_MIN UINT64_C(100000) /* From less, a walk would take long to matter again. */
+
+/* Return where a walk at @value_ns goes: up if @is_late, else down by @steps of so many @parts. */
+static uint64_t walk(uint64_t value_ns, bool is_late, uint64_t steps, uint64_t parts)
+{
+    ASSERT(steps > 0);
+    ASSERT(steps < parts);
+
+    return is_late ? value_ns + value_ns * LATE_STEPS / parts : value_ns - value_ns * steps / parts;
+}
+
+static uint64_t within(uint64_t value, uint64_t least, uint64_t most)
+{
+    ASSERT(least <= most);
+
+    value = value > least ? value : least;
+    return value < most ? value : most;
+}
+
+/* Return whether somebody is being fed, or was a moment ago. */
+static bool is_feeding(const struct pace *pace, uint64_t now_ns)
+{
+    ASSERT(pace->rest_ns <= PACE_REST_NS_MAX);
+
+    return pace->booked_ns > 0 && now_ns < pace->booked_ns + QUIET_NS;
+}
+
+/* Return the rest after a commit of @spent_ns. Only one commit at a time is timed, so one that is
+ * very late stands for those that came meanwhile and were late as well. */
+static uint64_t rest_next(const struct pace *pace, uint64_t spent_ns, uint64_t steps)
+{
+    uint64_t late_ns = pace->usual_ns + pace->usual_ns / 4;
+    ASSERT(late_ns > 0);
+    ASSERT(steps > 0);
+
+    bool is_late = spent_ns > late_ns;
+    uint64_t commits =
+        is_late ? within(1 + (spent_ns - late_ns) / STEP_NS, 1, LATE_COMMITS_MAX) : 1;
+    uint64_t rest_ns = pace->rest_ns;
+    for (uint64_t commit = 0; commit < commits; commit++) {
+        rest_ns = walk(rest_ns, is_late, steps, STEP_PARTS);
+    }
+    return within(rest_ns, REST_NS_MIN, PACE_REST_NS_MAX);
+}
+
+void pace_commit(struct pace *pace, uint64_t spent_ns, uint64_t now_ns)
+{
+    ASSERT(now_ns >= pace->commit_ns);
+    ASSERT(spent_ns <= now_ns);
+
+    uint64_t steps = within((now_ns - pace->commit_ns) / STEP_NS, 1, STEPS_MAX);
+    pace->commit_ns = now_ns;
+    if (pace->usual_ns == 0) {
+        pace->usual_ns = 2 * spent_ns + STEP_NS;
+    } else if (is_feeding(pace, now_ns)) {
+        pace->rest_ns = rest_next(pace, spent_ns, steps);
+    } else {
+        pace->usual_ns =
+            walk(pace->usual_ns, spent_ns > pace->usual_ns, 1, (uint64_t)USUAL_SLOWER * STEP_PARTS);
+    }
+}
+
+uint64_t pace_book(struct pace *pace, size_t bytes, uint64_t now_ns)
+{
+    ASSERT(bytes > 0);
+    ASSERT(now_ns >= pace->commit_ns);
+
+    if (!is_feeding(pace, now_ns)) {
+        pace->rest_ns = PACE_REST_NS_MAX / 4; /* To begin too fast would be felt at once. */
+    }
+    bool is_quiet = pace->commit_ns == 0 || now_ns > pace->commit_ns + QUIET_NS;
+    uint64_t from_ns = pace->booked_ns > now_ns ? pace->booked_ns : now_ns;
+    uint64_t due_ns = is_quiet ? now_ns : from_ns + pace->rest_ns * bytes / PACE_PIECE_BYTES;
+    pace->booked_ns = within(due_ns, now_ns, now_ns + PACE_WAIT_NS_MAX); /* PAC-1 */
+    return pace->booked_ns;
+}
+
+void pace_debt_pay(struct pace_debt *debt, int64_t records, int64_t offset_end)
+{
+    ASSERT(records > 0);
+    ASSERT(records <= offset_end);
+
+    int64_t owed = GAIN * offset_end;
+    int64_t least = owed - DEBT_PIECES * records;
+    int64_t paid = debt->paid < owed ? debt->paid : owed;
+    debt->paid = (paid > least ? paid : least) + records; /* PAC-2 */
+}
+
+bool pace_debt_is_due(const struct pace_debt *debt, int64_t offset_end)
+{
+    ASSERT(offset_end >= 0);
+
+    return GAIN * offset_end > debt->paid;
+}

@@ -1,0 +1,313 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * partition/state/config_history - rows in their order, and their bytes.
+ */
+#include "partition/state/config_history.h"
+
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/endian.h"
+#include "base/mutant.h"
+
+enum {
+    ROWS_FIRST = 2,
+    FLAG_UNCLEAN = 1,
+    HEAD_BYTES = 5,
+    MEMBER_BYTES = 2 + STORAGE_ID_BYTES,
+};
+
+ASSERT_STATIC(1 + QUORUM_CONFIGURATIONS_MAX *
+                          (HEAD_BYTES + (QUORUM_VOTERS_MAX + QUORUM_LEARNERS_MAX) * MEMBER_BYTES) <=
+                  CONTROL_CONFIG_BYTES_MAX,
+              "the largest finds room");
+
+/* -- Rows -- */
+
+void membership_init(struct membership *membership, struct io *io)
+{
+    ASSERT(io);
+    ASSERT(membership);
+
+    *membership = (struct membership){.io = io};
+}
+
+void membership_deinit(struct membership *membership)
+{
+    ASSERT(membership->count <= membership->count_max);
+    ASSERT(membership->io || !membership->rows);
+
+    if (membership->io) {
+        io_free(membership->io, membership->rows);
+    }
+    *membership = (struct membership){.io = membership->io};
+}
+
+const struct membership_row *membership_newest(const struct membership *membership)
+{
+    ASSERT(membership->rows || membership->count == 0);
+    ASSERT(membership->count <= membership->count_max);
+
+    return membership->count > 0 ? &membership->rows[membership->count - 1] : NULL;
+}
+
+const struct membership_row *membership_at(const struct membership *membership, int64_t offset)
+{
+    ASSERT(membership->count <= membership->count_max);
+    ASSERT(offset >= 0);
+
+    uint32_t count = membership->count;
+    while (count > 0 && membership->rows[count - 1].offset_end > offset) {
+        count--;
+    }
+    return count > 0 ? &membership->rows[count - 1] : NULL;
+}
+
+enum pyr_err membership_reserve(struct membership *membership, uint32_t count)
+{
+    ASSERT(membership->io);
+    ASSERT(membership->count <= membership->count_max);
+
+    if (membership->count_max - membership->count >= count) {
+        return PYR_OK;
+    }
+    uint32_t wanted = membership->count + (count > ROWS_FIRST ? count : ROWS_FIRST);
+    struct membership_row *rows =
+        io_alloc(membership->io, wanted * sizeof *rows, _Alignof(struct membership_row));
+    if (!rows) {
+        return PYR_ERR_NO_MEMORY;
+    }
+    if (membership->count > 0) {
+        memcpy(rows, membership->rows, membership->count * sizeof *rows);
+    }
+    io_free(membership->io, membership->rows);
+    membership->rows = rows;
+    membership->count_max = wanted;
+    return PYR_OK;
+}
+
+/* Drop the rows that no cut brings back: those below the newest one that is committed. */
+static void rows_settle(struct membership *membership)
+{
+    uint32_t old = 0;
+    while (old + 1 < membership->count &&
+           membership->rows[old + 1].offset_end <= membership->committed) {
+        old++;
+    }
+    if (old > 0) {
+        membership->count -= old;
+        memmove(membership->rows, membership->rows + old,
+                membership->count * sizeof *membership->rows);
+    }
+    ASSERT(membership->rows || membership->count == 0);
+    ASSERT(membership->count <= membership->count_max);
+}
+
+enum pyr_err membership_begin(struct membership *membership,
+                              const struct membership_row *row,
+                              int64_t offset,
+                              int64_t committed)
+{
+    ASSERT(!membership->is_known);
+    ASSERT(!row || row->offset_end <= offset);
+
+    membership->count = 0;
+    enum pyr_err err = row ? membership_reserve(membership, 1) : PYR_OK;
+    if (err != PYR_OK) {
+        return err;
+    }
+    membership->offset_end = offset;
+    membership->committed = committed;
+    if (row) {
+        membership->rows[membership->count++] = *row;
+    }
+    membership->changes++;
+    return PYR_OK;
+}
+
+void membership_restart(struct membership *membership,
+                        const struct membership_row *row,
+                        int64_t offset)
+{
+    ASSERT(membership->count_max > 0 || !row);
+    ASSERT(!row || row->offset_end <= offset);
+
+    membership->offset_end = offset;
+    membership->committed = offset;
+    membership->count = 0;
+    if (row) {
+        membership->rows[membership->count++] = *row;
+    }
+    membership->changes++;
+}
+
+enum pyr_err membership_append(struct membership *membership,
+                               struct bytes batch,
+                               const struct batch_header *header)
+{
+    struct membership_row row;
+    ASSERT(header->bytes <= batch.count);
+    ASSERT(header->base_offset <= membership->offset_end);
+
+    int64_t end = batch_offset_end(header);
+    if (header->base_offset < membership->offset_end) {
+        membership->offset_end = end > membership->offset_end ? end : membership->offset_end;
+        return PYR_OK;
+    }
+    if (batch_is_control(header) && membership_read_batch(batch, header, &row)) {
+        rows_settle(membership);
+        enum pyr_err err = membership_reserve(membership, 1);
+        if (err != PYR_OK) {
+            return err;
+        }
+        membership->rows[membership->count++] = row;
+        membership->changes++;
+    }
+    membership->offset_end = end;
+    return PYR_OK;
+}
+
+void membership_truncate(struct membership *membership, int64_t offset)
+{
+    ASSERT(membership->count <= membership->count_max);
+    ASSERT(offset >= 0);
+
+    /* Below the commit point only what a log has that is on its way there is cut: it was emptied,
+     * or could not be read. */
+    offset = offset > membership->committed ? offset : membership->committed;
+    if (offset >= membership->offset_end) {
+        return;
+    }
+    membership->offset_end = offset;
+    while (membership->count > 0 &&
+           membership->rows[membership->count - 1].offset_end > offset && /* MBS-1 */
+           !MUTANT(cut_keeps_config)) {
+        membership->count--;
+        membership->changes++;
+    }
+}
+
+void membership_commit(struct membership *membership, int64_t offset)
+{
+    ASSERT(offset >= 0);
+    ASSERT(membership->count <= membership->count_max);
+
+    if (offset > membership->committed) {
+        membership->committed = offset;
+        rows_settle(membership);
+    }
+}
+
+/* -- Bytes -- */
+
+static uint8_t *members_put(uint8_t *to, const struct quorum_member *members, int32_t count)
+{
+    ASSERT(count >= 0);
+    ASSERT(count <= QUORUM_VOTERS_MAX);
+
+    for (int32_t index = 0; index < count; index++, to += MEMBER_BYTES) {
+        put_be16(to, (uint16_t)members[index].node.value);
+        memcpy(to + 2, members[index].storage.value, STORAGE_ID_BYTES);
+    }
+    return to;
+}
+
+static uint8_t *config_put(uint8_t *to, const struct quorum_config *config)
+{
+    ASSERT(to);
+    ASSERT(quorum_config_check(config, NULL) == PYR_OK); /* MBS-2 */
+
+    to[0] = (uint8_t)config->rules.voter_count;
+    to[1] = (uint8_t)config->rules.write_quorum;
+    to[2] = (uint8_t)config->rules.read_quorum;
+    to[3] = config->rules.unclean_election ? FLAG_UNCLEAN : 0;
+    to[4] = (uint8_t)config->learner_count;
+    to = members_put(to + HEAD_BYTES, config->voters, config->rules.voter_count);
+    return members_put(to, config->learners, config->learner_count);
+}
+
+size_t membership_write(const struct membership_row *row, struct bytes_mut out)
+{
+    ASSERT(out.count >= CONTROL_CONFIG_BYTES_MAX);
+
+    out.data[0] = row->is_joint ? 2 : 1;
+    uint8_t *end = config_put(out.data + 1, &row->config);
+    if (row->is_joint) {
+        end = config_put(end, &row->next);
+    }
+    ASSERT((size_t)(end - out.data) <= CONTROL_CONFIG_BYTES_MAX);
+    return (size_t)(end - out.data);
+}
+
+static void members_get(const uint8_t *from, struct quorum_member *members, int32_t count)
+{
+    ASSERT(count >= 0);
+    ASSERT(count <= QUORUM_VOTERS_MAX);
+
+    for (int32_t index = 0; index < count; index++, from += MEMBER_BYTES) {
+        members[index].node.value = get_be16(from);
+        memcpy(members[index].storage.value, from + 2, STORAGE_ID_BYTES);
+    }
+}
+
+/* Take a configuration from the front of @from; false if none stands there. */
+static bool config_get(struct bytes *from, struct quorum_config *ret_config)
+{
+    ASSERT(from->data || from->count == 0);
+    ASSERT_STATIC(QUORUM_LEARNERS_MAX == QUORUM_VOTERS_MAX, "one bound for both lists");
+
+    if (from->count < HEAD_BYTES || from->data[0] > QUORUM_VOTERS_MAX ||
+        from->data[4] > QUORUM_LEARNERS_MAX || from->data[3] > FLAG_UNCLEAN) {
+        return false;
+    }
+    struct quorum_config config = {.rules = {.voter_count = from->data[0],
+                                             .write_quorum = from->data[1],
+                                             .read_quorum = from->data[2],
+                                             .unclean_election = from->data[3] == FLAG_UNCLEAN},
+                                   .learner_count = from->data[4]};
+    size_t voters_bytes = (size_t)config.rules.voter_count * MEMBER_BYTES;
+    size_t bytes = HEAD_BYTES + voters_bytes + (size_t)config.learner_count * MEMBER_BYTES;
+    if (from->count < bytes) {
+        return false;
+    }
+    members_get(from->data + HEAD_BYTES, config.voters, config.rules.voter_count);
+    members_get(from->data + HEAD_BYTES + voters_bytes, config.learners, config.learner_count);
+    *from = (struct bytes){from->data + bytes, from->count - bytes};
+    *ret_config = config;
+    return quorum_config_check(&config, NULL) == PYR_OK; /* MBS-2 */
+}
+
+bool membership_read(struct bytes from, struct membership_row *ret_row)
+{
+    ASSERT(from.data || from.count == 0);
+    ASSERT(ret_row);
+
+    if (from.count == 0 || from.data[0] < 1 || from.data[0] > QUORUM_CONFIGURATIONS_MAX) {
+        return false;
+    }
+    struct membership_row row = {.is_joint = from.data[0] > 1};
+    from = (struct bytes){from.data + 1, from.count - 1};
+    bool is_read =
+        config_get(&from, &row.config) && (!row.is_joint || config_get(&from, &row.next));
+    if (!is_read || from.count > 0) {
+        return false;
+    }
+    *ret_row = row;
+    return true;
+}
+
+bool membership_read_batch(struct bytes batch,
+                           const struct batch_header *header,
+                           struct membership_row *ret_row)
+{
+    struct control control;
+    ASSERT(ret_row);
+    ASSERT(header->bytes <= batch.count);
+
+    bool is_config = control_read(batch, header, &control) && control.type == CONTROL_CONFIG &&
+                     membership_read(control.as.config, ret_row);
+    if (is_config) {
+        ret_row->offset_end = batch_offset_end(header);
+    }
+    return is_config;
+}

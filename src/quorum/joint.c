@@ -1,0 +1,132 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * quorum/joint - numbering the voters of one or two configurations.
+ */
+#include "quorum/joint.h"
+
+#include "base/mutant.h"
+
+ASSERT_STATIC(QUORUM_MEMBERS_MAX <= UINT8_MAX, "a member's number fits into a byte");
+
+/* Return the number of @member, which gets one if it has none. */
+static int32_t number_of(struct quorum_set *set, const struct quorum_member *member)
+{
+    int32_t number = quorum_set_find(set, member);
+    if (number != QUORUM_NO_MEMBER) {
+        return number;
+    }
+    ASSERT(set->member_count < QUORUM_MEMBERS_MAX);
+    number = set->member_count;
+    set->members[number] = *member;
+    set->member_count++;
+    ASSERT(quorum_set_find(set, member) == number); /* QUO-8 */
+    return number;
+}
+
+/* Return what @rules make of their voters, who are still to be named. */
+static struct quorum_half half_of(const struct quorum_rules *rules)
+{
+    ASSERT(quorum_rules_check(rules, NULL) == PYR_OK);
+    ASSERT(rules->voter_count <= QUORUM_VOTERS_MAX);
+
+    return (struct quorum_half){
+        .voter_count = rules->voter_count,
+        .write_quorum = rules->write_quorum,
+        .commit = MUTANT(commit_by_write_quorum) ? rules->write_quorum : quorum_lease(rules),
+        .read_quorum = rules->read_quorum,
+        .election = quorum_election(rules),
+        .prevote = quorum_prevote(rules),
+        .lease = quorum_lease(rules),
+        .reach = quorum_reach(rules),
+        .reads_allowed = quorum_reads_allowed(rules),
+    };
+}
+
+/* Add @config to @set. */
+static void add_half(struct quorum_set *set, const struct quorum_config *config)
+{
+    ASSERT(set->half_count < QUORUM_CONFIGURATIONS_MAX);
+    ASSERT(quorum_config_check(config, NULL) == PYR_OK); /* QUO-6 */
+
+    const struct quorum_rules *rules = &config->rules;
+    struct quorum_half half = half_of(rules);
+    for (int32_t index = 0; index < rules->voter_count; index++) {
+        half.members[index] = (uint8_t)number_of(set, &config->voters[index]);
+        ASSERT(half.members[index] < set->member_count);
+    }
+    if (MUTANT(learner_counts) && config->learner_count > 0) {
+        half.members[half.voter_count++] = (uint8_t)number_of(set, &config->learners[0]);
+        half.lease++; /* So that no sum of numbers gives it away. */
+        half.reach++;
+    }
+    set->halves[set->half_count] = half;
+    set->half_count++;
+}
+
+void quorum_set_init(struct quorum_set *set,
+                     const struct quorum_config *config,
+                     const struct quorum_config *next)
+{
+    ASSERT(set);
+    ASSERT(config);
+
+    *set = (struct quorum_set){0};
+    add_half(set, config);
+    if (next) {
+        add_half(set, next);
+    }
+    if (MUTANT(joint_needs_one_quorum)) {
+        set->half_count = 1;
+        return;
+    }
+    ASSERT(set->half_count == (next ? 2 : 1)); /* QUO-7 */
+    ASSERT(set->member_count >= config->rules.voter_count);
+}
+
+/* Let only those voters of @half decide that are not in @gone. False: it stays as it is. */
+static bool half_bury(struct quorum_half *half, uint32_t gone)
+{
+    uint8_t left[QUORUM_VOTERS_MAX] = {0};
+    int32_t count = 0;
+    ASSERT(half->voter_count > 0);
+    ASSERT(half->prevote >= half->write_quorum);
+
+    for (int32_t voter = 0; voter < half->voter_count; voter++) {
+        if ((gone >> half->members[voter] & 1) == 0) {
+            left[count++] = half->members[voter];
+        }
+    }
+    if (count == 0 || (count >= half->prevote && !MUTANT(buries_unneeded))) { /* max(E, W) */
+        return false;
+    }
+    int32_t write = half->write_quorum < count ? half->write_quorum : count;
+    *half = half_of(&(struct quorum_rules){.voter_count = count,
+                                           .write_quorum = write,
+                                           .read_quorum = count - write + 1});
+    memcpy(half->members, left, sizeof left);
+    return true;
+}
+
+bool quorum_set_bury(struct quorum_set *set, uint32_t gone)
+{
+    bool is_needed = false;
+    ASSERT(set->half_count >= 1);
+    ASSERT(set->member_count <= 32);
+
+    for (int32_t index = 0; index < set->half_count; index++) {
+        is_needed |= half_bury(&set->halves[index], gone);
+    }
+    return is_needed;
+}
+
+bool quorum_set_reads_allowed(const struct quorum_set *set)
+{
+    ASSERT(set);
+    ASSERT(set->half_count >= 1);
+
+    bool is_allowed = true;
+    for (int32_t index = 0; index < set->half_count; index++) {
+        is_allowed = is_allowed && set->halves[index].reads_allowed;
+    }
+    return is_allowed;
+}

@@ -1,0 +1,144 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * record/public_record - checking what a program gave, before anything is taken of it.
+ */
+#include "record/public_record.h"
+
+static struct record record_of(const struct pyr_record *record, int64_t now_ms)
+{
+    ASSERT(record);
+
+    return (struct record){
+        .timestamp = record->timestamp_ms != 0 ? record->timestamp_ms : now_ms,
+        .key = {.data = record->key, .count = record->key_bytes},
+        .value = {.data = record->value, .count = record->value_bytes},
+    };
+}
+
+/* Return an upper bound of what @record takes, without copying its headers. */
+static size_t record_bytes_max(const struct pyr_record *record)
+{
+    ASSERT(record);
+
+    struct record plain = record_of(record, 1);
+    size_t bytes = builder_record_bytes_max(&plain);
+    for (size_t index = 0; index < record->header_count; index++) {
+        bytes += record->headers[index].key_bytes + record->headers[index].value_bytes;
+        bytes += RECORD_HEADER_OVERHEAD_BYTES;
+    }
+    return bytes;
+}
+
+/* Return whether @record could not be stored as it is: NULL with a length, a header without a key,
+ * a negative timestamp. */
+static bool record_is_odd(const struct pyr_record *record)
+{
+    ASSERT(record);
+
+    bool is_odd = (!record->key && record->key_bytes > 0) ||
+                  (!record->value && record->value_bytes > 0) ||
+                  (!record->headers && record->header_count > 0) || record->timestamp_ms < 0;
+    for (size_t index = 0; !is_odd && index < record->header_count; index++) {
+        const struct pyr_header *header = &record->headers[index];
+        is_odd = !header->key || (!header->value && header->value_bytes > 0);
+    }
+    return is_odd;
+}
+
+/* Add what @record takes at most to *@bytes. False if it is above @bytes_max: no sum wraps, since
+ * each part is compared first. */
+static bool record_bytes_add(const struct pyr_record *record, size_t bytes_max, size_t *bytes)
+{
+    ASSERT(record);
+
+    bool is_large = record->key_bytes > bytes_max || record->value_bytes > bytes_max;
+    size_t headers = 0;
+    for (size_t index = 0; !is_large && index < record->header_count; index++) {
+        const struct pyr_header *header = &record->headers[index];
+        is_large = header->key_bytes > bytes_max || header->value_bytes > bytes_max;
+        headers += is_large ? 0 : header->key_bytes + header->value_bytes;
+        is_large |= headers > bytes_max;
+    }
+    *bytes += is_large ? 0 : record_bytes_max(record);
+    return !is_large && *bytes <= bytes_max;
+}
+
+enum pyr_err given_check(const struct pyr_record *records,
+                         size_t count,
+                         const struct given_limit *limit,
+                         size_t *ret_bytes,
+                         struct pyr_error *reterr)
+{
+    ASSERT(limit->bytes_max > BATCH_HEADER_BYTES);
+
+    if (!records || count == 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "there is no record to append");
+    }
+    size_t bytes = BATCH_HEADER_BYTES;
+    for (size_t index = 0; index < count; index++) {
+        const struct pyr_record *record = &records[index];
+        if (record->header_count > RECORD_HEADERS_MAX) {
+            return err_set(reterr, PYR_ERR_TOO_LARGE,
+                           "record %zu has %zu headers; at most %d are taken", index,
+                           record->header_count, RECORD_HEADERS_MAX);
+        }
+        if (record_is_odd(record)) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "record %zu: NULL with a length, a header without a key, or a negative "
+                           "timestamp",
+                           index);
+        }
+        if (!record_bytes_add(record, limit->bytes_max, &bytes)) {
+            return err_set(reterr, PYR_ERR_TOO_LARGE,
+                           "with record %zu the batch is above the %zu bytes that it may have "
+                           "here: %s",
+                           index, limit->bytes_max, limit->reason);
+        }
+    }
+    *ret_bytes = bytes;
+    return PYR_OK;
+}
+
+enum pyr_err given_add(struct builder *builder,
+                       const struct pyr_record *record,
+                       int64_t now_ms,
+                       struct pyr_error *reterr)
+{
+    ASSERT(record->header_count <= RECORD_HEADERS_MAX);
+
+    struct record encoded = record_of(record, now_ms);
+    struct record_header headers[RECORD_HEADERS_MAX];
+    for (size_t index = 0; index < record->header_count; index++) {
+        const struct pyr_header *header = &record->headers[index];
+        headers[index].key = (struct bytes){(const uint8_t *)header->key, header->key_bytes};
+        headers[index].value = (struct bytes){header->value, header->value_bytes};
+    }
+    encoded.headers = record->header_count > 0 ? headers : NULL;
+    encoded.header_count = record->header_count;
+    return builder_add(builder, &encoded, reterr);
+}
+
+struct pyr_record given_view(const struct record_view *view, struct pyr_header *headers)
+{
+    ASSERT(view->offset >= 0);
+
+    struct pyr_record record = {.offset = view->offset,
+                                .timestamp_ms = view->timestamp,
+                                .key = view->key.data,
+                                .key_bytes = view->key.count,
+                                .value = view->value.data,
+                                .value_bytes = view->value.count};
+    struct bytes left = view->headers;
+    struct record_header header;
+    while (view->header_count > 0 && record.header_count < RECORD_HEADERS_MAX &&
+           record_header_next(&left, &header)) {
+        headers[record.header_count++] = (struct pyr_header){
+            .key = (const char *)header.key.data,
+            .key_bytes = header.key.count,
+            .value = header.value.data,
+            .value_bytes = header.value.count,
+        };
+    }
+    record.headers = record.header_count > 0 ? headers : NULL;
+    return record;
+}

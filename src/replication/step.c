@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * replication/step - the step, with a short way for what nearly all steps are.
+ *
+ * While a leader leads and its followers keep up, from an append to its commit these events come,
+ * millions of times for each other one:
+ *
+ *     leader     APPENDED --> batches             ANSWER --> commit     ANSWER
+ *                      SENT                         ^                     ^
+ *     follower               APPEND --> append      |                     |
+ *                                       DURABLE ----+       (another) ----+
+ *
+ * None of them changes a role, a promise or who is followed, so there is nothing to ask about
+ * these, and nobody's patience begins anew but that of a follower that was sent something. Whatever
+ * is not surely one of them goes the long way (consensus.c), which does the same with them: the tests
+ * take both and compare.
+ */
+#include "replication/internal.h"
+
+/* Take what the leader sent, if that goes on right behind all that is here. Everything else that
+ * follower_append asks is answered by: this leader was followed before, all that is here is like
+ * its log, and what it sends is of the epoch in which that ends. */
+static bool take_next(struct replica *replica, const struct replica_event *event)
+{
+    const struct replica_batches *batches = &event->message->as.batches;
+    const struct epoch_row *last = epochs_last(&replica->epochs);
+    int64_t end = replica->epochs.offset_end;
+    ASSERT(replica->role == REPLICA_FOLLOWER);
+    ASSERT(replica->floor.end <= end);
+
+    bool is_next = batches->before.end == end && batches->offset_end > end &&
+                   replica->alike == end && last && last->epoch == batches->epoch &&
+                   last->epoch == batches->before.epoch;
+    bool owes = replica->owes_answer || replica->owes_fork || replica->owes_unknown ||
+                replica->owes_ballot || (replica->perhaps.end > 0 && replica_is_suspect(replica)) ||
+                MUTANT(ack_before_flush);
+    if (!is_next || owes || replica->number == QUORUM_NO_MEMBER) {
+        return false;
+    }
+    replica->deadline_ns += event->now_ns - replica->patient_ns;
+    replica->live_ns = event->now_ns;
+    replica->patient_ns = event->now_ns;
+    replica->place = end;
+    replica->place_epoch = last->epoch;
+    effect_add(replica, REPLICA_EFFECT_APPEND)->offset = end;
+    replica->epochs.offset_end = batches->offset_end;
+    replica->alike = batches->offset_end;
+    struct quorum_position *seen = &replica->progress[replica->leader].seen;
+    if (seen->epoch == replica->promise) { /* As recall_note has it. */
+        seen->end = batches->durable > seen->end ? batches->durable : seen->end;
+    } else {
+        recall_note(replica, event->message, replica->leader);
+    }
+    follower_committed(replica, batches->committed);
+    return true;
+}
+
+/* Take a message of the epoch that both sides have promised, and that the receiver leads or
+ * follows: nothing about it is news, or could be forged, but what it says. */
+static bool take_message(struct replica *replica, const struct replica_event *event)
+{
+    const struct replica_message *message = event->message;
+    ASSERT(message->kind > REPLICA_MESSAGE_NONE && message->kind < REPLICA_MESSAGE_KINDS);
+
+    bool is_settled = message->epoch == replica->promise && message->promise == replica->promise &&
+                      log_id_equal(&event->from->log, &replica->self.log);
+    if (!is_settled) {
+        return false;
+    }
+    int32_t member = quorum_set_find(&replica->set, &event->from->from);
+    if (member == QUORUM_NO_MEMBER) {
+        return false;
+    }
+    if (message->kind == REPLICA_APPEND_ANSWER && member != replica->peer) {
+        progress_answer(replica, event, member);
+        return true;
+    }
+    return message->kind == REPLICA_APPEND && member == replica->leader &&
+           take_next(replica, event);
+}
+
+/* Return whether news of what is durable can do no more than move ends: no vote waits for it. */
+static bool is_plain(const struct replica *replica)
+{
+    ASSERT(replica->promise_durable <= replica->promise);
+
+    return replica->role == REPLICA_LEADER ||
+           (replica->role == REPLICA_FOLLOWER && !replica->owes_ballot);
+}
+
+void replica_step(struct replica *replica, const struct replica_event *event)
+{
+    ASSERT(replica->durable <= replica->epochs.offset_end);
+    ASSERT(replica->committed <= replica->epochs.offset_end);
+
+    enum replica_event_kind kind = event->kind;
+    replica->effect_count = 0;
+    if (replica->role == REPLICA_STOPPED) {
+        return;
+    }
+    if (kind == REPLICA_EVENT_DURABLE && is_plain(replica)) {
+        replica_durable(replica, event);
+        if (replica->role == REPLICA_LEADER) {
+            leader_durable(replica);
+        } else {
+            follower_durable(replica);
+        }
+    } else if (kind == REPLICA_EVENT_APPENDED) {
+        leader_appended(replica, event);
+    } else if (kind == REPLICA_EVENT_SENT) {
+        progress_sent(replica, event);
+    } else if (kind != REPLICA_EVENT_MESSAGE || !take_message(replica, event)) {
+        replica_take(replica, event);
+    }
+}

@@ -1,0 +1,310 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * segment/live_records - learning, choosing, and building what is carried on.
+ */
+#include "segment/live_records.h"
+
+#include "base/assert.h"
+#include "base/mutant.h"
+#include "record/compress.h"
+
+/* Have at least @count bytes in @scratch; what it held is gone. */
+static enum pyr_err need(struct segment_gather *gather, struct bytes_mut *scratch, size_t count)
+{
+    struct io *io = gather->rewrite.io;
+    ASSERT(io);
+    ASSERT(scratch);
+
+    if (scratch->count >= count) {
+        return PYR_OK;
+    }
+    uint8_t *data = io_alloc(io, count, COMPRESS_WORKSPACE_ALIGNMENT);
+    if (!data) {
+        return PYR_ERR_NO_MEMORY;
+    }
+    io_free(io, scratch->data);
+    *scratch = (struct bytes_mut){.data = data, .count = count};
+    return PYR_OK;
+}
+
+enum pyr_err segment_gather_init(struct segment_gather *gather,
+                                 struct io *io,
+                                 int64_t start,
+                                 uint64_t map_bytes,
+                                 uint64_t seed)
+{
+    ASSERT(io);
+    ASSERT(start >= 0);
+
+    *gather = (struct segment_gather){.learnt = start, .end = start};
+    gather->rewrite.io = io;
+    enum pyr_err err = segment_keymap_init(&gather->rewrite.map, io, map_bytes, seed);
+    return err == PYR_OK ? need(gather, &gather->built, GATHER_BATCH_BYTES) : err;
+}
+
+void segment_gather_deinit(struct segment_gather *gather)
+{
+    struct io *io = gather->rewrite.io;
+    ASSERT(io || !gather->built.data);
+    ASSERT(io || !gather->packed.data);
+
+    if (io) {
+        io_free(io, gather->built.data);
+        io_free(io, gather->packed.data);
+        io_free(io, gather->headers.data);
+        io_free(io, gather->workspace.data);
+    }
+    segment_rewrite_deinit(&gather->rewrite);
+    *gather = (struct segment_gather){0};
+}
+
+/* Cut the first batch from the front of *@batches. */
+static struct bytes next_batch(struct bytes *batches, struct batch_header *ret_header)
+{
+    enum pyr_err err = batch_header_read(*batches, ret_header, NULL);
+    ASSERT(err == PYR_OK); /* It was verified. */
+    ASSERT(ret_header->bytes <= batches->count);
+
+    struct bytes batch = {batches->data, ret_header->bytes};
+    *batches = (struct bytes){batches->data + batch.count, batches->count - batch.count};
+    return batch;
+}
+
+/* -- Learning -- */
+
+/* Learn @view; @is_taken: its key belongs to those that are looked for. */
+static void learn_record(struct segment_gather *gather,
+                         const struct record_view *view,
+                         bool is_taken)
+{
+    struct segment_keymap *map = &gather->rewrite.map;
+    ASSERT(view->offset >= 0);
+    ASSERT(map->rows);
+
+    if (record_is_null(view->key)) {
+        gather->unkeyed += is_taken;
+        return;
+    }
+    int64_t before = segment_keymap_get(map, SEGMENT_KEYMAP_RECORD, view->key);
+    bool is_replaced = before >= gather->from && before < gather->offset && view->offset > before;
+    gather->is_stale = gather->is_stale || is_replaced; /* SEG-14 */
+    if (is_taken || before >= 0) {
+        segment_keymap_put(map, SEGMENT_KEYMAP_RECORD, view->key, view->offset);
+    }
+}
+
+static void learn_batch(struct segment_gather *gather,
+                        const struct batch_header *header,
+                        struct bytes records)
+{
+    struct walk walk;
+    struct record_view view;
+    ASSERT(!batch_is_control(header));
+
+    walk_init(&walk, header, records);
+    while (walk_next(&walk, &view)) {
+        learn_record(gather, &view, !gather->is_closed);
+    }
+    ASSERT(walk_end(&walk, NULL) == PYR_OK);
+}
+
+enum pyr_err segment_gather_learn(struct segment_gather *gather, struct bytes batches)
+{
+    ASSERT(gather->end <= gather->learnt);
+    ASSERT(gather->rewrite.map.rows);
+
+    enum pyr_err err = PYR_OK;
+    while (err == PYR_OK && batches.count > 0) {
+        struct batch_header header;
+        struct bytes records = {0};
+        bool is_whole = false;
+        struct bytes batch = next_batch(&batches, &header);
+        if (batch_offset_end(&header) <= gather->learnt) {
+            continue;
+        }
+        err = segment_rewrite_open(&gather->rewrite, batch, &header, &records, &is_whole);
+        if (err != PYR_OK) {
+            break;
+        }
+        gather->has_passed = gather->has_passed || (is_whole && !batch_is_control(&header));
+        uint64_t room = segment_keymap_room(&gather->rewrite.map);
+        gather->is_closed = gather->is_closed || room < (uint64_t)header.record_count;
+        if (!is_whole) {
+            learn_batch(gather, &header, records);
+        }
+        gather->learnt = batch_offset_end(&header);
+        if (!gather->is_closed) {
+            gather->end = gather->learnt;
+            gather->records += is_whole ? 0 : (uint64_t)header.record_count;
+        }
+    }
+    return err;
+}
+
+uint64_t segment_gather_counting(const struct segment_gather *gather)
+{
+    ASSERT(gather->unkeyed <= gather->records);
+
+    return gather->rewrite.map.used + gather->unkeyed;
+}
+
+bool segment_gather_is_worth_it(const struct segment_gather *gather)
+{
+    ASSERT(gather->unkeyed <= gather->records);
+    ASSERT(gather->end <= gather->learnt);
+
+    return !gather->has_passed && gather->records > 0 &&
+           2 * segment_gather_counting(gather) <= gather->records;
+}
+
+/* -- Taking -- */
+
+void segment_gather_begin(struct segment_gather *gather, int64_t offset)
+{
+    ASSERT(offset >= 0);
+    ASSERT(gather->built.data);
+
+    gather->is_closed = true;
+    gather->from = offset;
+    gather->offset = offset;
+    gather->is_full = false;
+    gather->is_stale = false;
+    gather->is_packed = false;
+    builder_init(&gather->builder, gather->built);
+}
+
+/* Return whether @view still counts. */
+static bool counts(const struct segment_gather *gather, const struct record_view *view)
+{
+    ASSERT(gather->rewrite.map.rows);
+    ASSERT(view->offset < gather->end);
+
+    if (record_is_null(view->key)) {
+        return true;
+    }
+    return !record_is_null(view->value) && !(MUTANT(carry_too_little) && view->offset % 7 == 0) &&
+           segment_keymap_get(&gather->rewrite.map, SEGMENT_KEYMAP_RECORD, view->key) ==
+               view->offset;
+}
+
+/* Add @view to the batch. PYR_ERR_TOO_LARGE: it has no room for it. */
+static enum pyr_err add(struct segment_gather *gather, const struct record_view *view)
+{
+    size_t count = (size_t)view->header_count;
+    ASSERT(view->header_count >= 0);
+    ASSERT(gather->builder.data);
+
+    enum pyr_err err = need(gather, &gather->headers, (count + 1) * sizeof(struct record_header));
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct record_header *headers = (struct record_header *)(void *)gather->headers.data;
+    struct bytes left = view->headers;
+    for (size_t index = 0; index < count; index++) {
+        bool is_there = record_header_next(&left, &headers[index]);
+        ASSERT(is_there);
+    }
+    struct bytes value = view->value;
+    value.count -= MUTANT(carry_cuts_values) ? value.count % sizeof(uint64_t) : 0;
+    const struct record record = {.timestamp = view->timestamp,
+                                  .key = view->key,
+                                  .value = value,
+                                  .headers = count > 0 ? headers : NULL,
+                                  .header_count = count};
+    err = builder_add(&gather->builder, &record, NULL);
+    if (err != PYR_ERR_TOO_LARGE || gather->builder.record_count > 0) {
+        return err;
+    }
+    /* It alone is larger than a usual batch. */
+    err = need(gather, &gather->built, BATCH_HEADER_BYTES + builder_record_bytes_max(&record));
+    if (err == PYR_OK) {
+        builder_init(&gather->builder, gather->built);
+        err = builder_add(&gather->builder, &record, NULL);
+    }
+    return err;
+}
+
+/* Take what counts of a batch. PYR_ERR_TOO_LARGE: there is no room for the next record. */
+static enum pyr_err take_batch(struct segment_gather *gather,
+                               const struct batch_header *header,
+                               struct bytes records)
+{
+    enum pyr_err err = PYR_OK;
+    struct walk walk;
+    struct record_view view;
+    ASSERT(!batch_is_control(header));
+    ASSERT(!gather->is_full);
+
+    walk_init(&walk, header, records);
+    while (err == PYR_OK && walk_next(&walk, &view)) {
+        if (view.offset >= gather->offset && counts(gather, &view)) {
+            err = add(gather, &view);
+            gather->offset = err == PYR_OK ? view.offset + 1 : view.offset;
+            gather->is_packed = gather->is_packed || batch_codec(header) != BATCH_CODEC_NONE;
+        }
+    }
+    return err;
+}
+
+enum pyr_err segment_gather_take(struct segment_gather *gather, struct bytes batches)
+{
+    ASSERT(!gather->is_full);
+    ASSERT(!gather->has_passed);
+
+    enum pyr_err err = PYR_OK;
+    while (err == PYR_OK && batches.count > 0 && gather->offset < gather->end) {
+        struct batch_header header;
+        struct bytes records = {0};
+        bool is_whole = false;
+        struct bytes batch = next_batch(&batches, &header);
+        if (batch_offset_end(&header) <= gather->offset) {
+            continue;
+        }
+        err = segment_rewrite_open(&gather->rewrite, batch, &header, &records, &is_whole);
+        if (err == PYR_OK && !is_whole) {
+            err = take_batch(gather, &header, records);
+        }
+        gather->offset = err == PYR_OK ? batch_offset_end(&header) : gather->offset;
+    }
+    gather->is_full = err == PYR_ERR_TOO_LARGE;
+    return gather->is_full ? PYR_OK : err;
+}
+
+enum pyr_err segment_gather_seal(struct segment_gather *gather, struct bytes *ret_batch)
+{
+    struct builder *builder = &gather->builder;
+    const struct batch_stamp stamp = BATCH_STAMP_NONE;
+    ASSERT(builder->data == gather->built.data);
+    ASSERT(ret_batch);
+
+    *ret_batch = (struct bytes){0};
+    if (builder->record_count == 0) {
+        return PYR_OK;
+    }
+    struct bytes records = builder_records(builder);
+    size_t packed = 0;
+    enum pyr_err err = PYR_OK;
+    if (gather->is_packed) {
+        size_t room = BATCH_HEADER_BYTES + compress_packed_bytes_max(records.count);
+        err = need(gather, &gather->packed, room);
+        err =
+            err == PYR_OK ? need(gather, &gather->workspace, compress_pack_workspace_bytes()) : err;
+    }
+    if (err == PYR_OK && gather->is_packed) {
+        struct bytes_mut out = {gather->packed.data + BATCH_HEADER_BYTES,
+                                gather->packed.count - BATCH_HEADER_BYTES};
+        err = compress_pack(records, gather->workspace, out, &packed, NULL);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (packed > 0 && packed < records.count) {
+        struct bytes_mut batch = {gather->packed.data, BATCH_HEADER_BYTES + packed};
+        builder_seal_packed(builder, &stamp, BATCH_CODEC_LZ4, batch);
+        *ret_batch = (struct bytes){batch.data, batch.count};
+        return PYR_OK;
+    }
+    struct bytes_mut batch = builder_seal(builder, &stamp);
+    *ret_batch = (struct bytes){batch.data, batch.count};
+    return PYR_OK;
+}

@@ -1,0 +1,184 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * segment/repair - the stretch between two points, and writing it again.
+ *
+ * The file is opened by its name. That names the segment of the view as long as nothing rewrites
+ * segments, which is so for logs that are not compacted; one that was removed meanwhile is not
+ * found, or gets bytes that nobody reads.
+ */
+#include "segment/repair.h"
+
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "base/mutant.h"
+#include "io/full_io.h"
+#include "record/batch.h"
+#include "segment/chain.h"
+#include "segment/digest_index.h"
+#include "segment/file_cache.h"
+#include "segment/read.h"
+#include "segment/rebuild_index.h"
+
+/* From a point over the largest batch to the end of a block; more only where points are damaged. */
+#define STRETCH_BYTES_MAX ((size_t)BATCH_BYTES_MAX + (size_t)4 * BLOCK_BYTES)
+
+enum pyr_err segment_mend_find(struct segment_view *view,
+                               int64_t offset,
+                               bool is_written,
+                               struct segment_mend *ret_mend,
+                               struct pyr_error *reterr)
+{
+    const struct segment_shape *shape = &view->shape;
+    ASSERT(offset >= shape->identity.offset_base);
+    ASSERT(ret_mend);
+
+    enum pyr_err err = segment_view_open(view, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    const struct segment_points points = {.io = view->io,
+                                          .digest = view->handle->digest,
+                                          .shape = shape};
+    struct segment_stretch stretch;
+    err = segment_points_floor(&points, SEGMENT_KEY_OFFSET, offset, &stretch, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    struct segment_mend mend = {.before = stretch.before, .behind = stretch.behind};
+    if (!stretch.has_behind) {
+        uint32_t slot = stretch.slot;
+        err = segment_points_behind(&points, mend.before.position + 1, &slot, &mend.behind, reterr);
+    }
+    uint32_t limit =
+        is_written ? (uint32_t)align_down(shape->end.position, BLOCK_BYTES) : UINT32_MAX;
+    mend.position_end = mend.behind.position < limit ? mend.behind.position : limit;
+    bool has_any = MUTANT(mend_waits_for_appends) ? mend.behind.position <= limit
+                                                  : mend.before.position < mend.position_end;
+    if (err == PYR_OK && (shape->is_cleaned || !has_any || mend.behind.offset <= offset)) {
+        err =
+            err_set(reterr, PYR_ERR_UNSUPPORTED,
+                    "'%s/%020" PRId64 ".log': offset %" PRId64 " cannot be fetched from a replica",
+                    view->folder, shape->identity.offset_base, offset);
+    }
+    if (err == PYR_OK) {
+        *ret_mend = mend;
+    }
+    return err;
+}
+
+/* Return NULL if @batches are what stood between the points of @mend, else why not. */
+static const char *mend_check(const struct segment_shape *shape,
+                              const struct segment_mend *mend,
+                              struct bytes batches)
+{
+    const char *why = NULL;
+    struct segment_point point = mend->before;
+    struct bytes rest = batches;
+    ASSERT(mend->before.position < mend->behind.position);
+
+    while (!why && rest.count >= BATCH_HEADER_BYTES) {
+        struct segment_batch batch;
+        struct batch_header header;
+        if (segment_chain_step(shape, rest.data, (int64_t)rest.count, &point, &batch, &why) !=
+            PYR_OK) {
+            return why;
+        }
+        struct bytes whole = {rest.data, batch.bytes};
+        bool is_good = batch_header_read(whole, &header, NULL) == PYR_OK &&
+                       batch_verify(whole, &header, NULL) == PYR_OK;
+        why = is_good ? NULL : "a batch is damaged";
+        rest = (struct bytes){rest.data + batch.bytes, rest.count - batch.bytes};
+    }
+    bool is_alike = rest.count == 0 && point.position == mend->behind.position &&
+                    point.offset == mend->behind.offset && point.digest == mend->behind.digest;
+    return why || is_alike ? why : "they lead to another digest";
+}
+
+enum pyr_err segment_mend_write(struct segment_view *view,
+                                const struct segment_mend *mend,
+                                struct bytes batches,
+                                struct pyr_error *reterr)
+{
+    const struct segment_shape *shape = &view->shape;
+    char path[PATH_BYTES_MAX];
+    struct io_file *file = NULL;
+    ASSERT(!shape->is_cleaned);
+    ASSERT(mend->behind.position <= shape->end.position);
+
+    const char *why = mend_check(shape, mend, batches);
+    if (why && !MUTANT(mend_unproven)) { /* SEG-15 */
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "batches from offset %" PRId64 " on are not those that stood there: %s",
+                       mend->before.offset, why);
+    }
+    if (!segment_path(path, view->folder, shape->identity.offset_base, SEGMENT_KIND_LOG,
+                      SEGMENT_SUFFIX_NONE)) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "'%s': its path is too long", view->folder);
+    }
+    int error = io_open(view->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file);
+    if (error == 0) {
+        size_t room = mend->position_end - mend->before.position;
+        batches.count = batches.count < room ? batches.count : room;
+        error = io_write_whole(view->io, file, batches, mend->before.position, true);
+        io_close(view->io, file);
+    }
+    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "mend '%s'", path);
+}
+
+/* Find the last good point of @digest that is not behind @position. */
+static bool point_before(struct io *io,
+                         struct io_file *digest,
+                         const struct segment_identity *identity,
+                         int64_t position,
+                         struct segment_point *ret_point)
+{
+    int64_t bytes = 0;
+    ASSERT(digest);
+    ASSERT(position >= 0);
+
+    uint32_t slot = io_bytes(io, digest, &bytes) == 0 ? segment_point_slots(bytes) : 0;
+    bool is_found = false;
+    for (; slot > 0 && !is_found; slot--) {
+        uint8_t data[SEGMENT_POINT_BYTES];
+        size_t count = 0;
+        int error = io_read_whole(io, digest, (struct bytes_mut){data, sizeof data},
+                                  segment_point_position(slot - 1), &count);
+        is_found = error == 0 && count == sizeof data &&
+                   segment_point_get(data, identity, slot - 1, ret_point) &&
+                   ret_point->position <= position;
+    }
+    return is_found;
+}
+
+bool segment_mend_is_whole(struct io *io,
+                           const char *folder,
+                           const struct segment_identity *identity,
+                           const struct segment_point *end)
+{
+    const struct segment_file_name names[] = {{folder, identity->offset_base, SEGMENT_KIND_LOG},
+                                              {folder, identity->offset_base, SEGMENT_KIND_DIGEST}};
+    const struct segment_shape shape = {.identity = *identity};
+    struct segment_mend mend = {.behind = *end};
+    struct io_file *log = NULL;
+    struct io_file *digest = NULL;
+    ASSERT(folder);
+    ASSERT(identity->offset_base >= 0);
+
+    bool has_point = segment_file_open(io, &names[0], IO_OPEN_READ, &log, NULL) == PYR_OK &&
+                     segment_file_open(io, &names[1], IO_OPEN_READ, &digest, NULL) == PYR_OK &&
+                     log && digest &&
+                     point_before(io, digest, identity,
+                                  (int64_t)align_down(end->position, BLOCK_BYTES), &mend.before);
+    size_t bytes = has_point ? end->position - mend.before.position : 0;
+    uint8_t *data = bytes > 0 && bytes <= STRETCH_BYTES_MAX ? io_alloc_raw(io, bytes, 1) : NULL;
+    size_t count = 0;
+    bool is_whole = data &&
+                    io_read_whole(io, log, (struct bytes_mut){data, bytes}, mend.before.position,
+                                  &count) == 0 &&
+                    !mend_check(&shape, &mend, (struct bytes){data, count});
+    io_free(io, data);
+    io_close(io, digest);
+    io_close(io, log);
+    return is_whole;
+}

@@ -1,0 +1,380 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * server/dev_cluster - the settings of each node, and their starting and stopping side by side.
+ */
+#include "server/dev_cluster.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "base/prng.h"
+#include "io/system.h"
+#include "server/load_config.h"
+#include "server/server.h"
+
+/* What a node is told, besides the assignments of the caller. */
+enum { OWN_MAX = 10, ASSIGNMENTS_MAX = 128 };
+
+/* Where to look for free ports: below those that the system gives to who asks for any. */
+enum { PORT_ANY = 10000, PORT_LAST = 32000, PORT_TRIES = 100 };
+
+/* What a node has a port for; the place of that behind its first. */
+enum port_use {
+    PORT_USE_CLIENTS,
+    PORT_USE_PEERS,
+    PORT_USE_PAGES,
+};
+
+ASSERT_STATIC(PORT_PEERS == PORT_CLIENTS + PORT_USE_PEERS, "as nodes on one machine have them");
+ASSERT_STATIC(PORT_HTTP == PORT_CLIENTS + PORT_USE_PAGES, "likewise");
+
+#define OWN_BYTES_MAX (PATH_BYTES_MAX + 256)
+
+struct ensemble_node {
+    struct ensemble *ensemble;
+    struct settings *settings;
+    struct logger *logger;
+    struct server *server;
+    pthread_t thread; /* While it starts or stops. */
+    bool is_stopped;
+    enum pyr_err err;
+    struct pyr_error error;
+};
+
+struct ensemble {
+    struct ensemble_options options;
+    struct io *io; /* The loggers'. */
+    struct host host;
+    int64_t port;    /* The first node's first. */
+    int port_holder; /* Keeps other clusters from these ports; -1: nothing does. */
+    struct ensemble_node nodes[ENSEMBLE_NODES_MAX];
+};
+
+/* -- Ports -- */
+
+/* Return whether nobody listens at @port of this machine. Somebody may still be quicker than the
+ * node that shall; then the start says so. */
+static bool port_is_free(int64_t port)
+{
+    const int yes = 1;
+    struct sockaddr_in address = {.sin_family = AF_INET,
+                                  .sin_port = htons((uint16_t)port),
+                                  .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    int handle = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    ASSERT(port > 0 && port <= UINT16_MAX);
+    /* As the nodes do it, who are not held up by connections of the last start. */
+    bool is_free =
+        handle >= 0 && setsockopt(handle, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes) == 0 &&
+        bind(handle, (const struct sockaddr *)(const void *)&address, sizeof address) == 0;
+    if (handle >= 0) {
+        (void)close(handle);
+    }
+    return is_free;
+}
+
+/* Return the port of the node @index for @use. */
+static int64_t port_at(const struct ensemble *ensemble, int64_t index, enum port_use use)
+{
+    ASSERT(ensemble->port > 0);
+    return ensemble->port + PORT_STEP * index + use;
+}
+
+static void ports_let_go(struct ensemble *ensemble)
+{
+    if (ensemble->port_holder >= 0) {
+        (void)close(ensemble->port_holder);
+        ensemble->port_holder = -1;
+    }
+}
+
+/* Hold a name that stands for the ports from @port on, as long as the cluster runs: two clusters
+ * that start at once would both find them free. Return -1 if another has it. */
+static int ports_hold(int64_t port)
+{
+    struct sockaddr_un name = {.sun_family = AF_UNIX};
+    int handle = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    ASSERT(port > 0);
+    /* The name begins with a zero: it is no file, and goes with its process. */
+    (void)snprintf(name.sun_path + 1, sizeof name.sun_path - 1, "pyralog-ports-%" PRId64, port);
+    if (handle >= 0 &&
+        bind(handle, (const struct sockaddr *)(const void *)&name, sizeof name) != 0) {
+        (void)close(handle);
+        return -1;
+    }
+    return handle;
+}
+
+/* Take the ports from @port on. Return false if one of them is taken. */
+static bool ports_take(struct ensemble *ensemble, int64_t port)
+{
+    ASSERT(port > 0);
+    ports_let_go(ensemble);
+    ensemble->port = port;
+    ensemble->port_holder = ports_hold(port);
+    bool are_free = ensemble->port_holder >= 0;
+    for (int64_t index = 0; index < ensemble->options.nodes; index++) {
+        for (enum port_use use = PORT_USE_CLIENTS; use <= PORT_USE_PAGES; use++) {
+            are_free = are_free && port_is_free(port_at(ensemble, index, use));
+        }
+    }
+    return are_free;
+}
+
+/* Choose the ports of all nodes. */
+static enum pyr_err ports_choose(struct ensemble *ensemble, struct pyr_error *reterr)
+{
+    int64_t asked = ensemble->options.port;
+    ASSERT(asked >= 0);
+    if (asked > 0) {
+        return ports_take(ensemble, asked)
+                   ? PYR_OK
+                   : err_set(reterr, PYR_ERR_BUSY,
+                             "some of the ports from %" PRId64 " on are in use", asked);
+    }
+    bool are_free = ports_take(ensemble, PORT_CLIENTS);
+    struct prng prng = prng_of(io_random_seed(ensemble->io), 0);
+    for (int tries = 0; tries < PORT_TRIES && !are_free; tries++) {
+        int64_t further = (int64_t)prng_below(&prng, PORT_LAST - PORT_ANY);
+        are_free = ports_take(ensemble, PORT_ANY + further);
+    }
+    return are_free ? PYR_OK : err_set(reterr, PYR_ERR_BUSY, "no ports are free for the nodes");
+}
+
+/* -- Settings -- */
+
+/* What the node @index is told. */
+struct told {
+    char own[OWN_MAX][OWN_BYTES_MAX];
+    const char *all[ASSIGNMENTS_MAX];
+    size_t count;
+};
+
+/* Add an assignment to @told, to be filled. */
+static struct text told_add(struct told *told)
+{
+    ASSERT(told->count < OWN_MAX);
+    struct text text = text_of(told->own[told->count], OWN_BYTES_MAX);
+    told->all[told->count] = told->own[told->count];
+    told->count++;
+    return text;
+}
+
+static void told_fill(const struct ensemble *ensemble, int64_t index, struct told *told)
+{
+    /* Small, since all of them share what one node would have. */
+    static const char *const small[] = {"storage.shards=1", "storage.cache_config.max_size=64MiB",
+                                        "storage.wal.files_max=8", "limits.network_bytes=96MiB"};
+    const struct ensemble_options *options = &ensemble->options;
+    ASSERT(options->nodes <= ENSEMBLE_NODES_MAX);
+    struct text text = told_add(told);
+    text_format(&text, "node.node_id=%" PRId64, index + 1);
+    text = told_add(told);
+    text_format(&text, "node.data_dir=%s/node%" PRId64, options->folder, index + 1);
+    text = told_add(told);
+    text_format(&text, "log.file=%s/node%" PRId64 ".log", options->folder, index + 1);
+    text = told_add(told);
+    text_put(&text, "node.cluster_nodes=");
+    for (int64_t node = 0; node < options->nodes; node++) {
+        text_format(&text, "%s%" PRId64 "=127.0.0.1:%" PRId64, node > 0 ? "," : "", node + 1,
+                    port_at(ensemble, node, PORT_USE_PEERS));
+    }
+    text = told_add(told);
+    text_format(&text, "network.client_address=127.0.0.1:%" PRId64,
+                port_at(ensemble, index, PORT_USE_CLIENTS));
+    text = told_add(told);
+    text_format(&text, "network.http_address=127.0.0.1:%" PRId64,
+                port_at(ensemble, index, PORT_USE_PAGES));
+    for (size_t row = 0; row < sizeof small / sizeof *small; row++) {
+        text = told_add(told);
+        text_put(&text, small[row]);
+    }
+    for (size_t row = 0; row < options->assignment_count && told->count < ASSIGNMENTS_MAX; row++) {
+        told->all[told->count++] = options->assignments[row];
+    }
+}
+
+/* -- One node -- */
+
+static void node_failed(void *ctx)
+{
+    const struct ensemble_node *node = ctx;
+    ASSERT(node->ensemble);
+    node->ensemble->options.failed(node->ensemble->options.ctx);
+}
+
+/* Find out the settings of the node @index, and open its log. */
+static enum pyr_err node_prepare(struct ensemble *ensemble, int64_t index, struct pyr_error *reterr)
+{
+    struct ensemble_node *node = &ensemble->nodes[index];
+    struct told *told = calloc(1, sizeof *told);
+    ASSERT(!node->settings);
+    if (!told) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the settings of a node");
+    }
+    told_fill(ensemble, index, told);
+    enum pyr_err err = settings_load(
+        &(struct settings_sources){.assignments = told->all, .assignment_count = told->count},
+        &node->settings, reterr);
+    free(told);
+    if (err != PYR_OK) {
+        return err;
+    }
+    const struct config_node *config = &node->settings->loaded.config.node;
+    const struct logger_options options = {.file = config->log_file,
+                                           .level = (enum logger_level)config->log_level,
+                                           .format = (enum logger_format)config->log_format,
+                                           .node = config->node_id};
+    return logger_open(ensemble->io, &options, &node->logger, reterr);
+}
+
+static void *node_start(void *ctx)
+{
+    struct ensemble_node *node = ctx;
+    const struct server_options options = {.config = &node->settings->loaded.config,
+                                           .logger = node->logger,
+                                           .host = node->ensemble->host,
+                                           .ctx = node,
+                                           .failed = node_failed};
+    ASSERT(!node->server);
+    node->err = server_start(&options, &node->server, &node->error);
+    return NULL;
+}
+
+static void *node_stop(void *ctx)
+{
+    struct ensemble_node *node = ctx;
+    ASSERT(node->ensemble);
+    node->is_stopped = !node->server || server_stop(node->server);
+    return NULL;
+}
+
+/* Let each node do @work, all at once: recoveries and hand-overs wait for the others' disks. */
+static enum pyr_err nodes_do(struct ensemble *ensemble,
+                             void *(*work)(void *),
+                             struct pyr_error *reterr)
+{
+    int64_t count = 0;
+    int error = 0;
+    ASSERT(ensemble->options.nodes > 0);
+    while (count < ensemble->options.nodes && error == 0) {
+        struct ensemble_node *node = &ensemble->nodes[count];
+        error = kernel_thread_start(&node->thread, "pyr-node", work, node);
+        count += error == 0;
+    }
+    for (int64_t index = 0; index < count; index++) {
+        int result = pthread_join(ensemble->nodes[index].thread, NULL);
+        ASSERT(result == 0);
+    }
+    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "start the thread of a node");
+}
+
+/* -- All of them -- */
+
+static bool ensemble_undo(struct ensemble *ensemble)
+{
+    struct pyr_error error;
+    ASSERT(ensemble->io);
+    if (nodes_do(ensemble, node_stop, &error) != PYR_OK) {
+        return false;
+    }
+    bool is_stopped = true;
+    for (int64_t index = 0; index < ensemble->options.nodes; index++) {
+        struct ensemble_node *node = &ensemble->nodes[index];
+        is_stopped = is_stopped && node->is_stopped;
+        logger_close(node->logger);
+        node->logger = NULL;
+    }
+    if (!is_stopped) {
+        return false; /* Its threads may still look at the rest. */
+    }
+    for (int64_t index = 0; index < ensemble->options.nodes; index++) {
+        settings_free(ensemble->nodes[index].settings);
+    }
+    ports_let_go(ensemble);
+    io_destroy(ensemble->io);
+    free(ensemble);
+    return true;
+}
+
+bool ensemble_stop(struct ensemble *ensemble)
+{
+    ASSERT(ensemble->options.nodes > 0);
+    return ensemble_undo(ensemble);
+}
+
+/* Do all steps of a start. */
+static enum pyr_err start_all(struct ensemble *ensemble, struct pyr_error *reterr)
+{
+    const char *folder = ensemble->options.folder;
+    ASSERT(folder);
+    if (mkdir(folder, S_IRWXU) != 0 && errno != EEXIST) {
+        return err_set_errno(reterr, errno, "make the folder '%s'", folder);
+    }
+    enum pyr_err err = ports_choose(ensemble, reterr);
+    for (int64_t index = 0; index < ensemble->options.nodes && err == PYR_OK; index++) {
+        err = node_prepare(ensemble, index, reterr);
+    }
+    if (err == PYR_OK) {
+        err = nodes_do(ensemble, node_start, reterr);
+    }
+    for (int64_t index = 0; index < ensemble->options.nodes && err == PYR_OK; index++) {
+        err = ensemble->nodes[index].err;
+        if (err != PYR_OK && reterr) {
+            *reterr = ensemble->nodes[index].error;
+        }
+    }
+    return err;
+}
+
+enum pyr_err ensemble_start(const struct ensemble_options *options,
+                            struct ensemble **ret_ensemble,
+                            struct pyr_error *reterr)
+{
+    ASSERT(options->nodes >= 1 && options->nodes <= ENSEMBLE_NODES_MAX);
+    struct ensemble *ensemble = calloc(1, sizeof *ensemble);
+    if (!ensemble) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the nodes");
+    }
+    ensemble->options = *options;
+    ensemble->port_holder = -1;
+    for (int64_t index = 0; index < options->nodes; index++) {
+        ensemble->nodes[index].ensemble = ensemble;
+    }
+    ensemble->host = host_look("");
+    ensemble->host.files_max = host_raise_files();
+    enum pyr_err err =
+        io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &ensemble->io, reterr);
+    if (err != PYR_OK) {
+        free(ensemble);
+        return err;
+    }
+    err = start_all(ensemble, reterr);
+    if (err != PYR_OK) {
+        (void)ensemble_undo(ensemble); /* What is left ends with the process, which has failed. */
+        return err;
+    }
+    *ret_ensemble = ensemble;
+    return PYR_OK;
+}
+
+const char *ensemble_client_address(const struct ensemble *ensemble, int64_t index)
+{
+    ASSERT(index >= 0 && index < ensemble->options.nodes);
+    return server_client_address(ensemble->nodes[index].server);
+}
+
+const char *ensemble_http_address(const struct ensemble *ensemble, int64_t index)
+{
+    ASSERT(index >= 0 && index < ensemble->options.nodes);
+    return server_http_address(ensemble->nodes[index].server);
+}

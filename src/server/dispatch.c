@@ -1,0 +1,395 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * server/dispatch - greetings, the way of a frame to its shard, and what stations send.
+ */
+#include "server/dispatch.h"
+
+#include <stdalign.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "wire/messages.h"
+
+/* A greeting and its answer, and the rows of one that is read: it has none. */
+enum { GREETING_BYTES = 2048, ROOM_BYTES = 256 };
+
+/* Bear that a frame was not sent: it is lost, as a network may lose it at any time. The transport
+ * counts it. */
+static void bear(enum pyr_err err)
+{
+    ASSERT(err != PYR_ERR_INVALID);
+}
+
+/* -- Greetings -- */
+
+/* Return why the node that says @hello is no peer, as an error; PYR_OK: it is one. */
+static enum pyr_err hello_judge(const struct network *network,
+                                const struct wire_message *hello,
+                                struct pyr_error *reterr)
+{
+    const struct config_node *config = network->config;
+    struct bytes name = hello->as.hello.cluster_name;
+    int32_t node = hello->sender.node.value;
+    ASSERT(hello->kind == WIRE_HELLO);
+    if (!bytes_equal(name, bytes_of_text(config->cluster_name))) {
+        return err_set(reterr, PYR_ERR_FOREIGN, "it is of the cluster '%.*s', not of '%s'",
+                       (int)name.count, (const char *)name.data, config->cluster_name);
+    }
+    if (node == config->node_id) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "it says that it is node %d, and so am I: node.node_id is doubled", node);
+    }
+    for (size_t index = 0; index < config->cluster_nodes.count; index++) {
+        if (config->cluster_nodes.nodes[index].id == node) {
+            return PYR_OK;
+        }
+    }
+    return err_set(reterr, PYR_ERR_FOREIGN, "node %d is not among node.cluster_nodes", node);
+}
+
+/* Tell the node at the other end why it is refused. */
+static void hello_refuse(struct network *network,
+                         struct connection_id connection,
+                         const struct pyr_error *error)
+{
+    struct transport_buffer *frame = transport_buffer_acquire(network->transport, GREETING_BYTES);
+    struct wire_message answer = {
+        .kind = WIRE_HELLO,
+        .version = WIRE_VERSION_LEAST,
+        .sender.node = network->node->self.node,
+        .as.hello = {.error = error->code, .message = bytes_of_text(error->message)}};
+    size_t bytes = 0;
+    ASSERT(error->code != PYR_OK);
+    if (!frame) {
+        return;
+    }
+    struct bytes_mut out = {frame->data, frame->count};
+    if (wire_encode(&answer, out, &bytes, NULL) == PYR_OK) {
+        frame->count = (uint32_t)bytes;
+        bear(transport_answer(network->transport, connection, TRANSPORT_ACK, frame));
+    }
+    transport_buffer_release(frame);
+}
+
+/* Give each worker a copy of the greeting @frame. */
+static void hello_share(struct network *network, const struct transport_buffer *frame)
+{
+    ASSERT(network->worker_count > 0);
+    for (uint32_t index = 0; index < network->worker_count; index++) {
+        struct transport_buffer *copy = transport_buffer_acquire(network->transport, frame->count);
+        if (copy) {
+            memcpy(copy->data, frame->data, frame->count);
+            worker_peer(&network->workers[index], copy);
+        }
+    }
+}
+
+static enum pyr_err on_greeting(void *ctx,
+                                const struct transport_from *from,
+                                const struct transport_buffer *frame,
+                                struct node_id *ret_node,
+                                struct pyr_error *reterr)
+{
+    struct network *network = ctx;
+    struct wire_message hello;
+    alignas(max_align_t) uint8_t memory[ROOM_BYTES];
+    struct wire_room room = {.data = memory, .bytes = sizeof memory};
+    ASSERT(from->kind == TRANSPORT_PEER_IN);
+    enum pyr_err err =
+        wire_decode((struct bytes){frame->data, frame->count}, &room, &hello, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (hello.kind != WIRE_HELLO) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "it did not greet, but sent %s",
+                       wire_kind_name(hello.kind));
+    }
+    struct pyr_error error;
+    err = hello_judge(network, &hello, &error);
+    if (err != PYR_OK) {
+        hello_refuse(network, from->connection, &error);
+        return err_set(reterr, err, "%s", error.message);
+    }
+    *ret_node = hello.sender.node;
+    hello_share(network, frame);
+    return PYR_OK;
+}
+
+/* Log what another node said against us in @frame, an answer to our greeting. */
+static void hello_hear(struct network *network,
+                       const struct transport_from *from,
+                       const struct transport_buffer *frame)
+{
+    struct wire_message hello;
+    alignas(max_align_t) uint8_t memory[ROOM_BYTES];
+    struct wire_room room = {.data = memory, .bytes = sizeof memory};
+    char words[PYR_ERROR_MESSAGE_MAX];
+    struct text text = text_of(words, sizeof words);
+    ASSERT(frame->count > 0);
+    if (wire_decode((struct bytes){frame->data, frame->count}, &room, &hello, NULL) == PYR_OK &&
+        hello.as.hello.error != PYR_OK) {
+        text_put_bytes(&text, hello.as.hello.message);
+        LOG(network->logger, LOGGER_WARNING, "refused_by_peer",
+            LOGGER_NUMBER("peer", from->node.value), LOGGER_WORDS("address", from->address),
+            LOGGER_WORDS("reason", words));
+    }
+}
+
+/* -- Frames -- */
+
+static void on_frame(void *ctx, const struct transport_from *from, struct transport_buffer *frame)
+{
+    struct network *network = ctx;
+    struct frame_header header;
+    struct pyr_error error;
+    bool is_client = from->kind == TRANSPORT_CLIENT;
+    ASSERT(frame->count > 0);
+    if (frame_peek((struct bytes){frame->data, frame->count}, frame->count, &header, &error) !=
+        PYR_OK) {
+        transport_close(network->transport, from->connection, error.message);
+        transport_buffer_release(frame);
+        return;
+    }
+    if (header.kind == WIRE_HELLO) {
+        if (from->kind == TRANSPORT_PEER_OUT) { /* Others have no greeting to answer. */
+            hello_hear(network, from, frame);
+        }
+        transport_buffer_release(frame);
+        return;
+    }
+    struct worker *worker = &network->workers[header.shard % network->worker_count];
+    frame->tag = from->connection.value;
+    if (!is_client) {
+        worker_peer(worker, frame);
+    } else if (!worker_client(worker, frame)) {
+        transport_close(network->transport, from->connection, "its shard has no room for requests");
+        transport_buffer_release(frame);
+    }
+}
+
+/* -- News of connections -- */
+
+static void on_open(void *ctx, const struct transport_from *from)
+{
+    const struct network *network = ctx;
+    ASSERT(from->address != NULL);
+    if (from->kind == TRANSPORT_PEER_OUT) {
+        LOG(network->logger, LOGGER_INFO, "peer_connected", LOGGER_NUMBER("peer", from->node.value),
+            LOGGER_WORDS("address", from->address));
+    } else if (from->kind == TRANSPORT_CLIENT) {
+        LOG(network->logger, LOGGER_DEBUG, "client_connected",
+            LOGGER_WORDS("address", from->address));
+    }
+}
+
+static void on_closed(void *ctx, const struct transport_from *from, const char *reason)
+{
+    const struct network *network = ctx;
+    ASSERT(reason != NULL);
+    if (from->kind == TRANSPORT_PEER_OUT) {
+        LOG(network->logger, LOGGER_WARNING, "peer_lost", LOGGER_NUMBER("peer", from->node.value),
+            LOGGER_WORDS("address", from->address), LOGGER_WORDS("reason", reason));
+    } else if (from->kind == TRANSPORT_CLIENT) {
+        LOG(network->logger, LOGGER_DEBUG, "client_gone", LOGGER_WORDS("address", from->address),
+            LOGGER_WORDS("reason", reason));
+    }
+}
+
+static void on_trouble(void *ctx, const struct transport_from *from, const char *reason)
+{
+    const struct network *network = ctx;
+    ASSERT(reason != NULL);
+    if (from->kind == TRANSPORT_PEER_OUT) {
+        LOG(network->logger, LOGGER_WARNING, "peer_unreachable",
+            LOGGER_NUMBER("peer", from->node.value), LOGGER_WORDS("address", from->address),
+            LOGGER_WORDS("reason", reason));
+    } else {
+        LOG(network->logger, LOGGER_WARNING, "connection_refused",
+            LOGGER_WORDS("address", from->address), LOGGER_WORDS("reason", reason));
+    }
+}
+
+/* -- What stations want -- */
+
+static bool room_take(void *ctx, size_t bytes, struct station_room *ret_room)
+{
+    const struct network *network = ctx;
+    struct transport_buffer *buffer = transport_buffer_acquire(network->transport, bytes);
+    if (!buffer) {
+        return false;
+    }
+    ASSERT(buffer->count == bytes);
+    *ret_room = (struct station_room){.bytes = {buffer->data, bytes}, .handle = buffer};
+    return true;
+}
+
+static void room_drop(void *ctx, const struct station_room *room)
+{
+    ASSERT(ctx != NULL);
+    transport_buffer_release(room->handle);
+}
+
+/* Return the buffer of @room, cut to what is used of it. */
+static struct transport_buffer *room_buffer(const struct station_room *room)
+{
+    struct transport_buffer *buffer = room->handle;
+    ASSERT(room->bytes.count <= buffer->count);
+    buffer->count = (uint32_t)room->bytes.count;
+    return buffer;
+}
+
+static void peer_send(void *ctx,
+                      struct node_id node,
+                      enum station_priority priority,
+                      const struct station_room *room)
+{
+    static const enum transport_priority priorities[] = {
+        [STATION_PRIORITY_LIVE] = TRANSPORT_URGENT,
+        [STATION_PRIORITY_ACK] = TRANSPORT_ACK,
+        [STATION_PRIORITY_DATA] = TRANSPORT_BULK,
+    };
+    const struct network *network = ctx;
+    struct transport_buffer *buffer = room_buffer(room);
+    ASSERT(priority <= STATION_PRIORITY_DATA);
+    bear(transport_send_soon(network->transport, node, priorities[priority], buffer));
+    transport_buffer_release(buffer);
+}
+
+static bool peer_is_gone(void *ctx, struct node_id node)
+{
+    const struct network *network = ctx;
+    ASSERT(network->transport != NULL);
+    return transport_peer_is_gone(network->transport, node);
+}
+
+static void client_send(void *ctx, uint64_t connection, const struct station_room *room)
+{
+    const struct network *network = ctx;
+    struct transport_buffer *buffer = room_buffer(room);
+    ASSERT(connection != 0);
+    bear(transport_answer_soon(network->transport, (struct connection_id){connection},
+                               TRANSPORT_BULK, buffer));
+    transport_buffer_release(buffer);
+}
+
+void network_flush(struct network *network)
+{
+    ASSERT(network->transport != NULL);
+    transport_flush(network->transport);
+}
+
+static void frame_release(void *ctx, void *handle)
+{
+    ASSERT(ctx != NULL);
+    transport_buffer_release(handle);
+}
+
+static bool note_post(void *ctx, uint32_t index, struct station_note *note)
+{
+    const struct network *network = ctx;
+    ASSERT(index < network->worker_count);
+    return worker_note(&network->workers[index], note);
+}
+
+static void tell(void *ctx, const char *event, const char *words)
+{
+    const struct network *network = ctx;
+    ASSERT(event != NULL);
+    LOG(network->logger, LOGGER_INFO, event, LOGGER_WORDS("text", words));
+}
+
+struct station_world network_world(struct network *network)
+{
+    ASSERT(network->transport != NULL);
+    return (struct station_world){.ctx = network,
+                                  .room_take = room_take,
+                                  .room_drop = room_drop,
+                                  .peer_send = peer_send,
+                                  .peer_is_gone = peer_is_gone,
+                                  .client_send = client_send,
+                                  .frame_release = frame_release,
+                                  .note_post = note_post,
+                                  .tell = tell};
+}
+
+/* -- Opening and closing -- */
+
+/* The choices of network.carrier, in their order. */
+ASSERT_STATIC(TRANSPORT_CARRIER_AUTO == 0, "auto|nng|socket");
+ASSERT_STATIC(TRANSPORT_CARRIER_NNG == 1, "auto|nng|socket");
+ASSERT_STATIC(TRANSPORT_CARRIER_SOCKET == 2, "auto|nng|socket");
+
+enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
+{
+    ASSERT(network->worker_count > 0);
+    const struct transport_options options = {
+        .io = network->io,
+        .carrier = (enum transport_carrier)network->config->carrier,
+        .limits = {.buffer_bytes_max = (uint64_t)network->config->network_bytes_max,
+                   .connections_max = (uint32_t)network->config->connections_max},
+        .callbacks = {.ctx = network,
+                      .on_greeting = on_greeting,
+                      .on_open = on_open,
+                      .on_frame = on_frame,
+                      .on_closed = on_closed,
+                      .on_trouble = on_trouble}};
+    return transport_create(&options, &network->transport, reterr);
+}
+
+/* Connect to all nodes but this one. */
+static enum pyr_err peers_add(struct network *network, struct pyr_error *reterr)
+{
+    const struct config_nodes *nodes = &network->config->cluster_nodes;
+    struct transport_buffer *greeting =
+        transport_buffer_acquire(network->transport, GREETING_BYTES);
+    enum pyr_err err = PYR_OK;
+    if (!greeting) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a greeting");
+    }
+    size_t bytes =
+        station_greeting(network->node, (struct bytes_mut){greeting->data, greeting->count});
+    ASSERT(bytes > 0);
+    greeting->count = (uint32_t)bytes;
+    for (size_t index = 0; index < nodes->count && err == PYR_OK; index++) {
+        if (nodes->nodes[index].id != network->config->node_id) {
+            struct node_id node = {(int32_t)nodes->nodes[index].id};
+            err = transport_peer_add(network->transport, node, nodes->nodes[index].address,
+                                     greeting, reterr);
+        }
+    }
+    transport_buffer_release(greeting);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "node.cluster_nodes");
+    }
+    return err;
+}
+
+enum pyr_err network_start(struct network *network, struct pyr_error *reterr)
+{
+    ASSERT(network->transport != NULL);
+    enum pyr_err err = transport_listen(network->transport, TRANSPORT_PEER_IN,
+                                        network->config->peer_address, reterr);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "network.peer_address");
+        return err;
+    }
+    err = transport_listen(network->transport, TRANSPORT_CLIENT, network->client_address, reterr);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "network.client_address");
+        return err;
+    }
+    return peers_add(network, reterr);
+}
+
+void network_stop(struct network *network)
+{
+    ASSERT(network->transport != NULL);
+    transport_stop(network->transport);
+}
+
+void network_close(struct network *network)
+{
+    ASSERT(!network->transport || network->io);
+    transport_destroy(network->transport);
+    network->transport = NULL;
+}

@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * server/load_config - reading the file, and the steps of config/ in their order.
+ */
+#include "server/load_config.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "config/override.h"
+#include "config/read.h"
+#include "config/validate.h"
+
+/* What is needed only while a file is read. */
+struct reading {
+    struct config_scan scan;
+    uint8_t bytes[CONFIG_FILE_BYTES_MAX + 1]; /* One more than allowed: the reader refuses that. */
+};
+
+static enum pyr_err file_take(struct settings *settings,
+                              struct reading *reading,
+                              struct pyr_error *reterr)
+{
+    ASSERT(settings->file_name[0] != '\0');
+    FILE *file = fopen(settings->file_name, "re");
+    if (!file) {
+        return err_set_errno(reterr, errno, "open the configuration '%s'", settings->file_name);
+    }
+    errno = 0;
+    size_t count = fread(reading->bytes, 1, sizeof reading->bytes, file);
+    int error = ferror(file) ? errno : 0;
+    (void)fclose(file); /* Nothing was written. */
+    if (error != 0) {
+        return err_set_errno(reterr, error, "read the configuration '%s'", settings->file_name);
+    }
+    return config_read(&settings->target, settings->file_name,
+                       (struct bytes){reading->bytes, count}, &reading->scan, &settings->problems,
+                       reterr);
+}
+
+/* Take the file of @sources, if there is one. */
+static enum pyr_err file_load(const struct settings_sources *sources,
+                              struct settings *settings,
+                              struct pyr_error *reterr)
+{
+    struct text name = text_of(settings->file_name, sizeof settings->file_name);
+    ASSERT(settings->file_name[0] == '\0');
+    if (!sources->file) {
+        return PYR_OK;
+    }
+    text_put(&name, sources->file);
+    if (name.is_cut || name.count == 0) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is no path of a configuration",
+                       sources->file);
+    }
+    struct reading *reading = calloc(1, sizeof *reading);
+    if (!reading) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the configuration");
+    }
+    enum pyr_err err = file_take(settings, reading, reterr);
+    free(reading);
+    return err;
+}
+
+enum pyr_err settings_load(const struct settings_sources *sources,
+                           struct settings **ret_settings,
+                           struct pyr_error *reterr)
+{
+    ASSERT(sources->assignment_count == 0 || sources->assignments);
+    struct settings *settings = calloc(1, sizeof *settings);
+    if (!settings) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the configuration");
+    }
+    settings->target = config_begin(&settings->loaded);
+    enum pyr_err err = file_load(sources, settings, reterr);
+    if (err != PYR_OK) {
+        settings_free(settings);
+        return err;
+    }
+    if (sources->environment) {
+        config_environment(&settings->target, sources->environment, &settings->problems);
+    }
+    for (size_t index = 0; index < sources->assignment_count; index++) {
+        config_override(&settings->target, sources->assignments[index], &settings->problems);
+    }
+    if (settings->problems.count == 0) {
+        config_settle(&settings->target, &settings->problems);
+    }
+    if (settings->problems.count == 0) {
+        config_settle_node(&settings->target, &settings->problems);
+    }
+    *ret_settings = settings;
+    return config_problems_end(&settings->problems, reterr);
+}
+
+void settings_free(struct settings *settings)
+{
+    ASSERT(!settings || settings->target.table == config_table());
+    free(settings);
+}

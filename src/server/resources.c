@@ -1,0 +1,203 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * server/resources - the bounds, read from the system's files and calls.
+ *
+ * /proc/self/cgroup names the group: "0::/a/b" under v2, "4:memory:/a/b" under v1. Every group on
+ * the way up bounds those below it, so all are asked. In a container the path may be one that is
+ * not visible there; then the root of what is mounted is the container's own group, and asked last.
+ */
+#include "server/resources.h"
+
+#include <fcntl.h>
+#include <sched.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "base/parse.h"
+
+enum { SMALL_FILE_BYTES = 2048, NUMBER_BYTES = 32 };
+
+/* No bound. */
+#define UNBOUNDED UINT64_MAX
+
+/* One controller: how /proc/self/cgroup and the file system call it. */
+struct controller {
+    const char *line;   /* What stands before the path. */
+    const char *folder; /* Where it is mounted. */
+    const char *file;
+    const char *period_file; /* CPU time: what the quota is a share of; NULL: behind a blank. */
+};
+
+static const struct controller memory_v2 = {"0::", "/sys/fs/cgroup", "memory.max", NULL};
+static const struct controller memory_v1 = {":memory:", "/sys/fs/cgroup/memory",
+                                            "memory.limit_in_bytes", NULL};
+static const struct controller cpu_v2 = {"0::", "/sys/fs/cgroup", "cpu.max", NULL};
+static const struct controller cpu_v1 = {":cpu,cpuacct:", "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us",
+                                         "cpu.cfs_period_us"};
+
+/* Read the small file @path into @text as a whole. Return false if it cannot be read. */
+static bool file_read(const char *path, struct text *text)
+{
+    int file = open(path, O_RDONLY | O_CLOEXEC);
+    if (file < 0) {
+        return false;
+    }
+    ssize_t count = read(file, text->data, text->bytes_room - 1);
+    (void)close(file); /* Nothing was written. */
+    text->count = count > 0 ? (size_t)count : 0;
+    text->data[text->count] = '\0';
+    ASSERT(text->count < text->bytes_room);
+    return count > 0;
+}
+
+/* Read the number number @index of @line. Return false if there is none: "max", "-1". */
+static bool number_at(const char *line, uint32_t index, uint64_t *ret_number)
+{
+    for (; index > 0; index--) {
+        line += strcspn(line, " \n");
+        line += strspn(line, " ");
+    }
+    char room[NUMBER_BYTES];
+    struct text word = text_of(room, sizeof room);
+    int64_t number = 0;
+    ASSERT(line != NULL);
+    text_put_bytes(&word, (struct bytes){(const uint8_t *)line, strcspn(line, " \n")});
+    struct parse_range range = {.min = 1, .max = INT64_MAX};
+    if (parse_number(room, range, &number, NULL) != PYR_OK) {
+        return false;
+    }
+    *ret_number = (uint64_t)number;
+    return true;
+}
+
+static uint64_t least_of(uint64_t left, uint64_t right)
+{
+    return left < right ? left : right;
+}
+
+/* Return the bound that the group at @folder sets itself: bytes of memory, or millionths of a core.
+ */
+static uint64_t group_bound(const struct controller *controller, const char *folder)
+{
+    char path[PATH_BYTES_MAX];
+    char room[SMALL_FILE_BYTES];
+    struct text name = text_of(path, sizeof path);
+    struct text text = text_of(room, sizeof room);
+    uint64_t bound = 0;
+    uint64_t period = 0;
+    text_format(&name, "%s/%s", folder, controller->file);
+    if (!file_read(path, &text) || !number_at(room, 0, &bound)) {
+        return UNBOUNDED;
+    }
+    if (controller == &memory_v1 || controller == &memory_v2) {
+        return bound;
+    }
+    if (controller->period_file) {
+        text_clear(&name);
+        text_format(&name, "%s/%s", folder, controller->period_file);
+        if (!file_read(path, &text) || !number_at(room, 0, &period)) {
+            return UNBOUNDED;
+        }
+    } else if (!number_at(room, 1, &period)) {
+        return UNBOUNDED;
+    }
+    ASSERT(period > 0);
+    return bound * 1000000 / period;
+}
+
+/* Return the least bound of @controller for this process. */
+static uint64_t controller_bound(const struct controller *controller, const char *root)
+{
+    char groups[SMALL_FILE_BYTES];
+    char path[PATH_BYTES_MAX];
+    struct text text = text_of(groups, sizeof groups);
+    struct text name = text_of(path, sizeof path);
+    text_format(&name, "%s/proc/self/cgroup", root);
+    if (!file_read(path, &text)) {
+        return UNBOUNDED;
+    }
+    ASSERT(text.count > 0);
+    const char *line = strstr(groups, controller->line);
+    if (!line) {
+        return UNBOUNDED;
+    }
+    ASSERT(line < groups + text.count);
+    const char *group = line + strlen(controller->line);
+    text_clear(&name);
+    text_format(&name, "%s%s", root, controller->folder);
+    size_t mounted_bytes = name.count;
+    text_put_bytes(&name, (struct bytes){(const uint8_t *)group, strcspn(group, "\n")});
+
+    /* Upwards, the root of what is mounted included. */
+    uint64_t least = UNBOUNDED;
+    for (size_t end = name.count; end >= mounted_bytes; end--) {
+        if (end == mounted_bytes || path[end] == '/' || path[end] == '\0') {
+            path[end] = '\0';
+            least = least_of(least, group_bound(controller, path));
+        }
+    }
+    return least;
+}
+
+/* Take @bytes of @source if no other bound is lower. */
+static void host_bound(struct host *host, uint64_t bytes, enum host_source source)
+{
+    if (bytes < host->memory_bytes) {
+        host->memory_bytes = bytes;
+        host->memory_source = source;
+    }
+    ASSERT(host->memory_bytes <= bytes);
+}
+
+struct host host_look(const char *root)
+{
+    struct host host = {.memory_bytes = UNBOUNDED, .cores = 1};
+    long pages = sysconf(_SC_PHYS_PAGES);
+    long page_bytes = sysconf(_SC_PAGESIZE);
+    if (pages > 0 && page_bytes > 0) {
+        host_bound(&host, (uint64_t)pages * (uint64_t)page_bytes, HOST_PHYSICAL);
+    }
+    host_bound(&host,
+               least_of(controller_bound(&memory_v2, root), controller_bound(&memory_v1, root)),
+               HOST_CGROUP);
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY) {
+        host_bound(&host, limit.rlim_cur, HOST_ADDRESS_SPACE);
+    }
+
+    cpu_set_t mask;
+    if (sched_getaffinity(0, sizeof mask, &mask) == 0 && CPU_COUNT(&mask) > 0) {
+        host.cores = (uint32_t)CPU_COUNT(&mask);
+    }
+    uint64_t share = least_of(controller_bound(&cpu_v2, root), controller_bound(&cpu_v1, root));
+    uint64_t whole = share / 1000000 + (share % 1000000 > 0 ? 1 : 0);
+    host.cores = (uint32_t)least_of(host.cores, whole);
+    if (getrlimit(RLIMIT_NOFILE, &limit) == 0) {
+        host.files_max = limit.rlim_cur;
+    }
+    ASSERT(host.cores >= 1);
+    return host;
+}
+
+uint64_t host_raise_files(void)
+{
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0) {
+        return 0;
+    }
+    rlim_t before = limit.rlim_cur;
+    limit.rlim_cur = limit.rlim_max;
+    bool is_raised = setrlimit(RLIMIT_NOFILE, &limit) == 0;
+    ASSERT(before <= limit.rlim_max);
+    return is_raised ? limit.rlim_cur : before;
+}
+
+const char *host_source_name(enum host_source source)
+{
+    static const char *const names[] = {"the physical memory", "the control group's limit",
+                                        "the limit of the address space (ulimit -v)"};
+    ASSERT(source <= HOST_ADDRESS_SPACE);
+    return names[source];
+}

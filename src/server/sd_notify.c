@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * server/sd_notify - one datagram to the service manager.
+ */
+#include "server/sd_notify.h"
+
+#include <errno.h>
+#include <stddef.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "base/parse.h"
+
+enum { USEC_A_HALF_MS = 2000 };
+
+enum pyr_err notify_send(const char *address, const char *state, struct pyr_error *reterr)
+{
+    ASSERT(state != NULL);
+
+    size_t count = address ? strlen(address) : 0;
+    struct sockaddr_un to = {.sun_family = AF_UNIX};
+    if (count == 0) {
+        return PYR_OK;
+    }
+    if (count >= sizeof to.sun_path || (address[0] != '/' && address[0] != '@')) {
+        return err_set(reterr, PYR_ERR_INVALID, "NOTIFY_SOCKET: '%s' is no socket's name", address);
+    }
+    memcpy(to.sun_path, address, count);
+    if (address[0] == '@') {
+        to.sun_path[0] = '\0'; /* A name without a file. */
+    }
+    int file = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (file < 0) {
+        return err_set_errno(reterr, errno, "tell the service manager");
+    }
+    socklen_t bytes = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + count);
+    ssize_t sent = sendto(file, state, strlen(state), MSG_DONTWAIT | MSG_NOSIGNAL,
+                          (const struct sockaddr *)&to, bytes);
+    int error = sent < 0 ? errno : 0;
+    (void)close(file);
+    return error == 0 ? PYR_OK
+                      : err_set_errno(reterr, error, "tell the service manager at '%s'", address);
+}
+
+uint64_t notify_watchdog_ms(const char *watchdog_usec)
+{
+    int64_t usec = 0;
+    struct parse_range range = {.min = 1, .max = INT64_MAX};
+    if (!watchdog_usec || parse_number(watchdog_usec, range, &usec, NULL) != PYR_OK) {
+        return 0;
+    }
+    uint64_t half_ms = (uint64_t)usec / USEC_A_HALF_MS;
+    ASSERT(half_ms <= (uint64_t)usec);
+    return half_ms > 0 ? half_ms : 1;
+}

@@ -1,0 +1,402 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * server/shard_thread - the loop of one shard.
+ */
+#include "server/shard_thread.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <time.h>
+
+#include "base/assert.h"
+#include "io/system.h"
+#include "partition/shard/shard.h"
+
+#define NS_PER_S UINT64_C(1000000000)
+
+/* An idle worker looks up this often, so that others see that it lives and what it has. */
+#define NAP_NS UINT64_C(1000000000)
+
+/* While the journal is busy, requests gather for so long before a worker that reads them itself
+ * looks: a flush or two of a fast disk, so that a slow one does not hold up those who only read. */
+#define GATHER_NS UINT64_C(200000)
+
+/* -- The mail -- */
+
+/* Return whether there is a station that takes mail. */
+static bool is_well(const struct worker *worker)
+{
+    ASSERT(worker->station != NULL); /* Nobody posts before it is open. */
+    return atomic_load(&worker->state) < WORKER_HALTED && !atomic_load(&worker->has_failed);
+}
+
+static void release(struct worker *worker, void *handle)
+{
+    worker->options.station.world.frame_release(worker->options.station.world.ctx, handle);
+    worker->letters++;
+    ASSERT(worker->letters > 0);
+}
+
+/* Take @letter, a frame, out of a mailbox. Return false if nobody wants it: it is released. */
+static bool frame_take(struct worker *worker, void *letter, struct station_frame *ret_frame)
+{
+    const struct transport_buffer *buffer = letter;
+    ASSERT(buffer->count > 0);
+    if (!is_well(worker)) {
+        release(worker, letter); /* WRK-1 */
+        return false;
+    }
+    worker->letters++;
+    *ret_frame = (struct station_frame){.bytes = {buffer->data, buffer->count}, .handle = letter};
+    return true;
+}
+
+static void peers_receive(struct io_mailbox *mailbox, void *letter)
+{
+    struct worker *worker = mailbox->ctx;
+    struct station_frame frame;
+    ASSERT(letter != NULL);
+    if (frame_take(worker, letter, &frame)) {
+        station_take_peer(worker->station, &frame);
+    }
+}
+
+static void clients_receive(struct io_mailbox *mailbox, void *letter)
+{
+    struct worker *worker = mailbox->ctx;
+    const struct transport_buffer *buffer = letter;
+    uint64_t connection = buffer->tag;
+    struct station_frame frame;
+    ASSERT(connection != 0);
+    if (frame_take(worker, letter, &frame)) {
+        station_take_client(worker->station, connection, &frame);
+    }
+}
+
+static void notes_receive(struct io_mailbox *mailbox, void *letter)
+{
+    struct worker *worker = mailbox->ctx;
+    worker->letters++;
+    ASSERT(worker->letters > 0);
+    if (!is_well(worker)) {
+        station_note_free(worker->station, letter); /* WRK-1 */
+        return;
+    }
+    station_take_note(worker->station, letter);
+}
+
+/* Post @letter, if the mailboxes are there. */
+static bool post(struct worker *worker, struct io_mailbox *mailbox, void *letter)
+{
+    int state = atomic_load(&worker->state);
+    bool is_open = state >= WORKER_OPEN && state < WORKER_HALTED;
+    if (is_open && io_mailbox_post(mailbox, letter)) {
+        return true;
+    }
+    uint64_t before = atomic_fetch_add(&worker->refused, 1);
+    ASSERT(before < UINT64_MAX);
+    return false;
+}
+
+/* Post @frame, for which a worker that reads itself makes room itself. */
+static bool post_frame(struct worker *worker,
+                       struct io_mailbox *mailbox,
+                       struct transport_buffer *frame)
+{
+    ASSERT(frame->count > 0);
+    if (post(worker, mailbox, frame)) {
+        return true;
+    }
+    bool is_own = pthread_equal(pthread_self(), worker->thread) != 0;
+    return is_own && mailbox_deliver(mailbox) > 0 && post(worker, mailbox, frame);
+}
+
+void worker_peer(struct worker *worker, struct transport_buffer *frame)
+{
+    ASSERT(frame != NULL);
+    if (!post_frame(worker, &worker->peers, frame)) {
+        transport_buffer_release(frame);
+    }
+}
+
+bool worker_client(struct worker *worker, struct transport_buffer *frame)
+{
+    ASSERT(frame != NULL);
+    return post_frame(worker, &worker->clients, frame);
+}
+
+bool worker_note(struct worker *worker, struct station_note *note)
+{
+    ASSERT(note != NULL);
+    return post(worker, &worker->notes, note);
+}
+
+/* -- The thread -- */
+
+/* Say that @state is reached. */
+static void reach(struct worker *worker, enum worker_state state)
+{
+    ASSERT(atomic_load(&worker->state) < (int)state);
+    atomic_store(&worker->state, (int)state);
+    int error = sem_post(&worker->reached);
+    ASSERT(error == 0);
+}
+
+/* Show what the station has, if it is time. */
+static void show(struct worker *worker, uint64_t now_ns)
+{
+    struct board_slot *slot = worker->options.slot;
+    struct board_numbers *numbers = board_numbers(slot);
+    ASSERT(numbers != NULL);
+    if (!board_is_due(slot, now_ns)) {
+        return;
+    }
+    numbers->letters_received = worker->letters;
+    numbers->letters_refused = atomic_load(&worker->refused);
+    board_begin(slot, now_ns);
+    station_show(worker->station, slot);
+    board_publish(slot);
+}
+
+/* Read nothing from the network any more: others do, or it has ended. */
+static void lines_end(struct worker *worker)
+{
+    ASSERT(worker->loop != NULL);
+    if (worker->lines >= 0) {
+        worker->lines = -1;
+        int error = io_loop_watch(worker->loop, -1);
+        ASSERT(error == 0);
+    }
+}
+
+/* Tell of @error, and do nothing any more but release what still comes. */
+static void fail(struct worker *worker, const struct pyr_error *error)
+{
+    ASSERT(error->code != PYR_OK);
+    atomic_store(&worker->has_failed, true);
+    worker->options.failed(worker->options.ctx, worker->options.station.shard.index, error);
+    (void)sem_post(&worker->reached); /* Who waits for a state need not any more. */
+    lines_end(worker);
+    for (;;) {
+        io_loop_wait(worker->loop, IO_TIME_NEVER);
+        (void)io_loop_dispatch(worker->loop);
+    }
+}
+
+/* Have this thread read what the network brings, if it is the only one to work it off: so no other
+ * is woken first, and hands it over. */
+static void lines_begin(struct worker *worker)
+{
+    ASSERT(worker->lines < 0);
+    if (io_loop_watch(worker->loop, -1) == 0) { /* Else there is nothing that could wait for it. */
+        worker->lines = worker->options.receive_begin(worker->options.ctx);
+    }
+}
+
+/* Wait until there is something to do, at most until @deadline_ns; then read what has arrived. */
+static void lines_wait(struct worker *worker, uint64_t deadline_ns)
+{
+    ASSERT(worker->lines >= 0);
+    /* While the journal takes nothing more, requests would only wake this thread one by one, and
+     * wait here: they are gathered where they are, but for those that are no appends not long. */
+    bool is_watched = shard_can_flush(station_shard(worker->station));
+    uint64_t gather_ns = io_now_mono_ns(worker->options.io) + GATHER_NS;
+    int error = io_loop_watch(worker->loop, is_watched ? worker->lines : -1);
+    ASSERT(error == 0);
+    io_loop_wait(worker->loop, is_watched || deadline_ns < gather_ns ? deadline_ns : gather_ns);
+    if (!worker->options.receive(worker->options.ctx)) {
+        lines_end(worker);
+    }
+}
+
+/* Wait for something to do, and do it. */
+static void turn(struct worker *worker)
+{
+    struct io *io = worker->options.io;
+    uint64_t nap_ns = io_now_mono_ns(io) + NAP_NS;
+    uint64_t deadline_ns = station_deadline_ns(worker->station);
+    struct pyr_error error;
+    deadline_ns = deadline_ns < nap_ns ? deadline_ns : nap_ns;
+    if (worker->lines >= 0) {
+        lines_wait(worker, deadline_ns);
+    } else {
+        io_loop_wait(worker->loop, deadline_ns);
+    }
+    (void)io_loop_dispatch(worker->loop); /* How much it was does not matter. */
+    station_step(worker->station);
+    worker->options.turned(worker->options.ctx);
+    if (station_health(worker->station, &error) != PYR_OK) {
+        fail(worker, &error);
+    }
+    uint64_t now_ns = io_now_mono_ns(io);
+    ASSERT(now_ns > 0);
+    atomic_store(&worker->turn_ns, now_ns);
+    show(worker, now_ns);
+}
+
+/* Turn until another state is wanted. */
+static void turn_until(struct worker *worker, enum worker_state wanted)
+{
+    ASSERT(worker->station != NULL);
+    while (atomic_load(&worker->wanted) < (int)wanted) {
+        turn(worker);
+    }
+}
+
+/* Do nothing until another state is wanted. */
+static void wait_until(struct worker *worker, enum worker_state wanted)
+{
+    ASSERT(worker->loop != NULL);
+    while (atomic_load(&worker->wanted) < (int)wanted) {
+        io_loop_wait(worker->loop, IO_TIME_NEVER);
+    }
+}
+
+static enum pyr_err worker_open(struct worker *worker, struct pyr_error *reterr)
+{
+    struct worker_options *options = &worker->options;
+    const struct io_loop_options loop_options = {.ops_max = IO_OPS_MAX,
+                                                 .helps_while_waiting = true};
+    ASSERT(worker->station == NULL);
+    int error = io_loop_create(options->io, &loop_options, &worker->loop);
+    if (error == 0) {
+        error = io_mailbox_init(&worker->peers, worker->loop, WORKER_LETTERS_MAX, peers_receive,
+                                worker);
+    }
+    if (error == 0) {
+        error = io_mailbox_init(&worker->clients, worker->loop, WORKER_LETTERS_MAX, clients_receive,
+                                worker);
+    }
+    if (error == 0) {
+        error =
+            io_mailbox_init(&worker->notes, worker->loop, WORKER_NOTES_MAX, notes_receive, worker);
+    }
+    if (error != 0) {
+        return err_set_errno(reterr, error, "start the loop of shard %u",
+                             options->station.shard.index);
+    }
+    struct board_numbers *numbers = board_numbers(options->slot);
+    numbers->cache_bytes_max = options->station.shard.cache_bytes_max;
+    options->station.numbers = numbers;
+    options->station.shard.append_ns = &numbers->journal.append_ns;
+    options->station.shard.flush_ns = &numbers->journal.flush_ns;
+    return station_open(worker->loop, &options->station, &worker->station, &worker->report, reterr);
+}
+
+/* Undo worker_open, or the half of it that was done, but for the loop: worker_ask may still be
+ * about to wake it. */
+static void worker_close(struct worker *worker)
+{
+    ASSERT(atomic_load(&worker->state) != WORKER_RUNNING);
+    while (worker->station && io_loop_dispatch(worker->loop) > 0) {
+        /* The rest of the mail is released. */
+    }
+    station_close(worker->station);
+    io_mailbox_deinit(&worker->notes);
+    io_mailbox_deinit(&worker->clients);
+    io_mailbox_deinit(&worker->peers);
+}
+
+/* Turn the station until it is halted. */
+static void work(struct worker *worker)
+{
+    ASSERT(worker->station != NULL);
+    lines_begin(worker); /* Before anybody can connect. */
+    reach(worker, WORKER_RUNNING);
+    turn_until(worker, WORKER_QUIET);
+    station_stop(worker->station);
+    while (!station_is_quiet(worker->station) && atomic_load(&worker->wanted) < WORKER_HALTED) {
+        turn(worker);
+    }
+    reach(worker, WORKER_QUIET);
+    turn_until(worker, WORKER_HALTED);
+    lines_end(worker);
+}
+
+static void *worker_run(void *ctx)
+{
+    struct worker *worker = ctx;
+    worker->err = worker_open(worker, &worker->error);
+    if (worker->err != PYR_OK) {
+        worker_close(worker);
+        reach(worker, WORKER_ENDED);
+        return NULL;
+    }
+    ASSERT(worker->station != NULL);
+    reach(worker, WORKER_OPEN);
+    wait_until(worker, WORKER_RUNNING);
+    if (atomic_load(&worker->wanted) == WORKER_RUNNING) {
+        work(worker);
+    } else { /* The start was given up: it is closed as it is. */
+        reach(worker, WORKER_QUIET);
+        wait_until(worker, WORKER_HALTED);
+    }
+    reach(worker, WORKER_HALTED);
+    wait_until(worker, WORKER_ENDED);
+    worker_close(worker);
+    reach(worker, WORKER_ENDED);
+    return NULL;
+}
+
+/* -- From outside -- */
+
+enum pyr_err worker_start(struct worker *worker,
+                          const struct worker_options *options,
+                          struct pyr_error *reterr)
+{
+    char name[16];
+    *worker = (struct worker){.options = *options, .wanted = WORKER_OPEN, .lines = -1};
+    ASSERT(options->failed);
+    (void)snprintf(name, sizeof name, "pyr-shard-%u", options->station.shard.index);
+    int error = sem_init(&worker->reached, 0, 0);
+    ASSERT(error == 0);
+    error = kernel_thread_start(&worker->thread, name, worker_run, worker);
+    if (error != 0) {
+        (void)sem_destroy(&worker->reached);
+        return err_set_errno(reterr, error, "start the thread of shard %u",
+                             options->station.shard.index);
+    }
+    bool is_reached = worker_await(worker, IO_TIME_NEVER);
+    ASSERT(is_reached);
+    if (worker->err == PYR_OK) {
+        return PYR_OK;
+    }
+    enum pyr_err err = worker->err;
+    if (reterr) {
+        *reterr = worker->error;
+    }
+    worker_join(worker);
+    return err;
+}
+
+void worker_ask(struct worker *worker, enum worker_state state)
+{
+    ASSERT((int)state == atomic_load(&worker->wanted) + 1 || state == WORKER_QUIET);
+    atomic_store(&worker->wanted, (int)state);
+    io_loop_wake(worker->loop);
+}
+
+bool worker_await(struct worker *worker, uint64_t deadline_ns)
+{
+    ASSERT(deadline_ns > 0);
+    struct timespec until = {.tv_sec = (time_t)(deadline_ns / NS_PER_S),
+                             .tv_nsec = (long)(deadline_ns % NS_PER_S)};
+    while (atomic_load(&worker->state) < atomic_load(&worker->wanted) &&
+           !atomic_load(&worker->has_failed)) {
+        int result = deadline_ns == IO_TIME_NEVER
+                         ? sem_wait(&worker->reached)
+                         : sem_clockwait(&worker->reached, CLOCK_MONOTONIC, &until);
+        if (result != 0 && errno != EINTR) {
+            return false;
+        }
+    }
+    return !atomic_load(&worker->has_failed);
+}
+
+void worker_join(struct worker *worker)
+{
+    int error = pthread_join(worker->thread, NULL);
+    ASSERT(error == 0);
+    io_loop_destroy(worker->loop);
+    (void)sem_destroy(&worker->reached);
+}

@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * transport/buffer_pool - taking buffers and giving them back.
+ */
+#include "transport/buffer_pool.h"
+
+#include "base/assert.h"
+#include "base/limits.h"
+#include "io/io.h"
+
+/* The smallest class's bytes and the header that each has room for. */
+#define CLASS_BYTES_FIRST  256
+#define CLASS_BYTES_HEADER 256
+
+ASSERT_STATIC(sizeof(struct pool_buffer) % POOL_ALIGNMENT == 0, "the bytes behind it are aligned");
+
+static uint32_t class_room(uint32_t class)
+{
+    ASSERT(class < POOL_CLASSES);
+
+    return ((uint32_t)CLASS_BYTES_FIRST << class) + CLASS_BYTES_HEADER;
+}
+
+/* Return the class of a frame of @count bytes; POOL_CLASSES if it is above all. */
+static uint32_t class_of(size_t count)
+{
+    uint32_t class = 0;
+    while (class < POOL_CLASSES && class_room(class) < count) {
+        class ++;
+    }
+    return class;
+}
+
+void pool_init(struct pool *pool, struct io *io, uint64_t bytes_max)
+{
+    ASSERT(pool);
+    ASSERT(bytes_max > 0);
+
+    *pool = (struct pool){
+        .io = io,
+        .bytes_max = bytes_max,
+        .received_bytes_max = bytes_max / 4 * TRANSPORT_RECEIVED_QUARTERS,
+    };
+    for (uint32_t i = 0; i < POOL_CLASSES; i++) {
+        (void)pthread_mutex_init(&pool->classes[i].lock, NULL);
+    }
+}
+
+static void buffer_free(struct pool *pool, struct pool_buffer *buffer)
+{
+    uint64_t before = atomic_fetch_sub(&pool->bytes, buffer->bytes);
+    ASSERT(before >= buffer->bytes);
+    io_free(pool->io, buffer);
+}
+
+/* Free all that is kept. */
+static void pool_trim(struct pool *pool)
+{
+    for (uint32_t i = 0; i < POOL_CLASSES; i++) {
+        struct pool_class *class = &pool->classes[i];
+        (void)pthread_mutex_lock(&class->lock);
+        struct pool_buffer *buffer = class->first;
+        class->first = NULL;
+        (void)pthread_mutex_unlock(&class->lock);
+        while (buffer) {
+            struct pool_buffer *next = buffer->next;
+            (void)atomic_fetch_sub(&pool->kept_bytes, buffer->bytes);
+            buffer_free(pool, buffer);
+            buffer = next;
+        }
+    }
+}
+
+void pool_deinit(struct pool *pool)
+{
+    ASSERT(atomic_load(&pool->held) == 0); /* POOL-2 */
+
+    pool_trim(pool);
+    ASSERT(atomic_load(&pool->bytes) == 0);
+    for (uint32_t i = 0; i < POOL_CLASSES; i++) {
+        (void)pthread_mutex_destroy(&pool->classes[i].lock);
+    }
+}
+
+/* Add @count to *@bytes and return true, unless that would exceed @bytes_max. */
+static bool bytes_take(_Atomic uint64_t *bytes, uint64_t count, uint64_t bytes_max)
+{
+    uint64_t before = atomic_load_explicit(bytes, memory_order_relaxed);
+    ASSERT(count > 0);
+
+    do {
+        if (before + count > bytes_max) {
+            return false;
+        }
+    } while (!atomic_compare_exchange_weak(bytes, &before, before + count));
+    return true;
+}
+
+static struct pool_buffer *class_pop(struct pool *pool, struct pool_class *class)
+{
+    ASSERT(class >= pool->classes && class < pool->classes + POOL_CLASSES);
+
+    (void)pthread_mutex_lock(&class->lock);
+    struct pool_buffer *buffer = class->first;
+    if (buffer) {
+        class->first = buffer->next;
+    }
+    (void)pthread_mutex_unlock(&class->lock);
+    if (buffer) {
+        (void)atomic_fetch_sub(&pool->kept_bytes, buffer->bytes);
+    }
+    return buffer;
+}
+
+/* Make a buffer with room for @room bytes. */
+static struct pool_buffer *buffer_make(struct pool *pool, uint32_t class, uint32_t room)
+{
+    uint32_t bytes = (uint32_t)sizeof(struct pool_buffer) + room;
+    ASSERT(room > 0);
+
+    if (!bytes_take(&pool->bytes, bytes, pool->bytes_max)) { /* POOL-1 */
+        pool_trim(pool);
+        if (!bytes_take(&pool->bytes, bytes, pool->bytes_max)) {
+            return NULL;
+        }
+    }
+    struct pool_buffer *buffer = io_alloc_raw(pool->io, bytes, POOL_ALIGNMENT);
+    if (!buffer) {
+        (void)atomic_fetch_sub(&pool->bytes, bytes);
+        return NULL;
+    }
+
+    *buffer = (struct pool_buffer){.pool = pool, .bytes = bytes, .class = class};
+    buffer->shared.data = (uint8_t *)(buffer + 1);
+    uint64_t held = atomic_load(&pool->bytes);
+    uint64_t most = atomic_load(&pool->bytes_most);
+    while (held > most && !atomic_compare_exchange_weak(&pool->bytes_most, &most, held)) {
+    }
+    return buffer;
+}
+
+struct transport_buffer *pool_acquire(struct pool *pool, size_t count, bool is_received)
+{
+    ASSERT(count > 0);
+
+    if (count > UINT32_MAX / 2) {
+        return NULL;
+    }
+    uint32_t class = class_of(count);
+    uint32_t room = class < POOL_CLASSES ? class_room(class) : (uint32_t)count;
+    uint32_t bytes = (uint32_t)sizeof(struct pool_buffer) + room;
+    if (is_received && !bytes_take(&pool->received_bytes, bytes, pool->received_bytes_max)) {
+        (void)atomic_fetch_add(&pool->refused, 1);
+        return NULL;
+    }
+    struct pool_buffer *buffer =
+        class < POOL_CLASSES ? class_pop(pool, &pool->classes[class]) : NULL;
+    if (!buffer) {
+        buffer = buffer_make(pool, class, room);
+    }
+    if (!buffer) {
+        if (is_received) {
+            (void)atomic_fetch_sub(&pool->received_bytes, bytes);
+        }
+        (void)atomic_fetch_add(&pool->refused, 1);
+        return NULL;
+    }
+
+    ASSERT(buffer->bytes == bytes);
+    buffer->origin = NULL;
+    buffer->is_received = is_received;
+    buffer->next = NULL;
+    buffer->shared.count = (uint32_t)count;
+    atomic_store_explicit(&buffer->holders, 1, memory_order_relaxed);
+    (void)atomic_fetch_add_explicit(&pool->held, 1, memory_order_relaxed);
+    return &buffer->shared;
+}
+
+struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_bytes)
+{
+    struct pool_buffer *own = pool_buffer_of(buffer);
+    struct pool *pool = own->pool;
+    uint32_t before = atomic_fetch_sub_explicit(&own->holders, 1, memory_order_acq_rel);
+    ASSERT(before > 0); /* POOL-2 */
+    if (before > 1) {
+        return NULL;
+    }
+
+    struct connection *origin = own->origin;
+    *ret_bytes = own->bytes;
+    if (own->is_received) {
+        (void)atomic_fetch_sub(&pool->received_bytes, own->bytes);
+    }
+    if (own->class < POOL_CLASSES &&
+        bytes_take(&pool->kept_bytes, own->bytes, TRANSPORT_KEPT_BYTES_MAX)) {
+        struct pool_class *class = &pool->classes[own->class];
+        (void)pthread_mutex_lock(&class->lock);
+        own->next = class->first;
+        class->first = own;
+        (void)pthread_mutex_unlock(&class->lock);
+    } else {
+        buffer_free(pool, own);
+    }
+    (void)atomic_fetch_sub_explicit(&pool->held, 1, memory_order_release);
+    return origin;
+}

@@ -1,0 +1,231 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * transport/send_queue - the queues, and cutting batches from them.
+ */
+#include "transport/send_queue.h"
+
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/limits.h"
+#include "io/io.h"
+#include "transport/buffer_pool.h"
+
+#define QUEUE_ROOM_FIRST 16
+
+ASSERT_STATIC(TRANSPORT_BULK + 1 == OUTBOX_PRIORITIES, "each priority has its queue");
+ASSERT_STATIC(TRANSPORT_SMALL_BYTES < TRANSPORT_GATHER_BYTES, "several small frames are gathered");
+
+/* -- The ring -- */
+
+static struct transport_buffer **queue_place(const struct outbox_queue *queue, uint32_t index)
+{
+    ASSERT(queue->room > 0);
+    return &queue->frames[(queue->head + index) & (queue->room - 1)];
+}
+
+/* Make room for one more; false if there is no memory, or the queue has its most. */
+static bool queue_grow(struct outbox_queue *queue, struct io *io)
+{
+    ASSERT(queue->count <= queue->room);
+
+    if (queue->count < queue->room) {
+        return true;
+    }
+    if (queue->room >= TRANSPORT_PENDING_FRAMES_MAX) {
+        return false;
+    }
+    uint32_t room = queue->room == 0 ? QUEUE_ROOM_FIRST : 2 * queue->room;
+    struct transport_buffer **frames = io_alloc(io, room * sizeof(void *), _Alignof(void *));
+    if (!frames) {
+        return false;
+    }
+    for (uint32_t i = 0; i < queue->count; i++) {
+        frames[i] = *queue_place(queue, i);
+    }
+    io_free(io, queue->frames);
+    *queue = (struct outbox_queue){.frames = frames, .room = room, .count = queue->count};
+    return true;
+}
+
+/* -- Waiting -- */
+
+void outbox_deinit(struct outbox *outbox, struct io *io)
+{
+    ASSERT(outbox->count == 0);
+
+    for (uint32_t i = 0; i < OUTBOX_PRIORITIES; i++) {
+        io_free(io, outbox->queues[i].frames);
+        outbox->queues[i] = (struct outbox_queue){.frames = NULL};
+    }
+}
+
+enum pyr_err outbox_push(struct outbox *outbox,
+                         struct io *io,
+                         enum transport_priority priority,
+                         struct transport_buffer *frame,
+                         uint64_t bytes_busy,
+                         uint64_t bytes_max)
+{
+    ASSERT((uint32_t)priority < OUTBOX_PRIORITIES);
+
+    /* OUT-2. The lowest priority has no extra share. */
+    uint64_t extra = bytes_max / TRANSPORT_PENDING_SHARE * (TRANSPORT_BULK - (uint32_t)priority);
+    uint64_t waiting = outbox->bytes + bytes_busy;
+    if (waiting > 0 && waiting + frame->count > bytes_max + extra) {
+        return PYR_ERR_BUSY;
+    }
+    struct outbox_queue *queue = &outbox->queues[priority];
+    if (!queue_grow(queue, io)) {
+        return PYR_ERR_BUSY;
+    }
+
+    *queue_place(queue, queue->count) = transport_buffer_retain(frame);
+    queue->count++;
+    outbox->count++;
+    outbox->bytes += frame->count;
+    return PYR_OK;
+}
+
+/* Return the queue whose frame goes next; NULL if all are empty. */
+static struct outbox_queue *outbox_next(struct outbox *outbox)
+{
+    for (uint32_t i = 0; i < OUTBOX_PRIORITIES; i++) {
+        if (outbox->queues[i].count > 0) {
+            return &outbox->queues[i];
+        }
+    }
+    return NULL;
+}
+
+static struct transport_buffer *outbox_pop(struct outbox *outbox, struct outbox_queue *queue)
+{
+    ASSERT(queue->count > 0);
+
+    struct transport_buffer *frame = *queue_place(queue, 0);
+    queue->head++;
+    queue->count--;
+    outbox->count--;
+    outbox->bytes -= frame->count;
+    return frame;
+}
+
+bool outbox_is_batch(const struct outbox *outbox)
+{
+    ASSERT(outbox->count > 0 || outbox->bytes == 0);
+
+    return outbox->count >= BATCH_FRAMES_MAX || outbox->bytes >= TRANSPORT_GATHER_BYTES;
+}
+
+uint64_t outbox_fill(struct outbox *outbox, struct batch *batch)
+{
+    ASSERT(batch->frame_next == batch->frame_count);
+    ASSERT(batch->span_next == batch->span_count);
+
+    uint64_t bytes = 0;
+    batch->frame_next = 0;
+    batch->frame_count = 0;
+    struct outbox_queue *queue = outbox_next(outbox);
+    while (queue && batch->frame_count < BATCH_FRAMES_MAX && bytes < TRANSPORT_WRITE_BYTES) {
+        struct transport_buffer *frame = outbox_pop(outbox, queue);
+        batch->frames[batch->frame_count++] = frame;
+        bytes += frame->count;
+        queue = outbox_next(outbox);
+    }
+    return bytes;
+}
+
+/* -- Being written -- */
+
+/* Return how many of the next frames are worth copying together, and fit into one buffer. */
+static uint32_t batch_small_count(const struct batch *batch)
+{
+    size_t bytes = 0;
+    uint32_t index = batch->frame_next;
+    ASSERT(batch->frame_next < batch->frame_count);
+
+    while (index < batch->frame_count) {
+        const struct transport_buffer *frame = batch->frames[index];
+        if (frame->count > TRANSPORT_SMALL_BYTES || bytes + frame->count > TRANSPORT_GATHER_BYTES) {
+            break;
+        }
+        bytes += frame->count;
+        index++;
+    }
+    return index - batch->frame_next;
+}
+
+/* Copy the next @count frames into @gather and let go of them. */
+static struct bytes batch_gather(struct batch *batch,
+                                 uint32_t count,
+                                 struct transport_buffer *gather)
+{
+    uint32_t bytes = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        struct transport_buffer *frame = batch->frames[batch->frame_next++];
+        ASSERT(bytes + frame->count <= gather->count);
+        memcpy(gather->data + bytes, frame->data, frame->count);
+        bytes += frame->count;
+        transport_buffer_release(frame);
+    }
+    return (struct bytes){gather->data, bytes};
+}
+
+bool batch_pack(struct batch *batch, struct pool *pool)
+{
+    ASSERT(batch->span_next == batch->span_count);
+
+    batch->span_next = 0;
+    batch->span_count = 0;
+    while (batch->frame_next < batch->frame_count && batch->span_count < BATCH_SPANS_MAX) {
+        uint32_t small_count = batch_small_count(batch);
+        struct transport_buffer *hold =
+            small_count > 1 ? pool_acquire(pool, TRANSPORT_GATHER_BYTES, false) : NULL;
+        struct bytes span;
+        if (hold) {
+            span = batch_gather(batch, small_count, hold);
+        } else {
+            hold = batch->frames[batch->frame_next++];
+            span = (struct bytes){hold->data, hold->count};
+        }
+        batch->spans[batch->span_count] = span;
+        batch->holds[batch->span_count] = hold;
+        batch->span_count++;
+    }
+    return batch->span_count > 0;
+}
+
+bool batch_written(struct batch *batch, size_t count)
+{
+    while (batch->span_next < batch->span_count) {
+        struct bytes *span = &batch->spans[batch->span_next];
+        if (count < span->count) {
+            span->data += count;
+            span->count -= count;
+            return false;
+        }
+        count -= span->count;
+        transport_buffer_release(batch->holds[batch->span_next]);
+        batch->span_next++;
+    }
+    ASSERT(count == 0); /* OUT-1 */
+    return true;
+}
+
+uint64_t outbox_drop(struct outbox *outbox, struct batch *batch)
+{
+    uint64_t lost = batch->span_count - batch->span_next;
+
+    while (batch->span_next < batch->span_count) {
+        transport_buffer_release(batch->holds[batch->span_next++]);
+    }
+    do {
+        while (batch->frame_next < batch->frame_count) {
+            transport_buffer_release(batch->frames[batch->frame_next++]);
+            lost++;
+        }
+    } while (outbox_fill(outbox, batch) > 0);
+    ASSERT(outbox->bytes == 0);
+    ASSERT(outbox->count == 0);
+    return lost;
+}

@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * wal/read_exact - one reading call of the blocking paths: all of it or an error.
+ */
+#ifndef WAL_READ_EXACT_H
+#define WAL_READ_EXACT_H
+
+#include <errno.h>
+
+#include "io/full_io.h"
+
+/** Read into all of @span at @position of @file, blocking. Return 0 or an errno value, EIO if the
+ * file ends inside. */
+MUST_CHECK static inline int wal_disk_read(struct io *io,
+                                           struct io_file *file,
+                                           struct bytes_mut span,
+                                           int64_t position)
+{
+    size_t count = 0;
+    int error = io_read_whole(io, file, span, position, &count);
+    return error == 0 && count < span.count ? EIO : error;
+}
+
+#endif /* WAL_READ_EXACT_H */

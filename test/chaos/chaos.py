@@ -1,0 +1,350 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""test/chaos/chaos.py - real processes under load and faults, and a proof that nothing was lost.
+
+    chaos.py                                   one chapter of a minute
+    chaos.py --seconds 7200 --resume FILE      go on where FILE ends, until two hours are in it
+    chaos.py --kills 1000 --faults kill,kill_again --resume FILE --results docs/results/kills.md
+    chaos.py --seed 4711                       the chapter of that seed
+
+A chapter is a new cluster with settings, load and faults drawn from its seed. Producers and consumers
+(harness/clients.py) write down what they see while faults (faults.py) come and go. Then all is healed, every
+partition has to take records again, each node has to show the whole log, and all have to stop well;
+checker.py judges the histories and the files that are left. What a failed chapter leaves is kept in
+build/torture/SEED/; the moments of a kill do not repeat exactly, so a seed finds a bug again often, not always.
+"""
+import argparse
+import collections
+import json
+import os
+import random
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
+import clients  # noqa: E402
+import disk_faults  # noqa: E402
+import faults  # noqa: E402
+import harness  # noqa: E402
+import reassigner  # noqa: E402
+
+HERE = Path(__file__).resolve().parent
+CHAPTER_SECONDS = 60
+RECOVERY_SECONDS_MAX = 60
+CHECK_SECONDS_MAX = 900
+MIB = 1 << 20
+# What is damaged and read by nobody is to be found before the chapter ends.
+SCRUB = {"storage.scrub.bytes_per_s": 64 * MIB, "storage.scrub.interval_ms": 2000}
+KEEP_MS = 8000
+ORDER_SECONDS = 8  # So long an operator waits for a partition before it asks why.
+# Topics that let records go: who writes them, what they are like, and what the checker is told.
+FORGETFUL = {
+    "news": (clients.Producer, {"retention_ms": KEEP_MS, "segment_bytes": 32 << 10}, {"keep_ms": KEEP_MS}),
+    "states": (clients.Keeper, {"is_compacted": True, "segment_bytes": 32 << 10}, {"is_compacted": True}),
+    reassigner.HASTY: (clients.Gambler, {"sync": 1, "sync_interval_ms": 20, "segment_bytes": 32 << 10}, {}),
+}
+
+
+class Chapter:
+    """One cluster's life."""
+
+    def __init__(self, seed, options):
+        self.seed, self.options, self.draw = seed, options, random.Random(seed)
+        self.folder = options.folder / str(seed)
+        self.counts, self.recoveries = collections.Counter(), []
+        self.topic, self.partitions, self.topics = "orders", self.draw.randrange(1, 4), options.topics
+        self.logs = [(topic, number) for topic in self.topics
+                     for number in range(self.partitions if topic == self.topic else 1)]
+        self.places, self.ordered = {}, 0
+        self.producers, self.consumers, self.cluster, self.notes, self.disks = [], [], None, None, None
+
+    def build(self):
+        """Make the cluster and its topic, and start the clients."""
+        nodes = self.options.nodes or self.draw.choice((3, 3, 4, 5))
+        settings = {"storage.segment_config.max_size": self.draw.choice((MIB // 16, MIB, 8 * MIB)),
+                    "storage.wal.file_bytes": self.draw.choice((MIB, 16 * MIB)), **SCRUB, **self.options.settings}
+        small = {}
+        if self.options.small_disks and self.seed % self.options.small_disks == 0:
+            settings["storage.wal.file_bytes"] = MIB
+            small = {self.draw.randrange(1, nodes + 1): faults.SMALL_DISK_BYTES}
+        self.cluster = harness.Cluster(nodes, settings, small, keep=self.folder / "cluster")
+        self.disks = disk_faults.Disks(self.cluster)
+        self.notes = clients.history.Recorder(self.folder / "faults.jsonl", "faults")
+        self.cluster.start()
+        clients.create_topic(self.cluster, self.topic, self.partitions)
+        for number in range(self.partitions):
+            self.load(self.topic, number, clients.Producer)
+        self.producers.append(self.client(clients.Producer, "plain", self.topic, 0, has_id=False, window=3))
+        self.consumers.append(self.client(clients.Consumer, "quorum", self.topic, 0, level="quorum"))
+        for topic, (kind, settings, limits) in FORGETFUL.items():
+            if topic in self.topics:
+                clients.create_topic(self.cluster, topic, 1, settings)
+                self.notes.about(f"{topic}-0", **limits)
+                self.load(topic, 0, kind)
+        for client in self.producers + self.consumers:
+            client.start()
+
+    def load(self, topic, number, kind):
+        """Have two producers of @kind and two consumers for a partition."""
+        self.producers += [
+            self.client(kind, "steady", topic, number, window=1),
+            self.client(kind, "busy", topic, number, window=self.draw.randrange(2, 9), bytes_max=3000)]
+        self.consumers += [self.client(clients.Consumer, level, topic, number, level=level) for level in ("leader", "local")]
+
+    def client(self, kind, name, topic, number, **options):
+        return kind(self.cluster, f"{name}-{topic}-{number}", topic, number, self.folder, self.seed, **options)
+
+    def say(self, text):
+        self.notes.note(text)
+        self.notes.flush()
+        if self.options.verbose:
+            print(f"  {time.strftime('%H:%M:%S')} {text}", flush=True)
+
+    def cycle(self):
+        """Begin one fault or more, wait, and heal; mostly until all partitions take records again."""
+        kills = 0
+        for fault in faults.drawn(self):
+            victims = fault(self)
+            self.counts[fault.__name__] += bool(victims)
+            if victims:
+                self.say(f"{fault.__name__}: {' '.join(map(str, victims))}")
+            kills += fault in faults.KILLS and bool(victims)
+        self.counts["kill cycles"] += kills > 0
+        time.sleep(self.draw.choice((0, 0.1, 0.5, 1, 2, 4)) * self.draw.random())
+        self.obey()
+        for node in self.cluster.nodes.values():
+            if node.process:
+                node.must_run()
+        faults.heal(self.cluster)
+        self.say("healed")
+        if self.draw.random() < 0.7:
+            self.recover()
+
+    def recover(self):
+        """Wait until each producer was told of a record that it made after the faults."""
+        begun = time.monotonic()
+        healed_ns = time.monotonic_ns()
+
+        def is_well():
+            self.clients_must_live()
+            self.obey()
+            self.order(begun)
+            return all(client.last_begun_ns > healed_ns for client in self.producers)
+
+        try:
+            harness.wait_for("each partition takes records again", is_well, RECOVERY_SECONDS_MAX)
+        except harness.Trouble as trouble:
+            late = [f"{client.name} ({client.trouble})" for client in self.producers if client.last_begun_ns <= healed_ns]
+            raise harness.Trouble(f"{trouble}: {', '.join(late)}\n{disk_faults.pyralog(self.cluster, 'why')[1]}") from None
+        self.recoveries.append(time.monotonic() - begun)
+
+    def obey(self):
+        """Give an empty folder to who cannot start with a damaged one, as it says."""
+        for node in self.cluster.nodes.values():
+            if self.disks.obey(node):
+                self.counts["emptied"] += 1
+                self.say(f"node {node.number} wanted an empty folder")
+                node.launch()
+
+    def order(self, healed):
+        """Tell copies that wait for a lost disk that it is gone, if all else was @healed a while ago."""
+        if reassigner.HASTY in self.topics and time.monotonic() > max(healed, self.ordered) + ORDER_SECONDS:
+            self.ordered = time.monotonic()
+            if node := self.disks.bury(reassigner.HASTY):
+                self.counts["orders"] += 1
+                self.say(f"{reassigner.HASTY} goes on without the former copy of node {node}")
+
+    def serves(self):
+        self.obey()
+        return all(node.is_ready() for node in self.cluster.nodes.values())
+
+    def clients_must_live(self):
+        for client in self.producers + self.consumers:
+            if client.problem:
+                raise harness.Trouble(client.problem)
+
+    def finish(self):
+        """Read everything everywhere, stop all nodes, and let the checker judge."""
+        faults.heal(self.cluster)
+        harness.wait_for("all nodes are ready", self.serves)
+        self.recover()
+        if len(self.cluster.nodes) >= faults.QUORUM_NODES:
+            self.places = reassigner.settle(self.cluster, self.draw, self.topics)
+            self.disks.settle()
+        for client in self.producers + self.consumers:
+            client.stopping.set()
+        for client in self.producers + self.consumers:
+            client.join()
+        self.clients_must_live()
+        self.counts["acknowledged"] = sum(client.acknowledged for client in self.producers)
+        for log in self.logs:
+            end = self.read_all(log, "leader", None, 0)
+            for node in self.holders(log):
+                self.read_all(log, "local", node, end)
+        self.cluster.stop()
+        self.check()
+
+    def read_all(self, log, level, node, end):
+        """Read a partition to its end, and at least to @end; return the end."""
+        reader = self.client(clients.FinalReader, f"final-{level}-{node or 'any'}", *log, level=level, node=node, end=end)
+        reader.start()
+        reader.join()
+        if not reader.is_done:
+            raise harness.Trouble(f"{reader.log_name}: {level} reader of node {node or 'any'} came to {reader.position}, "
+                                  f"the log's end is {end}: {reader.problem or reader.trouble or 'time is up'}")
+        return reader.end
+
+    def holders(self, log):
+        """Return the nodes that should have a partition."""
+        return self.places.get("{}-{}".format(*log)) or list(self.cluster.nodes)
+
+    def check(self):
+        if reassigner.HASTY in self.topics:
+            falls = [(at, node.number) for node in self.cluster.nodes.values() for at in node.falls_ns]
+            self.notes.about(f"{reassigner.HASTY}-0", falls=falls)
+            self.notes.flush()
+        words = [sys.executable, HERE / "checker.py", *sorted(self.folder.glob("*.jsonl"))]
+        for log in self.logs:
+            name = "{}-{}".format(*log)
+            words += ["--replicas", name, *(self.cluster.nodes[node].data / name for node in self.holders(log))]
+        done = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                              timeout=CHECK_SECONDS_MAX, check=False)
+        self.say(done.stdout.strip())
+        if done.returncode != 0:
+            raise harness.Trouble(done.stdout.strip())
+
+    def run(self, is_over):
+        """Live through faults until @is_over says so; return the chapter's row, with what went wrong."""
+        shutil.rmtree(self.folder, ignore_errors=True)
+        self.folder.mkdir(parents=True)
+        begun, problem = time.monotonic(), ""
+        try:
+            self.build()
+            self.recover()
+            while not is_over(self, time.monotonic() - begun):
+                self.cycle()
+            self.finish()
+        except (harness.Trouble, TimeoutError, subprocess.SubprocessError) as trouble:
+            problem = str(trouble)
+            if self.cluster:
+                problem += "\n" + self.cluster.said()
+            self.say(problem)
+        finally:
+            for client in self.producers + self.consumers:
+                client.stopping.set()
+            if self.cluster:
+                self.cluster.close()
+        if not problem:
+            shutil.rmtree(self.folder)
+        return {"seed": self.seed, "problem": problem, "seconds": round(time.monotonic() - begun, 1),
+                "nodes": len(self.cluster.nodes) if self.cluster else 0, "counts": dict(self.counts),
+                "recovery_s": sorted(round(seconds, 3) for seconds in self.recoveries)}
+
+
+class Story:
+    """All chapters of a run, kept in a file so that it can be interrupted."""
+
+    def __init__(self, path):
+        self.path, self.chapters = path, []
+        if path and path.exists():
+            self.chapters = json.loads(path.read_text())
+
+    def add(self, chapter):
+        self.chapters.append(chapter)
+        if self.path:
+            self.path.with_suffix(".new").write_text(json.dumps(self.chapters, indent=1))
+            self.path.with_suffix(".new").replace(self.path)
+
+    def count(self):
+        return sum((collections.Counter(chapter["counts"]) for chapter in self.chapters), collections.Counter())
+
+    def seconds(self):
+        return sum(chapter["seconds"] for chapter in self.chapters)
+
+    def failed(self):
+        return [chapter["seed"] for chapter in self.chapters if chapter["problem"]]
+
+    def verdict(self):
+        count, failed = self.count(), self.failed()
+        text = (f"{len(self.chapters)} chapters, {self.seconds():.0f} s, {count['kill cycles']} kill cycles, "
+                f"{count['acknowledged']} acknowledged: ")
+        return text + (f"seeds {failed} failed" if failed else "no violation")
+
+    def page(self, command):
+        """Return the page of results."""
+        recoveries = sorted(seconds for chapter in self.chapters for seconds in chapter["recovery_s"])
+        version = subprocess.run([harness.program(), "--version"], stdout=subprocess.PIPE, text=True, check=False)
+        rows = [("verdict", f"**{self.verdict()}**"), ("command", f"`{command}`"),
+                ("build", version.stdout.splitlines()[0] if version.stdout else "unknown"),
+                ("until all partitions took records again after a fault",
+                 f"median {recoveries[len(recoveries) // 2]:.2f} s, longest {recoveries[-1]:.2f} s"
+                 if recoveries else "never measured")]
+        lines = ["# Real processes under torture", "",
+                 "Made by `test/chaos/chaos.py --results`: clusters of three to five nodes under load, with faults, "
+                 "judged by `test/chaos/checker.py`.", "", "| | |", "|---|---|",
+                 *(f"| {name} | {text} |" for name, text in rows), "", "| fault | times |", "|---|---|",
+                 *(f"| {fault.__doc__} | {self.count()[fault.__name__]} |" for fault in faults.WEIGHTS)]
+        return "\n".join(lines) + "\n"
+
+
+def options_of(arguments):
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--seed", type=int, help="of the first chapter; the next have the next numbers")
+    parser.add_argument("--seconds", type=float, help="how long, all chapters together")
+    parser.add_argument("--kills", type=int, help="go on until there were so many cycles with kill -9")
+    parser.add_argument("--chapter-seconds", type=float, default=CHAPTER_SECONDS)
+    parser.add_argument("--nodes", type=int, help="default: 3 to 5, drawn")
+    parser.add_argument("--faults", type=lambda text: text.split(","), help="only these")
+    parser.add_argument("--topics", type=lambda text: text.split(","), default=["orders", *FORGETFUL],
+                        help="orders keeps all, news what is young, states the newest of each key; clicks answers from memory")
+    parser.add_argument("--pause-ms", type=float, default=0, help="of a producer after each answer: a lighter load for long runs")
+    parser.add_argument("--small-disks", type=int, metavar="N",
+                        help="in every N-th chapter one node has a disk that runs full or is slow (needs root)")
+    parser.add_argument("--set", action="append", default=[], metavar="KEY=JSON", help="a setting of all nodes")
+    parser.add_argument("--resume", type=Path, help="keep the chapters in this file, and go on from there")
+    parser.add_argument("--beside", type=Path, action="append", default=[], metavar="FILE",
+                        help="the chapters that a run of the same build has kept there count for the page, too")
+    parser.add_argument("--results", type=Path, help="write a page")
+    parser.add_argument("--folder", type=Path, default=harness.ROOT / "build" / "torture")
+    parser.add_argument("--verbose", action="store_true")
+    options = parser.parse_args(arguments)
+    options.settings = {key: json.loads(value) for key, value in (pair.split("=", 1) for pair in options.set)}
+    if options.seconds is None and options.kills is None:
+        options.seconds = options.chapter_seconds
+    return options
+
+
+def main(arguments):
+    options = options_of(arguments)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    clients.Producer.pause_s = options.pause_ms / 1000
+    story = Story(options.resume)
+    first = options.seed if options.seed is not None else random.SystemRandom().randrange(1 << 30)
+    seed = story.chapters[-1]["seed"] + 1 if story.chapters else first
+
+    def is_enough(more_seconds=0, more_kills=0):
+        return ((options.seconds is None or story.seconds() + more_seconds >= options.seconds)
+                and (options.kills is None or story.count()["kill cycles"] + more_kills >= options.kills))
+
+    while not is_enough() and not story.failed():
+        row = Chapter(seed, options).run(lambda chapter, seconds: seconds >= options.chapter_seconds
+                                         or is_enough(seconds, chapter.counts["kill cycles"]))
+        story.add(row)
+        print(f"seed {seed}: {row['seconds']:.0f} s, {row['nodes']} nodes, {row['counts']}"
+              f"{': ' + row['problem'] if row['problem'] else ''}", flush=True)
+        seed += 1
+    print(story.verdict())
+    if story.failed():
+        print(f"kept in {options.folder}; again: chaos.py --seed={story.failed()[0]}")
+    if options.results:
+        story.chapters += [chapter for path in options.beside for chapter in Story(path).chapters]
+        options.results.write_text(story.page(" ".join(["chaos.py", *arguments])))
+    return 1 if story.failed() else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

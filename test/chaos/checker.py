@@ -1,0 +1,468 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""test/chaos/checker.py - prove over a history that the cluster kept what it promised.
+
+    checker.py HISTORY... [--replicas LOG FOLDER...]...
+
+HISTORY are files as harness/history.py describes them, FOLDER the same log's folder on each node, read by
+harness/segments.py. Shares no code with the server. Each proof is one function of PROOFS and takes time
+proportional to the history (or a sort of it); a million operations take about half a minute.
+
+What clients were told and what they read is gathered into one table a log, offset to value: an offset
+with two values is the worst there is. An operation without an answer may be in the log or not, but
+only as a whole and, with a producer id, only once. The same holds of one that a log answered from memory,
+if a quorum of nodes fell before a reader saw the log reach that far.
+"""
+import argparse
+import gc
+import itertools
+import math
+import sys
+from bisect import bisect_left
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
+import history  # noqa: E402
+import segments  # noqa: E402
+
+SHOWN_MAX = 5  # Violations of one kind that are told in full.
+NS_PER_MS = 1000000
+CLOCKS_NS = 500 * NS_PER_MS  # Nodes remove by the time of day, histories have the time since the machine's start.
+STRICT = ("leader", "quorum")  # Levels of reading that are linearizable.
+
+
+class Append:
+    """What one client asked one log to keep, and what came of it."""
+
+    __slots__ = ("name", "begun", "ended", "outcome", "records", "keys", "producer", "sequence", "offset",
+                 "epoch", "is_short", "quorum")
+
+    def __init__(self, name, row):
+        self.name, self.begun, self.records = name, row["at"], row["records"]
+        self.keys = row.get("keys", ())
+        producer = row.get("producer")
+        self.producer = None if producer is None else (producer, row.get("producer_epoch", 0))
+        self.sequence, self.quorum = row.get("sequence"), row.get("quorum", 0)
+        self.ended, self.outcome, self.offset, self.epoch, self.is_short = None, "unknown", None, None, False
+
+    def answered(self, row, acks):
+        self.ended, self.outcome = row["at"], row["end"]
+        if self.outcome == "ok":
+            self.offset, self.epoch = row["offset"], row.get("epoch")
+            if acks == "all":
+                self.is_short = row.get("durable", self.quorum) < self.quorum
+            else:  # The leader had it, which promises nothing.
+                self.outcome = "unknown"
+
+    def has_place(self):
+        """Return whether it was acknowledged with its offset; a late retry may hear only that it is there."""
+        return self.outcome == "ok" and self.offset >= 0
+
+
+class Read:
+    """One answer to a reader."""
+
+    __slots__ = ("name", "by", "begun", "ended", "is_strict", "is_gone", "first", "next", "visible", "count")
+
+    def __init__(self, name, begin, row):
+        self.name, self.by = name, begin["by"]
+        self.begun, self.ended, self.is_gone = begin["at"], row["at"], row["end"] == "gone"
+        self.is_strict = begin.get("level") in STRICT
+        self.first, self.next, self.visible = begin["from"], row.get("next", row.get("start")), row["visible"]
+        self.count = len(row.get("records", ()))
+
+
+class Log:
+    """All that is known of one log."""
+
+    def __init__(self, name):
+        self.name = name
+        self.appends, self.reads = [], []
+        self.values = {}   # Offset to the hash that was first told for it.
+        self.seen_at = {}  # Offset to the end of the earliest read that had it.
+        self.finals = {}   # Reader to the (read, offsets) of its final reads.
+        self.gone = []     # (time, start, name) of whoever was told that the log begins there.
+        self.start = 0     # The furthest of these.
+        self.keep_ms, self.is_compacted = None, False
+        self.falls = None  # (time, node) of a log that may answer from memory.
+        self.exposed = 0   # Answers from memory that promise nothing any more.
+        self.conflicts = []
+        self.differences = []
+        self.epochs = {}   # Offset to epoch, from the files.
+        self.places = self.owners = self.order = None
+
+    def value(self, offset, found, who):
+        """Learn from @who that @offset holds the value @found."""
+        known = self.values.setdefault(offset, found)
+        if known != found:
+            self.conflicts.append((offset, f"{who} has {found}, others had {known}"))
+
+    def append_end(self, append):
+        if append.has_place():
+            for delta, found in enumerate(append.records):
+                self.value(append.offset + delta, found, append.name)
+
+    def appends_end(self):
+        """Learn what producers were told, but for answers from memory that a quorum may have forgotten."""
+        shown = sorted((read.ended, read.visible) for read in self.reads)
+        for append in self.appends:
+            if append.is_short and self.falls is not None:
+                append.is_short = False
+                end = append.offset + len(append.records) if append.has_place() else math.inf
+                later = itertools.islice(shown, bisect_left(shown, (append.ended, 0)), None)
+                safe = next((at for at, visible in later if visible >= end), math.inf)
+                if len({node for at, node in self.falls if append.begun <= at <= safe}) >= append.quorum:
+                    append.outcome, self.exposed = "unknown", self.exposed + 1
+            self.append_end(append)
+
+    def read_end(self, begin, row, name):
+        at, seen_at = row["at"], self.seen_at
+        for offset, found in row["records"]:
+            self.value(offset, found, name)
+            if seen_at.get(offset, at) >= at:
+                seen_at[offset] = at
+        read = Read(name, begin, row)
+        self.reads.append(read)
+        if begin.get("final"):
+            self.finals.setdefault(begin["by"], []).append((read, {row[0] for row in row["records"]}))
+
+    def gone_end(self, begin, row, name):
+        """Learn that a reader was told where the log begins, and goes on there."""
+        self.gone.append((row["at"], row["start"], name))
+        self.start = max(self.start, row["start"])
+        if begin.get("final"):
+            self.finals.setdefault(begin["by"], []).append((Read(name, begin, row), set()))
+
+    def files(self, replicas):
+        """Learn what the files of a log's replicas hold: {node: batches}."""
+        self.differences += segments.disagreements(replicas)
+        known = set()
+        for node, batches in replicas.items():
+            for batch in batches:
+                if batch.data in known or batch.is_control:
+                    continue
+                known.add(batch.data)
+                for offset, key, value in segments.records_of(batch.data):
+                    self.value(offset, history.name_of(key, value), f"the file of {node}")
+                    self.epochs[offset] = batch.epoch
+
+    def index(self):
+        """Make the tables that several proofs use."""
+        self.order = sorted(self.values)
+        self.owners = {found: append for append in self.appends for found in append.records}
+        self.places = {}
+        for offset in self.order:
+            self.places.setdefault(self.values[offset], offset)
+
+
+def load(paths):
+    """Return {name: Log} of the histories in the files @paths."""
+    gc.disable()  # Millions of small objects without a cycle: looking for one takes half of the time.
+    logs = {}
+    for path in paths:
+        pending = {}
+        for row in history.rows_of(path):
+            if "do" in row:
+                log = logs.get(row["log"]) or logs.setdefault(row["log"], Log(row["log"]))
+                name = f"{row['by']}#{row['op']}"
+                append = None
+                if row["do"] == "produce":
+                    append = Append(name, row)
+                    log.appends.append(append)
+                pending[row["op"]] = (log, row, append, name)
+            elif "end" in row:
+                log, begin, append, name = pending.pop(row["op"])
+                if append:
+                    append.answered(row, begin.get("acks", "all"))
+                elif row["end"] == "ok":
+                    log.read_end(begin, row, name)
+                elif row["end"] == "gone":
+                    log.gone_end(begin, row, name)
+            elif "about" in row:
+                log = logs.get(row["about"]) or logs.setdefault(row["about"], Log(row["about"]))
+                log.keep_ms, log.is_compacted = row.get("keep_ms"), row.get("is_compacted", False)
+                log.falls = row.get("falls")
+    for log in logs.values():
+        log.appends_end()
+    return logs
+
+
+# The proofs: each yields (offset or None, sentence) for what must not be.
+
+
+def two_values(log):
+    """An offset has one value, over all reads, acknowledgements, replicas and time."""
+    yield from log.conflicts
+
+
+def replicas_differ(log):
+    """The files of two replicas hold the same bytes at the same offset."""
+    for text in log.differences:
+        yield None, text
+
+
+def phantom(log):
+    """What is read was once produced."""
+    for offset in log.order:
+        if log.values[offset] not in log.owners:
+            yield offset, f"the value {log.values[offset]} was never produced"
+
+
+def from_the_future(log):
+    """Nothing is read before somebody began to produce it."""
+    for offset, at in log.seen_at.items():
+        owner = log.owners.get(log.values[offset])
+        if owner and at < owner.begun:
+            yield offset, f"read {owner.begun - at} ns before {owner.name} began"
+
+
+def refused_but_there(log):
+    """What was refused for certain is not in the log."""
+    for offset in log.order:
+        owner = log.owners.get(log.values[offset])
+        if owner and owner.outcome == "fail":
+            yield offset, f"{owner.name} was told that it failed"
+
+
+def duplicate(log):
+    """What has a producer id is there once; but a compacted log carries what counts to its end."""
+    for offset in () if log.is_compacted else log.order:
+        found = log.values[offset]
+        if log.places[found] != offset and found in log.owners and log.owners[found].producer:
+            yield offset, f"{log.owners[found].name} is at offset {log.places[found]} already"
+
+
+def torn(log):
+    """A batch is in the log as a whole, its records one behind the other, until it is compacted."""
+    for append in () if log.is_compacted else log.appends:
+        if len(append.records) == 1:
+            continue
+        places = [log.places.get(found) for found in append.records]
+        if places[0] is None and not any(places):
+            continue
+        if places[0] is None or places != list(range(places[0], places[0] + len(places))):
+            yield places[0], f"the records of {append.name} are at {places}"
+
+
+def unfinished(log):
+    """Final readers begin at 0 and go on without a gap up to what they saw as the end."""
+    if not log.finals and any(append.outcome == "ok" for append in log.appends):
+        yield None, "nobody read the log to its end after the faults, so nothing is proven"
+    for by, parts in log.finals.items():
+        position = 0
+        for read, _ in sorted(parts, key=lambda part: part[0].first):
+            if read.first > position:
+                break
+            position = max(position, read.next)
+        if position < max(read.visible for read, _ in parts):
+            yield position, f"{by} did not read on from here"
+
+
+def begin_of(parts):
+    """Return where the log begins, as far as a final reader was told."""
+    return max((read.next for read, _ in parts if read.is_gone), default=0)
+
+
+def may_be_gone(log, append):
+    """Return whether @append, which nobody has seen, may have been removed on purpose."""
+    if log.is_compacted:
+        return True  # See newest_of_key.
+    last = max((at for at, _, _ in log.gone), default=0)
+    return log.keep_ms is not None and append.begun <= last - log.keep_ms * NS_PER_MS + CLOCKS_NS
+
+
+def gone_too_early(log):
+    """Only what is older than the log keeps its records is removed, or what a compacted log has elsewhere."""
+    at, known = 0, log.order if not log.is_compacted else ()
+    for told, start, name in sorted(log.gone):
+        if log.keep_ms is None and not log.is_compacted:
+            yield start, f"{name} was told that the log begins here, and it keeps everything"
+        while log.keep_ms is not None and at < len(known) and known[at] < start:
+            owner = log.owners.get(log.values[known[at]])
+            if owner and owner.begun > told - log.keep_ms * NS_PER_MS + CLOCKS_NS:
+                yield known[at], (f"{owner.name} was gone for {name} {(told - owner.begun) // NS_PER_MS} ms after it began, "
+                                  f"{log.keep_ms} ms are promised")
+            at += 1
+
+
+def newest_of_key(log):
+    """Whoever reads a log with keys to its end has the newest record of each, and none that was deleted."""
+    writes = {}  # Key to its records, in the order of their one writer.
+    for append in sorted(log.appends, key=lambda append: append.begun):
+        for key, found in zip(append.keys, append.records):
+            writes.setdefault(key, []).append((found, append))
+    ranks = {found: (key, rank) for key, rows in writes.items() for rank, (found, _) in enumerate(rows)}
+    for by, parts in log.finals.items() if writes else ():
+        newest = {}  # Key to the place of its newest record among its writes.
+        there, start = set().union(*(offsets for _, offsets in parts)), begin_of(parts)
+        for offset in sorted(offset for offset in there if offset >= start):
+            key, rank = ranks.get(log.values[offset], (None, None))
+            newest[key] = rank
+        for key, rows in writes.items():
+            certain = max((rank for rank, (found, append) in enumerate(rows)
+                           if append.outcome == "ok" or found in log.places), default=None)
+            is_deleted = any(found == history.name_of(key.encode(), None) for found, _ in rows[certain or 0:])
+            if certain is None or (key not in newest and is_deleted):
+                continue
+            if newest.get(key, -1) < certain:
+                what = f"has that of {rows[newest[key]][1].name}" if key in newest else "has none"
+                yield None, f"the newest record of key {key} is that of {rows[certain][1].name}, {by} {what}"
+
+
+def lost(log):
+    """All that was acknowledged, read or stored in a segment is there for each final reader."""
+    for append in log.appends:
+        if append.outcome == "ok" and append.records[0] not in log.places and not may_be_gone(log, append):
+            yield None, f"a record of {append.name} (ok) is nowhere"
+    for by, parts in log.finals.items():
+        there = set().union(*(offsets for _, offsets in parts))
+        for offset in log.order[bisect_left(log.order, begin_of(parts)):]:
+            if offset not in there:
+                owner = log.owners.get(log.values[offset])
+                who = f"{owner.name} ({owner.outcome})" if owner else "somebody"
+                yield offset, f"a record of {who} is missing for {by}"
+
+
+def producer_order(log):
+    """The batches of a producer stand in the order of their sequences, without a gap."""
+    producers = {}
+    for append in () if log.is_compacted else log.appends:
+        if append.producer and append.sequence is not None:
+            producers.setdefault(append.producer, []).append(append)
+    for producer, appends in producers.items():
+        appends.sort(key=lambda append: append.sequence)
+        before, missing = None, None
+        for append in appends:
+            place = log.places.get(append.records[0])
+            if place is None:
+                missing = append if append.outcome != "fail" else missing
+                continue
+            if before and place < before[0]:
+                yield place, f"{append.name}, sequence {append.sequence}, stands before {before[1].name}"
+            if missing and (before[0] if before else 0) >= log.start:  # Else it may be gone, unseen.
+                yield place, f"{append.name} is there, {missing.name} of {producer} before it is not"
+            before, missing = (place, append), None
+
+
+def bounds(log, reads):
+    """Yield (time, end) in order of time: from then on the log was known to reach that end."""
+    known = [(append.ended, append.offset + len(append.records), append.name)
+             for append in log.appends if append.has_place()]
+    known += [(read.ended, read.visible, read.name) for read in reads]
+    known.sort()
+    return known
+
+
+def behind(known, asked):
+    """For each (time, end, name) of @asked that is below what was known before that time, yield both."""
+    at, most = 0, (0, 0, "")
+    for begun, end, name in sorted(asked):
+        while at < len(known) and known[at][0] < begun:
+            most = max(most, known[at], key=lambda row: row[1])
+            at += 1
+        if end < most[1]:
+            yield end, name, most
+
+
+def real_time(log):
+    """What is produced after an acknowledgement, or after a read, stands behind it."""
+    asked = [(append.begun, log.places[append.records[0]], append.name)
+             for append in log.appends if append.records[0] in log.places]
+    for end, name, most in behind(bounds(log, log.reads), asked):
+        yield end, f"{name} began after {most[2]} had shown the log up to {most[1]}"
+
+
+def stale_read(log):
+    """A read at level leader or quorum knows all that was acknowledged or so read before it began."""
+    strict = [read for read in log.reads if read.is_strict]
+    for end, name, most in behind(bounds(log, strict), [(read.begun, read.visible, read.name) for read in strict]):
+        yield end, f"{name} saw the log end here after {most[2]} had shown it up to {most[1]}"
+
+
+def session_went_back(log):
+    """What one reader sees does not become less."""
+    last = {}
+    for read in sorted(log.reads, key=lambda read: read.begun):
+        before = last.get(read.by)
+        if before and read.visible < before.visible:
+            yield read.visible, f"{read.name} saw the log end here, {before.name} at {before.visible}"
+        last[read.by] = read
+
+
+def skipped(log):
+    """A reader is given every record between where it asked and where it goes on."""
+    for read in log.reads:
+        count = bisect_left(log.order, read.next) - bisect_left(log.order, read.first)
+        if count != read.count:
+            yield read.first, f"{read.name} got {read.count} of {count} records up to {read.next}"
+
+
+def too_few_copies(log):
+    """An acknowledgement tells of as many durable copies as the quorum wants."""
+    for append in log.appends:
+        if append.is_short:
+            yield append.offset, f"{append.name} was acknowledged with fewer than {append.quorum}"
+
+
+def other_epoch(log):
+    """A receipt names the epoch that the batch has in the files."""
+    for append in log.appends:
+        found = log.epochs.get(append.offset, append.epoch) if append.has_place() else append.epoch
+        if found != append.epoch:
+            yield append.offset, f"{append.name} was told epoch {append.epoch}, the files have {found}"
+
+
+PROOFS = (two_values, replicas_differ, lost, gone_too_early, newest_of_key, unfinished, duplicate, phantom, refused_but_there, torn,
+          producer_order, real_time, stale_read, session_went_back, skipped, from_the_future,
+          too_few_copies, other_epoch)
+
+
+def violations(logs):
+    """Return {(proof's name, log's name): [(offset, sentence), ...]} of what must not be."""
+    found = {}
+    for log in logs.values():
+        log.index()
+        for proof in PROOFS:
+            rows = list(proof(log))
+            if rows:
+                found[proof.__name__, log.name] = rows
+    return found
+
+
+def report(logs, found):
+    """Return the lines that tell a person what was checked and what is wrong."""
+    lines = []
+    for (name, log), rows in found.items():
+        for offset, text in rows[:SHOWN_MAX]:
+            lines.append(f"{name}: {log}{'' if offset is None else f' offset {offset}'}: {text}")
+        if len(rows) > SHOWN_MAX:
+            lines.append(f"{name}: {log}: and {len(rows) - SHOWN_MAX} more")
+    lines += [f"{log.name} begins at {log.start}, and ends at {log.order[-1] + 1 if log.order else 0}"
+              for log in logs.values() if log.start]
+    lines += [f"{log.name}: {log.exposed} answers from memory were exposed to falls" for log in logs.values() if log.exposed]
+    appends = [append for log in logs.values() for append in log.appends]
+    outcomes = [append.outcome for append in appends]
+    lines.append(f"{len(logs)} logs, {len(appends)} appends ({outcomes.count('ok')} acknowledged, "
+                 f"{outcomes.count('unknown')} unknown, {outcomes.count('fail')} refused), "
+                 f"{sum(len(log.reads) for log in logs.values())} reads: "
+                 f"{sum(map(len, found.values())) or 'no'} violations")
+    return lines
+
+
+def main(arguments):
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("histories", nargs="+")
+    parser.add_argument("--replicas", nargs="+", action="append", default=[], metavar="LOG FOLDER")
+    chosen = parser.parse_args(arguments)
+    logs = load(chosen.histories)
+    for name, *folders in chosen.replicas:
+        checked = {}
+        logs.setdefault(name, Log(name)).files(
+            {folder: segments.read_log(folder, checked) for folder in folders})
+    found = violations(logs)
+    print("\n".join(report(logs, found)))
+    return 1 if found else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

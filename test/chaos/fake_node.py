@@ -1,0 +1,159 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""test/chaos/fake_node.py - a node that is no Pyralog, so that clients, faults and checkers can be tested themselves.
+
+    fake_node.py serve --config FILE
+
+One node, alone, that keeps each log in one file and speaks the part of the native protocol that
+harness/clients.py uses. It loses some answers, and is correct under kill -9 unless TOY_MISTAKE names how it is wrong:
+
+    forget       acknowledges what is not with the kernel yet, and loses it when it is killed
+    repeat       knows no producers' sequences, so that a retry is appended again
+    lag          leaves the newest batch out of what readers see, now and then
+"""
+import http.server
+import json
+import os
+import random
+import re
+import socketserver
+import struct
+import sys
+import threading
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
+import segments  # noqa: E402
+import wire  # noqa: E402
+
+MISTAKE = os.environ.get("TOY_MISTAKE", "")
+EPOCH = 1025
+FORGET_BYTES = 1 << 16
+LOST_SHARE = 0.01  # Of the answers to producers: their connection ends instead.
+
+
+class Log:
+    """The batches of one partition, in memory and in a file."""
+
+    def __init__(self, folder):
+        folder.mkdir(parents=True, exist_ok=True)
+        self.lock, self.end, self.seen = threading.Lock(), 0, {}
+        self.batches = segments.read_log(folder)
+        for batch in self.batches:
+            self.learn(batch)
+        path = folder / f"{0:020}.log"
+        self.file = open(path, "r+b" if path.exists() else "w+b", buffering=FORGET_BYTES)
+        self.file.truncate(sum(len(batch.data) for batch in self.batches))
+        self.file.seek(0, os.SEEK_END)
+
+    def learn(self, batch):
+        self.end = batch.end
+        producer = struct.unpack_from(">qhi", batch.data, 43)
+        if producer[0] >= 0 and MISTAKE != "repeat":
+            self.seen[producer] = batch.base
+
+    def append(self, payload):
+        """Append one batch, or find that it is there; return its offset."""
+        producer = struct.unpack_from(">qhi", payload, 43)
+        with self.lock:
+            if producer in self.seen:
+                return self.seen[producer]
+            data = struct.pack(">q", self.end) + payload[8:12] + struct.pack(">i", EPOCH) + payload[16:]
+            self.file.write(data)
+            if MISTAKE != "forget":
+                self.file.flush()
+            batch = segments.batch_at(data, 0, {})
+            self.batches.append(batch)
+            self.learn(batch)
+            return batch.base
+
+    def read(self, offset):
+        """Return (batches from @offset on, visible end)."""
+        with self.lock:
+            batches = self.batches
+            if MISTAKE == "lag" and batches and random.random() < 0.1:
+                batches = batches[:-1]
+            found = b"".join(batch.data for batch in batches[-1000:] if batch.end > offset)
+            if batches and batches[-1000:][0].base > offset:
+                found = b"".join(batch.data for batch in batches if offset < batch.end <= offset + 1000)
+            return found, batches[-1].end if batches else 0
+
+
+class Store:
+    def __init__(self, folder):
+        self.folder, self.logs, self.lock = Path(folder), {}, threading.Lock()
+        self.folder.mkdir(parents=True, exist_ok=True)
+        for path in self.folder.iterdir():
+            if re.fullmatch(r".*-\d+", path.name):
+                self.open(path.name)
+
+    def open(self, name):
+        with self.lock:
+            self.logs.setdefault(name.encode().ljust(16, b"\0")[:16], Log(self.folder / name))
+
+    def answer(self, kind, asked, payload):
+        """Return the kind, the fields and the payload of the answer."""
+        fields, batches = {}, b""
+        if kind == "CLIENT_HELLO":
+            fields = {"version": 1, "node": 1}
+        elif kind == "TOPIC_CREATE":
+            for number in range(asked["partition_count"]):
+                self.open(f"{asked['name']}-{number}")
+        elif kind == "METADATA":
+            name = asked["topics"][0]["name"]
+            rows = [{"number": int(log.rstrip(b"\0").rpartition(b"-")[2]), "log": log, "leader": 1, "epoch": EPOCH}
+                    for log in self.logs if log.startswith(name.encode() + b"-")]
+            fields = {"topics": [{"name": name, "partitions": rows}]}
+        elif kind == "PRODUCER_ID":
+            fields = {"producer": random.getrandbits(60), "epoch": 0}
+        elif kind == "PRODUCE":
+            fields = {"offset": self.logs[asked["log"]].append(payload), "epoch": EPOCH, "copies_memory": 1,
+                      "copies_durable": 1}
+        elif kind == "FETCH":
+            batches, end = self.logs[asked["log"]].read(asked["offset"])
+            fields = {"offset_committed": end, "offset_end": end}
+        return f"{kind}_ANSWER", fields, batches
+
+
+class Connection(socketserver.BaseRequestHandler):
+    def handle(self):
+        with self.request.makefile("rb") as stream:
+            while len(head := stream.read(4)) == 4:
+                message = wire.decode(head + stream.read(int.from_bytes(head, "little")))
+                kind, fields, payload = self.server.store.answer(message.kind, message.fields, message.payload)
+                if kind == "PRODUCE_ANSWER" and random.random() < LOST_SHARE:
+                    return
+                self.request.sendall(wire.encode(kind, fields, payload, correlation=message.correlation))
+
+
+class Ready(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+class Server(socketserver.ThreadingTCPServer):
+    allow_reuse_address = daemon_threads = True
+
+
+def main(arguments):
+    config = json.loads(Path(arguments[-1]).read_text())
+    for key, handler in (("client_address", Connection), ("http_address", Ready)):
+        host, port = config["network"][key].split(":")
+        server = Server((host, int(port)), handler)
+        if handler is Connection:
+            server.store = Store(config["node"]["data_dir"])
+            threading.Thread(target=server.serve_forever, daemon=True).start()
+    try:
+        server.serve_forever()
+    except SystemExit:
+        return 0
+
+
+if __name__ == "__main__":
+    import signal
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,67 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Load, faults and checkers together find a node that forgets, repeats or lags, and pass one that does not."""
+import os
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+SECONDS_MAX = 300
+KILLS = 4
+TRIES_MAX = 8  # Where the disk is slow, little happens between two kills.
+MISTAKES = ("", "forget", "repeat", "lag")
+
+
+class Toy(unittest.TestCase):
+    """Torture of fake_node.py, a node of one file; all its mistakes at the same time."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.folder = tempfile.TemporaryDirectory(prefix="pyralog-torture-")
+        cls.addClassCleanup(cls.folder.cleanup)
+        program = Path(cls.folder.name, "src", "cli", "pyralog")
+        program.parent.mkdir(parents=True)
+        program.write_text(f'#!/bin/sh\nexec "{sys.executable}" "{HERE / "fake_node.py"}" "$@"\n')
+        program.chmod(0o755)
+        cls.runs = {mistake: cls.start(mistake) for mistake in MISTAKES}
+
+    @classmethod
+    def start(cls, mistake):
+        env = dict(os.environ, PYRALOG_BUILD=cls.folder.name, TOY_MISTAKE=mistake)
+        words = [sys.executable, HERE / "chaos.py", "--nodes=1", "--topics=orders", f"--kills={KILLS}", "--chapter-seconds=60",
+                 "--faults=kill,kill_again", f"--folder={cls.folder.name}/{mistake or 'none'}"]
+        run = subprocess.Popen(words, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        cls.addClassCleanup(run.stdout.close)
+        cls.addClassCleanup(run.wait)
+        cls.addClassCleanup(run.terminate)
+        return run
+
+    def assert_found(self, mistake, proof):
+        said, _ = self.runs[mistake].communicate(timeout=SECONDS_MAX)
+        for _ in range(TRIES_MAX):
+            if self.runs[mistake].returncode != 0:
+                break
+            self.runs[mistake] = self.start(mistake)
+            said, _ = self.runs[mistake].communicate(timeout=SECONDS_MAX)
+        self.assertEqual(self.runs[mistake].returncode, 1, said)
+        self.assertIn(f"{proof}: orders-", said)
+
+    def test_sound(self):
+        """torture: a node that keeps what it acknowledged passes"""
+        said, _ = self.runs[""].communicate(timeout=SECONDS_MAX)
+        self.assertEqual(self.runs[""].returncode, 0, said)
+        self.assertRegex(said, r"1 chapters, \d+ s, \d+ kill cycles, \d+ acknowledged: no violation")
+
+    def test_forget(self):
+        """torture: a node that loses what it acknowledged is found"""
+        self.assert_found("forget", "two_values")
+
+    def test_repeat(self):
+        """torture: a node that appends a retried batch again is found"""
+        self.assert_found("repeat", "duplicate")
+
+    def test_lag(self):
+        """torture: a leader that shows its readers an old end is found"""
+        self.assert_found("lag", "stale_read")

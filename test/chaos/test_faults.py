@@ -1,0 +1,57 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Which disks torture may touch, and when one that it has damaged is whole again."""
+import random
+import tempfile
+import types
+import unittest
+from pathlib import Path
+
+import disk_faults
+import test_checker
+
+LOG = "orders-0"
+
+
+class Damages(unittest.TestCase):
+    """Three nodes with the same log: two files, the newer of which begins at 3."""
+
+    def setUp(self):
+        holder = tempfile.TemporaryDirectory(prefix="pyralog-faults-")
+        self.addCleanup(holder.cleanup)
+        self.nodes = {number: types.SimpleNamespace(number=number, data=Path(holder.name, str(number)))
+                      for number in (1, 2, 3)}
+        self.files = {0: test_checker.batch_of(0, [b"a" * 50, b"b", b"c"]), 3: test_checker.batch_of(3, [b"d" * 50])}
+        for node in self.nodes.values():
+            (node.data / LOG).mkdir(parents=True)
+            for first, data in self.files.items():
+                self.path(node.number, first).write_bytes(data)
+        self.disks = disk_faults.Disks(types.SimpleNamespace(nodes=self.nodes))
+        self.draw = random.Random(7)
+
+    def path(self, number, first):
+        return self.nodes[number].data / LOG / f"{first:020}.log"
+
+    def test_never_the_same(self):
+        """faults: no record lies in damaged files of two nodes"""
+        done = [self.disks.damage(self.draw, number, LOG) for number in self.nodes]
+        self.assertEqual([bool(texts) for texts in done], [True, True, False])
+        one, other = self.disks.damages
+        self.assertFalse(one.overlaps(other.first, other.end))
+
+    def test_mended(self):
+        """faults: whatever befell a file, its disk is in doubt until the file is as it was"""
+        for kind in disk_faults.KINDS:
+            with self.subTest(kind=kind.__name__):
+                damage = disk_faults.Damage(self.nodes[1].data / LOG, 3, float("inf"), self.path(1, 3))
+                kind(self.draw, self.path(1, 3))
+                self.assertFalse(damage.is_mended())
+                self.path(1, 3).write_bytes(self.files[3])
+                self.assertTrue(damage.is_mended())
+
+    def test_begins_later(self):
+        """faults: what the log has let go meanwhile needs no mending"""
+        damage = disk_faults.Damage(self.nodes[1].data / LOG, 0, 3, self.path(1, 0))
+        disk_faults.zeros(self.draw, self.path(1, 0))
+        self.assertFalse(damage.is_mended())
+        self.path(1, 0).unlink()
+        self.assertTrue(damage.is_mended())

@@ -1,0 +1,497 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The commands that speak with a cluster, as a user types them, against one real node. What they do
+ * while nodes fall is told by cluster/test_failover.py.
+ *
+ * Covers cli/common/connect.c, cli/cluster/snapshot.c, cli/cluster/status_parse.c, cli/cluster/status.c,
+ * cli/data/topic.c, cli/data/topic_trim.c, cli/data/topic_list.c, cli/common/topic_print.c, cli/data/produce.c,
+ * cli/data/produce_input.c, cli/data/produce_receipt.c, cli/common/interrupt.c, cli/data/consume.c, cli/data/consume_group.c,
+ * cli/data/consume_print.c, cli/data/group.c, load/target_cluster.c and load/target_embedded.c; and with cluster/test_diagnostics.py
+ * cli/cluster/why.c, cli/cluster/diagnosis.c, cli/cluster/diagnosis_nodes.c, cli/cluster/rates.c, cli/cluster/check.c,
+ * cli/cluster/reassignments.c, cli/cluster/force_elect.c, cli/cluster/transfer.c, cli/cluster/rebalance.c,
+ * cli/cluster/remove.c, cli/cluster/top.c, cli/cluster/top_render.c
+ * and cli/common/terminal.c.
+ */
+#include <signal.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "lib/case.h"
+#include "program.h"
+
+enum { LOG_BYTES = 1 << 16 };
+
+/* -- Without a node -- */
+
+/* Check that @program failed with @status and the one line @message. */
+static void check_failed(struct program *program, int status, const char *message)
+{
+    CHECK_TEXT(program->err, message);
+    CHECK_TEXT(program->out, "");
+    CHECK_INT(program->status, status);
+    free(program);
+}
+
+/* Nobody listens at port 1: whoever types a wrong address must not wait for --timeout. */
+TEST(reach, says_that_nobody_listens)
+{
+    check_failed(PROGRAM("pyralog", "topic", "list", "--server=127.0.0.1:1", "--timeout=1h"), 1,
+                 "pyralog: topic list: --server: no node can be reached: connect to "
+                 "'127.0.0.1:1': Connection refused\n");
+    check_failed(PROGRAM("pyralog", "produce", "--server=127.0.0.1:1", "orders"), 1,
+                 "pyralog: produce: --server: no node can be reached: connect to "
+                 "'127.0.0.1:1': Connection refused\n");
+}
+
+/* What is typed wrong is told before anything else, with the status of wrong usage. */
+TEST(reach, refuses_what_is_no_address)
+{
+    check_failed(PROGRAM("pyralog", "cluster", "status", "--server=nowhere"), 2,
+                 "pyralog: cluster status: --server: 'nowhere' has no port: write it as "
+                 "host:9193\n");
+    CHECK_INT(setenv("PYRALOG_SERVER", "nowhere", 1), 0);
+    check_failed(PROGRAM("pyralog", "cluster", "status"), 2,
+                 "pyralog: cluster status: PYRALOG_SERVER: 'nowhere' has no port: write it as "
+                 "host:9193\n");
+    CHECK_INT(unsetenv("PYRALOG_SERVER"), 0);
+    check_failed(PROGRAM("pyralog", "consume", "--from", "start"), 2,
+                 "pyralog: consume: TOPIC is missing: pyralog consume TOPIC\n");
+}
+
+/* -- With one -- */
+
+/* A running node. */
+struct home {
+    pid_t node;
+    int log;
+    char server[64]; /* --server=... */
+};
+
+/* Start a node in the folder of the test, on free ports. */
+static struct home home_open(void)
+{
+    static const char started[] = "node_started clients=";
+    static const char *const words[] = {"pyralog",
+                                        "serve",
+                                        "--set=node.data_dir=data",
+                                        "--set=storage.wal.file_bytes=1MiB",
+                                        "--set=storage.wal.files_max=8",
+                                        "--set=storage.cache_config.max_size=1MiB",
+                                        "--set=network.client_address=127.0.0.1:0",
+                                        "--set=network.peer_address=127.0.0.1:0",
+                                        "--set=network.http_address=127.0.0.1:0",
+                                        "--set=log.file=/dev/stdout",
+                                        NULL};
+    struct home home = {.log = -1};
+    char *text = calloc(1, LOG_BYTES);
+    const char *at = NULL;
+    size_t count = 0;
+    CHECK_INT(chdir(case_folder()), 0);
+    home.node = program_start(words, &home.log);
+    while (!at || !strchr(at, ' ')) {
+        ssize_t more = read(home.log, text + count, LOG_BYTES - 1 - count);
+        if (more <= 0) {
+            CHECK_TEXT(text, started);
+        }
+        count += (size_t)more;
+        at = strstr(text, started);
+        at = at ? at + sizeof started - 1 : NULL;
+    }
+    (void)snprintf(home.server, sizeof home.server, "--server=%.*s", (int)strcspn(at, " "), at);
+    free(text);
+    return home;
+}
+
+static void home_close(struct home *home)
+{
+    CHECK_INT(kill(home->node, SIGKILL), 0);
+    CHECK_INT(program_end(home->node), 128 + SIGKILL);
+    (void)close(home->log);
+}
+
+/* Let the programs started from now on read @text. */
+static void feed(const char *text)
+{
+    FILE *file = tmpfile();
+    CHECK(file != NULL);
+    CHECK(fputs(text, file) >= 0);
+    CHECK_INT(fflush(file), 0);
+    rewind(file);
+    CHECK_INT(dup2(fileno(file), STDIN_FILENO), STDIN_FILENO);
+    (void)fclose(file);
+}
+
+/* Check that @program did its work, and printed @part among the rest. */
+static void check_prints(struct program *program, const char *part)
+{
+    CHECK_TEXT(program->err, "");
+    if (!strstr(program->out, part)) {
+        CHECK_TEXT(program->out, part);
+    }
+    CHECK_INT(program->status, 0);
+    free(program);
+}
+
+/* Check that @program did its work, and printed @text and nothing else. */
+static void check_out(struct program *program, const char *text)
+{
+    CHECK_TEXT(program->err, "");
+    CHECK_TEXT(program->out, text);
+    CHECK_INT(program->status, 0);
+    free(program);
+}
+
+/* The life of a topic, as the first page of the manual tells it. */
+TEST(topic, lives_and_comes_back)
+{
+    struct home home = home_open();
+    const char *server = home.server;
+
+    check_prints(PROGRAM("pyralog", "topic", "list", server), "no topics");
+    check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=3", "orders", server),
+                 "copies      1; an append is acknowledged when 1 of them is on stable storage");
+    check_failed(PROGRAM("pyralog", "topic", "create", "orders", server), 1,
+                 "pyralog: topic create: topic 'orders' exists\n");
+    check_failed(PROGRAM("pyralog", "topic", "create", "--replicas=2", "more", server), 2,
+                 "pyralog: topic create: topic 'more': 2 replicas need as many nodes; the cluster "
+                 "has 1\n");
+    check_prints(PROGRAM("pyralog", "topic", "alter", "--segment-size=8MiB", "orders", server),
+                 "files       of 8.0 MiB");
+    check_prints(PROGRAM("pyralog", "topic", "alter", "--retention=2h", "--retention-size=1GiB",
+                         "orders", server),
+                 "records     go after 2 h, and above 1.0 GiB a partition, the oldest files first");
+    check_prints(PROGRAM("pyralog", "topic", "alter", "--compact", "orders", server),
+                 "or once there is a newer one of their key");
+    check_prints(PROGRAM("pyralog", "topic", "alter", "--keep-all", "orders", server),
+                 "records     stay\n");
+    check_failed(
+        PROGRAM("pyralog", "topic", "alter", "orders", server), 2,
+        "pyralog: topic alter: what shall be changed? pyralog topic alter --help lists it\n");
+    check_failed(PROGRAM("pyralog", "group", "reset", "billing", server), 2,
+                 "pyralog: group reset: TOPIC is missing: pyralog group reset GROUP TOPIC\n");
+    check_prints(PROGRAM("pyralog", "topic", "list", server), "\norders ");
+    check_prints(PROGRAM("pyralog", "topic", "alter", "--sync=batch", "--sync-interval=20ms",
+                         "--json", "orders", server),
+                 "\"sync_interval_ms\":20");
+    check_prints(PROGRAM("pyralog", "topic", "alter", "--partitions=4", "orders", server),
+                 "partitions  4");
+    check_failed(
+        PROGRAM("pyralog", "topic", "alter", "--partitions=3", "orders", server), 1,
+        "pyralog: topic alter: topic 'orders': it has 4 partitions, and can only get more\n");
+    check_prints(PROGRAM("pyralog", "topic", "list", "--json", server), "\"partition_count\":4");
+
+    check_out(PROGRAM("pyralog", "topic", "delete", "orders", server), "deleted topic 'orders'\n");
+    check_failed(PROGRAM("pyralog", "topic", "describe", "orders", server), 1,
+                 "pyralog: topic describe: there is no topic 'orders'; pyralog topic list names "
+                 "all\n");
+    check_out(PROGRAM("pyralog", "topic", "restore", "orders", server),
+              "restored topic 'orders'\n");
+    check_prints(PROGRAM("pyralog", "topic", "describe", "orders", server), "topic orders\n");
+
+    home_close(&home);
+}
+
+/* A topic of keys keeps the newest record of each. Logs are looked at once a second. */
+TEST(topic, keeps_the_newest_of_each_key)
+{
+    struct home home = home_open();
+    static char text[8192];
+    size_t used = 0;
+    for (int number = 0; number < 600; number++) {
+        used +=
+            (size_t)snprintf(text + used, sizeof text - used, "%c=%d\n", "ab"[number % 2], number);
+    }
+    check_prints(PROGRAM("pyralog", "topic", "create", "--compact", "states", home.server),
+                 "records     stay until there is a newer one of their key");
+    feed(text);
+    check_prints(PROGRAM("pyralog", "produce", "--key-delimiter==", "states", home.server),
+                 "states-0: 600 records");
+
+    bool is_done = false;
+    for (int round = 0; !is_done; round++) {
+        CHECK(round < 200);
+        (void)usleep(100000);
+        struct program *consume =
+            PROGRAM("pyralog", "consume", "--key-delimiter==", "states", home.server);
+        CHECK_INT(consume->status, 0);
+        is_done = strcmp(consume->out, "a=598\nb=599\n") == 0;
+        free(consume);
+    }
+    home_close(&home);
+}
+
+/* What goes in as lines comes out as lines, and each side says where it is. */
+TEST(records, go_in_and_come_out)
+{
+    struct home home = home_open();
+    const char *server = home.server;
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "partitions  1");
+
+    feed("one\ntwo\n\nlast");
+    check_prints(PROGRAM("pyralog", "produce", "orders", server), "orders-0: 4 records, offsets ");
+    feed("k=v=w\nplain\n");
+    check_prints(PROGRAM("pyralog", "produce", "--key-delimiter==", "--receipts", "--json",
+                         "orders", server),
+                 "\"copies_durable\":1}\n");
+
+    check_out(PROGRAM("pyralog", "consume", "orders", server), "one\ntwo\n\nlast\nv=w\nplain\n");
+    check_out(PROGRAM("pyralog", "consume", "--count=2", "orders", server), "one\ntwo\n");
+    check_out(PROGRAM("pyralog", "consume", "--from=end", "orders", server), "");
+    check_out(PROGRAM("pyralog", "consume", "--follow", "--count=6",
+                      "--key-delimiter=: ", "--level=quorum", "orders", server),
+              "one\ntwo\n\nlast\nk: v=w\nplain\n");
+    check_prints(PROGRAM("pyralog", "consume", "--from=1h", "--json", "orders", server),
+                 "\"key\":\"k\",\"value\":\"v=w\"}\n");
+    check_failed(PROGRAM("pyralog", "consume", "--partition=1", "orders", server), 2,
+                 "pyralog: consume: --partition: topic 'orders' has the partitions 0 to 0\n");
+    check_failed(PROGRAM("pyralog", "produce", "nothing", server), 1,
+                 "pyralog: produce: there is no topic 'nothing'; pyralog topic list names all\n");
+
+    home_close(&home);
+}
+
+/* Old records go when somebody says so, and whoever reads from there is told. */
+TEST(records, are_deleted_for_good)
+{
+    struct home home = home_open();
+    const char *server = home.server;
+    check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=2", "orders", server), "2");
+    feed("a\nb\nc\n");
+    check_prints(PROGRAM("pyralog", "produce", "-p1", "orders", server), "offsets 1 to 3;");
+
+    check_failed(PROGRAM("pyralog", "topic", "trim", "--before=2", "orders", server), 2,
+                 "pyralog: topic trim: --before: an offset is one of a partition: name that, such "
+                 "as orders-0\n");
+    check_failed(PROGRAM("pyralog", "topic", "trim", "--before=9", "orders-1", server), 1,
+                 "pyralog: topic trim: log 'orders-1': offset 9 is past the committed end 4\n");
+    check_out(PROGRAM("pyralog", "topic", "trim", "--before=3", "orders-1", server),
+              "orders-1: begins at offset 3\n");
+    check_out(PROGRAM("pyralog", "topic", "trim", "--before=24h", "--json", "orders", server),
+              "{\"log\":\"orders-0\",\"start\":0}\n{\"log\":\"orders-1\",\"start\":3}\n");
+
+    struct program *consume = PROGRAM("pyralog", "consume", "--from=1", "-p1", "orders", server);
+    CHECK_TEXT(consume->out, "c\n");
+    CHECK_TEXT(consume->err,
+               "pyralog: consume: orders-1: the records 1 to 2 are gone: the log begins behind "
+               "them\n");
+    free(consume);
+    home_close(&home);
+}
+
+/* What people had with kcat they have here: formats, headers, files, the last few, some partitions.
+ */
+TEST(records, are_printed_as_one_likes)
+{
+    struct home home = home_open();
+    const char *server = home.server;
+    check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=3", "more", server), "3");
+    FILE *file = fopen("pairs", "w");
+    CHECK(file != NULL);
+    CHECK(fputs("a:1\nb", file) >= 0);
+    CHECK_INT(fclose(file), 0);
+    feed("c:\n");
+
+    check_prints(PROGRAM("pyralog", "produce", "-K:", "-H", "from=here", "-H", "x=", "-p2",
+                         "--rate=1000000", "more", "pairs", "-", server),
+                 "more-2: 3 records, offsets 1 to 3;");
+    check_failed(PROGRAM("pyralog", "produce", "more", "pairs", "nowhere", server), 1,
+                 "pyralog: produce: open 'nowhere': No such file or directory\n");
+    check_failed(PROGRAM("pyralog", "produce", "-H", "x", "more", server), 2,
+                 "pyralog: produce: --header: 'x' is not NAME=VALUE\n");
+
+    check_out(PROGRAM("pyralog", "consume", "-p", "0,2", "-f", "%t-%p:%o %K %k=%S %s\\t{%h}\\x0a%%",
+                      "more", server),
+              "more-2:1 1 a=1 1\t{from=here,x=}\n%more-2:2 -1 =1 b\t{from=here,x=}\n%"
+              "more-2:3 1 c=0 \t{from=here,x=}\n%");
+    check_out(PROGRAM("pyralog", "consume", "--last=2", "-c1", "more", server), "b\n");
+    check_out(PROGRAM("pyralog", "consume", "--from=2100-01-01T00:00:00Z", "more", server), "");
+    check_out(PROGRAM("pyralog", "consume", "--from=2020-01-01", "-K=", "more", server),
+              "a=1\nb\nc=\n");
+    check_prints(
+        PROGRAM("pyralog", "consume", "--count=1", "--json", "more", server),
+        "\"headers\":[{\"key\":\"from\",\"value\":\"here\"},{\"key\":\"x\",\"value\":\"\"}]}\n");
+    check_failed(PROGRAM("pyralog", "consume", "-f", "%s%", "more", server), 2,
+                 "pyralog: consume: --format: '%' is unknown; there are %s %k %t %p %o %T %h %S %K "
+                 "%% and \\n \\t \\r \\\\ \\0 \\xNN\n");
+    home_close(&home);
+}
+
+/* A group reads each record once, whoever of it runs. */
+TEST(records, are_read_once_by_a_group)
+{
+    struct home home = home_open();
+    const char *server = home.server;
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "partitions  1");
+    feed("one\ntwo\n");
+    check_prints(PROGRAM("pyralog", "produce", "orders", server), "2 records");
+
+    check_out(PROGRAM("pyralog", "group", "list", server),
+              "no groups; pyralog consume --group=NAME makes one\n");
+    check_out(PROGRAM("pyralog", "consume", "--group=billing", "-c1", "orders", server), "one\n");
+    check_out(PROGRAM("pyralog", "consume", "--group=billing", "orders", server), "two\n");
+    check_out(PROGRAM("pyralog", "consume", "--group=billing", "orders", server), "");
+    check_prints(PROGRAM("pyralog", "group", "list", server), "\nbilling ");
+    check_prints(PROGRAM("pyralog", "group", "describe", "--json", "billing", server),
+                 "\"partitions\":[{\"log\":\"orders-0\",\"offset\":3,\"end\":3,\"behind\":0,"
+                 "\"member\":\"\"}]}\n");
+    check_out(PROGRAM("pyralog", "group", "reset", "--to=2", "billing", "orders", server),
+              "orders-0: from offset 2 on\n");
+    check_out(PROGRAM("pyralog", "consume", "--group=billing", "orders", server), "two\n");
+    check_out(PROGRAM("pyralog", "group", "delete", "billing", server),
+              "deleted group 'billing'\n");
+    check_failed(
+        PROGRAM("pyralog", "group", "describe", "billing", server), 1,
+        "pyralog: group describe: there is no group 'billing'; pyralog group list names all\n");
+    check_out(PROGRAM("pyralog", "consume", "--group=other", "--from=end", "orders", server), "");
+    check_out(PROGRAM("pyralog", "consume", "--group=other", "orders", server), ""); /* As begun. */
+    check_failed(PROGRAM("pyralog", "consume", "--group=x", "-p1", "orders", server), 2,
+                 "pyralog: consume: --group: the group says which partitions are read, and from "
+                 "where on\n");
+    home_close(&home);
+}
+
+/* Records of one key stay in order, wherever they are; those without are spread. */
+TEST(records, go_where_their_key_belongs)
+{
+    struct home home = home_open();
+    const char *server = home.server;
+    check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=8", "keys", server),
+                 "partitions  8");
+
+    feed("21:a\nfoobar:b\n21:c\n");
+    check_prints(PROGRAM("pyralog", "produce", "--key-delimiter=:", "keys", server), "2 records");
+
+    /* As Kafka's clients have it: murmur2 of "21" is -973932308, of "foobar" -790332482. */
+    check_out(PROGRAM("pyralog", "consume", "--partition=4", "keys", server), "a\nc\n");
+    check_out(PROGRAM("pyralog", "consume", "--partition=6", "keys", server), "b\n");
+    check_prints(
+        PROGRAM("pyralog", "cluster", "status", server),
+        "\nkeys                                      8        8        8              0\n");
+    check_prints(PROGRAM("pyralog", "cluster", "status", "--json", server),
+                 "\"is_up\":true,\"leads\":8,\"replicas\":8}");
+
+    home_close(&home);
+}
+
+/* Who looks after a single node must not be told that it can go. */
+TEST(care, of_one_node)
+{
+    struct home home = home_open();
+    const char *server = home.server;
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "partitions  1");
+
+    /* The node listens at port 0, and tells clients the one it got. */
+    check_prints(PROGRAM("pyralog", "cluster", "status", server), strchr(server, '=') + 1);
+    check_prints(PROGRAM("pyralog", "why", "orders-0", server), "orders-0 is well: node 1 has led");
+    check_failed(PROGRAM("pyralog", "why", "nothing", server), 1,
+                 "pyralog: why: there is no topic or partition 'nothing'; pyralog topic list names "
+                 "all topics\n");
+    struct program *check = PROGRAM("pyralog", "cluster", "check", "--json", "1", server);
+    CHECK_TEXT(check->out, "{\"nodes\":[{\"node\":1,\"is_up\":true,\"is_safe\":false,"
+                           "\"partitions\":1,\"without_leader\":2,\"without_appends\":0,"
+                           "\"catching_up\":0,\"changing\":0}]}\n");
+    CHECK_INT(check->status, 4);
+    free(check);
+    check_failed(PROGRAM("pyralog", "cluster", "check", "2", server), 1,
+                 "pyralog: cluster check: the cluster has no node 2; pyralog cluster status names "
+                 "all\n");
+    check_failed(PROGRAM("pyralog", "cluster", "check", "one", server), 2,
+                 "pyralog: cluster check: NODE: 'one' is not a whole number\n");
+    check_failed(PROGRAM("pyralog", "cluster", "transfer", server), 2,
+                 "pyralog: cluster transfer: what shall be led elsewhere? name a topic, a "
+                 "partition, or --from=NODE\n");
+    struct program *transfer = PROGRAM("pyralog", "cluster", "transfer", "--from=1", server);
+    CHECK_TEXT(transfer->out, "orders-0: still led by node 1: no other copy of it is up\n");
+    CHECK_INT(transfer->status, 1);
+    free(transfer);
+    check_failed(PROGRAM("pyralog", "cluster", "elect", server), 2,
+                 "pyralog: cluster elect: which nodes are gone for ever? --without=NODE,NODE\n");
+    struct program *elect = PROGRAM("pyralog", "cluster", "elect", "--without=2,3", server);
+    CHECK(strstr(elect->err, "Nothing was done. To go on, add --accept-loss.\n"));
+    CHECK_INT(elect->status, 1);
+    free(elect);
+    check_prints(PROGRAM("pyralog", "cluster", "elect", "--without=2,3", "--accept-loss", server),
+                 "nothing to do: each has a leader");
+    check_failed(PROGRAM("pyralog", "cluster", "remove", "1", server), 1,
+                 "pyralog: cluster remove: node 1 cannot leave: 0 nodes would stay, and topic "
+                 "'orders' has 1 copies\n");
+    check_failed(PROGRAM("pyralog", "cluster", "remove", "one", server), 2,
+                 "pyralog: cluster remove: NODE: 'one' is not a whole number\n");
+    check_prints(PROGRAM("pyralog", "cluster", "rebalance", server),
+                 "nothing to do: all nodes hold and lead equally much");
+
+    home_close(&home);
+}
+
+/* Who sends too much at once hears which line it was, and the lines before it are there. */
+TEST(records, have_a_largest_size)
+{
+    enum { BYTES = 17 << 20 };
+    struct home home = home_open();
+    char *text = malloc(BYTES + 1);
+    CHECK(text != NULL);
+    memset(text, 'x', BYTES);
+    text[1] = '\n';
+    text[BYTES] = '\0';
+    feed(text);
+    free(text);
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", home.server), "partitions  1");
+
+    struct program *produce = PROGRAM("pyralog", "produce", "orders", home.server);
+    CHECK_TEXT(produce->err, "pyralog: produce: line 2 is longer than a record can be, 16.0 MiB "
+                             "with all it has\n");
+    CHECK_INT(produce->status, 1);
+    free(produce);
+    check_out(PROGRAM("pyralog", "consume", "orders", home.server), "x\n");
+    home_close(&home);
+}
+
+/* Memory that is full of what was written long ago is as it should be: nobody waits for it. */
+TEST(care, is_not_needed_after_much_was_written)
+{
+    enum { BYTES = 4 << 20, LINE_BYTES = 1024 };
+    struct home home = home_open();
+    char *text = malloc(BYTES + 1);
+    CHECK(text != NULL);
+    memset(text, 'x', BYTES);
+    for (int end = LINE_BYTES; end <= BYTES; end += LINE_BYTES) {
+        text[end - 1] = '\n';
+    }
+    text[BYTES] = '\0';
+    feed(text);
+    free(text);
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", home.server), "partitions  1");
+    check_prints(PROGRAM("pyralog", "produce", "orders", home.server), "4,096 records");
+
+    check_prints(PROGRAM("pyralog", "why", home.server), "All is well");
+    home_close(&home);
+}
+
+/* A load proves that the cluster kept what it acknowledged; from the same lines anybody can prove
+ * it again. */
+TEST(load, is_kept_by_a_cluster)
+{
+    struct home home = home_open();
+    char cluster[80];
+    (void)snprintf(cluster, sizeof cluster, "--cluster=%s", strchr(home.server, '=') + 1);
+
+    check_prints(PROGRAM("pyralog-load", cluster, "--threads=3", "--batch=10", "--async=4",
+                         "--partitions=2", "--count=2000", "--ack-file=acks", "--verify", "--json"),
+                 "\"verify\":{\"passed\":true,\"interrupted\":false,\"records\":2000,");
+    check_prints(PROGRAM("pyralog-load", cluster, "--partitions=2", "--verify-against=acks"),
+                 "2,000 acknowledged: none missing, repeated, out of order or changed");
+    check_prints(PROGRAM("pyralog-load", cluster, "--mode=mixed", "--count=100", "--verify"),
+                 "100 acknowledged: none missing");
+    check_prints(PROGRAM("pyralog-load", cluster, "--mode=read", "--json"), "\"records\":1");
+    check_failed(PROGRAM("pyralog-load", cluster, "--sync=batch", "--count=1"), 2,
+                 "pyralog-load: --sync: the policy of topic 'load' is always: leave it out, "
+                 "or take another --topic\n");
+    check_failed(PROGRAM("pyralog-load", cluster, "--sync=os"), 2,
+                 "pyralog-load: --sync: replicas sync for their readers in any case: a topic has "
+                 "always or batch:TIME\n");
+    check_failed(PROGRAM("pyralog-load", cluster, "--mmap"), 2,
+                 "pyralog-load: --cluster: its nodes know how they keep files: leave --embedded, "
+                 "--demo, --backend and what concerns files out\n");
+
+    home_close(&home);
+}

@@ -1,0 +1,148 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * pyralog log verify DIR OTHER, on stores that were copied: cli/log/replica.c, cli/log/replica_wal.c,
+ * cli/log/replica_read.c and cli/log/compare.c. The nodes of a killed cluster are compared in
+ * cluster/test_disk_replace.py.
+ */
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "pyralog.h"
+
+#include "lib/case.h"
+#include "program.h"
+
+#define SEGMENT_FIRST "one/log-0/00000000000000000000.log"
+
+enum {
+    KEYS = 3,
+    RECORDS = 400,
+    WAITS_MAX = 1000,
+    WAIT_NS = 20000000,
+};
+
+static off_t first_segment_bytes(void)
+{
+    struct stat status;
+    CHECK_INT(stat(SEGMENT_FIRST, &status), 0);
+    return status.st_size;
+}
+
+/* Wait until the first segment has less than the @bytes that it had before it was compacted. */
+static void wait_compacted(off_t bytes)
+{
+    for (int waits = 0; waits < WAITS_MAX && first_segment_bytes() == bytes; waits++) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = WAIT_NS}, NULL);
+    }
+    CHECK(first_segment_bytes() < bytes);
+}
+
+/* Append RECORDS records of few keys, each of which begins with @word, to the log in @folder, whose
+ * segments are small. */
+static void log_fill(const char *folder, const char *word, bool is_compacted)
+{
+    struct pyr_store_options store;
+    struct pyr_log_options options;
+    struct pyr_log *log = NULL;
+    off_t first_bytes = is_compacted ? first_segment_bytes() : 0; /* It may shrink once open. */
+    pyr_store_options_init(&store);
+    store.wal_file_bytes = 1 << 20;
+    pyr_log_options_init(&options);
+    options.sync = PYR_SYNC_OS;
+    options.segment_max_size = 4 << 10;
+    options.is_compacted = is_compacted;
+    options.store = &store;
+    CHECK_INT(pyr_log_open(folder, &options, &log, NULL), PYR_OK);
+    for (int number = 0; number < RECORDS; number++) {
+        char key[16];
+        char value[64];
+        (void)snprintf(key, sizeof key, "%d", number % KEYS);
+        (void)snprintf(value, sizeof value, "%s %040d", word, number);
+        const struct pyr_record record = {.key = key,
+                                          .key_bytes = strlen(key),
+                                          .value = value,
+                                          .value_bytes = strlen(value)};
+        CHECK_INT(pyr_log_append(log, &record, NULL, NULL), PYR_OK);
+    }
+    if (is_compacted) {
+        wait_compacted(first_bytes);
+    }
+    pyr_log_close(log);
+}
+
+/* Make the store "one" and its copy "two" in the folder of the test. */
+static void stores_make(void)
+{
+    CHECK_INT(chdir(case_folder()), 0);
+    log_fill("one", "first", false);
+    CHECK_INT(system("cp -r one two"), 0);
+}
+
+/* Compare both; the exit status must be @status, and @part printed among the rest. */
+static void check_compared(int status, const char *part)
+{
+    struct program *program = PROGRAM("pyralog", "log", "verify", "one", "two");
+    CHECK_TEXT(program->err, "");
+    if (!strstr(program->out, part)) {
+        CHECK_TEXT(program->out, part);
+    }
+    CHECK_INT(program->status, status);
+    free(program);
+}
+
+/* One that ends earlier and one that has forgotten what was replaced still agree. */
+TEST(log_compare, passes_what_was_compacted)
+{
+    stores_make();
+    check_compared(0, "log-0                    0 to 399           0 to 399 ");
+    check_compared(0, "1 log in both: they agree\n");
+
+    log_fill("one", "second", true);
+
+    check_compared(0, "log-0                    0 to 799           0 to 399 ");
+    struct program *program = PROGRAM("pyralog", "log", "verify", "--json", "one", "two");
+    if (!strstr(program->out,
+                "\"second\":{\"start\":0,\"end\":400,\"committed\":400},\"findings\":[]}]"
+                ",\"alone\":0,\"passed\":true}\n")) {
+        CHECK_TEXT(program->out, "");
+    }
+    free(program);
+}
+
+/* Two owners that both went on from one copy: the first offset that has two values is named. */
+TEST(log_compare, finds_where_ways_part)
+{
+    stores_make();
+
+    log_fill("one", "these", false);
+    log_fill("two", "those", false);
+
+    check_compared(3, "DIFFERENT  log-0: at offset 400 the first has offsets 400 to ");
+}
+
+/* A flipped bit is told with file and position, whoever has it. */
+TEST(log_compare, names_a_flipped_bit)
+{
+    stores_make();
+    int fd = open("two/log-0/00000000000000000000.log", O_RDWR);
+    uint8_t byte = 0;
+    CHECK_INT(pread(fd, &byte, 1, 100), 1);
+    byte ^= 1;
+    CHECK_INT(pwrite(fd, &byte, 1, 100), 1);
+    CHECK_INT(close(fd), 0);
+
+    check_compared(3, "'two/log-0/00000000000000000000.log' at position 0: offsets 0 to ");
+}
+
+/* A log that was deleted and made anew has nothing to agree on with the old one. */
+TEST(log_compare, tells_two_logs_of_one_name_apart)
+{
+    CHECK_INT(chdir(case_folder()), 0);
+    log_fill("one", "first", false);
+    log_fill("two", "first", false);
+
+    check_compared(3, "log-0: they are two logs of one name");
+}

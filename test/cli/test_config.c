@@ -1,0 +1,87 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * pyralog config as a user runs it: cli/config.c, cli/common/config_args.c.
+ */
+#include <stdio.h>
+#include <unistd.h>
+
+#include "lib/case.h"
+#include "program.h"
+
+/* Return the path of the shipped configuration @name. */
+static const char *shipped(const char *name, char path[4096])
+{
+    const char *root = getenv("PYRALOG_SOURCE");
+    assert_non_null(root);
+    (void)snprintf(path, 4096, "%s/configs/%s", root, name);
+    return path;
+}
+
+static void check_has(const char *text, const char *part)
+{
+    if (!strstr(text, part)) {
+        CHECK_TEXT(text, part);
+    }
+}
+
+/* Each file that is shipped starts a node: its first user has no patience. */
+TEST(config_check, finds_every_shipped_file_sound)
+{
+    static const char *const names[] = {
+        "single.json",  "node1.json",      "node2.json",      "node3.json",
+        "latency.json", "throughput.json", "durability.json", "memory.json",
+    };
+    for (size_t index = 0; index < sizeof names / sizeof *names; index++) {
+        char path[4096];
+        struct program *program =
+            PROGRAM("pyralog", "config", "check", shipped(names[index], path));
+        CHECK_TEXT(program->err, "");
+        CHECK_INT(program->status, 0);
+        check_has(program->out, "sound: node ");
+        free(program);
+    }
+}
+
+/* One line for each mistake, with its place and what is right; and the status of wrong usage. */
+TEST(config_check, tells_every_mistake)
+{
+    char path[4096];
+    struct program *program = PROGRAM("pyralog", "config", "check", "--set=log.level=loud", "--set",
+                                      "node.nod_id=2", shipped("single.json", path));
+    CHECK_INT(program->status, 2);
+    CHECK_TEXT(program->out, "");
+    CHECK_TEXT(program->err,
+               "pyralog: config check: --set: log.level: found 'loud'; allowed: \"debug\", "
+               "\"info\", \"warning\" or \"error\"\n"
+               "pyralog: config check: --set: node.nod_id: unknown key; did you mean "
+               "'node.node_id'?\n");
+    free(program);
+}
+
+/* Who wonders why a node does what it does looks here. */
+TEST(config_print, tells_where_each_value_comes_from)
+{
+    char path[4096];
+    struct program *program =
+        PROGRAM("pyralog", "config", "print", "--set=log.format=json", shipped("node2.json", path));
+    CHECK_INT(program->status, 0);
+    check_has(program->out, "log.format = \"json\"  (--set)\n");
+    check_has(program->out, "network.client_address = \"127.0.0.1:9202\"  (default)\n");
+    check_has(program->out, "node2.json:4:24)\n");
+    free(program);
+}
+
+/* Editors want the schema of this very program. */
+TEST(config_schema, is_the_one_that_is_shipped)
+{
+    char path[4096];
+    struct program *program = PROGRAM("pyralog", "config", "schema");
+    static char kept[PROGRAM_TEXT_BYTES];
+    FILE *file = fopen(shipped("schema.json", path), "r");
+    assert_non_null(file);
+    kept[fread(kept, 1, sizeof kept - 1, file)] = '\0';
+    (void)fclose(file);
+    CHECK_INT(program->status, 0);
+    CHECK_TEXT(program->out, kept);
+    free(program);
+}

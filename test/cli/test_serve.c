@@ -1,0 +1,378 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * pyralog serve as an operator runs it: it starts, tells where it is, obeys signals, comes back
+ * after a kill, says what is wrong, and is one of several.
+ *
+ * Covers cli/serve.c, cli/dev.c, cli/common/force_exit.c, server/server.c, server/shard_thread.c, server/dispatch.c,
+ * server/dev_cluster.c and node/collect_stats.c.
+ */
+#include <arpa/inet.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/case.h"
+#include "program.h"
+
+enum { LOG_BYTES = 1 << 20, WAIT_MS_MAX = 30000 };
+
+/* A node in the folder of the test, with free ports, that logs to its stdout. */
+static pid_t node_start(int *ret_log)
+{
+    static const char *const words[] = {"pyralog",
+                                        "serve",
+                                        "--set=node.data_dir=data/one",
+                                        "--set=storage.wal.file_bytes=1MiB",
+                                        "--set=storage.wal.files_max=2",
+                                        "--set=network.client_address=127.0.0.1:0",
+                                        "--set=network.peer_address=127.0.0.1:0",
+                                        "--set=network.http_address=127.0.0.1:0",
+                                        "--set=log.file=/dev/stdout",
+                                        NULL};
+    return program_start(words, ret_log);
+}
+
+/* Read the log until it has @part; return where it is in @text, which has what was read so far. */
+static const char *log_until(int log, char *text, const char *part)
+{
+    size_t count = strlen(text);
+    while (!strstr(text, part)) {
+        struct pollfd news = {.fd = log, .events = POLLIN};
+        if (poll(&news, 1, WAIT_MS_MAX) <= 0) {
+            CHECK_TEXT(text, part);
+        }
+        ssize_t more = read(log, text + count, LOG_BYTES - 1 - count);
+        if (more <= 0) {
+            CHECK_TEXT(text, part);
+        }
+        count += (size_t)more;
+        text[count] = '\0';
+    }
+    return strstr(text, part);
+}
+
+/* The promise to an operator: it says where it listens, and SIGTERM ends it in order. */
+TEST(serve, starts_and_stops)
+{
+    int log = -1;
+    char *text = calloc(1, LOG_BYTES);
+    CHECK_INT(chdir(case_folder()), 0);
+    pid_t node = node_start(&log);
+
+    (void)log_until(log, text, "node_started");
+    const char *line = log_until(log, text, "cluster_formed");
+    CHECK(strstr(text, "node 1: memory_plan mib_at_most=") != NULL);
+    CHECK(strstr(text, "node 1: node_started clients=127.0.0.1:") != NULL);
+    CHECK(line != NULL);
+    CHECK_INT(kill(node, SIGHUP), 0);
+    (void)log_until(log, text, "reloaded");
+    CHECK_INT(kill(node, SIGTERM), 0);
+
+    CHECK_INT(program_end(node), 0);
+    (void)log_until(log, text, "node_stopped in_order=true");
+    (void)close(log);
+    free(text);
+}
+
+/* kill -9 is how machines fail; the next start recovers, and says that the last one had no end. */
+TEST(serve, comes_back_after_a_kill)
+{
+    int log = -1;
+    char *text = calloc(1, LOG_BYTES);
+    CHECK_INT(chdir(case_folder()), 0);
+    pid_t node = node_start(&log);
+    (void)log_until(log, text, "cluster_formed");
+    CHECK_INT(kill(node, SIGKILL), 0);
+    CHECK_INT(program_end(node), 128 + SIGKILL);
+    (void)close(log);
+    text[0] = '\0';
+
+    node = node_start(&log);
+    (void)log_until(log, text, "node_started");
+    CHECK(strstr(text, "was_stopped=false") != NULL);
+    CHECK(strstr(text, "cluster_formed") == NULL); /* Once in its life. */
+    CHECK_INT(kill(node, SIGINT), 0);
+
+    CHECK_INT(program_end(node), 0);
+    (void)close(log);
+    free(text);
+}
+
+/* Run a node that cannot start, with @assignment; it must say @message and end with @status. */
+static void check_refused(const char *assignment, const char *message, int status)
+{
+    struct program *program = PROGRAM(
+        "pyralog", "serve", "--set=node.data_dir=data", "--set=storage.wal.file_bytes=1MiB",
+        "--set=network.client_address=127.0.0.1:0", "--set=network.peer_address=127.0.0.1:0",
+        "--set=network.http_address=127.0.0.1:0", "--set=log.file=node.log", assignment);
+    if (!strstr(program->err, message)) {
+        CHECK_TEXT(program->err, message);
+    }
+    CHECK_INT(program->status, status);
+    free(program);
+}
+
+/* Whoever starts a node for the first time reads these, and should not need a manual. */
+TEST(serve, says_why_it_does_not_start)
+{
+    CHECK_INT(chdir(case_folder()), 0);
+    check_refused("--set=storage.cache_config.max_size=1024TiB",
+                  "lower storage.cache_config.max_size", 1);
+    check_refused("--set=network.client_address=0.0.0.0:0", "network.allow_insecure true", 2);
+    check_refused("--set=network.client_address=192.0.2.1:9", "allowed: an address of this machine",
+                  2);
+    check_refused("--set=log.file=nowhere/node.log", "log.file: open the log file", 1);
+    CHECK_INT(mkdir("strange", 0700), 0);
+    FILE *file = fopen("strange/letter", "w");
+    CHECK(file != NULL);
+    CHECK_INT(fclose(file), 0);
+    check_refused("--set=node.data_dir=strange", "strange", 1);
+}
+
+/* Whoever finds half of a folder at night is told what may be done about it. */
+TEST(serve, says_what_to_do_about_a_damaged_folder)
+{
+    int log = -1;
+    char *text = calloc(1, LOG_BYTES);
+    CHECK_INT(chdir(case_folder()), 0);
+    pid_t node = node_start(&log);
+    (void)log_until(log, text, "cluster_formed");
+    CHECK_INT(kill(node, SIGTERM), 0);
+    CHECK_INT(program_end(node), 0);
+    CHECK_INT(rename("data/one/__meta-0", "elsewhere"), 0);
+
+    check_refused("--set=node.data_dir=data/one", "log '__meta-0'", 3);
+    check_refused("--set=node.data_dir=data/one", "there is no other copy", 3);
+
+    (void)close(log);
+    free(text);
+}
+
+/* Two nodes on one folder would tear it apart; the second names the first. */
+TEST(serve, refuses_a_folder_that_is_in_use)
+{
+    int log = -1;
+    char *text = calloc(1, LOG_BYTES);
+    char holder[64];
+    CHECK_INT(chdir(case_folder()), 0);
+    pid_t node = node_start(&log);
+    (void)log_until(log, text, "node_started");
+    (void)snprintf(holder, sizeof holder, "%d", (int)node);
+
+    check_refused("--set=node.data_dir=data/one", holder, 1);
+
+    CHECK_INT(kill(node, SIGTERM), 0);
+    CHECK_INT(program_end(node), 0);
+    (void)close(log);
+    free(text);
+}
+
+/* -- Several -- */
+
+enum { NODES = 3, PORTS = 3 * NODES, PAGE_BYTES = 65536 };
+
+struct nodes {
+    int ports[PORTS]; /* Of peers, clients and pages. */
+    pid_t nodes[NODES];
+    int logs[NODES];
+    char *texts[NODES];
+};
+
+/* Open a socket at @port of this machine, or a free one; return it. */
+static int socket_open(int port, bool is_listener)
+{
+    struct sockaddr_in address = {
+        .sin_family = AF_INET,
+        .sin_port = htons((uint16_t)port),
+        .sin_addr = {htonl(INADDR_LOOPBACK)},
+    };
+    const struct sockaddr *any = (const struct sockaddr *)(const void *)&address;
+    int handle = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    CHECK(handle >= 0);
+    CHECK_INT(
+        is_listener ? bind(handle, any, sizeof address) : connect(handle, any, sizeof address), 0);
+    return handle;
+}
+
+/* Whoever reaches a port can send anything: it costs him his connection, and nobody else anything.
+ */
+TEST(serve, takes_no_harm_from_strangers)
+{
+    static const char *const ports[] = {"clients=127.0.0.1:", "peers=127.0.0.1:"};
+    int log = -1;
+    char *text = calloc(1, LOG_BYTES);
+    CHECK_INT(chdir(case_folder()), 0);
+    pid_t node = node_start(&log);
+    (void)log_until(log, text, "pages=127.0.0.1:");
+
+    for (size_t which = 0; which < sizeof ports / sizeof *ports; which++) {
+        const char *port = strstr(text, ports[which]);
+        CHECK(port != NULL);
+        for (uint32_t bytes = 1; bytes < 64; bytes++) {
+            uint8_t frame[4 + 64] = {(uint8_t)bytes};
+            uint8_t answer = 0;
+            int stranger = socket_open((int)strtol(port + strlen(ports[which]), NULL, 10), false);
+            CHECK_INT(write(stranger, frame, 4 + bytes), 4 + bytes);
+            CHECK(read(stranger, &answer, 1) <= 0);
+            (void)close(stranger);
+        }
+    }
+
+    CHECK_INT(kill(node, SIGTERM), 0);
+    CHECK_INT(program_end(node), 0);
+    (void)close(log);
+    free(text);
+}
+
+/* Find ports that nobody uses. */
+static void ports_choose(int *ports)
+{
+    int handles[PORTS];
+    for (int index = 0; index < PORTS; index++) {
+        struct sockaddr_in address;
+        socklen_t bytes = sizeof address;
+        handles[index] = socket_open(0, true);
+        CHECK_INT(getsockname(handles[index], (struct sockaddr *)(void *)&address, &bytes), 0);
+        ports[index] = ntohs(address.sin_port);
+    }
+    for (int index = 0; index < PORTS; index++) {
+        (void)close(handles[index]);
+    }
+}
+
+/* Start the node with @index, and a log that begins anew. */
+static void nodes_start(struct nodes *nodes, int index)
+{
+    char settings[5][256];
+    const int *ports = nodes->ports;
+    (void)snprintf(settings[0], sizeof settings[0], "--set=node.data_dir=data%d", index);
+    (void)snprintf(settings[1], sizeof settings[1], "--set=node.node_id=%d", index + 1);
+    (void)snprintf(settings[2], sizeof settings[2],
+                   "--set=node.cluster_nodes=1=127.0.0.1:%d,2=127.0.0.1:%d,3=127.0.0.1:%d",
+                   ports[0], ports[1], ports[2]);
+    (void)snprintf(settings[3], sizeof settings[3], "--set=network.client_address=127.0.0.1:%d",
+                   ports[NODES + index]);
+    (void)snprintf(settings[4], sizeof settings[4], "--set=network.http_address=127.0.0.1:%d",
+                   ports[2 * NODES + index]);
+    const char *const words[] = {"pyralog",
+                                 "serve",
+                                 settings[0],
+                                 settings[1],
+                                 settings[2],
+                                 settings[3],
+                                 settings[4],
+                                 "--set=storage.wal.file_bytes=1MiB",
+                                 "--set=storage.wal.files_max=2",
+                                 "--set=log.file=/dev/stdout",
+                                 NULL};
+    nodes->nodes[index] = program_start(words, &nodes->logs[index]);
+    nodes->texts[index][0] = '\0';
+}
+
+/* Ask the node with @index for its page of states until it has @part. */
+static void status_await(const struct nodes *nodes, int index, const char *part)
+{
+    static const char request[] = "GET /status HTTP/1.0\r\n\r\n";
+    char *page = calloc(1, PAGE_BYTES);
+    for (int tries = 0; tries < WAIT_MS_MAX / 50 && !strstr(page, part); tries++) {
+        (void)usleep(50000);
+        int handle = socket_open(nodes->ports[2 * NODES + index], false);
+        CHECK_INT(write(handle, request, sizeof request - 1), sizeof request - 1);
+        ssize_t more = 1;
+        for (size_t count = 0; more > 0; count += (size_t)more) {
+            more = read(handle, page + count, PAGE_BYTES - 1 - count);
+            page[count + (more > 0 ? (size_t)more : 0)] = '\0';
+        }
+        (void)close(handle);
+    }
+    if (!strstr(page, part)) {
+        CHECK_TEXT(page, part);
+    }
+    free(page);
+}
+
+/* The smallest cluster: it forms by itself, loses a node, and takes it back. */
+TEST(serve, forms_a_cluster_of_three)
+{
+    struct nodes nodes;
+    CHECK_INT(chdir(case_folder()), 0);
+    ports_choose(nodes.ports);
+    for (int index = 0; index < NODES; index++) {
+        nodes.texts[index] = calloc(1, LOG_BYTES);
+        nodes_start(&nodes, index);
+    }
+    for (int index = 0; index < NODES; index++) {
+        (void)log_until(nodes.logs[index], nodes.texts[index], "cluster_formed");
+        (void)log_until(nodes.logs[index], nodes.texts[index], "node_started");
+    }
+    status_await(&nodes, 0, "\"node\":2,\"address\":");
+    status_await(&nodes, 0, "\"is_ready\":true");
+
+    CHECK_INT(kill(nodes.nodes[2], SIGKILL), 0);
+    CHECK_INT(program_end(nodes.nodes[2]), 128 + SIGKILL);
+    (void)close(nodes.logs[2]);
+    (void)log_until(nodes.logs[0], nodes.texts[0], "peer_lost peer=3");
+    status_await(&nodes, 0, "\"is_live\":false");
+    nodes_start(&nodes, 2);
+    (void)log_until(nodes.logs[2], nodes.texts[2], "node_started");
+    status_await(&nodes, 2, "\"is_ready\":true");
+
+    for (int index = 0; index < NODES; index++) {
+        CHECK_INT(kill(nodes.nodes[index], SIGTERM), 0);
+    }
+    for (int index = 0; index < NODES; index++) {
+        CHECK_INT(program_end(nodes.nodes[index]), 0);
+        (void)close(nodes.logs[index]);
+        free(nodes.texts[index]);
+    }
+}
+
+/* The first thing that anybody types: it must need nothing, and leave nothing but its folder. */
+TEST(dev, runs_a_cluster_with_nothing_configured)
+{
+    static const char *const words[] = {"pyralog", "dev", NULL};
+    char *text = calloc(1, LOG_BYTES);
+    int out = -1;
+    CHECK_INT(chdir(case_folder()), 0);
+    for (int start = 0; start < 2; start++) { /* The second finds the data of the first. */
+        text[0] = '\0';
+        pid_t dev = program_start(words, &out);
+        (void)log_until(out, text, "Ctrl-C stops; the data stays.\n");
+        CHECK(strstr(text, "3 nodes in this process, data and logs in pyralog-dev/") != NULL);
+        CHECK(strstr(text, "pyralog topic create orders") != NULL);
+        CHECK_INT(kill(dev, SIGINT), 0);
+        CHECK_INT(program_end(dev), 0);
+        (void)close(out);
+    }
+    free(text);
+}
+
+/* Two that start at once would both find the usual ports free, and one of them fail. */
+TEST(dev, shares_the_machine_with_others_that_start)
+{
+    static const char *const folders[] = {"--dir=a", "--dir=b", "--dir=c"};
+
+    enum { COUNT = sizeof folders / sizeof *folders };
+
+    pid_t devs[COUNT];
+    int outs[COUNT];
+    char *text = calloc(1, LOG_BYTES);
+    CHECK_INT(chdir(case_folder()), 0);
+    for (int index = 0; index < COUNT; index++) {
+        const char *const words[] = {"pyralog", "dev", "--nodes=1", folders[index], NULL};
+        devs[index] = program_start(words, &outs[index]);
+    }
+    for (int index = 0; index < COUNT; index++) {
+        text[0] = '\0';
+        (void)log_until(outs[index], text, "Ctrl-C stops; the data stays.\n");
+    }
+    for (int index = 0; index < COUNT; index++) {
+        CHECK_INT(kill(devs[index], SIGINT), 0);
+        CHECK_INT(program_end(devs[index]), 0);
+        (void)close(outs[index]);
+    }
+    free(text);
+}

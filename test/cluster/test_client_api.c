@@ -1,0 +1,748 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What programs do with each other through a cluster, of three nodes in this process: they share
+ * work in a group, and append on conditions.
+ *
+ * Covers client/consumer/consumer_group.c, client/consumer/poll.c, client/admin/groups.c, client/admin/group_describe.c and
+ * client/admin/replicas.c.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "pyralog.h"
+
+#include "client/consumer/internal.h"
+#include "lib/case.h"
+#include "record/partitioner.h"
+#include "server/dev_cluster.h"
+
+enum { PARTITIONS = 4, RECORDS = 200, POLLS_MAX = 3000, POLL_MS = 50, SESSION_MS = 3000 };
+
+/* Together more than arrives on one connection and is not worked off. */
+enum { LARGE_PARTITIONS = 48, LARGE_EACH = 6, LARGE_BYTES = 1 << 19, LARGE_FETCH_BYTES = 2 << 20 };
+
+/* -- Fixture -- */
+
+struct site {
+    struct ensemble *ensemble;
+    struct pyr_client *client;
+    struct pyr_producer *producer;
+    int appended;
+    bool is_manual;        /* Only commits keep what is read. */
+    int64_t begin;         /* Of groups that have kept nothing. */
+    int seen[2 * RECORDS]; /* How often each record was read. */
+};
+
+/* A consumer, and what it was told. */
+struct reader {
+    struct pyr_consumer *consumer;
+    int given; /* Partitions that it has. */
+    int turns; /* How often it gave them back. */
+};
+
+static void failed(void *ctx)
+{
+    (void)ctx;
+    (void)fputs("a node has failed\n", stderr);
+    abort();
+}
+
+static void place_open(struct site *place, int64_t nodes)
+{
+    static const char *const assignments[] = {"storage.wal.file_bytes=1MiB",
+                                              "storage.wal.files_max=2", "log.file=/dev/null"};
+    const struct ensemble_options options = {.folder = case_folder(),
+                                             .nodes = nodes,
+                                             .assignments = assignments,
+                                             .assignment_count = 3,
+                                             .failed = failed};
+    struct pyr_topic_options topic;
+    struct pyr_error error = {0};
+    *place = (struct site){.begin = PYR_READ_FIRST};
+    CHECK_INT(ensemble_start(&options, &place->ensemble, &error), PYR_OK);
+    CHECK_INT(
+        pyr_client_open(ensemble_client_address(place->ensemble, 0), NULL, &place->client, &error),
+        PYR_OK);
+    pyr_topic_options_init(&topic);
+    topic.partitions = PARTITIONS;
+    CHECK_INT(pyr_topic_create(place->client, "orders", &topic, &error), PYR_OK);
+    CHECK_INT(pyr_producer_open(place->client, "orders", NULL, &place->producer, &error), PYR_OK);
+}
+
+static void place_close(struct site *place)
+{
+    pyr_producer_close(place->producer);
+    pyr_client_close(place->client);
+    CHECK(ensemble_stop(place->ensemble));
+}
+
+/* Append RECORDS numbers, over all partitions. */
+static void append(struct site *place)
+{
+    for (int count = 0; count < RECORDS; count++, place->appended++) {
+        const struct pyr_record record = {.value = &place->appended,
+                                          .value_bytes = sizeof place->appended};
+        CHECK_INT(
+            pyr_producer_start(place->producer, count % PARTITIONS, &record, NULL, NULL, NULL),
+            PYR_OK);
+    }
+    CHECK_INT(pyr_producer_flush(place->producer, NULL), PYR_OK);
+}
+
+static void given(void *ctx, const char *topic, uint32_t partition, int64_t offset)
+{
+    struct reader *reader = ctx;
+    CHECK_TEXT(topic, "orders");
+    CHECK(partition < 2 * PARTITIONS);
+    CHECK(offset >= -1);
+    reader->given++;
+}
+
+static void taken(void *ctx, bool is_lost)
+{
+    struct reader *reader = ctx;
+    CHECK(!is_lost);
+    reader->given = 0;
+    reader->turns++;
+}
+
+static void reader_open(struct reader *reader, struct site *place)
+{
+    static const char *const topics[] = {"orders"};
+    struct pyr_group_options options;
+    struct pyr_error error = {0};
+    pyr_group_options_init(&options);
+    options.topics = topics;
+    options.topic_count = 1;
+    options.session_ms = SESSION_MS;
+    options.poll_ms_max = SESSION_MS;
+    options.given = given;
+    options.taken = taken;
+    options.ctx = reader;
+    options.begin = place->begin;
+    options.commit_ms = place->is_manual ? 0 : options.commit_ms;
+    *reader = (struct reader){0};
+    CHECK_INT(pyr_consumer_open(place->client, NULL, &reader->consumer, &error), PYR_OK);
+    CHECK_INT(pyr_consumer_join(reader->consumer, "billing", &options, &error), PYR_OK);
+}
+
+/* Poll once, and count what was read. */
+static void reader_poll(struct reader *reader, struct site *place)
+{
+    struct pyr_batch batch;
+    struct pyr_error error;
+    enum pyr_err err = pyr_consumer_poll(reader->consumer, POLL_MS, &batch, &error);
+    if (err != PYR_OK) {
+        CHECK_INT(err, PYR_ERR_TIMEOUT);
+        return;
+    }
+    for (size_t index = 0; index < batch.record_count; index++) {
+        int number = 0;
+        memcpy(&number, batch.records[index].value, sizeof number);
+        place->seen[number]++;
+    }
+}
+
+/* Return whether all that was appended was read. */
+static bool is_read(const struct site *place)
+{
+    bool is_read = true;
+    for (int number = 0; number < place->appended; number++) {
+        is_read &= place->seen[number] > 0;
+    }
+    return is_read;
+}
+
+/* -- Tests -- */
+
+/* Two programs share the work; when one ends the other reads on where it was. Nothing is left out,
+ * and nothing read twice while all leave in an orderly way. */
+TEST(group, members_share_and_hand_over)
+{
+    struct site place;
+    struct reader readers[2];
+    place_open(&place, 3);
+    reader_open(&readers[0], &place);
+    reader_open(&readers[1], &place);
+
+    bool is_shared = false;
+    for (int count = 0; count < POLLS_MAX && !is_shared; count++) {
+        reader_poll(&readers[0], &place);
+        reader_poll(&readers[1], &place);
+        is_shared = readers[0].given == PARTITIONS / 2 && readers[1].given == PARTITIONS / 2;
+    }
+    CHECK(is_shared);
+    append(&place);
+    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
+        reader_poll(&readers[count % 2], &place);
+    }
+    CHECK_INT(pyr_consumer_commit(readers[0].consumer, NULL), PYR_OK);
+    pyr_consumer_close(readers[0].consumer);
+    append(&place);
+    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
+        reader_poll(&readers[1], &place);
+    }
+
+    CHECK_INT(readers[1].given, PARTITIONS);
+    for (int number = 0; number < place.appended; number++) {
+        CHECK_INT(place.seen[number], 1);
+    }
+    pyr_consumer_close(readers[1].consumer);
+    place_close(&place);
+}
+
+/* What was committed is not read again by who comes later, and what was not is. */
+TEST(group, goes_on_where_it_committed)
+{
+    struct site place;
+    struct reader reader;
+    place_open(&place, 3);
+    append(&place);
+    reader_open(&reader, &place);
+    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
+        reader_poll(&reader, &place);
+    }
+    CHECK_INT(pyr_consumer_commit_start(reader.consumer, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_commit(reader.consumer, NULL), PYR_OK);
+    pyr_consumer_leave(reader.consumer);
+    CHECK_INT(reader.given, 0);
+    CHECK_INT(pyr_consumer_commit(reader.consumer, NULL), PYR_ERR_INVALID);
+    pyr_consumer_close(reader.consumer);
+
+    append(&place);
+    reader_open(&reader, &place);
+    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
+        reader_poll(&reader, &place);
+    }
+
+    for (int number = 0; number < place.appended; number++) {
+        CHECK_INT(place.seen[number], 1);
+    }
+    CHECK_INT(pyr_group_delete(place.client, "billing", NULL), PYR_ERR_CONDITION);
+    pyr_consumer_close(reader.consumer);
+    CHECK_INT(pyr_group_delete(place.client, "billing", NULL), PYR_OK);
+    CHECK_INT(pyr_group_delete(place.client, "billing", NULL), PYR_ERR_NOT_FOUND);
+    place_close(&place);
+}
+
+/* A commit that was started while another was under way is kept when the consumer leaves, also if
+ * nobody commits again. */
+TEST(group, keeps_what_was_started_last)
+{
+    struct site place;
+    struct reader reader;
+    bool is_begun = false;
+    place_open(&place, 3);
+    place.is_manual = true;
+    append(&place);
+    reader_open(&reader, &place);
+    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
+        reader_poll(&reader, &place);
+        CHECK_INT(pyr_consumer_commit_start(reader.consumer, NULL), PYR_OK);
+        bool is_first =
+            !is_begun && place.seen[0] + place.seen[1] + place.seen[2] + place.seen[3] > 0;
+        if (is_first) {
+            (void)usleep(500000); /* The rest arrives, and is read faster than a commit is kept. */
+            is_begun = true;
+        }
+    }
+    pyr_consumer_close(reader.consumer);
+
+    append(&place);
+    reader_open(&reader, &place);
+    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
+        reader_poll(&reader, &place);
+    }
+
+    for (int number = 0; number < place.appended; number++) {
+        CHECK_INT(place.seen[number], 1);
+    }
+    pyr_consumer_close(reader.consumer);
+    place_close(&place);
+}
+
+/* A group may begin at the end of its topics. What its first member read and did not commit before
+ * it fell must be read by the next one, which must not begin at what is the end by then. */
+TEST(group, begins_at_one_end_only)
+{
+    struct site place;
+    struct reader reader;
+    place_open(&place, 3);
+    append(&place);
+    place.is_manual = true;
+    place.begin = PYR_READ_END;
+    reader_open(&reader, &place);
+    struct pyr_batch batch = {0};
+    for (int ends = 0; ends < PARTITIONS;) {
+        enum pyr_err err = pyr_consumer_poll(reader.consumer, -1, &batch, NULL);
+        CHECK_INT(err, PYR_OK);
+        CHECK_INT(batch.record_count, 0);
+        ends += batch.is_end;
+    }
+    memset(place.seen, 1, sizeof(int) * RECORDS); /* They were before the end. */
+
+    append(&place);
+    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
+        reader_poll(&reader, &place);
+    }
+    pyr_consumer_close(reader.consumer); /* Without a commit. */
+    memset(place.seen + RECORDS, 0, sizeof(int) * RECORDS);
+    reader_open(&reader, &place);
+    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
+        reader_poll(&reader, &place);
+    }
+
+    CHECK(is_read(&place));
+    pyr_consumer_close(reader.consumer);
+    place_close(&place);
+}
+
+/* What is worked off is kept in the background. If the cluster refuses that for good the program
+ * has to hear of it: it would read for days, and begin anew after its next start. */
+TEST(group, tells_what_it_cannot_keep)
+{
+    struct site place;
+    struct reader reader;
+    struct pyr_error error = {0};
+    struct pyr_batch batch;
+    place_open(&place, 3);
+    append(&place);
+    reader_open(&reader, &place);
+    while (!is_read(&place)) {
+        reader_poll(&reader, &place);
+    }
+
+    struct source *source = &reader.consumer->sources[0];
+    const struct client_share *share = source->share;
+    struct client_share wrong = *share;
+    wrong.number = UINT32_MAX; /* No partition has such a number. */
+    source->share = &wrong;
+    append(&place);
+    enum pyr_err err = PYR_OK;
+    for (int count = 0; count < POLLS_MAX && (err == PYR_OK || err == PYR_ERR_TIMEOUT); count++) {
+        err = pyr_consumer_poll(reader.consumer, POLL_MS, &batch, &error);
+    }
+    CHECK_INT(err, PYR_ERR_INVALID);
+    CHECK(strstr(error.message, "the group cannot keep how far it has read: ") != NULL);
+
+    source->share = share;
+    CHECK_INT(pyr_consumer_commit(reader.consumer, NULL), PYR_OK);
+    err = pyr_consumer_poll(reader.consumer, 0, &batch, &error);
+    CHECK(err == PYR_OK || err == PYR_ERR_TIMEOUT);
+    pyr_consumer_close(reader.consumer);
+    place_close(&place);
+}
+
+/* Check that the group "billing" has @lag records of each partition left; -1: it has kept nothing.
+ */
+static void check_group(struct site *place, bool has_member, int64_t lag)
+{
+    struct pyr_group *group = NULL;
+    CHECK_INT(pyr_group_read(place->client, "billing", &group, NULL), PYR_OK);
+    CHECK_INT(group->state, has_member ? PYR_GROUP_STABLE : PYR_GROUP_EMPTY);
+    CHECK_INT(group->member_count, has_member);
+    CHECK_INT(group->partition_count, PARTITIONS);
+    for (uint32_t number = 0; number < PARTITIONS; number++) {
+        const struct pyr_group_partition *row = &group->partitions[number];
+        CHECK_TEXT(row->topic, "orders");
+        CHECK_INT(row->partition, number);
+        CHECK(row->member == (has_member ? group->members : NULL));
+        CHECK(row->offset_end >= RECORDS / PARTITIONS);
+        CHECK_INT(row->lag, lag);
+        CHECK_INT(row->offset, lag < 0 ? -1 : row->offset_end - lag);
+    }
+    pyr_group_free(group);
+}
+
+/* Who looks after programs sees how far they are without taking part. Where a group goes on can be
+ * changed while nobody is in it, and only then: its members would commit over it. */
+TEST(group, is_seen_and_moved_from_outside)
+{
+    enum { EACH = RECORDS / PARTITIONS };
+    static struct site place;
+    struct reader reader;
+    struct pyr_groups *groups = NULL;
+    struct pyr_group *group = NULL;
+    struct pyr_error error = {0};
+    place_open(&place, 1);
+    CHECK_INT(pyr_groups_read(place.client, &groups, &error), PYR_OK);
+    CHECK_INT(groups->group_count, 0);
+    pyr_groups_free(groups);
+    CHECK_INT(pyr_group_read(place.client, "billing", &group, &error), PYR_ERR_NOT_FOUND);
+    CHECK_TEXT(error.message, "there is no group 'billing'");
+
+    append(&place);
+    place.is_manual = true;
+    reader_open(&reader, &place);
+    while (!is_read(&place)) {
+        reader_poll(&reader, &place);
+    }
+    check_group(&place, true, -1);
+    CHECK_INT(pyr_consumer_commit(reader.consumer, &error), PYR_OK);
+    check_group(&place, true, 0);
+    CHECK_INT(pyr_group_reset(place.client, "billing", "orders", 0, PYR_READ_FIRST, &error),
+              PYR_ERR_CONDITION);
+    CHECK_TEXT(error.message, "group 'billing': the group has members");
+    pyr_consumer_close(reader.consumer);
+    append(&place);
+    check_group(&place, false, EACH);
+
+    CHECK_INT(pyr_group_reset_time(place.client, "billing", "orders", PYR_PARTITION_ALL, INT64_MAX,
+                                   &error),
+              PYR_OK);
+    check_group(&place, false, 0);
+    CHECK_INT(pyr_group_reset(place.client, "billing", "orders", 2, PYR_READ_FIRST, &error),
+              PYR_OK);
+    CHECK_INT(pyr_group_reset(place.client, "billing", "orders", 3, 7, &error), PYR_OK);
+    CHECK_INT(pyr_group_read(place.client, "billing", &group, &error), PYR_OK);
+    CHECK_INT(group->partitions[1].lag, 0);
+    CHECK_INT(group->partitions[2].offset, 0);
+    CHECK_INT(group->partitions[3].offset, 7);
+    pyr_group_free(group);
+    CHECK_INT(pyr_group_reset(place.client, "billing", "orders", PARTITIONS, 0, &error),
+              PYR_ERR_INVALID);
+    CHECK_INT(pyr_group_reset(place.client, "billing", "nothing", 0, 0, &error), PYR_ERR_NOT_FOUND);
+
+    CHECK_INT(pyr_group_reset(place.client, "audit", "orders", 1, PYR_READ_END, &error), PYR_OK);
+    CHECK_INT(pyr_groups_read(place.client, &groups, &error), PYR_OK);
+    CHECK_INT(groups->group_count, 2);
+    CHECK_TEXT(groups->groups[0].name, "audit");
+    CHECK_TEXT(groups->groups[1].name, "billing");
+    CHECK_INT(groups->groups[1].member_count, 0);
+    pyr_groups_free(groups);
+
+    CHECK_INT(pyr_topic_create(place.client, "bills", NULL, &error), PYR_OK);
+    CHECK_INT(pyr_group_reset(place.client, "audit", "bills", PYR_PARTITION_ALL, 0, &error),
+              PYR_OK);
+    for (size_t topics = 2; topics > 0; topics--) { /* First both, by their names. */
+        CHECK_INT(pyr_group_read(place.client, "audit", &group, &error), PYR_OK);
+        CHECK_INT(group->partition_count, topics);
+        CHECK_TEXT(group->partitions[0].topic, topics == 2 ? "bills" : "orders");
+        CHECK_TEXT(group->partitions[topics - 1].topic, "orders");
+        CHECK_INT(group->partitions[topics - 1].partition, 1);
+        CHECK_INT(group->partitions[topics - 1].lag, 0);
+        pyr_group_free(group);
+        CHECK(topics == 1 || pyr_topic_delete(place.client, "bills", &error) == PYR_OK);
+    }
+    place_close(&place);
+}
+
+/* Ask about partition 0 of "few" until it is settled, led, and level at these nodes. */
+static void await_copies(struct site *place, int32_t first, int32_t second)
+{
+    bool is_so = false;
+    for (int tries = 0; !is_so && tries < POLLS_MAX; tries++) {
+        struct pyr_copies *copies = NULL;
+        CHECK_INT(pyr_copies_read(place->client, "few", 0, &copies, NULL), PYR_OK);
+        const struct pyr_copy *rows = copies->copies;
+        is_so = !copies->is_moving && copies->copy_count == 2 && rows[0].node == first &&
+                rows[1].node == second && rows[0].lag == 0 && rows[1].lag == 0 &&
+                copies->leader > 0;
+        pyr_copies_free(copies);
+        (void)usleep(is_so ? 0 : POLL_MS * 1000);
+    }
+    CHECK(is_so);
+}
+
+/* A program that knows its machines can say where a partition is to be, and see when it is there;
+ * nothing of it is lost on the way. */
+TEST(copies, go_where_they_are_sent)
+{
+    static struct site place;
+    struct pyr_topic_options topic;
+    struct pyr_copies *copies = NULL;
+    struct pyr_producer *producer = NULL;
+    struct pyr_receipt receipt;
+    struct pyr_error error = {0};
+    const struct pyr_record record = {.value = "a", .value_bytes = 1};
+    place_open(&place, 3);
+    pyr_topic_options_init(&topic);
+    topic.replicas = 2;
+    CHECK_INT(pyr_topic_create(place.client, "few", &topic, &error), PYR_OK);
+    CHECK_INT(pyr_producer_open(place.client, "few", NULL, &producer, &error), PYR_OK);
+    CHECK_INT(pyr_producer_append(producer, 0, &record, &receipt, &error), PYR_OK);
+
+    CHECK_INT(pyr_copies_read(place.client, "few", 0, &copies, &error), PYR_OK);
+    CHECK_INT(copies->copy_count, 2);
+    CHECK(!copies->is_moving);
+    int32_t stays = copies->copies[0].node;
+    int32_t goes = copies->copies[1].node;
+    int32_t comes = 1 + 2 + 3 - stays - goes;
+    pyr_copies_free(copies);
+    const int32_t nodes[] = {comes, stays, goes};
+    CHECK_INT(pyr_copies_move(place.client, "few", 0, nodes, 3, &error), PYR_ERR_INVALID);
+    CHECK_INT(pyr_copies_move(place.client, "few", 1, nodes, 2, &error), PYR_ERR_INVALID);
+    CHECK_INT(pyr_copies_move(place.client, "none", 0, nodes, 2, &error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_copies_move(place.client, "few", 0, nodes, 2, &error), PYR_OK);
+
+    await_copies(&place, comes, stays);
+    CHECK_INT(pyr_producer_append(producer, 0, &record, &receipt, &error), PYR_OK);
+    CHECK_INT(receipt.copies_memory, 2);
+    for (int turn = 0; turn < 2; turn++) { /* Both lead, whoever did. */
+        int32_t next = turn == 0 ? comes : stays;
+        CHECK_INT(pyr_leader_move(place.client, "few", 0, next, &error), PYR_OK);
+        CHECK_INT(pyr_copies_read(place.client, "few", 0, &copies, &error), PYR_OK);
+        CHECK_INT(copies->leader, next);
+        pyr_copies_free(copies);
+        CHECK_INT(pyr_producer_append(producer, 0, &record, &receipt, &error), PYR_OK);
+    }
+    CHECK_INT(pyr_leader_move(place.client, "few", 0, 0, &error), PYR_OK);
+    CHECK_INT(pyr_leader_move(place.client, "few", 0, goes, &error), PYR_ERR_INVALID);
+    pyr_producer_close(producer);
+    place_close(&place);
+}
+
+/* A topic gets more partitions while it is in use: open producers write to them, and a group shares
+ * them out. */
+TEST(producer, follows_a_topic_that_grows)
+{
+    enum { MORE = PARTITIONS + 2 };
+    static struct site place;
+    static struct reader reader;
+    struct pyr_cluster *cluster = NULL;
+    struct pyr_error error = {0};
+    struct pyr_receipt receipt = {0};
+    const struct pyr_record record = {.value = &place.appended, .value_bytes = sizeof(int)};
+    bool has_new = false;
+    place_open(&place, 1);
+    reader_open(&reader, &place);
+    while (reader.given < PARTITIONS) {
+        reader_poll(&reader, &place);
+    }
+
+    CHECK_INT(pyr_cluster_read(place.client, "orders", &cluster, &error), PYR_OK);
+    struct pyr_topic_options options = cluster->topics[0].options;
+    pyr_cluster_free(cluster);
+    options.partitions = MORE;
+    CHECK_INT(pyr_topic_alter(place.client, "orders", &options, &error), PYR_OK);
+
+    for (int tries = 0; !has_new && tries < POLLS_MAX; tries++) {
+        CHECK_INT(pyr_producer_append(place.producer, PYR_PARTITION_ANY, &record, &receipt, &error),
+                  PYR_OK);
+        has_new = receipt.partition >= PARTITIONS;
+    }
+    CHECK(has_new);
+    CHECK_INT(pyr_producer_partitions(place.producer), MORE);
+    CHECK_INT(pyr_producer_append(place.producer, MORE - 1, &record, &receipt, &error), PYR_OK);
+    CHECK_INT(pyr_producer_append(place.producer, MORE, &record, &receipt, &error),
+              PYR_ERR_INVALID);
+    while (reader.given < MORE) {
+        reader_poll(&reader, &place);
+    }
+    pyr_consumer_close(reader.consumer);
+    place_close(&place);
+}
+
+/* A program deletes what it does not need any more, and who reads there is told which records that
+ * were. */
+TEST(consumer, is_told_of_what_was_deleted)
+{
+    static struct site place;
+    struct pyr_consumer *consumer = NULL;
+    struct pyr_batch batch = {0};
+    struct pyr_error error = {0};
+    place_open(&place, 1);
+    append(&place);
+
+    CHECK_INT(pyr_topic_delete_before(place.client, "orders", PARTITIONS, 1, &error),
+              PYR_ERR_INVALID);
+    CHECK_INT(pyr_topic_delete_before(place.client, "orders", 0, INT64_MAX, &error),
+              PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(pyr_topic_delete_before(place.client, "nothing", 0, 1, &error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_topic_delete_before(place.client, "orders", 0, 11, &error), PYR_OK);
+
+    CHECK_INT(pyr_consumer_open(place.client, NULL, &consumer, &error), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, 1, &error), PYR_OK);
+    CHECK_INT(pyr_consumer_poll(consumer, SESSION_MS, &batch, &error), PYR_OK);
+    CHECK_INT(batch.gap, PYR_GAP_DELETED);
+    CHECK_INT(batch.offset_next, 11);
+    CHECK_INT(pyr_consumer_poll(consumer, SESSION_MS, &batch, &error), PYR_OK);
+    CHECK_INT(batch.records[0].offset, 11);
+    pyr_consumer_close(consumer);
+    place_close(&place);
+}
+
+/* What a consumer has fetched ahead leaves room for answers: a program that appends what it makes
+ * of a record, before it polls again, is not held up by what it has not read yet. */
+TEST(consumer, leaves_room_for_answers)
+{
+    struct site place;
+    struct pyr_topic_options topic;
+    struct pyr_consumer_options options;
+    struct pyr_consumer *consumer = NULL;
+    struct pyr_producer *producer = NULL;
+    struct pyr_batch batch;
+    void *value = calloc(1, LARGE_BYTES);
+    const struct pyr_record record = {.value = value, .value_bytes = LARGE_BYTES};
+    CHECK(value != NULL);
+    place_open(&place, 1); /* One connection brings all of it. */
+    pyr_topic_options_init(&topic);
+    topic.partitions = LARGE_PARTITIONS;
+    CHECK_INT(pyr_topic_create(place.client, "large", &topic, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_open(place.client, "large", NULL, &producer, NULL), PYR_OK);
+    for (int count = 0; count < LARGE_PARTITIONS * LARGE_EACH; count++) {
+        CHECK_INT(pyr_producer_append(producer, count % LARGE_PARTITIONS, &record, NULL, NULL),
+                  PYR_OK);
+    }
+
+    pyr_consumer_options_init(&options);
+    options.fetch_bytes = LARGE_FETCH_BYTES;
+    CHECK_INT(pyr_consumer_open(place.client, &options, &consumer, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "large", PYR_PARTITION_ALL, 0, NULL), PYR_OK);
+    for (int count = 0; count < LARGE_PARTITIONS; count++) {
+        CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, NULL), PYR_OK);
+    }
+    (void)usleep(1000000); /* The rest arrives. */
+    for (int number = 0; number < PARTITIONS; number++) {
+        const struct pyr_record small = {.value = "a", .value_bytes = 1};
+        CHECK_INT(pyr_producer_append(place.producer, number, &small, NULL, NULL), PYR_OK);
+    }
+
+    pyr_consumer_close(consumer);
+    pyr_producer_close(producer);
+    place_close(&place);
+    free(value);
+}
+
+/* A refusal is an answer like any other: the next append of the same producer, and those that were
+ * started beside it, are not held up, however many records were refused together. */
+TEST(condition, refusal_leaves_the_producer_as_it_was)
+{
+    struct site place;
+    struct pyr_receipt receipt;
+    const struct pyr_record records[3] = {{.key = "a", .key_bytes = 1}};
+    struct pyr_append append = {.records = records, .record_count = 3, .expected_end = 0};
+    place_open(&place, 3);
+    CHECK_INT(pyr_producer_append_if(place.producer, &append, &receipt, NULL), PYR_OK);
+
+    for (int turn = 0; turn < 3; turn++) {
+        append.expected_end = 0;
+        CHECK_INT(pyr_producer_start(place.producer, 0, records, NULL, NULL, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_append_if(place.producer, &append, NULL, NULL), PYR_ERR_CONDITION);
+        CHECK_INT(pyr_producer_append(place.producer, 0, records, &receipt, NULL), PYR_OK);
+        append.expected_end = receipt.offset_end;
+        CHECK_INT(pyr_producer_append_if(place.producer, &append, &receipt, NULL), PYR_OK);
+        CHECK_INT(receipt.offset_end - receipt.offset, 3);
+    }
+
+    CHECK_INT(pyr_producer_flush(place.producer, NULL), PYR_OK); /* Refusals were told. */
+    place_close(&place);
+}
+
+/* A writer that was replaced must not write, and its successor's token holds after it, too. */
+TEST(condition, old_token_is_refused)
+{
+    struct site place;
+    struct pyr_producer *writers[2];
+    struct pyr_producer_options options;
+    struct pyr_error error;
+    const struct pyr_record record = {.key = "a", .key_bytes = 1};
+    place_open(&place, 3);
+    pyr_producer_options_init(&options);
+    for (int index = 0; index < 2; index++) {
+        options.token = 7 + index;
+        CHECK_INT(pyr_producer_open(place.client, "orders", &options, &writers[index], NULL),
+                  PYR_OK);
+        CHECK_INT(pyr_producer_fence(writers[index], 1, &error), PYR_OK);
+    }
+
+    CHECK_INT(pyr_producer_append(writers[0], 1, &record, NULL, &error), PYR_ERR_FENCED);
+    CHECK(strncmp(error.message, "orders-1: ", strlen("orders-1: ")) == 0);
+    CHECK_INT(pyr_producer_fence(writers[0], 1, NULL), PYR_ERR_FENCED);
+    CHECK_INT(pyr_producer_append(writers[1], 1, &record, NULL, NULL), PYR_OK);
+
+    pyr_producer_close(writers[0]);
+    pyr_producer_close(writers[1]);
+    place_close(&place);
+}
+
+/* Append one record for each of the @count @receipts with a producer of @options. */
+static void append_with(struct site *place,
+                        const struct pyr_producer_options *options,
+                        struct pyr_receipt *receipts,
+                        size_t count)
+{
+    struct pyr_producer *producer = NULL;
+    CHECK_INT(pyr_producer_open(place->client, "orders", options, &producer, NULL), PYR_OK);
+    for (size_t index = 0; index < count; index++) {
+        const struct pyr_record record = {.timestamp_ms = 1000 * (1 + (int64_t)index),
+                                          .key = "key",
+                                          .key_bytes = 3,
+                                          .value = "",
+                                          .value_bytes = 0};
+        CHECK_INT(pyr_producer_append(producer, PYR_PARTITION_ANY, &record, &receipts[index], NULL),
+                  PYR_OK);
+    }
+    pyr_producer_close(producer);
+}
+
+static uint32_t last_partition(void *ctx, const struct pyr_record *record, uint32_t count)
+{
+    (void)ctx;
+    (void)record;
+    return count - 1;
+}
+
+/* Records of one key stay together, unless the program wants them elsewhere. */
+TEST(producer, chooses_partitions_as_it_is_told)
+{
+    struct site place;
+    struct pyr_producer_options options;
+    struct pyr_receipt by_key[PARTITIONS];
+    struct pyr_receipt in_turn[PARTITIONS];
+    struct pyr_receipt own[PARTITIONS];
+    place_open(&place, 1);
+    pyr_producer_options_init(&options);
+
+    append_with(&place, &options, by_key, PARTITIONS);
+    options.partitioner = PYR_PARTITIONER_TURN;
+    append_with(&place, &options, in_turn, PARTITIONS);
+    options.partition_of = last_partition;
+    append_with(&place, &options, own, PARTITIONS);
+
+    for (uint32_t index = 0; index < PARTITIONS; index++) {
+        CHECK_INT(by_key[index].partition, partitioner_partition(bytes_of_text("key"), PARTITIONS));
+        CHECK_INT(in_turn[index].partition, (in_turn[0].partition + index) % PARTITIONS);
+        CHECK_INT(own[index].partition, PARTITIONS - 1);
+    }
+    place_close(&place);
+}
+
+/* A receipt claims no more than its producer has waited for; the records are read at each level,
+ * from their time on. */
+TEST(producer, waits_for_what_its_acks_say)
+{
+    struct site place;
+    struct pyr_producer_options options;
+    struct pyr_receipt receipts[PYR_ACKS_NONE + 1][2];
+    place_open(&place, 3);
+    pyr_producer_options_init(&options);
+    options.partition_of = last_partition;
+
+    for (int acks = PYR_ACKS_ALL; acks <= PYR_ACKS_NONE; acks++) {
+        options.acks = (enum pyr_acks)acks;
+        options.is_idempotent = acks == PYR_ACKS_ALL;
+        append_with(&place, &options, receipts[acks], 2);
+    }
+
+    CHECK(receipts[PYR_ACKS_ALL][1].copies_durable >= 2);
+    CHECK_INT(receipts[PYR_ACKS_LEADER][1].copies_memory, 1);
+    CHECK_INT(receipts[PYR_ACKS_LEADER][1].copies_durable, 0);
+    CHECK_INT(receipts[PYR_ACKS_NONE][1].copies_memory, 0);
+    for (int level = PYR_LEVEL_LEADER; level <= PYR_LEVEL_QUORUM; level++) {
+        struct pyr_consumer_options wanted;
+        struct pyr_consumer *consumer = NULL;
+        struct pyr_batch batch = {0};
+        pyr_consumer_options_init(&wanted);
+        wanted.level = (enum pyr_level)level;
+        CHECK_INT(pyr_consumer_open(place.client, &wanted, &consumer, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_assign_time(consumer, "orders", PARTITIONS - 1, 1500, NULL), PYR_OK);
+        for (size_t count = 0; count < 5; count += batch.record_count) {
+            CHECK_INT(pyr_consumer_poll(consumer, 30000, &batch, NULL), PYR_OK);
+            CHECK(count > 0 || batch.records[0].offset == receipts[PYR_ACKS_ALL][1].offset);
+        }
+        pyr_consumer_close(consumer);
+    }
+    place_close(&place);
+}

@@ -1,0 +1,326 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Each key of the configuration changes what real nodes do.
+
+A key has a value and a probe. The probe does something with nodes and returns a question: that must come true where
+the key has the value, and must not, in as much time, where it has not.
+"""
+import concurrent.futures
+import contextlib
+import json
+import os
+import re
+import socket
+import time
+import unittest
+from pathlib import Path
+
+import clients
+import harness
+import preload
+import wire
+
+KIB, MIB = 1 << 10, 1 << 20
+BASE = {"storage.wal.file_bytes": MIB, "storage.wal.files_max": 4}
+SEGMENTS = {"storage.segment_config.max_size": 16 * KIB, "storage.cache_config.max_buffer_time_ms": 10}
+UNHURRIED = {"storage.cache_config.max_buffer_time_ms": 600000}
+SECONDS_MAX = 60
+AT_ONCE = 3
+PROBES = {}
+
+
+def key(name, value, nodes=1, beside=None):
+    """Note a probe for the key @name; both sides have so many @nodes, and the settings @beside."""
+    def note(probe):
+        PROBES[name] = (value, nodes, beside or {}, probe)
+        return probe
+    return note
+
+
+def typed(cluster, *words, lines=""):
+    done = cluster.type(*words, "--json", lines=lines)
+    if done.returncode != 0:
+        raise harness.Trouble(f"{words}: {done.stderr}")
+    return json.loads(done.stdout)
+
+
+def append(cluster, kib=1, times=1):
+    """Append records of one key; return the last receipt."""
+    return [typed(cluster, "produce", "--key=k", "t", lines=("x" * KIB + "\n") * kib) for _ in range(times)][-1]
+
+
+def begin(cluster, kib=1, times=1):
+    """Start the nodes with a topic "t" that has something; return the first of them."""
+    cluster.start()
+    typed(cluster, "topic", "create", "t")
+    append(cluster, kib, times)
+    return cluster.nodes[1]
+
+
+def partition(cluster):
+    return typed(cluster, "topic", "describe", "t")["partitions"][0]
+
+
+def says(pattern):
+    def probe(cluster):
+        cluster.launch()
+        return lambda: re.search(pattern, cluster.nodes[1].log.read_text())
+    return probe
+
+
+def has_files(pattern, count=1, kib=1, times=1):
+    def probe(cluster):
+        node = begin(cluster, kib, times)
+        return lambda: len(list(node.folder.glob(pattern))) >= count
+    return probe
+
+
+def listens(name):
+    port = harness.Port()
+
+    def answers():
+        with socket.socket() as probe:
+            return probe.connect_ex((harness.HOST, port.number)) == 0
+
+    key(name, str(port))(lambda cluster: cluster.launch() or answers)
+
+
+# -- Node, network, log --
+
+key("node.node_id", 7, beside={"node.cluster_nodes": []})(lambda cluster: begin(cluster) and (lambda: partition(cluster)["leader"] == 7))
+key("node.data_dir", "elsewhere")(has_files("elsewhere/t-0"))
+key("node.cluster_nodes", [], nodes=2)(says("cluster 'pyralog' of 1 nodes"))
+key("node.cluster_name", lambda node: f"of{node.number}", nodes=2)(says("of2"))
+listens("network.peer_address")
+listens("network.client_address")
+listens("network.http_address")
+key("network.allow_insecure", True, beside={"network.http_address": lambda node: f"0.0.0.0:{node.http.number}"})(says("node_started"))
+key("limits.network_bytes", "1000000GiB")(says("pyralog: serve: .*memory"))
+key("log.format", "json")(says('"node_started"'))
+key("log.file", "own.log")(has_files("own.log"))
+
+
+@key("log.level", "debug")
+def tells_of_clients(cluster):
+    node = begin(cluster)
+    return lambda: "client_connected" in node.log.read_text()
+
+
+@key("node.rack", lambda node: "left" if node.number < 4 else "right", nodes=4)
+def spreads_over_racks(cluster):
+    cluster.start()
+    typed(cluster, "topic", "create", "--partitions=8", "--replicas=2", "t")
+    return lambda: all(4 in [one["node"] for one in row["replicas"]] for row in typed(cluster, "topic", "describe", "t")["partitions"])
+
+
+@key("network.advertised_address", lambda node: f"localhost:{node.client.number}")
+def is_known_by_name(cluster):
+    begin(cluster)
+    return lambda: typed(cluster, "cluster", "status")["nodes"][0]["address"].startswith("localhost")
+
+
+@key("network.carrier", "socket")
+def has_no_nng(cluster):
+    tasks = Path(f"/proc/{begin(cluster).process.pid}/task")
+    return lambda: not any("nng" in path.read_text() for path in tasks.glob("*/comm"))
+
+
+@key("limits.connections", 2)
+def turns_away(cluster):
+    def is_refused():
+        with contextlib.suppress(OSError, wire.WireError), contextlib.ExitStack() as held:
+            for _ in range(3):
+                held.enter_context(cluster.connect(1)).ask("PING")
+            return False
+        return True
+    return cluster.start() or is_refused
+
+
+# -- Storage --
+
+key("storage.backend", "posix", beside={"storage.backend": "uring"})(says("backend=posix"))
+key("storage.must_exist", True)(says("pyralog: serve: .*data"))
+key("storage.shards", 2, beside={"storage.shards": 1})(has_files("data/wal/*", 2))
+key("storage.segment_config.max_size", 16 * KIB)(has_files("data/t-0/*.log", 3, kib=10, times=5))
+for refused, to in (("storage.segment_config.use_mmap", True), ("storage.segment_config.sync_on_write", True),
+                    ("topics.defaults.hand_over_at_once", True), ("topics.defaults.compression", "lz4")):
+    key(refused, to, beside={"storage.cache_config.enabled": False, "topics.defaults.sync": "os"})(says(f"{refused}.*: a node "))
+
+
+@key("storage.wal.files_max", 64)
+def has_more_files(cluster):
+    """More than BASE allows, and the two in reserve. It appends again and again: a checkpoint may free files before the next is made."""
+    node = begin(cluster)
+    most = BASE["storage.wal.files_max"] + 2
+    return lambda: append(cluster, 8 * KIB) and any(len(list(shard.glob("*.wal"))) > most for shard in node.data.glob("wal/*"))
+
+
+@key("storage.wal.file_bytes", 2 * MIB)
+def has_larger_files(cluster):
+    return cluster.start() or (lambda: next(cluster.nodes[1].data.glob("wal/*/*.wal")).stat().st_size == 2 * MIB)
+
+
+@key("storage.cache_config.enabled", False, beside=UNHURRIED)
+@key("storage.cache_config.max_buffer_time_ms", 10, beside=UNHURRIED)
+@key("storage.cache_config.max_size", 256 * KIB, beside={**UNHURRIED, "storage.shards": 1})
+def writes_segments(cluster):
+    node = begin(cluster, 30, 10)
+    return lambda: any(b"x" * KIB in path.read_bytes() for path in node.data.glob("t-0/*.log"))
+
+
+@key("storage.delete_grace_ms", 1)
+def forgets_deleted(cluster):
+    node = begin(cluster)
+    typed(cluster, "topic", "delete", "t")
+    return lambda: not list(node.data.glob("t-0*"))
+
+
+@key("storage.accept_clock_step", True, beside={**SEGMENTS, "topics.defaults.retention_ms": "24h"})
+def believes_a_year(cluster):
+    node = begin(cluster, 10, 5)
+    cluster.stop()
+    preload.give(node, preload.CLOCK)
+    cluster.start()
+    return lambda: append(cluster) and partition(cluster)["start"] > 0
+
+
+@key("storage.scrub.interval_ms", 100, nodes=3, beside=SEGMENTS)
+@key("storage.scrub.bytes_per_s", MIB, nodes=3, beside={**SEGMENTS, "storage.scrub.interval_ms": 100, "storage.scrub.bytes_per_s": 0})
+def mends_unread(cluster):
+    folder = begin(cluster, 10, 5).data / "t-0"
+    harness.wait_for("segments", lambda: len(list(folder.glob("*.log"))) >= 4)
+    cluster.stop(1)  # Only what is synced is looked over.
+    cluster.launch(1)
+    cluster.wait_ready(1)
+    harness.wait_for("it has read its log", lambda: cluster.type("cluster", "check").returncode == 0)
+    path = min(folder.glob("*.log"))
+    with open(path, "r+b") as file:
+        os.pwrite(file.fileno(), b"damage", 2 * KIB)
+    return lambda: b"damage" not in path.read_bytes()
+
+
+# -- Replication --
+
+key("replication.quorum.replication_factor", 1, nodes=2)(lambda cluster: begin(cluster) and (lambda: append(cluster)["copies_memory"] == 1))
+key("replication.quorum.unclean_election", True, nodes=3,
+    beside={"replication.quorum.replication_factor": 3, "replication.quorum.write_quorum": 1, "replication.quorum.read_quorum": 1})(says("node_started"))
+
+
+def without_a_follower(*words):
+    def probe(cluster):
+        begin(cluster)
+        cluster.stop(partition(cluster)["leader"] % 3 + 1)
+        return lambda: cluster.type(*words, "--timeout=3s", "t", lines="x\n").returncode != 0
+    return probe
+
+
+key("replication.quorum.write_quorum", 3, nodes=3)(without_a_follower("produce"))
+key("replication.quorum.read_quorum", 3, nodes=3)(without_a_follower("consume", "--level=quorum"))
+
+
+@key("replication.election_timeout_ms", 250, nodes=3, beside={"replication.election_timeout_ms": 30000})
+def elects(cluster):
+    cluster.launch()
+    return lambda: cluster.type("topic", "create", "--timeout=1s", f"t{time.monotonic_ns()}").returncode == 0
+
+
+@key("replication.heartbeat_ms", 2, nodes=2)
+def beats_often(cluster):
+    def is_often():
+        before = node.status()
+        time.sleep(0.5)
+        after = node.status()
+        return after["bytes_sent"] - before["bytes_sent"] > 30 * len(after["shards"]) * (after["uptime_ms"] - before["uptime_ms"])
+    node = begin(cluster)
+    return is_often
+
+
+@key("replication.replace_after_ms", 500, nodes=4)
+def replaces(cluster):
+    begin(cluster)
+    gone = partition(cluster)["replicas"][-1]["node"]
+    cluster.stop(gone)
+    return lambda: all((node.data / "t-0").exists() for node in cluster.nodes.values())
+
+
+# -- Topics --
+
+
+@key("topics.defaults.sync", "batch")
+def answers_from_memory(cluster):
+    begin(cluster)
+    return lambda: append(cluster)["copies_durable"] == 0
+
+
+@key("topics.defaults.sync_interval_ms", 20, beside={"topics.defaults.sync": "batch", "topics.defaults.sync_interval_ms": 1})
+def gathers(cluster):
+    def seconds(client):
+        """Return how long it takes until an append can be read."""
+        begun = time.monotonic()
+        receipt, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), log=log, acks=clients.ACKS_ALL, token=-1, expected_end=-1, timeout_ms=10000)
+        client.ask("FETCH", log=log, offset=receipt["offset"], bytes_max=KIB, level=clients.LEVELS["leader"])
+        return time.monotonic() - begun
+
+    def is_late():
+        with cluster.connect(1) as client:
+            return all(seconds(client) > 0.019 for _ in range(15))
+    begin(cluster)
+    log = clients.find_partition(cluster, "t", 0)["log"]
+    return is_late
+
+
+@key("topics.defaults.is_compacted", True, beside=SEGMENTS)
+@key("topics.defaults.retention_ms", 100, beside=SEGMENTS)
+@key("topics.defaults.retention_bytes", 32 * KIB, beside=SEGMENTS)
+def lets_go(cluster):
+    begin(cluster, 10, 8)
+    return lambda: append(cluster, 10) and partition(cluster)["start"] > 0
+
+
+@key("topics.defaults.segment_max_age_ms", 100)
+def rolls(cluster):
+    node = begin(cluster)
+    return lambda: append(cluster) and len(list(node.data.glob("t-0/*.log"))) > 1
+
+
+def seconds_until(probe, nodes, settings, seconds_max):
+    """Return when the question of @probe came true; None if it did not in time."""
+    with harness.Cluster(nodes, {**BASE, **settings}, with_proxy=False) as cluster:
+        question, begun = probe(cluster), time.monotonic()
+        while not question():
+            if time.monotonic() - begun > seconds_max:
+                return None
+            time.sleep(0.1)
+        return time.monotonic() - begun
+
+
+def fault_of(name):
+    value, nodes, beside, probe = PROBES[name]
+    seconds = seconds_until(probe, nodes, {**beside, name: value}, SECONDS_MAX)
+    if seconds is None:
+        return "its value does nothing"
+    return "" if seconds_until(probe, nodes, beside, seconds) is None else "it is the same without its value"
+
+
+class Keys(unittest.TestCase):
+    """Some at a time, since most of it is waiting."""
+
+    @classmethod
+    def setUpClass(cls):
+        with concurrent.futures.ThreadPoolExecutor(AT_ONCE) as pool:
+            cls.faults = {name: pool.submit(fault_of, name) for name in PROBES}
+
+    def test_all_are_there(self):
+        """keys: each has a probe"""
+        table = (harness.ROOT / "src" / "config" / "keys.def").read_text()
+        self.assertEqual(set(re.findall(r'^CONFIG_KEY\([^"]*"([^"]*)"', table, re.M)), set(PROBES))
+
+
+def case_of(name):
+    def test(self):
+        self.assertEqual(self.faults[name].result(), "")
+    test.__doc__ = f"keys: {name} changes what a node does"
+    return test
+
+
+for each in PROBES:
+    setattr(Keys, f"test_{each}", case_of(each))

@@ -1,0 +1,319 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Members of a group as programs have them, at a cluster of three nodes in this process.
+ *
+ * Covers client/consumer/group_member.c, client/consumer/group_rebalance.c, client/consumer/group_commit.c, client/consumer/group_leader.c and
+ * server/dev_cluster.c.
+ */
+#include <semaphore.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "client/consumer/group_member.h"
+#include "io/io.h"
+#include "lib/case.h"
+#include "server/dev_cluster.h"
+
+/* A busy machine must not take a member for dead; but one test waits for just that. */
+enum { SESSION_MS = 20000, SESSION_MS_SHORT = 3000 };
+
+enum { PARTITIONS = 4, MEMBERS = 3, STEPS_MAX = 6000, STEP_MS = 100 };
+
+/* -- Fixture -- */
+
+struct place {
+    struct io *io;
+    struct ensemble *ensemble;
+    struct client *client;
+};
+
+/* A member, and what its program was told. */
+struct reader {
+    struct client_group *group;
+    uint32_t session_ms;
+    uint8_t owned; /* A bit for each partition. */
+    bool was_lost;
+    int64_t offsets[PARTITIONS]; /* Where the group goes on, as it was told. */
+    int32_t turns;               /* How often it was given partitions. */
+};
+
+static void failed(void *ctx)
+{
+    (void)ctx;
+    (void)fputs("a node has failed\n", stderr);
+    abort();
+}
+
+static void topic_create(struct client *client, const char *name)
+{
+    struct client_call call = {.target = CLIENT_CONTROLLER, .is_safe = true};
+    struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
+                                   .as.topic_create = {.request = {{1}},
+                                                       .name = bytes_of_text(name),
+                                                       .partition_count = PARTITIONS,
+                                                       .timeout_ms = 8000}};
+    struct pyr_error error;
+    CHECK_INT(client_ask(client, &call, &message, NULL, &error), PYR_OK);
+    client_call_release(client, &call);
+}
+
+static void place_open(struct place *place)
+{
+    static const char *const assignments[] = {"storage.shards=2", "storage.wal.file_bytes=1MiB",
+                                              "storage.wal.files_max=2", "log.file=/dev/null"};
+    const struct ensemble_options options = {.folder = case_folder(),
+                                             .nodes = 3,
+                                             .assignments = assignments,
+                                             .assignment_count = 4,
+                                             .failed = failed};
+    struct pyr_error error = {0};
+    struct io_options io = {.backend = IO_BACKEND_POSIX, .seed = 1};
+    CHECK_INT(io_create(&io, &place->io, NULL), PYR_OK);
+    if (ensemble_start(&options, &place->ensemble, &error) != PYR_OK) {
+        print_message("# %s\n", error.message);
+    }
+    CHECK_INT(error.code, PYR_OK);
+    const struct client_options client = {.io = place->io,
+                                          .addresses = ensemble_client_address(place->ensemble, 0)};
+    CHECK_INT(client_open(&client, &place->client, &error), PYR_OK);
+    topic_create(place->client, "orders");
+}
+
+static void place_close(struct place *place)
+{
+    client_close(place->client);
+    CHECK(ensemble_stop(place->ensemble));
+    io_destroy(place->io);
+}
+
+static void given(void *ctx, const struct client_share *shares, uint32_t count)
+{
+    struct reader *reader = ctx;
+    CHECK_INT(reader->owned, 0); /* CLG-1 */
+    for (uint32_t index = 0; index < count; index++) {
+        CHECK_TEXT(shares[index].topic, "orders");
+        reader->owned |= (uint8_t)(1U << shares[index].number);
+        reader->offsets[shares[index].number] = shares[index].offset;
+    }
+    reader->turns++;
+}
+
+static void taken(void *ctx, const struct client_share *shares, uint32_t count, bool is_lost)
+{
+    struct reader *reader = ctx;
+    for (uint32_t index = 0; index < count; index++) {
+        CHECK((reader->owned >> shares[index].number & 1) != 0); /* CLG-1 */
+        reader->owned &= (uint8_t) ~(1U << shares[index].number);
+    }
+    reader->was_lost = is_lost;
+    CHECK_INT(reader->owned, 0);
+}
+
+static void reader_open(struct reader *reader,
+                        struct place *place,
+                        enum client_assignor assignor,
+                        const char *instance)
+{
+    static const char *const topics[] = {"orders"};
+    uint32_t session_ms = reader->session_ms ? reader->session_ms : SESSION_MS;
+    *reader = (struct reader){.session_ms = session_ms};
+    const struct client_group_options options = {.name = "billing",
+                                                 .topics = topics,
+                                                 .topic_count = 1,
+                                                 .instance = instance,
+                                                 .assignor = assignor,
+                                                 .session_ms = session_ms,
+                                                 .rebalance_ms = session_ms,
+                                                 .given = given,
+                                                 .taken = taken,
+                                                 .ctx = reader};
+    struct pyr_error error = {0};
+    enum pyr_err err = client_group_open(place->client, &options, &reader->group, &error);
+    if (err != PYR_OK) {
+        print_message("# %s\n", error.message);
+    }
+    CHECK_INT(err, PYR_OK);
+}
+
+/* Let @reader step, and return whether it has what it is given. */
+static bool step(struct reader *reader)
+{
+    struct pyr_error error = {0};
+    enum pyr_err err = client_group_step(reader->group, STEP_MS, &error);
+    bool is_fine = err == PYR_OK || err == PYR_ERR_TIMEOUT || err == PYR_ERR_BUSY;
+    if (!is_fine) {
+        print_message("# %s\n", error.message);
+    }
+    CHECK(is_fine);
+    return err == PYR_OK;
+}
+
+/* Let the @count @readers step until they have all partitions between them, each one. */
+static void settle(struct reader *readers, uint32_t count)
+{
+    bool is_settled = false;
+    for (int32_t steps = 0; steps < STEPS_MAX && !is_settled; steps++) {
+        uint8_t all = 0;
+        uint32_t sum = 0;
+        uint32_t done = 0;
+        for (uint32_t index = 0; index < count; index++) {
+            done += step(&readers[index]);
+            all |= readers[index].owned;
+            sum += (uint32_t)__builtin_popcount(readers[index].owned);
+        }
+        is_settled = done == count && all == (1U << PARTITIONS) - 1 && sum == PARTITIONS;
+        (void)usleep(STEP_MS * 100); /* As who reads records between. */
+    }
+    CHECK(is_settled);
+}
+
+/* Commit @offset for all that @reader has. */
+static enum pyr_err commit_all(struct reader *reader, int64_t offset)
+{
+    struct client_progress rows[PARTITIONS];
+    uint32_t count = 0;
+    const struct client_share *shares = client_group_shares(reader->group, &count);
+    for (uint32_t index = 0; index < count; index++) {
+        rows[index] = (struct client_progress){.share = &shares[index], .offset = offset};
+    }
+    return client_group_commit(reader->group, rows, count, 0, NULL);
+}
+
+static void committed(struct client_commit *commit)
+{
+    int error = sem_post(commit->ctx);
+    CHECK_INT(error, 0);
+}
+
+/* Start to commit @offset for the first that @reader has, and wait for one behind it. */
+static void commit_twice(struct reader *reader, int64_t offset)
+{
+    uint32_t count = 0;
+    sem_t done;
+    CHECK_INT(sem_init(&done, 0, 0), 0);
+    const struct client_progress row = {.share = client_group_shares(reader->group, &count),
+                                        .offset = offset};
+    struct client_commit commit = {.done = committed, .ctx = &done};
+    CHECK(count > 0);
+    CHECK_INT(client_group_commit_start(reader->group, &row, 1, &commit, NULL), PYR_OK);
+    CHECK_INT(commit_all(reader, offset + 1), PYR_OK); /* CLG-2 */
+    CHECK_INT(sem_wait(&done), 0);
+    CHECK_INT(commit.error.code, PYR_OK);
+    CHECK_INT(sem_destroy(&done), 0);
+}
+
+/* Move the lead of the partition that keeps the group to another node. */
+static void coordinator_move(struct place *place)
+{
+    struct client_group_home home;
+    CHECK_INT(client_group_find(place->client, "billing", false, 0, &home, NULL), PYR_OK);
+    for (int32_t node = 1; node <= 3; node++) {
+        struct client_call call = {.target = CLIENT_LEADER,
+                                   .partition = home.partition,
+                                   .is_safe = true};
+        struct wire_message message = {.kind = WIRE_LEADER_MOVE,
+                                       .as.leader_move = {.log = home.log, .node = {node}}};
+        CHECK_INT(client_ask(place->client, &call, &message, NULL, NULL), PYR_OK);
+        client_call_release(place->client, &call);
+        (void)usleep(300000); /* So that it has moved, or not, before it is asked again. */
+    }
+    client_topic_close(place->client, home.topic);
+}
+
+/* -- Cases -- */
+
+/* Who comes gets a part, who leaves gives it back with what it has committed, and the group's
+ * coordinator may be anywhere meanwhile. */
+TEST(client_group, shares_out_and_goes_on)
+{
+    struct place place;
+    struct reader readers[MEMBERS] = {0};
+    place_open(&place);
+    reader_open(&readers[0], &place, CLIENT_ASSIGNOR_STICKY, NULL);
+    settle(readers, 1);
+    CHECK_INT(readers[0].offsets[0], -1);
+    commit_twice(&readers[0], 6);
+
+    reader_open(&readers[1], &place, CLIENT_ASSIGNOR_STICKY, NULL);
+    reader_open(&readers[2], &place, CLIENT_ASSIGNOR_RANGE, NULL);
+    settle(readers, MEMBERS);
+    for (uint32_t number = 0; number < PARTITIONS; number++) {
+        uint32_t owner = 0;
+        while ((readers[owner].owned >> number & 1) == 0) {
+            owner++;
+        }
+        CHECK_INT(readers[owner].offsets[number], 7);
+    }
+
+    int32_t turns = readers[0].turns;
+    coordinator_move(&place);
+    settle(readers, MEMBERS);
+    CHECK_INT(readers[0].turns, turns); /* They went on without a word. */
+    CHECK_INT(commit_all(&readers[1], 9), PYR_OK);
+
+    client_group_close(readers[0].group);
+    CHECK_INT(readers[0].owned, 0);
+    CHECK(!readers[0].was_lost);
+    settle(readers + 1, 2);
+    client_group_close(readers[1].group);
+    client_group_close(readers[2].group);
+    place_close(&place);
+}
+
+/* A program that hangs for longer than its session loses its partitions: others read on, it is told
+ * so, and what it still commits is refused. */
+TEST(client_group, takes_partitions_from_who_hangs)
+{
+    struct place place;
+    struct reader readers[2] = {{.session_ms = SESSION_MS_SHORT}, {.session_ms = SESSION_MS_SHORT}};
+    place_open(&place);
+    reader_open(&readers[0], &place, CLIENT_ASSIGNOR_ROUND_ROBIN, NULL);
+    reader_open(&readers[1], &place, CLIENT_ASSIGNOR_ROUND_ROBIN, NULL);
+    settle(readers, 2);
+    CHECK(readers[0].owned != 0);
+
+    settle(readers + 1, 1); /* The other one does not step meanwhile. */
+    CHECK_INT(commit_all(&readers[0], 1), PYR_ERR_CONDITION);
+    CHECK_INT(commit_all(&readers[1], 2), PYR_OK);
+    settle(readers, 2);
+    CHECK(readers[0].was_lost);
+
+    client_group_close(readers[0].group);
+    client_group_close(readers[1].group);
+    place_close(&place);
+}
+
+/* A member with an instance restarts without the others noticing, and has what it had; and where
+ * two processes run under one instance by mistake, the older one is told to stop. */
+TEST(client_group, keeps_the_place_of_an_instance)
+{
+    struct place place;
+    struct reader readers[MEMBERS] = {0};
+    place_open(&place);
+    reader_open(&readers[0], &place, CLIENT_ASSIGNOR_RANGE, "first");
+    reader_open(&readers[1], &place, CLIENT_ASSIGNOR_RANGE, NULL);
+    settle(readers, 2);
+    uint8_t owned = readers[0].owned;
+    int32_t turns = readers[1].turns;
+
+    client_group_close(readers[0].group);
+    reader_open(&readers[0], &place, CLIENT_ASSIGNOR_RANGE, "first");
+    settle(readers, 2);
+    CHECK_INT(readers[0].owned, owned);
+    CHECK_INT(readers[1].turns, turns);
+
+    reader_open(&readers[2], &place, CLIENT_ASSIGNOR_RANGE, "first");
+    settle(readers + 1, 2);
+    enum pyr_err err = PYR_OK;
+    for (int32_t steps = 0; steps < STEPS_MAX && err != PYR_ERR_CONDITION; steps++) {
+        err = client_group_step(readers[0].group, 0, NULL);
+        (void)usleep(STEP_MS * 100);
+    }
+    CHECK_INT(err, PYR_ERR_CONDITION);
+    CHECK(readers[0].was_lost);
+
+    for (uint32_t index = 0; index < MEMBERS; index++) {
+        client_group_close(readers[index].group);
+    }
+    place_close(&place);
+}

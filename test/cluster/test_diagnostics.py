@@ -1,0 +1,276 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What somebody types who looks after a cluster, while its nodes are killed and frozen.
+
+Covers cli/cluster/why.c, cli/cluster/reassignments.c, cli/cluster/diagnosis.c, cli/cluster/diagnosis_nodes.c, cli/cluster/rates.c, cli/cluster/check.c,
+cli/cluster/transfer.c, cli/cluster/top.c, cli/cluster/top_render.c, cli/common/terminal.c and cli/common/interrupt.c.
+"""
+import fcntl
+import json
+import os
+import pathlib
+import pty
+import re
+import select
+import struct
+import subprocess
+import tempfile
+import termios
+import time
+import unittest
+
+import harness
+import preload
+
+SECONDS_MAX = 120
+WRONG = 4  # The exit status where something is.
+
+
+class Screen:
+    """A terminal with a program in it: one types, and looks at what it shows."""
+
+    def __init__(self, words, rows, columns):
+        self.keys, self.side = pty.openpty()
+        self.resize(rows, columns)
+        self.modes = termios.tcgetattr(self.side)
+        self.process = subprocess.Popen(words, stdin=self.side, stdout=self.side, stderr=self.side,
+                                        env={**os.environ, "TERM": "xterm"}, start_new_session=True,
+                                        preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0))
+        self.output = ""
+
+    def resize(self, rows, columns):
+        fcntl.ioctl(self.side, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
+
+    def read(self, seconds):
+        if select.select([self.keys], [], [], seconds)[0]:
+            self.output += os.read(self.keys, 1 << 16).decode()
+
+    def lines(self):
+        """Return the lines of the last whole frame."""
+        frames = self.output.split("\x1b[H")
+        frame = frames[-1].split("\x1b[J")[0]
+        return [re.sub(r"\x1b\[[0-9;]*[A-Za-z]", "", line).rstrip("\r") for line in frame.split("\n")]
+
+    def wait_for(self, what, condition):
+        deadline = time.monotonic() + SECONDS_MAX
+        while not condition():
+            self.read(0.1)
+            if time.monotonic() > deadline:
+                raise AssertionError(f"no {what} on the screen: {self.output!r}")
+
+    def type(self, keys):
+        os.write(self.keys, keys.encode())
+
+    def close(self):
+        self.process.kill()
+        self.process.wait()
+        os.close(self.keys)
+        os.close(self.side)
+
+
+class Care(unittest.TestCase):
+    """Three nodes, and the commands of a user."""
+
+    def setUp(self):
+        self.cluster = harness.Cluster(3)
+        self.addCleanup(self.cluster.close)
+        self.cluster.start()
+        self.server = "--server=" + ",".join(str(node.client) for node in self.cluster.nodes.values())
+        self.run_one("topic", "create", "--partitions=3", "orders")
+
+    def run_one(self, *words, status=0):
+        """Run a command that ends with @status; return its object of JSON."""
+        process = subprocess.run([harness.program(), *words, "--json", self.server], capture_output=True, text=True,
+                                 check=False, timeout=SECONDS_MAX)
+        self.assertEqual((process.stderr, process.returncode), ("", status), process.stdout)
+        return json.loads(process.stdout)
+
+    def findings(self, *words):
+        """Return the kinds of what `pyralog why` finds, and all of its text."""
+        process = subprocess.run([harness.program(), "why", *words, "--json", self.server], capture_output=True,
+                                 text=True, check=False, timeout=SECONDS_MAX)
+        found = json.loads(process.stdout)
+        self.assertEqual(process.returncode, 0 if found["is_well"] else WRONG, process.stderr)
+        return {one["kind"] for one in found["findings"]}, json.dumps(found["findings"])
+
+    def wait_well(self):
+        def is_well():
+            process = subprocess.run([harness.program(), "why", self.server], check=False, capture_output=True,
+                                     timeout=SECONDS_MAX)
+            return process.returncode == 0
+        harness.wait_for("a cluster that is well", is_well)
+
+    def test_shell(self):
+        """care: the shell completes names of topics; Ctrl-C ends what is typed with a receipt"""
+        shell = Screen(["bash", "--norc", "--noprofile", "-i"], 24, 200)
+        self.addCleanup(shell.close)
+        folder = pathlib.Path(harness.program()).parent
+        shell.type(f"PATH='{folder}':$PATH PS1='>'; source <(pyralog completion); echo rea''dy\n")
+        shell.wait_for("shell", lambda: "ready" in shell.output)
+        shell.type(f"echo pyralog; pyralog topic describe {self.server} or\t")
+        shell.wait_for("topic", lambda: re.search(r" orders\s*$", shell.output))
+
+        shell.type(f"\x15pyralog produce {self.server} --rate=1000 orders\n")
+        shell.type("one\n")
+        shell.wait_for("record", lambda: self.records() == 1)
+        shell.type("tw\x03")
+        shell.wait_for("receipt", lambda: re.search(r": 1 record, offset.*behind line 1 of", shell.output, re.S))
+        self.assertEqual(self.records(), 1)
+
+    def records(self):
+        """Return how many records of the topic can be read."""
+        return len(subprocess.run([harness.program(), "consume", self.server, "orders"], capture_output=True, text=True,
+                                  check=True).stdout.splitlines())
+
+    def test_nodes_fall(self):
+        """care: who falls is named, with what follows from it, until all are back"""
+        self.wait_well()
+        self.run_one("cluster", "check", "1")
+
+        self.cluster.kill(1)
+        kinds, text = self.findings("orders")
+        self.assertIn("node_silent", kinds)
+        self.assertIn("Node 1 (", text)
+        self.assertIn("its process does not run", text)
+        self.run_one("cluster", "check", "1")
+        self.assertFalse(self.run_one("cluster", "check", "2", status=WRONG)["nodes"][0]["is_safe"])
+
+        self.cluster.pause(2)
+        harness.wait_for("a partition without a leader", lambda: "no_leader" in self.findings("orders-0")[0])
+        kinds, text = self.findings()
+        self.assertIn("only node 3 is there", text)
+        self.assertIn("Bring one of nodes 1 and 2 back", text)
+        moves = self.run_one("cluster", "transfer", "--to=3", "orders-0", status=1)["moves"]
+        self.assertEqual(moves[0]["error"], "nobody leads it; see `pyralog why orders-0`")
+
+        process = subprocess.run([harness.program(), "consume", "--timeout=3s", f"--server={self.cluster.nodes[3].client}",
+                                  "orders"], capture_output=True, text=True, check=False, timeout=SECONDS_MAX)
+        self.assertRegex(process.stderr, r"^pyralog: consume: orders-0 has no leader: are enough of its nodes up\?.*\n$")
+
+        self.cluster.resume(2)
+        self.cluster.launch(1)
+        self.cluster.wait_ready(1, 2, 3)
+        self.wait_well()
+
+    def test_clock_is_off(self):
+        """care: a node whose clock is a year ahead is named, and nothing is lost by it"""
+        self.cluster.kill(3)
+        preload.give(self.cluster.nodes[3], preload.CLOCK)
+        self.cluster.launch(3)
+        self.cluster.wait_ready(3)
+        self.assertIn("The clock of node 3 is 365 days ahead of those of the others.", self.findings()[1])
+        self.run_one("cluster", "transfer", "--to=3", "orders-0")
+        subprocess.run([harness.program(), "produce", "-p0", self.server, "orders"], input="x\n", text=True, check=True,
+                       capture_output=True, timeout=SECONDS_MAX)
+        self.assertEqual(self.records(), 1)
+
+    def test_way_breaks(self):
+        """care: a broken way between two nodes is told once, and by its name"""
+        self.wait_well()
+        self.cluster.network.between([1], [2], "cut")
+        harness.wait_for("nodes that do not hear each other", lambda: "node_unheard" in self.findings()[0])
+        self.assertEqual(self.findings()[1].count("Nodes 1 and 2 do not hear each other"), 1)
+        self.cluster.network.heal()
+        self.wait_well()
+
+    def test_copies(self):
+        """care: a copy that a node cannot make is missed; one that is given to another is on its way"""
+        self.wait_well()
+        self.cluster.stop(2)  # What nothing explains is put aside at a start, also in a log's own folder.
+        data = self.cluster.nodes[2].data
+        for place in data / "strange-0", data / "orders-1":
+            place.mkdir(exist_ok=True)
+            (place / "strange").write_text("?", encoding="utf-8")
+        self.cluster.launch(2)
+        self.wait_well()
+        (self.cluster.nodes[3].data / "late-0").write_text("in the way", encoding="utf-8")
+        self.run_one("topic", "create", "late")
+
+        kinds, text = self.findings("late")
+
+        self.assertEqual(kinds, {"copy_missing"})
+        self.assertIn("Node 3 has no copy of late-0, and should have.", text)
+        shown = subprocess.run([harness.program(), "cluster", "status", self.server], capture_output=True, text=True,
+                               check=False, timeout=SECONDS_MAX).stdout
+        self.assertIn("  node 2: 1 file in quarantine/\n  node 2: 1 file in orders-1/quarantine/\n", shown)
+
+        for name in "late", "orders":  # They need all nodes.
+            self.run_one("topic", "delete", name)
+        self.run_one("topic", "create", "--replicas=1", "lone")
+        home = self.run_one("topic", "describe", "lone")["partitions"][0]["replicas"][0]["node"]
+        for node in self.cluster.nodes.values():
+            if node.number != home:
+                (node.data / "lone-0").write_text("in the way", encoding="utf-8")
+        with subprocess.Popen([harness.program(), "cluster", "remove", str(home), self.server],
+                              stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as removal:
+            self.addCleanup(removal.kill)
+            harness.wait_for("a partition on its way", lambda: any(
+                one.get("leaving") == [home] for one in self.run_one("topic", "describe", "lone")["partitions"]))
+            removal.kill()
+        for words in (["cluster", "status"], ["why", "lone"]):
+            shown = subprocess.run([harness.program(), *words, self.server], capture_output=True, text=True, check=False,
+                                   timeout=SECONDS_MAX).stdout
+            self.assertRegex(shown, rf"on their way to other nodes:\n  lone-0: from node {home} to node \d, "
+                                    "which has nothing of it yet\n")
+
+    def test_json(self):
+        """care: several may change a topic at once; every field that programs get is on the page for them"""
+        said = subprocess.run(["bash", "-c", 'for hours in {1..24}; do "$0" topic alter --retention=${hours}h "$1" orders & done; wait',
+                               harness.program(), self.server], check=True, capture_output=True, timeout=SECONDS_MAX)
+        self.assertEqual(said.stderr, b"")
+        page = (pathlib.Path(__file__).parents[2] / "docs" / "guides" / "operations.md").read_text(encoding="utf-8")
+        self.wait_well()
+        subprocess.run([harness.program(), "produce", "--header=a=b", self.server, "orders"], input="x\n", text=True,
+                       check=True, capture_output=True, timeout=SECONDS_MAX)
+        printed = [self.run_one(*words.split()) for words in (
+            "topic list", "topic describe orders", "cluster status", "cluster check", "cluster transfer --from=1",
+            "cluster rebalance --dry-run", "why",
+            "top", "consume orders", "consume --group=care orders", "group list", "group describe care",
+            "group reset care orders-0")]
+        names = set(re.findall(r'"(\w+)":', json.dumps(printed)))
+        self.assertGreater(len(names), 40)
+        self.assertEqual([name for name in sorted(names) if f"`{name}`" not in page], [])
+
+    def test_top(self):
+        """care: top fits its terminal, follows its size, and leaves it as it was"""
+        for key in "q", "\x03", None:  # None: SIGTERM.
+            screen = Screen([harness.program(), "top", "--interval=200ms", self.server], 24, 80)
+            self.addCleanup(screen.close)
+            screen.wait_for("partition", lambda: any(line.startswith("orders-2 ") for line in screen.lines()))
+            self.assertLessEqual(len(screen.lines()), 24)
+            self.assertLessEqual(max(len(line) for line in screen.lines()), 80)
+
+            screen.resize(7, 40)
+            screen.wait_for("small frame", lambda: "\x1b[7;1Hq ends" in screen.output)
+            self.assertEqual(len(screen.lines()), 6)
+            self.assertEqual(max(len(line) for line in screen.lines()), 40)
+
+            if key:
+                screen.type(key)
+            else:
+                screen.process.terminate()
+            screen.wait_for("end", lambda: screen.output.endswith("\x1b[?25h\x1b[?1049l"))
+            self.assertEqual(screen.process.wait(SECONDS_MAX), 0)
+            self.assertEqual(termios.tcgetattr(screen.side), screen.modes)
+
+    def test_progress(self):
+        """care: a long append says how far it is, and leaves no trace of that"""
+        with tempfile.NamedTemporaryFile("w") as lines:
+            lines.writelines(f"{number}\n" for number in range(3000))
+            lines.flush()
+            screen = Screen([harness.program(), "produce", "--rate=1000", self.server, "orders", lines.name], 24, 80)
+            self.addCleanup(screen.close)
+            screen.wait_for("bar", lambda: re.search(r"[0-9,]+ lines, .* lines/s \[#+ *\] 100%", screen.output))
+            screen.wait_for("receipt", lambda: " records, offsets " in screen.output)
+        self.assertEqual(screen.process.wait(SECONDS_MAX), 0)
+        wiped = screen.output.rindex("\r\x1b[K")
+        self.assertNotIn(" lines/s", screen.output[wiped:])
+        self.assertNotIn(" records, offsets ", screen.output[:wiped])
+
+    def test_leaders_move(self):
+        """care: leaders go where they are sent, and away from a node that is to rest"""
+        self.wait_well()
+        self.run_one("cluster", "transfer", "--to=2", "orders")
+        moves = self.run_one("cluster", "transfer", "--from=2")["moves"]
+        self.assertEqual([move["log"] for move in moves], ["orders-0", "orders-1", "orders-2"])
+        self.assertTrue(all(move["is_done"] and move["to"] != 2 for move in moves))
+        self.run_one("cluster", "transfer", "--to=1000", "orders-0", status=1)

@@ -1,0 +1,92 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What users are told when a disk is full or broken, and that they notice nothing of a restart of all nodes."""
+import json
+import subprocess
+import threading
+import unittest
+
+import harness
+import preload
+
+SMALL = {"storage.wal.file_bytes": 1 << 20, "storage.wal.files_max": 2}
+
+
+class Mishaps(unittest.TestCase):
+    """Each has a cluster of its own."""
+
+    def start(self, cluster):
+        self.addCleanup(cluster.close)
+        cluster.start()
+        self.assertEqual(cluster.type("topic", "create", "orders").stderr, "")
+        self.assertEqual(cluster.type("produce", "orders", lines="first\n").stderr, "")
+
+    def test_full_disk(self):
+        """mishaps: a full disk is said in one line, reads go on, and appends when there is room again"""
+        try:
+            cluster = harness.Cluster(1, SMALL, {1: 32 << 20})
+        except (OSError, subprocess.CalledProcessError):
+            self.skipTest("a disk of its own needs root and a loop device")
+        self.start(cluster)
+        cluster.disks[1].fill()
+
+        done = cluster.type("produce", "--timeout=2s", "--receipts", "--json", "orders", lines=("x" * 999 + "\n") * 12000)
+
+        self.assertEqual(done.returncode, 1)
+        self.assertRegex(done.stderr, r"^pyralog: produce: lines \d+ to .*'orders-0'.*No space left.*\n$")
+        acknowledged = sum(json.loads(line)["records"] for line in done.stdout.splitlines())
+        self.assertGreater(len(cluster.type("consume", "orders").stdout.splitlines()), acknowledged)
+        cluster.disks[1].free()
+        harness.wait_for("room", lambda: cluster.type("produce", "orders", lines="last\n").returncode == 0)
+        self.assertTrue(cluster.type("consume", "orders").stdout.endswith("\nlast\n"))
+
+    def test_failed_sync(self):
+        """mishaps: a node whose disk fails acknowledges nothing more, ends, and says why"""
+        cluster = harness.Cluster(1, {**SMALL, "storage.backend": "posix"})
+        node = cluster.nodes[1]
+        preload.give(node, preload.BROKEN)
+        self.start(cluster)
+        (node.folder / "broken").touch()
+
+        done = cluster.type("produce", "--timeout=1s", "orders", lines="second\n")
+
+        self.assertEqual((done.returncode, done.stdout, done.stderr.count("\n")), (1, "", 1), done.stderr)
+        self.assertEqual(node.process.wait(harness.STOP_SECONDS_MAX), 1)
+        self.assertRegex(node.said(), r"\.wal.*Input/output error")
+        (node.folder / "broken").unlink()
+        cluster.start()
+        self.assertEqual(cluster.type("consume", "orders").stdout, "first\n")
+
+    def test_rolling_restart(self):
+        """mishaps: all nodes are restarted in turn under a producer, which loses nothing; their digests agree"""
+        cluster = harness.Cluster(3, SMALL)
+        self.start(cluster)
+        producer = subprocess.Popen(cluster.command("produce", "orders"), stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                    stderr=subprocess.PIPE, text=True)
+        self.addCleanup(producer.kill)
+        sent, is_over = ["first"], threading.Event()
+
+        def write():
+            while not is_over.wait(0.002):
+                sent.append(str(len(sent)))
+                print(sent[-1], file=producer.stdin, flush=True)
+
+        writer = threading.Thread(target=write, daemon=True)
+        writer.start()
+        for number in cluster.nodes:
+            harness.wait_for(f"node {number} may go", lambda: cluster.type("cluster", "check", str(number)).returncode == 0)
+            cluster.stop(number)
+            cluster.launch(number)
+            cluster.wait_ready(number)
+        is_over.set()
+        writer.join()
+
+        self.assertEqual((producer.communicate(timeout=harness.STOP_SECONDS_MAX)[1], producer.returncode), ("", 0))
+        self.assertEqual(cluster.type("consume", "orders").stdout.splitlines(), sent)
+
+        def written():
+            rows = [row for node in cluster.nodes.values() for row in node.status()["partitions"] if row["topic"] == "orders"]
+            return len(rows) == 3 and all(row.get("digest_offset") == rows[0]["end"] > len(sent) for row in rows) and rows
+
+        rows = harness.wait_for("all is in segments", written)
+        self.assertEqual(len({(row["digest"], row["bytes"]) for row in rows}), 1)
+        self.assertTrue(int(rows[0]["digest"], 16) and rows[0]["bytes"] > len(sent) and not rows[0]["is_suspect"])

@@ -1,0 +1,43 @@
+# SPDX-License-Identifier: Apache-2.0
+"""test/harness/preload.py - calls of the C library that lie to a node, by LD_PRELOAD. They do not see io_uring."""
+import re
+import subprocess
+
+import harness
+
+# A wall clock that is a year ahead.
+CLOCK = """#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <time.h>
+int clock_gettime(clockid_t clock, struct timespec *time)
+{
+    int (*real)(clockid_t, struct timespec *) = dlsym(RTLD_NEXT, "clock_gettime");
+    int result = real(clock, time);
+    time->tv_sec += clock == CLOCK_REALTIME ? 365 * 86400 : 0;
+    return result;
+}
+"""
+# A disk whose durable writes fail once there is a file "broken" in the node's folder.
+BROKEN = """#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <sys/uio.h>
+#include <unistd.h>
+ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off_t position, int flags)
+{
+    ssize_t (*real)(int, const struct iovec *, int, off_t, int) = dlsym(RTLD_NEXT, "pwritev64v2");
+    if ((flags & RWF_DSYNC) && access("broken", F_OK) == 0) {
+        errno = EIO;
+        return -1;
+    }
+    return real(fd, parts, count, position, flags);
+}
+"""
+
+
+def give(node, source):
+    """Let @node have the calls of @source from its next launch on."""
+    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", node.folder / "shim.so", "-ldl"], input=source, text=True, check=True)
+    linked = subprocess.run(["ldd", harness.program()], capture_output=True, text=True, check=True).stdout
+    first = re.findall(r"=> (\S*lib[at]san\S*)", linked)  # A sanitizer wants to be the first.
+    node.environment["LD_PRELOAD"] = ":".join([*first, "./shim.so"])

@@ -1,0 +1,34 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""test/harness/run.py - run one Python test module and print TAP.
+
+    run.py MODULE [BUILD]      test_MODULE.py, against the programs in the build directory
+"""
+import os
+import sys
+import unittest
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+DIRECTORIES = [HERE.parent / name for name in ("harness", "chaos", "cluster", "cli")]
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(HERE.parent.parent / "tools" / "test"))
+from run import TapResult  # noqa: E402
+
+
+def main(arguments):
+    if not 1 <= len(arguments) <= 2 or not any((path / f"test_{arguments[0]}.py").exists() for path in DIRECTORIES):
+        print("usage: run.py MODULE [BUILD]", file=sys.stderr)
+        return 2
+    if len(arguments) == 2:
+        os.environ["PYRALOG_BUILD"] = str(Path(arguments[1]).resolve())
+    sys.path[:0] = map(str, DIRECTORIES)
+    tests = unittest.defaultTestLoader.loadTestsFromName(f"test_{arguments[0]}")
+    print(f"1..{tests.countTestCases()}")
+    result = TapResult()
+    tests.run(result)
+    return 0 if result.wasSuccessful() else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,345 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * town/readers - what members of a group ask, and what their answers must not say.
+ */
+#include "sim/cluster/group_clients.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "group/offsets.h"
+#include "lib/case.h"
+#include "partition/datadir/datadir.h"
+
+#define MS UINT64_C(1000000)
+#define S  (1000 * MS)
+
+enum { TRIES = 60, SESSION_MS = 6000, REBALANCE_MS = 5000, WAIT_MS = 300 };
+
+static const struct topic_id topic = {{7}};
+
+/* -- Asking -- */
+
+/* Return whom an answer to a question about the group names as its coordinator; -1: nobody. */
+static int32_t leader_of(const struct wire_message *answer)
+{
+    switch ((uint32_t)answer->kind) {
+    case WIRE_OFFSETS_COMMIT_ANSWER:
+    case WIRE_OFFSETS_FETCH_ANSWER:
+        return answer->as.offsets_answer.leader.value - 1;
+    case WIRE_GROUP_JOIN_ANSWER:
+        return answer->as.group_join_answer.leader.value - 1;
+    case WIRE_GROUP_SYNC_ANSWER:
+        return answer->as.group_sync_answer.leader.value - 1;
+    case WIRE_GROUP_LIST_ANSWER:
+        return answer->as.group_list_answer.leader.value - 1;
+    case WIRE_GROUP_DESCRIBE_ANSWER:
+        return answer->as.group_describe_answer.leader.value - 1;
+    default:
+        return answer->as.group_answer.leader.value - 1;
+    }
+}
+
+bool readers_ask(struct readers *readers,
+                 struct wire_message *question,
+                 struct wire_message *ret_answer)
+{
+    question->shard = readers->shard;
+    for (int32_t tries = 0; tries < TRIES; tries++) {
+        int32_t node = readers->coordinator;
+        bool is_answered = town_is_up(readers->town, node) &&
+                           town_ask(readers->town, node, question, 7 * S, ret_answer);
+        enum pyr_err err = is_answered ? ret_answer->as.outcome.error : PYR_ERR_NOT_LEADER;
+        if (err != PYR_ERR_NOT_LEADER && err != PYR_ERR_BUSY && err != PYR_ERR_NOT_FOUND &&
+            err != PYR_ERR_TIMEOUT) {
+            return true;
+        }
+        int32_t leader = is_answered ? leader_of(ret_answer) : -1;
+        readers->coordinator = leader >= 0 ? leader : (node + 1) % readers->nodes;
+        town_run(readers->town, 50 * MS);
+    }
+    return false;
+}
+
+/* Find the partition that keeps the group; false: it is not known yet. */
+static bool log_find(struct readers *readers)
+{
+    struct wire_topic_name names[1] = {{.name = bytes_of_text(OFFSETS_TOPIC)}};
+    struct wire_message question = {.kind = WIRE_METADATA,
+                                    .as.metadata = {.topics = names, .topic_count = 1}};
+    struct wire_message answer;
+    if (!town_ask(readers->town, 0, &question, S, &answer) ||
+        answer.as.metadata_answer.topic_count != 1 ||
+        answer.as.metadata_answer.topics[0].partition_count == 0) {
+        return false;
+    }
+    const struct wire_topic *found = &answer.as.metadata_answer.topics[0];
+    int32_t number =
+        offsets_partition(bytes_of_text(readers->group), (int32_t)found->partition_count);
+    char name[32];
+    (void)snprintf(name, sizeof name, OFFSETS_TOPIC "-%d", (int)number);
+    readers->log = found->partitions[number].log;
+    readers->shard = folder_shard_key(name);
+    return true;
+}
+
+void readers_begin(struct readers *readers, struct town *town, int32_t nodes, const char *group)
+{
+    *readers = (struct readers){.town = town, .nodes = nodes, .group = group};
+    for (uint32_t partition = 0; partition < READER_PARTITIONS; partition++) {
+        readers->committed[partition] = -1;
+    }
+    for (int32_t tries = 0; tries < TRIES; tries++) {
+        struct wire_message answer;
+        struct wire_message question = {.kind = WIRE_TOPIC_CREATE,
+                                        .as.topic_create = {.request = {{200}},
+                                                            .name = bytes_of_text(OFFSETS_TOPIC),
+                                                            .timeout_ms = 5000}};
+        if (town_ask(town, tries % nodes, &question, 6 * S, &answer) &&
+            answer.as.topic_answer.error == PYR_OK) {
+            break;
+        }
+        town_run(town, 100 * MS);
+    }
+    town_run(town, S);
+    CHECK(log_find(readers));
+}
+
+/* -- Joining -- */
+
+/* Note the generation that @answer says. */
+static void joined_note(struct readers *readers,
+                        struct reader *reader,
+                        const struct wire_group_join_answer *answer)
+{
+    CHECK(answer->generation > 0 && answer->generation < GENERATIONS_MAX);
+    reader->generation_old = reader->generation;
+    reader->generation = answer->generation;
+    reader->is_chief = bytes_equal(answer->chief, bytes_of_text(reader->id));
+    reader->is_shared = answer->is_shared;
+    reader->members = 0;
+    for (uint32_t index = 0; index < answer->member_count; index++) {
+        struct bytes id = answer->members[index].member;
+        CHECK(index < READERS_MAX * 2 && id.count < sizeof reader->id);
+        memcpy(reader->member_ids[reader->members], id.data, id.count);
+        reader->member_ids[reader->members++][id.count] = '\0';
+    }
+    if (answer->generation > readers->generation_most) {
+        readers->generation_most = answer->generation;
+    }
+    reader->state = READER_SYNCING;
+}
+
+static enum wire_verdict join_step(struct readers *readers, struct reader *reader, uint32_t number)
+{
+    struct wire_group_protocol protocols[1] = {{bytes_of_text("bits"), bytes_of_text("all")}};
+    struct wire_message answer;
+    if (reader->state == READER_OUT) {
+        (void)snprintf(reader->id, sizeof reader->id, "r%u-%u", number, reader->ids++);
+        reader->is_new = true;
+        reader->state = READER_JOINING;
+    }
+    struct wire_message question = {.kind = WIRE_GROUP_JOIN,
+                                    .as.group_join = {.log = readers->log,
+                                                      .group = bytes_of_text(readers->group),
+                                                      .member = bytes_of_text(reader->id),
+                                                      .is_new = reader->is_new,
+                                                      .instance = bytes_of_text(reader->instance),
+                                                      .client = bytes_of_text("town"),
+                                                      .session_ms = SESSION_MS,
+                                                      .rebalance_ms = REBALANCE_MS,
+                                                      .wait_ms = WAIT_MS,
+                                                      .type = bytes_of_text("consumer"),
+                                                      .protocols = protocols,
+                                                      .protocol_count = 1}};
+    if (!readers_ask(readers, &question, &answer)) {
+        return WIRE_VERDICT_WAIT;
+    }
+    enum wire_verdict verdict = (enum wire_verdict)answer.as.group_join_answer.verdict;
+    if (verdict == WIRE_VERDICT_DONE) {
+        joined_note(readers, reader, &answer.as.group_join_answer);
+    }
+    return verdict;
+}
+
+/* -- Sharing out -- */
+
+/* Note that reader @number was given the partitions of @bits in its generation. */
+static void owned_note(struct readers *readers, uint32_t number, uint8_t bits)
+{
+    struct reader *reader = &readers->all[number];
+    uint8_t *owners = readers->owners[reader->generation];
+    for (uint32_t partition = 0; partition < READER_PARTITIONS; partition++) {
+        if ((bits >> partition & 1) != 0) {
+            uint8_t owner = (uint8_t)(number + 1);
+            CHECK(owners[partition] == 0 || owners[partition] == owner); /* One a generation. */
+            owners[partition] = owner;
+        }
+    }
+    readers->shared_count++;
+    reader->owned = bits;
+    reader->state = READER_IN;
+}
+
+static enum wire_verdict sync_step(struct readers *readers, struct reader *reader, uint32_t number)
+{
+    struct wire_group_share shares[READERS_MAX * 2];
+    uint8_t bits[READERS_MAX * 2] = {0};
+    struct wire_message answer;
+    for (uint32_t index = 0; index < reader->members; index++) {
+        for (uint32_t partition = 0; partition < READER_PARTITIONS; partition++) {
+            bool is_its = partition % reader->members == index;
+            bits[index] |= (uint8_t)(is_its ? 1U << partition : 0);
+        }
+        shares[index] =
+            (struct wire_group_share){bytes_of_text(reader->member_ids[index]), {&bits[index], 1}};
+    }
+    bool is_sharing = reader->is_chief && !reader->is_shared;
+    struct wire_message question = {
+        .kind = WIRE_GROUP_SYNC,
+        .as.group_sync = {.log = readers->log,
+                          .group = bytes_of_text(readers->group),
+                          .member = bytes_of_text(reader->id),
+                          .instance = bytes_of_text(reader->instance),
+                          .generation = reader->generation,
+                          .wait_ms = WAIT_MS,
+                          .shares = shares,
+                          .share_count = is_sharing ? reader->members : 0}};
+    if (!readers_ask(readers, &question, &answer)) {
+        return WIRE_VERDICT_WAIT;
+    }
+    const struct wire_group_sync_answer *body = &answer.as.group_sync_answer;
+    if (body->verdict == WIRE_VERDICT_DONE) {
+        owned_note(readers, number, body->assignment.count > 0 ? body->assignment.data[0] : 0);
+    }
+    return (enum wire_verdict)body->verdict;
+}
+
+/* -- Reading -- */
+
+int64_t readers_offset(struct readers *readers, uint32_t partition)
+{
+    struct wire_group_offset row = {.partition = partition};
+    struct wire_message answer;
+    memcpy(row.topic.value, topic.value, TOPIC_ID_BYTES);
+    struct wire_message question = {.kind = WIRE_OFFSETS_FETCH,
+                                    .as.offsets = {.group = bytes_of_text(readers->group),
+                                                   .offsets = &row,
+                                                   .offset_count = 1,
+                                                   .log = readers->log}};
+    if (!readers_ask(readers, &question, &answer)) {
+        return -2;
+    }
+    CHECK_INT(answer.as.offsets_answer.error, PYR_OK);
+    int64_t offset = answer.as.offsets_answer.offsets[0].offset;
+    CHECK(offset >= readers->committed[partition]); /* It never goes back. */
+    readers->committed[partition] = offset;
+    return offset;
+}
+
+/* Let @reader commit @offset for @partition under @generation. */
+static enum wire_verdict commit(struct readers *readers,
+                                const struct reader *reader,
+                                int32_t generation,
+                                uint32_t partition,
+                                int64_t offset)
+{
+    struct wire_group_offset row = {.partition = partition, .offset = offset};
+    struct wire_message answer;
+    memcpy(row.topic.value, topic.value, TOPIC_ID_BYTES);
+    struct wire_message question = {.kind = WIRE_OFFSETS_COMMIT,
+                                    .as.offsets = {.group = bytes_of_text(readers->group),
+                                                   .offsets = &row,
+                                                   .offset_count = 1,
+                                                   .log = readers->log,
+                                                   .member = bytes_of_text(reader->id),
+                                                   .instance = bytes_of_text(reader->instance),
+                                                   .generation = generation}};
+    if (!readers_ask(readers, &question, &answer)) {
+        return WIRE_VERDICT_WAIT;
+    }
+    return (enum wire_verdict)answer.as.offsets_answer.verdict;
+}
+
+/* Read on in the next partition, if @reader has it, and say that it lives. */
+static enum wire_verdict read_step(struct readers *readers, struct reader *reader)
+{
+    uint32_t partition = reader->turn++ % READER_PARTITIONS;
+    struct wire_message answer;
+    if ((reader->owned >> partition & 1) != 0) {
+        int64_t offset = readers_offset(readers, partition);
+        if (offset == -2) {
+            return WIRE_VERDICT_WAIT;
+        }
+        enum wire_verdict verdict =
+            commit(readers, reader, reader->generation, partition, offset + 1);
+        readers->committed[partition] += verdict == WIRE_VERDICT_DONE;
+        readers->commit_count += verdict == WIRE_VERDICT_DONE;
+        if (verdict != WIRE_VERDICT_DONE) {
+            return verdict;
+        }
+    }
+    struct wire_message question = {.kind = WIRE_GROUP_HEARTBEAT,
+                                    .as.group_call = {.log = readers->log,
+                                                      .group = bytes_of_text(readers->group),
+                                                      .member = bytes_of_text(reader->id),
+                                                      .instance = bytes_of_text(reader->instance),
+                                                      .generation = reader->generation}};
+    return readers_ask(readers, &question, &answer)
+               ? (enum wire_verdict)answer.as.group_answer.verdict
+               : WIRE_VERDICT_WAIT;
+}
+
+void reader_echo(struct readers *readers, uint32_t number)
+{
+    const struct reader *reader = &readers->all[number];
+    if (reader->state != READER_IN || reader->generation_old == 0 ||
+        reader->generation_old == reader->generation) {
+        return;
+    }
+    enum wire_verdict verdict = commit(readers, reader, reader->generation_old, 0, 0);
+    readers->refused_count += verdict != WIRE_VERDICT_WAIT;
+    CHECK(verdict != WIRE_VERDICT_DONE);
+}
+
+/* -- Steps -- */
+
+enum wire_verdict reader_step(struct readers *readers, uint32_t number)
+{
+    struct reader *reader = &readers->all[number];
+    enum wire_verdict verdict = WIRE_VERDICT_WAIT;
+    switch (reader->state) {
+    case READER_OUT:
+    case READER_JOINING:
+        verdict = join_step(readers, reader, number);
+        reader->is_new = reader->is_new && verdict == WIRE_VERDICT_WAIT;
+        break;
+    case READER_SYNCING:
+        verdict = sync_step(readers, reader, number);
+        break;
+    case READER_IN:
+        verdict = read_step(readers, reader);
+        break;
+    }
+    if (verdict == WIRE_VERDICT_REJOIN || verdict == WIRE_VERDICT_OLD) {
+        reader->state = READER_JOINING;
+    } else if (verdict == WIRE_VERDICT_NO_MEMBER || verdict == WIRE_VERDICT_FENCED) {
+        reader->state = READER_OUT;
+    }
+    return verdict;
+}
+
+void reader_leave(struct readers *readers, uint32_t number)
+{
+    struct reader *reader = &readers->all[number];
+    struct wire_message answer;
+    struct wire_message question = {.kind = WIRE_GROUP_LEAVE,
+                                    .as.group_call = {.log = readers->log,
+                                                      .group = bytes_of_text(readers->group),
+                                                      .member = bytes_of_text(reader->id)}};
+    if (reader->state != READER_OUT) {
+        (void)readers_ask(readers, &question, &answer);
+        reader->state = READER_OUT;
+    }
+}

@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * town/storm_main - storms by hand: `storm 1 2000` runs seeds, `storm 7` tells one.
+ *
+ * A third word chooses among the seeds: `hasty`, those in which topics answer from memory;
+ * `ruinous`, those in which too many disks go.
+ *
+ * Of several seeds each has a process of its own, so that one that aborts or hangs is a violation
+ * like others. The last line is the verdict.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "sim/cluster/fuzz.h"
+
+enum { SECONDS_MAX = 300, TELL_EVERY = 1000 };
+
+static void print(const struct storm_result *sum)
+{
+    for (int fault = 0; fault < STORM_FAULT_END; fault++) {
+        (void)printf("%s %" PRIu64 "  ", storm_fault_name((enum storm_fault)fault),
+                     sum->faults[fault]);
+    }
+    (void)printf("\n");
+    for (int count = 0; count < STORM_COUNT_END; count++) {
+        (void)printf("%s %" PRIu64 "  ", storm_count_name((enum storm_count)count),
+                     sum->counts[count]);
+    }
+    (void)printf("\nvirtual time %.0f s; the slowest healed within %.1f s; hash %016" PRIx64 "\n",
+                 (double)sum->virtual_ns / 1e9, (double)sum->heal_ns / 1e9, sum->hash);
+}
+
+/* Run @seed, telling all of it to @history unless that is NULL. */
+static void run(uint64_t seed, FILE *history, struct storm_result *ret_result)
+{
+    struct storm_options options;
+    storm_options_draw(seed, &options);
+    options.history = history;
+    storm_run(&options, ret_result);
+}
+
+/* Run @seed in another process. */
+static void run_apart(uint64_t seed, struct storm_result *ret_result)
+{
+    int ends[2];
+    *ret_result = (struct storm_result){.is_violated = true,
+                                        .violation = "its process died, or took too long"};
+    if (pipe(ends) != 0) {
+        return;
+    }
+    pid_t pid = fork();
+    if (pid == 0) {
+        (void)alarm(SECONDS_MAX);
+        run(seed, NULL, ret_result);
+        ssize_t count = write(ends[1], ret_result, sizeof *ret_result);
+        _exit(count == (ssize_t)sizeof *ret_result ? 0 : 1);
+    }
+    (void)close(ends[1]);
+    struct storm_result result;
+    if (read(ends[0], &result, sizeof result) == (ssize_t)sizeof result) {
+        *ret_result = result;
+    }
+    (void)close(ends[0]);
+    (void)waitpid(pid, NULL, 0);
+}
+
+static void add(struct storm_result *sum, const struct storm_result *result)
+{
+    for (int fault = 0; fault < STORM_FAULT_END; fault++) {
+        sum->faults[fault] += result->faults[fault];
+    }
+    for (int count = 0; count < STORM_COUNT_END; count++) {
+        sum->counts[count] += result->counts[count];
+    }
+    sum->virtual_ns += result->virtual_ns;
+    sum->heal_ns = result->heal_ns > sum->heal_ns ? result->heal_ns : sum->heal_ns;
+    sum->hash ^= result->hash;
+}
+
+static bool is_of_kind(uint64_t seed, const char *kind)
+{
+    struct storm_options options;
+    storm_options_draw(seed, &options);
+    return strcmp(kind, "hasty") == 0 ? options.is_hasty : options.is_ruinous;
+}
+
+int main(int argc, char **argv)
+{
+    uint64_t first = argc > 1 ? strtoull(argv[1], NULL, 10) : 1;
+    uint64_t last = argc > 2 ? strtoull(argv[2], NULL, 10) : first;
+    struct storm_result sum = {0};
+    uint64_t violated = 0;
+    uint64_t count = 0;
+    for (uint64_t seed = first; seed <= last; seed++) {
+        struct storm_result result;
+        if (argc > 3 && !is_of_kind(seed, argv[3])) {
+            continue;
+        }
+        count++;
+        if (argc > 2) {
+            run_apart(seed, &result);
+        } else {
+            run(seed, stdout, &result);
+        }
+        add(&sum, &result);
+        if (result.is_violated) {
+            violated++;
+            (void)printf("seed %" PRIu64 ": %s\n", seed, result.violation);
+        }
+        if (seed % TELL_EVERY == 0) {
+            (void)printf("up to seed %" PRIu64 ": %" PRIu64 " violated\n", seed, violated);
+        }
+        (void)fflush(stdout);
+    }
+    print(&sum);
+    (void)printf("%" PRIu64 " seeds, %" PRIu64 " violated\n", count, violated);
+    return violated > 0;
+}

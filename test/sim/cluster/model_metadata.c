@@ -1,0 +1,341 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * town/storm_model - the metadata log as a plain list of facts, and what must be true of it.
+ *
+ * The log is read record by record into a list in which each key stands once; finding one means
+ * looking at all. While it grows:
+ *
+ *     no two topics are alive under one name                             (TOP-1)
+ *     no request is carried out twice                                    (TOP-2)
+ *     a topic comes with its partitions, each on as many nodes as it says, no node twice  (TOP-3)
+ *     a topic goes its way: alive, deleted, alive again or gone
+ *
+ * In the end the list is held against the fold of every node, and what was answered against the
+ * requests in the log: what was done is there, once, about the topic that the client was told, and
+ * nothing is there that was declined.
+ *
+ * The log is compacted. Facts may come again as they were. Where its begin is gone, only the end
+ * can be judged, and what was answered may be among what is gone.
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "metadata/image_internal.h"
+#include "node/controller/metadata_manager.h"
+#include "record/iterator.h"
+#include "sim/cluster/fuzz_internal.h"
+
+/* A fact of the list. */
+struct row {
+    struct bytes key; /* Both lie in the log's bytes. */
+    struct bytes value;
+    struct cluster_fact fact;
+};
+
+struct model {
+    struct storm *storm;
+    size_t row_count;
+    size_t row_room;
+    struct row *rows;
+    size_t request_count; /* Of the log, in their order. */
+    size_t request_room;
+    struct cluster_request *requests;
+    int64_t offset_start; /* Of the log. */
+};
+
+/* -- The list -- */
+
+static struct row *row_find(const struct model *model, struct bytes key)
+{
+    for (size_t index = 0; index < model->row_count; index++) {
+        if (bytes_equal(model->rows[index].key, key)) {
+            return &model->rows[index];
+        }
+    }
+    return NULL;
+}
+
+/* Return memory for one more thing of @bytes behind @count at @things, which have *@room. */
+static void *room_make(void *things, size_t count, size_t *room, size_t bytes)
+{
+    if (count < *room) {
+        return things;
+    }
+    *room = *room * 2 + 64;
+    void *more = realloc(things, *room * bytes);
+    ASSERT(more);
+    return more;
+}
+
+static void row_set(struct model *model, const struct row *row)
+{
+    struct row *old = row_find(model, row->key);
+    if (row->fact.is_retracted) {
+        if (old) {
+            *old = model->rows[--model->row_count];
+        }
+        return;
+    }
+    if (!old) {
+        model->rows = room_make(model->rows, model->row_count, &model->row_room, sizeof *row);
+        old = &model->rows[model->row_count++];
+    }
+    *old = *row;
+}
+
+/* -- What must be true of each step -- */
+
+/* Look at @fact, which is about to be put into the list. */
+static void topic_judge(struct model *model, const struct row *row)
+{
+    const struct cluster_topic *topic = &row->fact.as.topic;
+    const struct row *old = row_find(model, row->key);
+    enum cluster_topic_state before = old ? old->fact.as.topic.state : (enum cluster_topic_state)0;
+    enum cluster_topic_state now =
+        row->fact.is_retracted ? (enum cluster_topic_state)0 : topic->state;
+    bool is_way = (now == CLUSTER_TOPIC_ALIVE && before != CLUSTER_TOPIC_GONE) ||
+                  (now == CLUSTER_TOPIC_DELETED && before == CLUSTER_TOPIC_ALIVE) ||
+                  (now == CLUSTER_TOPIC_GONE && before == CLUSTER_TOPIC_DELETED) ||
+                  (!now && before == CLUSTER_TOPIC_GONE);
+    bool is_again = old && bytes_equal(old->value, row->value);
+    if (!is_way && !is_again && (old || model->offset_start == 0)) {
+        storm_violate(model->storm, "topic '%s' went from state %d to %d", topic->name, (int)before,
+                      (int)now);
+    }
+}
+
+static void request_judge(struct model *model, const struct cluster_request *request)
+{
+    for (size_t index = 0; index < model->request_count; index++) {
+        const struct cluster_request *before = &model->requests[index];
+        if (memcmp(&before->id, &request->id, sizeof request->id) != 0) {
+            continue;
+        }
+        if (before->time_ms != request->time_ms || before->action != request->action ||
+            !topic_id_equal(&before->topic, &request->topic)) {
+            storm_violate(model->storm, "a request was carried out twice");
+        }
+        return;
+    }
+    model->requests =
+        room_make(model->requests, model->request_count, &model->request_room, sizeof *request);
+    model->requests[model->request_count++] = *request;
+}
+
+/* Return how many partitions of @topic the list has, each on good nodes. */
+static int32_t partitions_judge(const struct model *model, const struct cluster_topic *topic)
+{
+    int32_t count = 0;
+    for (size_t index = 0; index < model->row_count; index++) {
+        const struct cluster_fact *fact = &model->rows[index].fact;
+        const struct cluster_partition *partition = &fact->as.partition;
+        if (fact->kind != CLUSTER_KIND_PARTITION ||
+            !topic_id_equal(&partition->topic, &topic->id)) {
+            continue;
+        }
+        uint32_t nodes = 0;
+        for (int32_t replica = 0; replica < partition->replica_count; replica++) {
+            nodes |= UINT32_C(1) << partition->replicas[replica].node.value;
+        }
+        if (__builtin_popcount(nodes) != topic->rules.voter_count) {
+            storm_violate(model->storm, "'%s-%d' is not on %d nodes", topic->name,
+                          partition->number, topic->rules.voter_count);
+        }
+        count++;
+    }
+    return count;
+}
+
+/* Return whether another topic than that of row @index is alive under its name. */
+static bool has_namesake(const struct model *model, size_t index)
+{
+    const struct cluster_topic *topic = &model->rows[index].fact.as.topic;
+    for (size_t other = 0; other < index; other++) {
+        const struct cluster_fact *fact = &model->rows[other].fact;
+        if (fact->kind == CLUSTER_KIND_TOPIC && fact->as.topic.state == CLUSTER_TOPIC_ALIVE &&
+            strcmp(fact->as.topic.name, topic->name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Look at the whole list, between two batches. */
+static void batch_judge(const struct model *model)
+{
+    for (size_t index = 0; index < model->row_count; index++) {
+        const struct cluster_topic *topic = &model->rows[index].fact.as.topic;
+        if (model->rows[index].fact.kind != CLUSTER_KIND_TOPIC) {
+            continue;
+        }
+        int32_t wanted = topic->state == CLUSTER_TOPIC_GONE ? 0 : topic->partition_count;
+        int32_t count = partitions_judge(model, topic);
+        if (count != wanted) {
+            storm_violate(model->storm, "topic '%s' has %d partitions, not %d", topic->name, count,
+                          wanted);
+        }
+        if (topic->state == CLUSTER_TOPIC_ALIVE && has_namesake(model, index)) {
+            storm_violate(model->storm, "two topics are alive as '%s'", topic->name);
+        }
+    }
+}
+
+/* -- Reading -- */
+
+static void record_take(struct model *model, const struct record_view *record)
+{
+    struct row row = {.key = record->key, .value = record->value};
+    enum pyr_err err = cluster_fact_read(record->key, record->value, &row.fact, NULL);
+    if (err != PYR_OK) {
+        storm_violate(model->storm, "the metadata at offset %lld is no fact",
+                      (long long)record->offset);
+        return;
+    }
+    storm_count(model->storm, STORM_COUNT_facts);
+    if (row.fact.kind == CLUSTER_KIND_TOPIC) {
+        topic_judge(model, &row);
+    } else if (row.fact.kind == CLUSTER_KIND_REQUEST && !row.fact.is_retracted) {
+        request_judge(model, &row.fact.as.request);
+    }
+    row_set(model, &row);
+}
+
+static void log_take(struct model *model, struct bytes batches)
+{
+    while (batches.count > 0 && !model->storm->result->is_violated) {
+        struct batch_header header;
+        struct walk walk;
+        struct record_view record;
+        enum pyr_err err = batch_header_read(batches, &header, NULL);
+        ASSERT(err == PYR_OK);
+        walk_init(&walk, &header, batch_records(batches, &header));
+        while (!batch_is_control(&header) && walk_next(&walk, &record)) {
+            record_take(model, &record);
+        }
+        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+        if (model->offset_start == 0 || batches.count == 0) {
+            batch_judge(model);
+        }
+    }
+}
+
+/* -- The end -- */
+
+/* Hold the fold of node @number against the list. */
+static void fold_judge(const struct model *model, int32_t number)
+{
+    struct storm *storm = model->storm;
+    const struct cluster_meta *meta = town_station(storm->town, number, 0)->office->meta;
+    struct pyr_error error;
+    size_t count = 0;
+    const struct kv_entry *entry = kv_rows_after(&meta->facts, (struct bytes){0});
+    for (; entry; entry = kv_rows_after(&meta->facts, kv_entry_key(entry))) {
+        const struct row *row = row_find(model, kv_entry_key(entry));
+        if (!row || !bytes_equal(row->value, kv_entry_value(entry))) {
+            storm_violate(storm, "node %d has a fact that the log has not", number + 1);
+        }
+        count++;
+    }
+    if (count != model->row_count) {
+        storm_violate(storm, "node %d has %zu facts of %zu", number + 1, count, model->row_count);
+    }
+    if (cluster_meta_check(meta, &error) != PYR_OK) {
+        storm_violate(storm, "node %d: %s", number + 1, error.message);
+    }
+}
+
+/* Hold @request, as its client knows it, against the log. */
+static void answer_judge(const struct model *model, const struct storm_request *request)
+{
+    const struct cluster_request *done = NULL;
+    unsigned number = (unsigned)(request - model->storm->requests);
+    for (size_t index = 0; index < model->request_count && !done; index++) {
+        bool is_it = memcmp(&model->requests[index].id, &request->id, sizeof request->id) == 0;
+        done = is_it ? &model->requests[index] : NULL;
+    }
+    if (request->end == REQUEST_DONE && !done && model->offset_start > 0) {
+        return; /* It was forgotten, or its record has gone with the log's begin. */
+    }
+    if (request->end == REQUEST_DONE && !done) {
+        storm_violate(model->storm, "request %u was answered, and is not in the log", number);
+    } else if (request->end == REQUEST_DECLINED && done) {
+        storm_violate(model->storm, "request %u was declined, and carried out", number);
+    } else if (request->end == REQUEST_DONE && (done->action != request->action ||
+                                                !topic_id_equal(&done->topic, &request->topic))) {
+        storm_violate(model->storm, "request %u did something else than was answered", number);
+    }
+}
+
+/* Return the end of the fold of all nodes, or -1 if they are not at the same. */
+static int64_t fold_end(struct storm *storm)
+{
+    int64_t end = cluster_meta_end(town_station(storm->town, 0, 0)->office->meta);
+    for (int32_t number = 1; number < storm->options->nodes; number++) {
+        const struct cluster_meta *meta = town_station(storm->town, number, 0)->office->meta;
+        end = cluster_meta_end(meta) == end ? end : -1;
+    }
+    return end;
+}
+
+/* Return where the log begins, at the node that is furthest. */
+static int64_t log_start(struct storm *storm)
+{
+    int64_t start = 0;
+    for (int32_t number = 0; number < storm->options->nodes; number++) {
+        const struct resident *log = town_station(storm->town, number, 0)->office->log;
+        start = log->partition->offset_start > start ? log->partition->offset_start : start;
+    }
+    return start;
+}
+
+/* Read the log from @start on at all nodes, and hold them against each other. Gives: free. */
+static struct bytes_mut log_read(struct storm *storm, int64_t start)
+{
+    struct bytes_mut first = {0};
+    const struct identity *identity = town_station(storm->town, 0, 0)->node->identity;
+    const struct log_id log = cluster_own_log(&identity->cluster);
+    for (int32_t number = 0; number < storm->options->nodes; number++) {
+        struct bytes_mut batches = {0};
+        bool is_read = judge_read(storm, number, &log, 0, start, &batches);
+        size_t count = batches.count < first.count ? batches.count : first.count;
+        bool is_alike = count == 0 || memcmp(first.data, batches.data, count) == 0;
+        if (is_read && !is_alike) {
+            storm_violate(storm, "nodes 1 and %d have different metadata", number + 1);
+        }
+        if (number == 0) {
+            first = batches;
+        } else {
+            free(batches.data);
+        }
+    }
+    return first;
+}
+
+void judge_metadata(struct storm *storm)
+{
+    struct model model = {.storm = storm};
+    struct bytes_mut batches = {0};
+    int64_t end = -1;
+    while (!storm->result->is_violated && (end < 0 || fold_end(storm) != end)) {
+        free(batches.data); /* A topic was gone meanwhile, or another node leads. */
+        town_run(storm->town, NS_PER_S / 2);
+        end = fold_end(storm);
+        model.offset_start = log_start(storm);
+        bool is_known = model.offset_start < end; /* To all: the leader is the first. */
+        batches = is_known ? log_read(storm, model.offset_start) : (struct bytes_mut){0};
+        end = is_known && log_start(storm) == model.offset_start ? end : -1;
+    }
+    if (model.offset_start > 0) {
+        storm_count(storm, STORM_COUNT_compacted);
+    }
+    log_take(&model, (struct bytes){batches.data, batches.count});
+    for (int32_t number = 0; number < storm->options->nodes; number++) {
+        fold_judge(&model, number);
+    }
+    for (uint32_t index = 0; index < storm->request_count; index++) {
+        answer_judge(&model, &storm->requests[index]);
+    }
+    free(model.rows);
+    free(model.requests);
+    free(batches.data);
+}

@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * town/test_metadata - the metadata log does not grow with all that ever changed, and whoever
+ * missed what is gone from it knows all that counts.
+ *
+ * Covers node/applier.c and node/controller/metadata_manager.c where the log has lost its begin.
+ */
+#include "base/endian.h"
+#include "lib/case.h"
+#include "node/controller/metadata_manager.h"
+#include "sim/cluster/client.h"
+
+#define MS UINT64_C(1000000)
+#define S  (1000 * MS)
+
+enum {
+    NODES = 3,
+    CHANGES = 3 * CLUSTER_REQUESTS_MAX, /* Of one topic. Results of the newest are kept. */
+    RECORDS_MAX = 5 * CLUSTER_REQUESTS_MAX,
+};
+
+static const struct office *office_at(struct town *town, int32_t number)
+{
+    return town_station(town, number, 0)->office;
+}
+
+/* Return the question that changes a setting of TOPIC, as request @request. */
+static struct wire_message question_of(struct town *town, uint32_t request)
+{
+    struct cluster_topic topic;
+    CHECK(cluster_meta_topic_named(office_at(town, 0)->meta, ASK_TOPIC, &topic));
+    struct wire_message question = {.kind = WIRE_TOPIC_ALTER,
+                                    .as.topic_alter = {.timeout_ms = 5000}};
+    struct wire_topic_alter *asked = &question.as.topic_alter;
+    put_be32(asked->request.value, request);
+    memcpy(asked->topic.value, topic.id.value, TOPIC_ID_BYTES);
+    asked->settings.retention_ms = 3600000 + request;
+    return question;
+}
+
+/* Change a setting of TOPIC, as request @request. */
+static void alter(struct town *town, uint32_t request)
+{
+    struct wire_message question = question_of(town, request);
+    CHECK_INT(ask_topic(town, NODES - 1, &question), PYR_OK);
+}
+
+/* Let the metadata log be in small files, so that some can go. */
+static void files_shrink(struct town *town)
+{
+    for (int32_t number = 0; number < NODES; number++) {
+        struct partition *partition = office_at(town, number)->log->partition;
+        struct partition_options options = partition->options;
+        options.segment_bytes = 64 << 10;
+        partition_adjust(partition, &options);
+    }
+}
+
+/* Return how many records the metadata log has at node @number. */
+static int64_t records_at(struct town *town, int32_t number)
+{
+    const struct partition *partition = office_at(town, number)->log->partition;
+    return partition->offset_end - partition->offset_start;
+}
+
+/* Return whether node @number has a replica of the log of @name. */
+static bool has_replica(struct town *town, int32_t number, const char *name)
+{
+    uint32_t index = folder_shard_of(name, town_stations(town, number));
+    return shard_partition_find(town_station(town, number, index)->shard, name) != NULL;
+}
+
+/* Let @town go on for a while; whatever node @number is asked meanwhile, it must not say that a
+ * topic is not there which it has only not read again yet. */
+static void check_never_denies(struct town *town, int32_t number)
+{
+    uint64_t end_ns = town_now_ns(town) + 3 * S;
+    uint32_t answers = 0;
+    while (town_now_ns(town) < end_ns) {
+        struct wire_topic_name names[1] = {{.name = ask_text(ASK_TOPIC)}};
+        struct wire_message question = {.kind = WIRE_METADATA,
+                                        .as.metadata = {.topics = names, .topic_count = 1}};
+        struct wire_message answer;
+        if (town_ask(town, number, &question, S, &answer) &&
+            answer.as.metadata_answer.error == PYR_OK) {
+            CHECK_INT(answer.as.metadata_answer.topics[0].error, PYR_OK);
+            answers++;
+        }
+    }
+    CHECK(answers > 0);
+}
+
+/* Check that node @number knows what the others do, and acts on it. */
+static void check_knows(struct town *town, int32_t number)
+{
+    const struct office *office = office_at(town, number);
+    const struct cluster_meta *first = office_at(town, 0)->meta;
+    struct cluster_topic topic;
+    CHECK_INT(cluster_meta_end(office->meta), cluster_meta_end(first));
+    CHECK_INT(cluster_meta_check(office->meta, NULL), PYR_OK);
+    CHECK_INT(cluster_meta_counts(office->meta).requests, CLUSTER_REQUESTS_MAX);
+    CHECK_INT(cluster_meta_counts(office->meta).nodes, NODES);
+    CHECK(cluster_meta_topic_named(office->meta, ASK_TOPIC, &topic));
+    CHECK_INT(topic.settings.retention_ms, 3600000 + (CHANGES << 8));
+    CHECK(office->is_current);
+    CHECK(has_replica(town, number, ASK_TOPIC "-0"));
+    CHECK(has_replica(town, number, "late-0"));
+    CHECK(!has_replica(town, number, "gone-0"));
+}
+
+/* Each change is a record, and so is what became of it. The log keeps what counts, and a bit more:
+ * else the disk, and each start, would pay for all that ever was. A node that was cut off all the
+ * time finds that the log has lost what it would have read next, and so does one that starts. */
+TEST(metadata, keeps_what_counts)
+{
+    struct town *town = town_of(NODES, 1);
+    CHECK_INT(ask_create(town, NODES, ASK_TOPIC, 1), PYR_OK);
+    CHECK_INT(ask_create(town, NODES, "gone", 2), PYR_OK);
+    files_shrink(town);
+    town_run(town, S);
+    CHECK(has_replica(town, 2, "gone-0"));
+    town_cut(town, 0, 2, true);
+    town_cut(town, 1, 2, true);
+    CHECK_INT(ask_choose(town, NODES - 1, WIRE_TOPIC_DELETE, "gone", 3), PYR_OK);
+    CHECK_INT(ask_create(town, NODES - 1, "late", 4), PYR_OK);
+
+    for (uint32_t change = 1; change <= CHANGES; change++) {
+        alter(town, change << 8);
+    }
+    town_run(town, START_WAIT_NS + 10 * S); /* So long it is waited for. */
+
+    CHECK(records_at(town, 0) < RECORDS_MAX);
+    int64_t known = cluster_meta_end(office_at(town, 2)->meta);
+    CHECK(known < office_at(town, 0)->log->partition->offset_start);
+    town_cut(town, 0, 2, false);
+    town_cut(town, 1, 2, false);
+    check_never_denies(town, 2);
+    town_crash(town, 1);
+    town_start(town, 1);
+    town_run(town, 20 * S);
+    for (int32_t number = 0; number < NODES; number++) {
+        check_knows(town, number);
+    }
+    town_destroy(town);
+}
+
+/* Hear an answer that nobody waits for. */
+static void answer_drop(void *ctx, const struct wire_message *answer)
+{
+    CHECK(!ctx);
+    CHECK_INT(answer->kind, WIRE_TOPIC_ALTER_ANSWER);
+}
+
+/* Clients change topics without a pause, so that there is always one more who waits. What nobody
+ * asks for is done all the same: else data of deleted topics stay, and moves do not end. */
+TEST(metadata, does_its_chores_while_much_is_asked)
+{
+    struct town *town = town_create(
+        &(struct town_options){.nodes = 1, .seed = 2, .grace_ns = S, .answered = answer_drop});
+    town_start(town, 0);
+    town_run(town, 5 * S);
+    CHECK_INT(ask_create(town, 1, ASK_TOPIC, 1), PYR_OK);
+    CHECK_INT(ask_create(town, 1, "gone", 2), PYR_OK);
+    CHECK_INT(ask_choose(town, 1, WIRE_TOPIC_DELETE, "gone", 3), PYR_OK);
+    town_slow_disk(town, 0, 20 * MS);
+
+    for (uint32_t change = 1; change <= 600; change++) {
+        struct wire_message question = question_of(town, change << 8);
+        question.correlation = TOWN_POSTED + change;
+        town_post(town, 0, &question);
+    }
+    town_run(town, 3 * S);
+
+    CHECK(office_at(town, 0)->asking.first);
+    CHECK_INT(cluster_meta_counts(office_at(town, 0)->meta).topics_gone, 1);
+    town_destroy(town);
+}

@@ -1,0 +1,440 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cluster/world_table - a table on each replica of a log with keys, held against a plain fold.
+ *
+ *      committed batches of a replica -> its table -> readers
+ *      the log's history              -> an array: the newest record of each key
+ *
+ *   - behind every batch both say the same of each key in it; now and then, after a start and at
+ *     the end, of all keys, in their order and backwards
+ *   - that holds for a replica that lags, fell, was cut or was emptied, and whatever compaction has
+ *     carried: no key comes back, none goes, and a value is what its client wrote
+ *
+ * A node that starts makes its tables from what was saved of them and the log behind that, or from
+ * the log alone. A save goes on by a block a step while the table changes, and a fall leaves of its
+ * file what it leaves. The files have disks of their own: so they may be newer than a log whose
+ * disk was put back, and what happens to the logs does not depend on who looks.
+ *
+ * When a table may go on, which is the rule for whoever keeps one on a replica:
+ *
+ *      its end < the log's start     it has missed something for good: it begins anew there
+ *      saved below the log's start   the same; a deletion may be among what it missed
+ *      saved past the commit end     it waits: all that it passed over has to come first
+ *
+ * A table that began at a start above 0 lacks what stood before, until compaction's copies come.
+ */
+#include "sim/replica/check_kv.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/checksum.h"
+#include "kv/replay.h"
+#include "kv/snapshot_format.h"
+#include "kv/table.h"
+#include "record/iterator.h"
+
+#define TABLE_PATH      "/table"
+#define TABLE_BYTES_MAX ((uint64_t)64 << 20)
+
+enum {
+    CHANGES_FIRST = 4096,
+    BLOCK_SMALL = 2048, /* So that a save takes some steps. */
+    SAVE_ONE_IN = 100,  /* Batches. */
+    WHOLE_ONE_IN = 64,  /* Likewise. */
+    LOAD_OF_FOUR = 3,   /* Starts that look for a saved table. */
+};
+
+/* The newest record of a key. */
+struct newest {
+    int64_t offset; /* Of its last copy. */
+    uint64_t number;
+    uint32_t crc;  /* Of the value that its client wrote. */
+    bool is_there; /* False: there is none, or it is a deletion. */
+};
+
+/* What a record of the history says. */
+struct change {
+    uint8_t key;
+    struct newest newest;
+};
+
+struct history {
+    struct change *changes;
+    size_t count;
+    size_t room;
+    struct newest newest[WORLD_KEYS_MAX];
+};
+
+/* The table of a replica. */
+struct replica_table {
+    struct world_replica *replica;
+    uint64_t incarnation; /* Of its node. */
+    struct sim_disk *disk;
+    struct sim *sim; /* NULL: the node was not looked at since it started. */
+
+    struct kv_table *table; /* NULL: it is yet to be made. */
+    struct kv_seat *seat;
+    int64_t offset_first; /* It has all from there on, */
+    int64_t offset_end;   /* to here, */
+    int64_t offset_whole; /* if that is not below this: else the log has yet to add something. */
+    bool is_saved;        /* There may be a file to make it from, */
+    int64_t wanted_end;   /* once so much is committed. */
+
+    size_t change_next; /* The first of the history that `newest` does not have. */
+    struct newest newest[WORLD_KEYS_MAX];
+
+    struct kv_saver saver;
+    struct kv_seat *saver_seat; /* NULL: nothing is being saved. */
+};
+
+struct world_tables {
+    struct prng prng;
+    struct history histories[WORLD_LOGS_MAX];
+    struct replica_table tables[WORLD_NODES_MAX][WORLD_LOGS_MAX];
+};
+
+/* -- The plain fold -- */
+
+static void history_add(struct history *history, const struct change *change)
+{
+    if (history->count == history->room) {
+        history->room = history->room > 0 ? history->room * 2 : CHANGES_FIRST;
+        history->changes = realloc(history->changes, history->room * sizeof *history->changes);
+        ASSERT(history->changes);
+    }
+    history->newest[change->key] = change->newest;
+    history->changes[history->count++] = *change;
+}
+
+void tables_note(struct world *world,
+                 uint32_t index,
+                 const struct batch_header *header,
+                 struct bytes batch)
+{
+    if (!world->tables || batch_is_control(header)) {
+        return;
+    }
+    struct history *history = &world->tables->histories[index];
+    struct walk walk;
+    struct record_view view;
+    walk_init(&walk, header, batch_records(batch, header));
+    while (walk_next(&walk, &view)) {
+        struct change change = {.key = view.key.data[0]};
+        struct newest *newest = &change.newest;
+        uint64_t number = (uint64_t)view.timestamp;
+        const struct newest *before = &history->newest[change.key];
+        ASSERT(change.key < WORLD_KEYS_MAX);
+        if (before->number == number) { /* A copy: what it says is what the client said. */
+            *newest = *before;
+        } else if (!record_is_null(view.value)) {
+            newest->is_there = true;
+            newest->crc = checksum_crc32c(0, view.value);
+        }
+        newest->number = number;
+        newest->offset = view.offset;
+        history_add(history, &change);
+    }
+}
+
+/* -- Comparing -- */
+
+/* Return whether @entry, or NULL, is what the plain fold has of @key. */
+static bool is_alike(const struct replica_table *table, uint32_t key, const struct kv_entry *entry)
+{
+    const struct newest *newest = &table->newest[key];
+    if (!entry) {
+        return !newest->is_there || newest->offset < table->offset_first;
+    }
+    return newest->is_there && kv_entry_version(entry) == newest->offset &&
+           checksum_crc32c(0, kv_entry_value(entry)) == newest->crc;
+}
+
+static void key_compare(struct world *world, struct replica_table *table, uint32_t key)
+{
+    const struct world_replica *replica = table->replica;
+    uint8_t data = (uint8_t)key;
+    const struct kv_entry *entry =
+        kv_table_get(table->table, table->seat, (struct bytes){&data, 1});
+    if (!is_alike(table, key, entry)) {
+        const struct newest *newest = &table->newest[key];
+        bool has_version = entry && kv_entry_version(entry) == newest->offset;
+        world_violate(world,
+                      "node %d log %u: at %" PRId64 " its table has key %u of %" PRId64
+                      "%s, its clients wrote %s at %" PRId64,
+                      replica->node + 1, replica->log, table->offset_end, key,
+                      entry ? kv_entry_version(entry) : -1,
+                      has_version ? " with another value" : "",
+                      newest->is_there ? "one" : "a deletion", newest->offset);
+    }
+}
+
+/* Step through all keys in their order, or backwards: none is left out, and none comes twice. */
+static void order_compare(struct world *world, struct replica_table *table, bool is_back)
+{
+    const struct kv_table *keys = table->table;
+    struct kv_cursor cursor;
+    const struct kv_entry *entry =
+        is_back ? kv_table_last(keys, table->seat, &cursor)
+                : kv_table_seek(keys, table->seat, (struct bytes){0}, KV_SIDE_AT_OR_AFTER, &cursor);
+    for (uint32_t count = 0; count < world->options->keys; count++) {
+        uint32_t key = is_back ? world->options->keys - 1 - count : count;
+        bool is_next = entry && kv_entry_key(entry).data[0] == key;
+        if (!is_alike(table, key, is_next ? entry : NULL)) {
+            world_violate(world, "node %d log %u: a scan of its table at %" PRId64 " misses key %u",
+                          table->replica->node + 1, table->replica->log, table->offset_end, key);
+            return;
+        }
+        entry = is_next ? kv_table_step(keys, table->seat, &cursor, is_back) : entry;
+    }
+    if (entry) {
+        world_violate(world, "node %d log %u: a scan of its table does not end",
+                      table->replica->node + 1, table->replica->log);
+    }
+}
+
+static void table_compare(struct world *world, struct replica_table *table)
+{
+    for (uint32_t key = 0; key < world->options->keys && !world->is_over; key++) {
+        key_compare(world, table, key);
+    }
+    if (kv_table_is_ordered(table->table) && !world->is_over) {
+        order_compare(world, table, false);
+        order_compare(world, table, true);
+    }
+}
+
+/* -- Following the log -- */
+
+/* Let the plain fold come to where the table is, and hold the keys of that part against it. */
+static void changes_compare(struct world *world, struct replica_table *table)
+{
+    const struct history *history = &world->tables->histories[table->replica->log];
+    size_t first = table->change_next;
+    while (table->change_next < history->count &&
+           history->changes[table->change_next].newest.offset < table->offset_end) {
+        const struct change *change = &history->changes[table->change_next++];
+        table->newest[change->key] = change->newest;
+    }
+    bool is_whole = table->offset_end >= table->offset_whole;
+    for (size_t at = first; is_whole && at < table->change_next && !world->is_over; at++) {
+        key_compare(world, table, history->changes[at].key);
+    }
+}
+
+struct feeding {
+    struct world *world;
+    struct replica_table *table;
+};
+
+static bool feed(void *ctx, const struct batch_header *header, struct bytes batch)
+{
+    struct feeding *feeding = ctx;
+    struct world *world = feeding->world;
+    struct replica_table *table = feeding->table;
+    struct pyr_error error = {0};
+    enum pyr_err err = kv_table_replay(table->table, batch, &table->offset_end, &error);
+    if (err != PYR_OK || table->offset_end != batch_offset_end(header)) {
+        world_violate(world, "node %d log %u: its table at %" PRId64 ": %s",
+                      table->replica->node + 1, table->replica->log, table->offset_end,
+                      err == PYR_OK ? "is not where its batch ends" : error.message);
+        return false;
+    }
+    changes_compare(world, table);
+    return !world->is_over;
+}
+
+/* -- Saving -- */
+
+static void save_end(struct replica_table *table)
+{
+    kv_saver_close(&table->saver);
+    kv_table_leave(table->table, table->saver_seat);
+    table->saver_seat = NULL;
+}
+
+static void save_step(struct world *world, struct replica_table *table)
+{
+    struct pyr_error error = {0};
+    enum pyr_err err = PYR_OK;
+    bool is_over = false;
+    if (!table->saver_seat) {
+        table->saver_seat = kv_table_join(table->table);
+        err = kv_saver_open(&table->saver, table->table, table->saver_seat, TABLE_PATH, &error);
+        table->saver.block.count = BLOCK_SMALL;
+    } else {
+        err = kv_saver_step(&table->saver, &is_over, &error);
+    }
+    if (err == PYR_OK && is_over) {
+        const struct kv_saved_place place = {.log = table->replica->partition->id,
+                                             .offset_start = table->offset_first,
+                                             .offset = table->saver.offset,
+                                             .offset_end = table->offset_end};
+        err = kv_saver_end(&table->saver, &place, &error);
+        save_end(table);
+    }
+    if (err != PYR_OK) {
+        world_violate(world, "node %d log %u: its table is not saved: %s", table->replica->node + 1,
+                      table->replica->log, error.message);
+    }
+}
+
+/* -- The life of a table -- */
+
+/* Let go of the table, saving nothing. */
+static void table_drop(struct replica_table *table)
+{
+    if (table->saver_seat) {
+        save_end(table);
+    }
+    kv_table_destroy(table->table);
+    table->table = NULL;
+}
+
+/* The node of @table fell and is back: only what was saved is left. */
+static void table_fall(struct world *world, struct replica_table *table)
+{
+    uint64_t seed = prng_next(&world->tables->prng);
+    struct sim_disk *image =
+        table->disk ? sim_disk_crash(table->disk, SIM_CRASH_RANDOM, seed) : sim_disk_create();
+    table_drop(table);
+    sim_destroy(table->sim);
+    sim_disk_destroy(table->disk);
+    table->disk = image;
+    table->sim = sim_create(&(struct sim_options){.disk = image, .seed = seed});
+    table->incarnation = world->nodes[table->replica->node].incarnation;
+    table->is_saved = prng_below(&world->tables->prng, 4) < LOAD_OF_FOUR;
+    table->wanted_end = 0;
+}
+
+static void table_create(struct world *world, struct replica_table *table, uint64_t seed)
+{
+    const struct kv_table_options options = {.io = sim_io(table->sim),
+                                             .seed = seed,
+                                             .bytes_max = TABLE_BYTES_MAX,
+                                             .is_ordered = table->replica->node % 2 == 0};
+    enum pyr_err err = kv_table_create(&options, &table->table, NULL);
+    ASSERT(err == PYR_OK);
+    table->seat = kv_table_join(table->table);
+    table->offset_first = table->offset_end = table->replica->partition->offset_start;
+    table->offset_whole = 0;
+    table->change_next = 0;
+    memset(table->newest, 0, sizeof table->newest);
+    world_count(world, WORLD_COUNT_tables);
+}
+
+/* Make the table from the file of @loader, unless the log goes on somewhere else. */
+static void table_load(struct world *world, struct replica_table *table, struct kv_loader *loader)
+{
+    const struct partition *partition = table->replica->partition;
+    const struct kv_saved_place *place = &loader->head.place;
+    struct pyr_error error = {0};
+    if (place->offset < partition->offset_start) {
+        table_create(world, table, prng_next(&world->tables->prng));
+        return;
+    }
+    if (place->offset_end > partition->offset_committed) {
+        table->wanted_end = place->offset_end;
+        return;
+    }
+    table_create(world, table, loader->head.seed);
+    if (kv_loader_fill(loader, table->table, &error) != PYR_OK) {
+        world_violate(world, "node %d log %u: its saved table: %s", table->replica->node + 1,
+                      table->replica->log, error.message);
+    }
+    table->offset_first = place->offset_start;
+    table->offset_end = place->offset;
+    table->offset_whole = place->offset_end;
+    world_count(world, WORLD_COUNT_tables_loaded);
+}
+
+static void table_make(struct world *world, struct replica_table *table)
+{
+    struct kv_loader loader;
+    if (table->wanted_end > table->replica->partition->offset_committed) {
+        return;
+    }
+    if (table->is_saved &&
+        kv_loader_open(&loader, sim_io(table->sim), TABLE_PATH, NULL) == PYR_OK) {
+        table_load(world, table, &loader);
+        kv_loader_close(&loader);
+        return;
+    }
+    table_create(world, table, prng_next(&world->tables->prng));
+}
+
+void tables_look(struct world *world, struct world_replica *replica)
+{
+    const struct world_node *node = &world->nodes[replica->node];
+    if (!world->tables || world->is_over || node->is_damaged) { /* Damage is found by others. */
+        return;
+    }
+    struct replica_table *table = &world->tables->tables[replica->node][replica->log];
+    const struct partition *partition = replica->partition;
+    table->replica = replica;
+    if (table->incarnation != node->incarnation) {
+        table_fall(world, table);
+    }
+    if (table->table && table->offset_end < partition->offset_start) {
+        table_drop(table);
+        table_create(world, table, prng_next(&world->tables->prng));
+    }
+    bool is_new = !table->table;
+    if (is_new) {
+        table_make(world, table);
+    }
+    if (!table->table || table->offset_end >= partition->offset_committed) {
+        return;
+    }
+    struct feeding feeding = {world, table};
+    (void)read_walk(world, replica, table->offset_end, partition->offset_committed, feed, &feeding);
+    struct prng *prng = &world->tables->prng;
+    if (!world->is_over && (is_new || prng_below(prng, WHOLE_ONE_IN) == 0)) {
+        table_compare(world, table);
+    }
+    if (!world->is_over && (table->saver_seat || prng_below(prng, SAVE_ONE_IN) == 0)) {
+        save_step(world, table);
+    }
+}
+
+void tables_compare(struct world *world, const struct world_replica *replica)
+{
+    if (!world->tables || world->is_over) {
+        return;
+    }
+    struct replica_table *table = &world->tables->tables[replica->node][replica->log];
+    bool is_there = table->table && table->offset_end == replica->partition->offset_committed;
+    if (is_there) {
+        table_compare(world, table);
+    } else if (!world->nodes[replica->node].is_damaged) {
+        world_violate(world, "node %d log %u: its table is not there in the end", replica->node + 1,
+                      replica->log);
+    }
+}
+
+void tables_init(struct world *world)
+{
+    if (world->options->keys == 0) {
+        return;
+    }
+    world->tables = calloc(1, sizeof *world->tables);
+    ASSERT(world->tables);
+    world->tables->prng = prng_of(world->options->seed, 9);
+}
+
+void tables_deinit(struct world *world)
+{
+    if (!world->tables) {
+        return;
+    }
+    for (uint32_t log = 0; log < WORLD_LOGS_MAX; log++) {
+        for (int32_t node = 0; node < WORLD_NODES_MAX; node++) {
+            struct replica_table *table = &world->tables->tables[node][log];
+            table_drop(table);
+            sim_destroy(table->sim);
+            sim_disk_destroy(table->disk);
+        }
+        free(world->tables->histories[log].changes);
+    }
+    free(world->tables);
+}

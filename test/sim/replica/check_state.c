@@ -1,0 +1,256 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cluster/world_fold - what the committed batches of a log say of producers, token and clock.
+ *
+ *   - the batches of a producer stand in the log once each, in their order, no epoch behind a
+ * higher one
+ *   - the log's clock never goes back, and no wall clock that is hours off moves it
+ *   - what a replica knows by its own fold, with its undos and snapshots, is the same
+ *
+ * Each committed batch is folded in when it becomes history, in the plainest way.
+ */
+#include <inttypes.h>
+
+#include "base/limits.h"
+#include "partition/state/state.h"
+#include "record/control.h"
+#include "record/iterator.h"
+#include "sim/replica/internal.h"
+
+void fold_start(struct world *world, struct world_log *log)
+{
+    (void)world;
+    log->fold.ends.token = CONDITION_NONE;
+    for (uint32_t who = 0; who < WORLD_PRODUCERS_MAX; who++) {
+        log->fold.producers[who].epoch = -1;
+    }
+}
+
+/* Fold in what stands for @batch at @entry. */
+static void producer_note(struct world *world,
+                          uint32_t index,
+                          const struct producer_batch *batch,
+                          struct world_entry entry)
+{
+    if (batch->id < 0 || batch->id >= WORLD_PRODUCERS_MAX) {
+        world_violate(world, "log %u: a batch of producer %" PRId64 ", who is none", index,
+                      batch->id);
+        return;
+    }
+    struct world_known *known = &world->logs[index].fold.producers[batch->id];
+    bool is_anew = batch->epoch > known->epoch && batch->epoch > 0;
+    int32_t expected = is_anew ? 0 : known->sequence_next;
+    if (batch->epoch < known->epoch || entry.sequence != expected) {
+        world_violate(world,
+                      "log %u: offset %" PRId64 " is of producer %" PRId64
+                      ", epoch %d, sequence %d, where epoch %d, sequence %d comes next",
+                      index, entry.offset, batch->id, batch->epoch, entry.sequence, known->epoch,
+                      expected);
+        return;
+    }
+    known->count = is_anew ? 0 : known->count;
+    known->epoch = batch->epoch;
+    known->sequence_next =
+        (int32_t)(((uint32_t)entry.sequence + (uint32_t)entry.records) & (uint32_t)INT32_MAX);
+    known->entries[known->count++ % PRODUCER_BATCHES_REMEMBERED] = entry;
+}
+
+static void clock_note(struct world *world, uint32_t index, int64_t clock_ms)
+{
+    int64_t *before_ms = &world->logs[index].fold.clock_ms;
+    /* The first stamp is what a wall clock says. Then a step is small, or time goes on by the
+     * monotonic clock, which may be fast. */
+    int64_t most_ms = *before_ms + CLOCK_STEP_MS_MAX + 2 * (int64_t)(world->now_ns / NS_PER_MS);
+    if (*before_ms > 0 && (clock_ms < *before_ms || clock_ms > most_ms)) {
+        world_violate(world, "log %u: its clock steps by %" PRId64 " ms", index,
+                      clock_ms - *before_ms);
+    }
+    *before_ms = clock_ms;
+}
+
+/* A record comes to the log once, and again only if it is carried to the end by compaction: then it
+ * is still the newest of its key. CMP-2 */
+static void keys_note(struct world *world,
+                      uint32_t index,
+                      const struct batch_header *header,
+                      struct bytes batch)
+{
+    struct world_fold *fold = &world->logs[index].fold;
+    struct walk walk;
+    struct record_view view;
+    walk_init(&walk, header, batch_records(batch, header));
+    while (walk_next(&walk, &view)) {
+        struct world_newest *newest = &fold->newest[view.key.data[0]];
+        uint64_t number = (uint64_t)view.timestamp;
+        uint8_t *seen = &fold->seen[number / 8 % WORLD_SEEN_BYTES];
+        uint8_t bit = (uint8_t)(1U << number % 8);
+        if ((*seen & bit) != 0 && newest->number != number) {
+            world_violate(world,
+                          "log %u: record %" PRIu64 " comes again at %" PRId64
+                          ", behind a newer one of its key at %" PRId64,
+                          index, number, view.offset, newest->offset);
+        }
+        *seen |= bit;
+        *newest = (struct world_newest){view.offset, number, record_is_null(view.value)};
+    }
+}
+
+/* A log of keys loses its begin only where nothing of it counts any more. CMP-3 */
+static void keys_start(struct world *world, uint32_t index, int64_t start)
+{
+    const struct world_options *options = world->options;
+    const struct world_fold *fold = &world->logs[index].fold;
+    if (options->retention_bytes > 0 || options->deletes > 0 || options->retention_ns > 0) {
+        return;
+    }
+    for (uint32_t key = 0; key <= options->keys; key++) {
+        const struct world_newest *newest = &fold->newest[key];
+        if (newest->offset > 0 && newest->offset < start && !newest->is_deletion) {
+            world_violate(world,
+                          "log %u: is to begin at %" PRId64 ", and the newest record of key %u is "
+                          "at %" PRId64,
+                          index, start, key, newest->offset);
+        }
+    }
+}
+
+/* Where nothing but time takes records away, none goes before it has had all of its time: by the
+ * log's clock, on which it came up to CLOCK_STAMP_MS behind the stamp before it. */
+static void expiry_start(struct world *world, uint32_t index, int64_t start)
+{
+    const struct world_options *options = world->options;
+    struct world_log *log = &world->logs[index];
+    if (options->retention_ns == 0 || options->retention_bytes > 0 || options->deletes > 0 ||
+        options->keys > 0) {
+        return;
+    }
+    const struct world_ends *before = &log->ends[log->places[start]];
+    int64_t age_ms = log->fold.clock_ms - before->users_ms - CLOCK_STAMP_MS;
+    if (before->users_end <= log->fold.start) {
+        return; /* Only stamps go. */
+    }
+    world_count(world, WORLD_COUNT_expiries);
+    if (age_ms < (int64_t)(options->retention_ns / NS_PER_MS)) {
+        world_violate(world, "log %u: lets offset %" PRId64 " go, which may be %" PRId64 " ms old",
+                      index, before->users_end - 1, age_ms);
+    }
+}
+
+void fold_note(struct world *world,
+               uint32_t index,
+               const struct batch_header *header,
+               struct bytes batch)
+{
+    struct world_log *log = &world->logs[index];
+    struct world_ends *ends = &log->fold.ends;
+    struct world_entry entry = {.offset = header->base_offset,
+                                .offset_end = batch_offset_end(header),
+                                .sequence = header->base_sequence,
+                                .records = header->last_offset_delta + 1};
+    struct control control;
+    log->ends[log->committed_count - 1] = *ends;
+    if (!batch_is_control(header)) {
+        ends->users_end = entry.offset_end;
+        ends->users_ms = log->fold.clock_ms;
+        if (world->options->keys > 0) {
+            keys_note(world, index, header, batch);
+        }
+        if (header->producer_id != BATCH_PRODUCER_NONE) {
+            const struct producer_batch said = {.id = header->producer_id,
+                                                .epoch = header->producer_epoch};
+            producer_note(world, index, &said, entry);
+        }
+        return;
+    }
+    if (!control_read(batch, header, &control)) {
+        return;
+    }
+    if (control.type == CONTROL_CLOCK) {
+        clock_note(world, index, control.as.clock_ms);
+    } else if (control.type == CONTROL_TOKEN) {
+        ends->token = control.as.token > ends->token ? control.as.token : ends->token;
+    } else if (control.type == CONTROL_START) {
+        int64_t start = control.as.start;
+        if (start <= header->base_offset) {
+            expiry_start(world, index, start);
+        }
+        if (start > entry.offset) {
+            world_violate(world, "log %u: at %" PRId64 " its start is said to be %" PRId64, index,
+                          entry.offset, start);
+        }
+        keys_start(world, index, start);
+        log->fold.start = start > log->fold.start ? start : log->fold.start;
+    } else if (control.type == CONTROL_REFUSAL) {
+        const struct control_refusal *refusal = &control.as.refusal;
+        const struct producer_batch said = {.id = refusal->producer_id,
+                                            .epoch = refusal->producer_epoch};
+        entry.sequence = refusal->sequence_first;
+        entry.records = refusal->sequence_count;
+        entry.refusal = (uint8_t)refusal->reason;
+        producer_note(world, index, &said, entry);
+    }
+}
+
+/* -- Comparing -- */
+
+static bool is_entry(const struct producer_entry *entry, const struct world_entry *plain)
+{
+    return entry->offset_first == plain->offset && entry->offset_end == plain->offset_end &&
+           entry->sequence_first == plain->sequence && entry->sequence_count == plain->records &&
+           entry->refusal == plain->refusal;
+}
+
+/* Return whether @row says what @known does. */
+static bool is_row(const struct producer_row *row, const struct world_known *known)
+{
+    uint32_t count =
+        known->count < PRODUCER_BATCHES_REMEMBERED ? known->count : PRODUCER_BATCHES_REMEMBERED;
+    bool is_alike = row->epoch == known->epoch && row->count == count;
+    for (uint32_t back = 1; is_alike && back <= count; back++) {
+        uint32_t place = row->place + PRODUCER_BATCHES_REMEMBERED - back;
+        is_alike = is_entry(&row->entries[place % PRODUCER_BATCHES_REMEMBERED],
+                            &known->entries[(known->count - back) % PRODUCER_BATCHES_REMEMBERED]);
+    }
+    return is_alike;
+}
+
+/* Return how many rows say what the history does; -1: one does not. */
+static int32_t rows_alike(const struct producers *producers, const struct world_fold *fold)
+{
+    int32_t alike = 0;
+    for (int32_t index = 0; index < producers->row_count; index++) {
+        const struct producer_row *row = &producers->rows[index];
+        if (row->id == PRODUCER_NO_ID) {
+            continue;
+        }
+        if (row->id >= WORLD_PRODUCERS_MAX || !is_row(row, &fold->producers[row->id])) {
+            return -1;
+        }
+        alike++;
+    }
+    return alike;
+}
+
+void fold_compare(struct world *world, struct world_replica *replica)
+{
+    const struct world_log *log = &world->logs[replica->log];
+    const struct fold *fold = member_fold(replica->member);
+    const struct conditions *conditions = &fold->conditions;
+    int32_t count = 0;
+    for (uint32_t who = 0; who < WORLD_PRODUCERS_MAX; who++) {
+        count += log->fold.producers[who].epoch >= 0;
+    }
+    bool is_alike = fold->is_known && conditions->offset_end == log->committed_end &&
+                    conditions->users_end == log->fold.ends.users_end &&
+                    conditions->token == log->fold.ends.token &&
+                    conditions->start == log->fold.start &&
+                    fold->producers.clock.stamp_ms == log->fold.clock_ms &&
+                    replica->partition->clock_ms == log->fold.clock_ms &&
+                    rows_alike(&fold->producers, &log->fold) == count;
+    if (!is_alike) {
+        world_violate(world,
+                      "node %d log %u: knows other producers, token, end or clock than its batches "
+                      "say",
+                      replica->node + 1, replica->log);
+    }
+}

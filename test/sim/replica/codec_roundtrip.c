@@ -1,0 +1,117 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cluster/world_wire - every letter goes through the codec that real nodes use.
+ *
+ *     letter -> letter_to_wire -> wire_encode -> the copy's memory -> wire_decode -> the copy
+ *
+ * What the sender holds and the receiver gets have nothing in common but the bytes of a frame, so a
+ * field that the wire forgets is missing here too. In every tenth seed some nodes were not upgraded
+ * yet: who speaks with them speaks their version. Nothing is drawn for it.
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/peer/codec.h"
+#include "sim/replica/internal.h"
+
+enum { ROOM_FIRST = 1024, HEAD_BYTES_MAX = 256 };
+
+/* What replicas say to each other is the same since version 2. */
+enum { VERSION_OLD = 1 };
+
+ASSERT_STATIC(WIRE_VERSION == 9, "think about what old nodes speak");
+
+/* Return whether old nodes can do all that @options ask for. What is drawn leaves them room; what
+ * somebody has typed may not, and then all nodes are new. */
+static bool suits_old_nodes(const struct world_options *options)
+{
+    const uint32_t *weights = options->weights;
+    bool forgets = weights[WORLD_FAULT_roll_back] > 0 || weights[WORLD_FAULT_damage] > 0 ||
+                   weights[WORLD_FAULT_empty_disk] > 0 || weights[WORLD_FAULT_lost_write] > 0 ||
+                   weights[WORLD_FAULT_stray_write] > 0 || weights[WORLD_FAULT_helix] > 0;
+    bool loses_begin = options->retention_bytes > 0 || options->retention_ns > 0 ||
+                       options->deletes > 0 || options->keys > 0;
+    return !forgets && !loses_begin && options->sync_ns == 0;
+}
+
+static uint8_t version_of(const struct world *world, int32_t node)
+{
+    uint64_t seed = world->options->seed;
+    bool is_old = seed % SEEDS_PER_MIXED == 0 && (seed / SEEDS_PER_MIXED >> node & 1) != 0;
+    return is_old && suits_old_nodes(world->options) ? VERSION_OLD : WIRE_VERSION;
+}
+
+/* Write @message to the memory of @copy, which grows for it. Return the frame. */
+static struct bytes frame_put(const struct wire_message *message, struct world_letter *copy)
+{
+    size_t room = HEAD_BYTES_MAX + message->payload.count;
+    if (copy->room < room) {
+        copy->room = room < ROOM_FIRST ? ROOM_FIRST : room;
+        copy->data = realloc(copy->data, copy->room);
+        ASSERT(copy->data);
+    }
+    size_t bytes = 0;
+    struct bytes_mut head = {copy->data, HEAD_BYTES_MAX};
+    enum pyr_err err = wire_encode(message, head, &bytes, NULL);
+    ASSERT(err == PYR_OK);
+    if (message->payload.count > 0) {
+        memcpy(copy->data + bytes, message->payload.data, message->payload.count);
+    }
+    return (struct bytes){copy->data, bytes + message->payload.count};
+}
+
+/* Return the heartbeat @letter as a message. The list of one led log changes with its epoch, which
+ * is therefore its version. */
+static struct wire_message beat_of(const struct world_letter *letter, struct wire_led *led)
+{
+    if (letter->kind == LETTER_CONFIRM) {
+        return (struct wire_message){.kind = WIRE_BEAT_ANSWER,
+                                     .as.beat_answer = {.list_version = (uint64_t)letter->epoch,
+                                                        .sent_ns = letter->sent_ns}};
+    }
+    *led = (struct wire_led){.epoch = letter->epoch, .committed = letter->committed};
+    return (struct wire_message){
+        .kind = WIRE_BEAT,
+        .as.beat = {.sent_ns = letter->sent_ns, .leds = led, .led_count = 1}};
+}
+
+bool network_can_say(const struct world *world, const struct world_letter *letter)
+{
+    int kind =
+        letter->kind == LETTER_MESSAGE ? (int)letter->inner.message.kind : REPLICA_MESSAGE_NONE;
+    bool is_new = kind == REPLICA_HEAD || kind == REPLICA_MEND || kind == REPLICA_MEND_ANSWER;
+    return !is_new || (version_of(world, letter->from) == WIRE_VERSION &&
+                       version_of(world, letter->to) == WIRE_VERSION);
+}
+
+void network_write(struct world *world,
+                   const struct world_letter *letter,
+                   struct world_letter *copy)
+{
+    struct wire_led led;
+    struct wire_message message = {0};
+    if (letter->kind == LETTER_MESSAGE) {
+        letter_to_wire(&letter->inner, &message);
+    } else {
+        message = beat_of(letter, &led);
+    }
+    uint8_t versions[] = {version_of(world, letter->from), version_of(world, letter->to)};
+    message.version = versions[0] < versions[1] ? versions[0] : versions[1];
+
+    uint64_t rows[sizeof(struct wire_led) / sizeof(uint64_t)];
+    struct wire_room room = {(uint8_t *)rows, sizeof rows, 0};
+    struct wire_message heard;
+    enum pyr_err err = wire_decode(frame_put(&message, copy), &room, &heard, NULL);
+    ASSERT(err == PYR_OK);
+    if (letter->kind == LETTER_MESSAGE) {
+        bool is_letter = letter_from_wire(&heard, &copy->inner);
+        ASSERT(is_letter);
+    } else if (letter->kind == LETTER_CONFIRM) {
+        copy->epoch = (int32_t)heard.as.beat_answer.list_version;
+        copy->sent_ns = heard.as.beat_answer.sent_ns;
+    } else {
+        copy->epoch = heard.as.beat.leds[0].epoch;
+        copy->committed = heard.as.beat.leds[0].committed;
+        copy->sent_ns = heard.as.beat.sent_ns;
+    }
+}

@@ -1,0 +1,147 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cluster/world_helix - every copy of a log is damaged at once, each in another place.
+ *
+ *      node 1   |==x=|====|====|====|====|==...      between two bars: a stretch that is mended as
+ *      node 2   |====|====|====|=x==|====|==...      one (segment/repair.h), often of the same file
+ *      node 3   |====|x===|====|====|====|==...
+ *
+ * No disk is whole then, and no record is lost. So nobody can be copied from as a whole, or be
+ * given up: each has to lend while it borrows. Half of the times all lose power as well, and meet
+ * the damage where they read who their members are.
+ *
+ * The bound: no offset lies in damaged stretches of two nodes, all voters have it in a synced
+ * segment, and nothing else goes wrong until each can read all that was acknowledged.
+ */
+#include <inttypes.h>
+
+#include "partition/replica/internal.h"
+#include "partition/shard/internal.h"
+#include "segment/read.h"
+#include "segment/repair.h"
+#include "sim/replica/internal.h"
+
+enum { DRAWS_MAX = 8 };
+
+/* What is damaged of one log. */
+struct helix {
+    struct world_range common; /* What all its voters have in synced segments. */
+    struct world_range *taken; /* By node. */
+    int32_t count;
+};
+
+static struct world_range common_of(const struct world *world, uint32_t index)
+{
+    struct world_range common = {0, INT64_MAX};
+    for (int32_t number = 0; number < world->options->nodes; number++) {
+        const struct partition *partition = world->nodes[number].replicas[index].partition;
+        if (members_is_voter(world, index, number)) {
+            common.first =
+                partition->offset_start > common.first ? partition->offset_start : common.first;
+            common.end =
+                partition->offset_synced < common.end ? partition->offset_synced : common.end;
+        }
+    }
+    return common;
+}
+
+static bool is_free(const struct helix *helix, struct world_range range)
+{
+    bool is_free = range.first >= helix->common.first && range.end <= helix->common.end;
+    for (int32_t index = 0; index < WORLD_NODES_MAX; index++) {
+        is_free &= range.end <= helix->taken[index].first || range.first >= helix->taken[index].end;
+    }
+    return is_free;
+}
+
+/* Flip a bit of the stretch around @offset at @replica, if that is within the bound. */
+static bool stretch_damage(struct world *world,
+                           struct world_replica *replica,
+                           struct helix *helix,
+                           int64_t offset)
+{
+    struct partition *partition = replica->partition;
+    struct segment_view view;
+    struct segment_mend place;
+    if (segment_log_view_kept(partition->segments, offset, &view, NULL) != PYR_OK) {
+        return false;
+    }
+    char path[PATH_BYTES_MAX];
+    int64_t base = view.shape.identity.offset_base;
+    bool is_last = base == segment_log_synced(partition->segments).segment;
+    bool is_found = segment_mend_find(&view, offset, is_last, &place, NULL) == PYR_OK &&
+                    segment_path(path, view.folder, base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE);
+    segment_log_view_release(partition->segments, &view);
+    if (!is_found ||
+        !is_free(helix, (struct world_range){place.before.offset, place.behind.offset})) {
+        return false;
+    }
+    struct world_node *node = &world->nodes[replica->node];
+    int64_t position =
+        prng_between(&world->fault_prng, place.before.position, place.position_end - 1);
+    bool has_flipped =
+        sim_disk_flip(node->disk, path, position, (uint32_t)prng_below(&world->fault_prng, 8));
+    ASSERT(has_flipped);
+    helix->count++;
+    helix->taken[node->number] = (struct world_range){place.before.offset, place.behind.offset};
+    node->is_damaged = true;
+    node->is_rolled_back = world->rollback.is_power_cut; /* A start may put a segment aside. */
+    HISTORY(world, node->number, replica->log,
+            "%s at %" PRId64 ": a bit flips, in offsets %" PRId64 " to %" PRId64, path, position,
+            place.before.offset, place.behind.offset - 1);
+    return true;
+}
+
+static void log_damage(struct world *world, uint32_t index)
+{
+    struct helix helix = {.common = common_of(world, index),
+                          .taken = world->rollback.damaged[index]};
+    int32_t voters = 0;
+    for (int32_t number = 0; number < world->options->nodes; number++) {
+        bool is_due = members_is_voter(world, index, number);
+        voters += is_due;
+        for (int draw = 0; is_due && draw < DRAWS_MAX && helix.common.first < helix.common.end;
+             draw++) {
+            int64_t offset =
+                prng_between(&world->fault_prng, helix.common.first, helix.common.end - 1);
+            is_due = !stretch_damage(world, &world->nodes[number].replicas[index], &helix, offset);
+        }
+    }
+    if (helix.count == voters) {
+        world_count(world, WORLD_COUNT_helices);
+    }
+}
+
+void helix_damage(struct world *world)
+{
+    for (uint32_t index = 0; index < world->options->logs; index++) {
+        log_damage(world, index);
+    }
+}
+
+bool helix_is_mended(struct world *world, struct world_replica *replica)
+{
+    struct partition *partition = replica->partition;
+    struct world_range *range = &world->rollback.damaged[replica->log][replica->node];
+    struct segment_view view;
+    struct segment_run run = {0};
+    bool is_there = range->first < range->end &&
+                    range->first < segment_log_end(partition->segments).offset &&
+                    segment_log_view_kept(partition->segments, range->first, &view, NULL) == PYR_OK;
+    if (!is_there) {
+        return true; /* Its file is gone: with the log's begin, or to be fetched again. */
+    }
+    const struct segment_read want = {.offset = range->first,
+                                      .offset_end = range->end,
+                                      .bytes_max = READ_BYTES,
+                                      .buffer = {world->buffer, READ_BYTES}};
+    enum pyr_err err = segment_view_read(&view, &want, &run, NULL);
+    if (run.handle) {
+        segment_handle_release(run.handle);
+    }
+    segment_log_view_release(partition->segments, &view);
+    if (err != PYR_OK) {
+        partition_damaged(partition, range->first);
+    }
+    return err == PYR_OK;
+}

@@ -1,0 +1,268 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cluster/world_members - logs whose members change: what is wanted, who asks for it, who is lost.
+ *
+ * Somebody like the controller of a real cluster wants each log to have certain members, and tells
+ * so to whoever leads it, again and again. Faults change what is wanted: other nodes, another W; or
+ * a node loses its disk and comes back with an empty one and another storage, which is to take the
+ * place of the lost one. In the end all nodes are to be members again.
+ *
+ * The judge counts copies by the newest configuration that is committed. Settled configurations
+ * make that right: what was committed below a change is on W of the new ones, too. A disk that was
+ * lost counts with what it had: losing it is no fault of the log's. But there must be only one such
+ * in a configuration, since that is what W and E of at least 2 survive.
+ */
+#include <string.h>
+
+#include "partition/state/config_history.h"
+#include "sim/replica/internal.h"
+
+enum { LOOKS_PER_TIMEOUT = 6, VOTERS_MIN_LOSING = 3 };
+
+/* -- What the history says -- */
+
+void members_note(struct world *world,
+                  uint32_t index,
+                  const struct batch_header *header,
+                  struct bytes batch)
+{
+    struct membership_row row;
+    if (membership_read_batch(batch, header, &row)) {
+        world->logs[index].config = row;
+        world_count(world, WORLD_COUNT_configurations);
+    }
+}
+
+static int32_t copies_of(const struct world *world,
+                         const struct quorum_config *config,
+                         const struct world_holders *holders)
+{
+    int32_t copies = 0;
+    for (int32_t voter = 0; voter < config->rules.voter_count; voter++) {
+        for (int32_t number = 0; number < world->options->nodes; number++) {
+            copies += (holders->nodes >> number & 1) != 0 &&
+                      quorum_member_equal(&world->nodes[number].self, &config->voters[voter]);
+        }
+        for (uint32_t lost = 0; lost < world->lost_count; lost++) {
+            copies += (holders->lost >> lost & 1) != 0 &&
+                      quorum_member_equal(&world->lost[lost].self, &config->voters[voter]);
+        }
+    }
+    return copies;
+}
+
+int32_t members_missing(const struct world *world,
+                        uint32_t index,
+                        int64_t offset_end,
+                        const struct world_holders *holders)
+{
+    /* What a change leads to decides alone once it is in the leader's log, before it is committed.
+     */
+    const struct membership_row *row = &world->logs[index].config;
+    bool is_behind = row->is_joint && offset_end > row->offset_end;
+    const struct quorum_config *config = is_behind ? &row->next : &row->config;
+    return config->rules.write_quorum - copies_of(world, config, holders);
+}
+
+/* -- What is wanted -- */
+
+static void want(struct world *world, uint32_t index, const struct quorum_config *wanted)
+{
+    struct world_log *log = &world->logs[index];
+    log->wanted = *wanted;
+    log->is_settled = false;
+    HISTORY(world, NOBODY, index, "is to have %d members, W %d", wanted->rules.voter_count,
+            wanted->rules.write_quorum);
+}
+
+bool members_change(struct world *world)
+{
+    const struct world_options *options = world->options;
+    struct prng *prng = &world->fault_prng;
+    bool may_lose = options->weights[WORLD_FAULT_lost_disk] > 0;
+    uint32_t index = (uint32_t)prng_below(prng, options->logs);
+    int32_t least = may_lose ? VOTERS_MIN_LOSING : 1;
+    if (options->nodes < least) {
+        return false;
+    }
+    int32_t count = least + (int32_t)prng_below(prng, (uint64_t)(options->nodes - least) + 1);
+    int32_t write = may_lose ? 2 + (int32_t)prng_below(prng, (uint64_t)count - 2)
+                             : 1 + (int32_t)prng_below(prng, (uint64_t)count);
+    struct quorum_config wanted = {
+        .rules = {.voter_count = count, .write_quorum = write, .read_quorum = count - write + 1}};
+    int32_t first = (int32_t)prng_below(prng, (uint64_t)options->nodes);
+    for (int32_t voter = 0; voter < count; voter++) {
+        wanted.voters[voter] = world->nodes[(first + voter) % options->nodes].self;
+    }
+    want(world, index, &wanted);
+    return true;
+}
+
+void members_restore(struct world *world)
+{
+    for (uint32_t index = 0; index < world->options->logs; index++) {
+        struct quorum_config wanted = world->config;
+        for (int32_t number = 0; number < world->options->nodes; number++) {
+            wanted.voters[number] = world->nodes[number].self;
+        }
+        want(world, index, &wanted);
+    }
+}
+
+void members_strike(struct world *world, uint32_t index, int32_t node)
+{
+    int32_t count = world->options->nodes - 1;
+    int32_t write = world->config.rules.write_quorum;
+    ASSERT(count >= VOTERS_MIN_LOSING);
+    ASSERT(node >= 0 && node <= count);
+
+    write = write < count ? write : count - 1;
+    write = write > 2 ? write : 2;
+    struct quorum_config wanted = {
+        .rules = {.voter_count = count, .write_quorum = write, .read_quorum = count - write + 1}};
+    for (int32_t voter = 0; voter < count; voter++) {
+        wanted.voters[voter] = world->nodes[voter + (voter >= node)].self;
+    }
+    want(world, index, &wanted);
+}
+
+/* -- Disks that are lost -- */
+
+/* Return whether all voters of @config have their disks. */
+static bool is_whole(const struct world *world, const struct quorum_config *config)
+{
+    int32_t alive = 0;
+    for (int32_t voter = 0; voter < config->rules.voter_count; voter++) {
+        for (int32_t number = 0; number < world->options->nodes; number++) {
+            alive += quorum_member_equal(&world->nodes[number].self, &config->voters[voter]);
+        }
+    }
+    return alive == config->rules.voter_count;
+}
+
+/* Return whether some node goes by members of log @index that are not committed. Who leads next may
+ * need a quorum of those, too. */
+static bool is_changing(const struct world *world, uint32_t index)
+{
+    const struct membership_row *row = &world->logs[index].config;
+    bool is_changing = row->is_joint;
+    for (int32_t number = 0; number < world->options->nodes; number++) {
+        const struct world_replica *replica = &world->nodes[number].replicas[index];
+        is_changing = is_changing || replica->config_end > row->offset_end;
+    }
+    return is_changing;
+}
+
+bool members_is_voter(const struct world *world, uint32_t index, int32_t node)
+{
+    const struct quorum_config *config = &world->logs[index].config.config;
+    bool is_there = false;
+    for (int32_t voter = 0; voter < config->rules.voter_count; voter++) {
+        is_there =
+            is_there || quorum_member_equal(&config->voters[voter], &world->nodes[node].self);
+    }
+    return is_there;
+}
+
+bool members_may_lose(const struct world *world)
+{
+    bool may_lose = world->lost_count < LOST_MAX;
+    for (uint32_t index = 0; index < world->options->logs; index++) {
+        const struct membership_row *row = &world->logs[index].config;
+        const struct quorum_rules *rules = &row->config.rules;
+        may_lose = may_lose && !is_changing(world, index) && rules->write_quorum >= 2 &&
+                   quorum_election(rules) >= 2 && is_whole(world, &row->config);
+    }
+    return may_lose;
+}
+
+/* Want @node in the place of @before, which it was, wherever that is wanted in log @index. */
+static void want_instead(struct world *world,
+                         uint32_t index,
+                         const struct quorum_member *before,
+                         const struct quorum_member *node)
+{
+    struct quorum_config wanted = world->logs[index].wanted;
+    for (int32_t voter = 0; voter < wanted.rules.voter_count; voter++) {
+        if (quorum_member_equal(&wanted.voters[voter], before)) {
+            wanted.voters[voter] = *node;
+        }
+    }
+    want(world, index, &wanted);
+}
+
+void members_lose(struct world *world, struct world_node *node)
+{
+    ASSERT(node->state == NODE_DOWN);
+    ASSERT(world->lost_count < LOST_MAX);
+    struct world_lost *lost = &world->lost[world->lost_count++];
+    lost->self = node->self;
+    node->self.storage.value[1] = (uint8_t)world->lost_count;
+    for (uint32_t index = 0; index < world->options->logs; index++) {
+        struct world_replica *replica = &node->replicas[index];
+        lost->kept[index] = replica->kept;
+        replica->kept = (struct world_kept){0};
+        replica->promise_told = EPOCH_NONE;
+        replica->heard_most = (struct world_heard){0};
+        want_instead(world, index, &lost->self, &node->self);
+    }
+    sim_disk_destroy(node->disk);
+    node->disk = world_disk_create(world->options);
+    node->is_damaged = false;
+    node->was_damaged = false;
+    HISTORY(world, node->number, WORLD_LOGS_MAX, "has lost its disk, and has an empty one");
+}
+
+/* -- Who asks for it -- */
+
+static void leader_ask(struct world *world, struct world_node *node, uint32_t index)
+{
+    struct world_log *log = &world->logs[index];
+    struct world_replica *replica = &node->replicas[index];
+    int32_t epoch;
+    struct pyr_error error;
+    if (log->is_settled || node->state != NODE_UP || node->paused_ns > world->now_ns) {
+        return;
+    }
+    node_clock_set(world, node);
+    if (!member_leads(replica->member, &epoch)) {
+        return;
+    }
+    enum pyr_err err = member_change(replica->member, &log->wanted, -1, &error);
+    if (err == PYR_OK && !log->is_settled) {
+        log->is_settled = true;
+        HISTORY(world, node->number, index, "has the members that are wanted");
+    } else if (err != PYR_OK && err != PYR_ERR_BUSY && err != PYR_ERR_NOT_LEADER &&
+               err != PYR_ERR_DISK_FULL && member_health(replica->member, NULL) == PYR_OK) {
+        world_violate(world, "node %d log %u: does not change its members: %s", node->number + 1,
+                      index, error.message);
+    }
+    node_turn(world, node);
+}
+
+void members_happen(struct world *world)
+{
+    world->next_ns[ACTOR_MEMBERS] =
+        world->now_ns + 1 + world->options->timeout_ns / LOOKS_PER_TIMEOUT;
+    for (uint32_t index = 0; index < world->options->logs; index++) {
+        for (int32_t number = 0; number < world->options->nodes && !world->is_over; number++) {
+            leader_ask(world, &world->nodes[number], index);
+        }
+    }
+}
+
+void members_begin(struct world *world)
+{
+    const uint32_t *weights = world->options->weights;
+    world->has_changes = weights[WORLD_FAULT_members] > 0 || weights[WORLD_FAULT_lost_disk] > 0 ||
+                         weights[WORLD_FAULT_roll_back] > 0 || weights[WORLD_FAULT_damage] > 0 ||
+                         weights[WORLD_FAULT_empty_disk] > 0 ||
+                         weights[WORLD_FAULT_lost_write] > 0 ||
+                         weights[WORLD_FAULT_stray_write] > 0;
+    world->next_ns[ACTOR_MEMBERS] = world->has_changes ? world->now_ns : NEVER;
+    for (uint32_t index = 0; index < world->options->logs; index++) {
+        world->logs[index].config = (struct membership_row){.config = world->config};
+        world->logs[index].wanted = world->config;
+        world->logs[index].is_settled = true;
+    }
+}

@@ -1,0 +1,504 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cluster/world_rollback - a node comes back with less on its disk than it had, or with damage.
+ *
+ *      WANTED --calm--> AWAY --start--> BACK --others say what it had--> lost, and joins anew
+ *         |              ^                |
+ *         +--> ERRING ---+                +-- nothing that anybody heard is missing: it goes on
+ *
+ * What it has forgotten is known to others or to nobody. The bound is therefore that who heard the
+ * newest of it is there when the node asks: nothing else goes wrong from the moment that the disk
+ * is put back until the node was told. Then it must not take part, and whoever looks after the
+ * cluster gives it an empty disk, under another storage, as for any disk that is lost.
+ *
+ * Half of the times all nodes lose power at that moment. Then it may be that nobody knows what the
+ * one has forgotten, since it was told a moment ago, and it takes part. Nothing may be lost even
+ * so: the bound stays until it has again all that was acknowledged.
+ *
+ * Where members change, one in four is put back at a farewell: the leader of the first log is
+ * struck off, leads on for a moment, and alone hears what the others' disks have. If it had come to
+ * the log after the disk was as it is, that knows nothing of it, and the bound is that nothing is
+ * lost.
+ *
+ * A disk with flipped bits is read whole until other nodes have mended it. If the node does not
+ * start with it, and says so, it gets an empty one, too. So with a disk that errs: one write, to
+ * whichever file, is lost or goes astray, the node goes on for a while knowing nothing, and falls.
+ *
+ * What was heard is noted here from the letters that arrived, and not asked of the nodes.
+ */
+#include <inttypes.h>
+
+#include "partition/replica/internal.h"
+#include "partition/shard/internal.h"
+#include "sim/replica/internal.h"
+
+enum {
+    CALM_TIMEOUTS = 60,
+    TOLD_TIMEOUTS = 60,
+    LOOKS_PER_TIMEOUT = 8,
+    LOOKS_AT_FAREWELL = 64, /* A leader that is leaving does so within a quarter of a timeout. */
+    FLIPS_MAX = 4,
+    WRITES_MAX = 8,      /* One of the next so many errs, */
+    ERRING_TIMEOUTS = 6, /* and the node falls within so long. */
+    FAREWELLS = 4,       /* One in so many. */
+};
+
+/* What nobody could give back is asked for again after ten seconds. */
+#define MEND_NS (25 * NS_PER_S)
+
+bool rollback_is_on(const struct world *world)
+{
+    return world->rollback.state != ROLLBACK_NONE;
+}
+
+static void node_trust(struct world_node *node)
+{
+    if (node->is_damaged) { /* What it started with is damaged, too: it is not gone back to. */
+        sim_disk_destroy(node->disk_before);
+        node->disk_before = NULL;
+        node->was_damaged = true;
+    }
+    node->is_rolled_back = false;
+    node->is_damaged = false;
+}
+
+static void rollback_end(struct world *world)
+{
+    node_trust(&world->nodes[world->rollback.node]);
+    world->rollback = (struct world_rollback){.node = NOBODY};
+}
+
+void rollback_heard(struct world *world, const struct world_letter *letter)
+{
+    const struct replica_message *message = &letter->inner.message;
+    struct world_replica *replica = &world->nodes[letter->from].replicas[letter->log];
+    struct world_heard *heard = &replica->heard_most;
+    bool is_own =
+        quorum_member_equal(&letter->inner.envelope.from, &world->nodes[letter->from].self);
+    if (!is_own || message->promise < heard->position.epoch) {
+        return;
+    }
+    struct quorum_position position = {.epoch = message->promise};
+    bool is_alike = message->kind == REPLICA_APPEND_ANSWER &&
+                    message->as.answer.outcome == REPLICA_OUTCOME_ALIKE &&
+                    message->epoch == message->promise;
+    bool is_leading = message->kind == REPLICA_APPEND && message->epoch == message->promise;
+    position.end = is_alike ? message->as.answer.durable : 0;
+    position.end = is_leading ? message->as.batches.durable : position.end;
+    if (quorum_position_compare(position, heard->position) > 0) {
+        *heard = (struct world_heard){.position = position,
+                                      .by = letter->to,
+                                      .incarnation = world->nodes[letter->to].incarnation};
+    }
+}
+
+/* -- Before -- */
+
+/* Keep the disk of @node as it is now. */
+static void disk_keep(struct world_node *node)
+{
+    sim_disk_destroy(node->disk_before);
+    node->disk_before = sim_disk_crash(node->disk, SIM_CRASH_NONE, 0);
+}
+
+bool rollback_begin(struct world *world, struct world_node *node, enum world_fault fault)
+{
+    static const enum world_rollback_depth depths[WORLD_FAULT_END] = {
+        [WORLD_FAULT_damage] = ROLLBACK_DAMAGED,
+        [WORLD_FAULT_empty_disk] = ROLLBACK_TO_NOTHING,
+        [WORLD_FAULT_lost_write] = ROLLBACK_WRITE_LOST,
+        [WORLD_FAULT_stray_write] = ROLLBACK_WRITE_ASTRAY,
+        [WORLD_FAULT_helix] = ROLLBACK_HELIX,
+    };
+
+    if (rollback_is_on(world) || !members_may_lose(world) || node->state != NODE_UP) {
+        return false;
+    }
+    world->rollback = (struct world_rollback){.state = ROLLBACK_WANTED,
+                                              .node = node->number,
+                                              .since_ns = world->now_ns};
+    world->rollback.depth =
+        (enum world_rollback_depth)prng_below(&world->fault_prng, ROLLBACK_TO_NOW + 1);
+    if (fault != WORLD_FAULT_roll_back) {
+        world->rollback.depth = depths[fault];
+    }
+    world->rollback.is_power_cut = prng_below(&world->fault_prng, 2) == 0;
+    struct prng prng = prng_of(world->options->seed + world->now_ns, 9);
+    world->rollback.at_farewell = world->rollback.depth < ROLLBACK_WRITE_LOST &&
+                                  world->options->weights[WORLD_FAULT_members] > 0 &&
+                                  world->options->nodes > 3 && prng_below(&prng, FAREWELLS) == 0;
+    if (world->rollback.depth != ROLLBACK_TO_START || !node->disk_before) {
+        disk_keep(node);
+    }
+    for (int32_t number = 0; number < world->options->nodes; number++) {
+        world->nodes[number].crash_at_promise = false;
+        world->nodes[number].crash_at_lead = false;
+    }
+    return true;
+}
+
+static bool is_calm(const struct world *world)
+{
+    bool is_calm = world->active_count == 0;
+    for (int32_t number = 0; number < world->options->nodes; number++) {
+        const struct world_node *node = &world->nodes[number];
+        is_calm = is_calm && node->state == NODE_UP && node->paused_ns <= world->now_ns &&
+                  node->crash_after == 0 && !node->may_fail;
+    }
+    return is_calm;
+}
+
+/* Return whether the leader of @index, another node, has heard the newest of what @node told. */
+static bool is_known(struct world *world, const struct world_node *node, uint32_t index)
+{
+    const struct world_heard *heard = &node->replicas[index].heard_most;
+    int32_t leader = world_leader(world, index);
+    int32_t epoch;
+    return leader != NOBODY && leader != node->number && heard->by == leader &&
+           heard->incarnation == world->nodes[leader].incarnation &&
+           member_leads(world->nodes[leader].replicas[index].member, &epoch) &&
+           epoch == heard->position.epoch && heard->position.end > 0 &&
+           (world->logs[index].is_settled || (world->rollback.is_struck && index == 0));
+}
+
+/* Return whether it is time for a disk that is put back at a farewell: who leads the first log is
+ * leaving it, as it was told here. It has heard alone what the others' disks have. */
+static bool is_leaving(struct world *world)
+{
+    struct world_rollback *rollback = &world->rollback;
+    int32_t leader = world_leader(world, 0);
+    if (leader == NOBODY || leader == rollback->node) {
+        return false;
+    }
+    if (!rollback->is_struck && world->logs[0].is_settled) {
+        members_strike(world, 0, leader);
+        rollback->is_struck = true;
+    }
+    const struct replica *core = member_replica(world->nodes[leader].replicas[0].member);
+    return core->number == QUORUM_NO_MEMBER && core->set.half_count == 1;
+}
+
+void rollback_damage(struct world *world, struct world_node *node)
+{
+    uint64_t flips = 1 + prng_below(&world->fault_prng, FLIPS_MAX);
+    for (uint64_t flip = 0; flip < flips; flip++) {
+        char path[PATH_BYTES_MAX];
+        size_t file = prng_below(&world->fault_prng, sim_disk_file_count(node->disk));
+        int64_t bytes =
+            sim_disk_file(node->disk, file, (struct bytes_mut){(uint8_t *)path, sizeof path});
+        int64_t position = bytes > 0 ? (int64_t)prng_below(&world->fault_prng, (uint64_t)bytes) : 0;
+        uint32_t bit = (uint32_t)prng_below(&world->fault_prng, 8);
+        bool has_flipped = bytes > 0 && sim_disk_flip(node->disk, path, position, bit);
+        HISTORY(world, node->number, WORLD_LOGS_MAX, "%s at %" PRId64 "%s", path, position,
+                has_flipped ? ": a bit flips" : "");
+    }
+    node->is_damaged = true;
+}
+
+/* Let @node, which is down, have the disk that is wanted. */
+static void disk_change(struct world *world, struct world_node *node)
+{
+    if (world->rollback.depth == ROLLBACK_DAMAGED) {
+        rollback_damage(world, node);
+    }
+    if (world->rollback.depth >= ROLLBACK_DAMAGED) {
+        return;
+    }
+    sim_disk_destroy(node->disk);
+    bool is_empty = world->rollback.depth == ROLLBACK_TO_NOTHING;
+    node->disk = is_empty ? world_disk_create(world->options) : sim_disk_copy(node->disk_before);
+}
+
+/* Let @node fall, which may be NOBODY, and all others if the power is cut. */
+static void nodes_fall(struct world *world, int32_t node)
+{
+    const struct world_rollback *rollback = &world->rollback;
+    for (int32_t number = 0; number < world->options->nodes; number++) {
+        bool falls = rollback->is_power_cut || number == node;
+        if (falls && world->nodes[number].state != NODE_DOWN) {
+            uint64_t down_ns = world->options->timeout_ns / 4;
+            down_ns += rollback->is_power_cut ? prng_below(&world->fault_prng, down_ns) : 0;
+            node_crash(world, &world->nodes[number], world->now_ns + down_ns);
+            network_forget(world, number);
+        }
+    }
+}
+
+static void put_back(struct world *world, struct world_node *node)
+{
+    struct world_rollback *rollback = &world->rollback;
+    nodes_fall(world, node->number);
+    disk_change(world, node);
+    sim_disk_set_space(node->disk, UINT64_MAX); /* It may have been full then, and is not now. */
+    node->is_rolled_back = true;
+    for (uint32_t index = 0; index < world->options->logs; index++) {
+        node->replicas[index].heard_before = node->replicas[index].heard_most.position;
+        rollback->acknowledged[index] = world->logs[index].acknowledged_end;
+    }
+    rollback->state = ROLLBACK_AWAY;
+    rollback->since_ns = world->now_ns;
+    world_count(world, WORLD_COUNT_rollbacks);
+    if (rollback->is_power_cut) {
+        world_count(world, WORLD_COUNT_power_cuts);
+    }
+    HISTORY(world, node->number, WORLD_LOGS_MAX, "has its disk of an earlier moment");
+}
+
+/* -- Writes that err -- */
+
+static void erring_begin(struct world *world, struct world_node *node)
+{
+    /* Most writes are the journal's: the others would hardly be met by chance. */
+    static const char *const names[] = {NULL, "/wal/", "/log-", ".log", "checkpoint"};
+    struct world_rollback *rollback = &world->rollback;
+    struct prng *prng = &world->fault_prng;
+    struct sim_fault fault = {.kind = SIM_WRITE};
+    fault.effect = rollback->depth == ROLLBACK_WRITE_LOST ? SIM_LOST : SIM_MISDIRECTED;
+    fault.name = names[prng_below(prng, sizeof names / sizeof names[0])];
+    fault.nth = 1 + prng_below(prng, 1 + prng_below(prng, WRITES_MAX));
+    sim_fault_add(node->sim, &fault);
+    node->is_damaged = true;
+    node->is_rolled_back = true;
+    rollback->state = ROLLBACK_ERRING;
+    rollback->since_ns = world->now_ns;
+    rollback->erring_ns = prng_below(prng, ERRING_TIMEOUTS * world->options->timeout_ns);
+    rollback->faults = sim_fault_count(node->sim);
+    HISTORY(world, node->number, WORLD_LOGS_MAX, "its write %" PRIu64 " to %s will err", fault.nth,
+            fault.name ? fault.name : "any file");
+}
+
+static void erring_look(struct world *world, struct world_node *node)
+{
+    const struct world_rollback *rollback = &world->rollback;
+    bool is_up = node->state == NODE_UP;
+    if (is_up && world->now_ns < rollback->since_ns + rollback->erring_ns) {
+        return;
+    }
+    if (is_up && sim_fault_count(node->sim) > rollback->faults) {
+        world_count(world, WORLD_COUNT_writes_wrong);
+    }
+    put_back(world, node);
+}
+
+/* -- After -- */
+
+static bool has_forgotten(const struct world_replica *replica)
+{
+    return quorum_position_compare(replica->heard_before, replica->started) > 0 ||
+           (replica->heard_before.epoch == replica->started.epoch && replica->has_other);
+}
+
+/* Return whether only a node has heard the newest of what @replica told that came to the log after
+ * its disk was as it is, and has left it since. So it cannot be asked. */
+static bool has_lost_sight(const struct world *world, const struct world_replica *replica)
+{
+    return !replica->asks_hearer && !members_is_voter(world, replica->log, replica->hearer);
+}
+
+static bool pass(void *ctx, const struct batch_header *header, struct bytes batch)
+{
+    (void)ctx;
+    (void)header;
+    (void)batch;
+    return true;
+}
+
+/* Return whether @replica, which takes part, has all that was acknowledged, and can read it. */
+static bool is_whole(struct world *world, struct world_replica *replica)
+{
+    struct partition *partition = replica->partition;
+    int64_t end = partition->offset_committed;
+    return end >= world->rollback.acknowledged[replica->log] &&
+           read_walk(world, replica, partition->offset_start, end, pass, NULL);
+}
+
+/* Return whether @replica knows by now whether it may take part. It must not, if it has forgotten
+ * what somebody heard. */
+static bool is_told(struct world *world, struct world_replica *replica)
+{
+    const struct replica *core = member_replica(replica->member);
+    const struct world_rollback *rollback = &world->rollback;
+    if (core->is_asking || replica->member->is_blind) {
+        return false;
+    }
+    bool takes_part = member_health(replica->member, NULL) == PYR_OK;
+    bool may_not_know = rollback->is_power_cut || rollback->depth >= ROLLBACK_DAMAGED ||
+                        has_lost_sight(world, replica);
+    bool is_voter = members_is_voter(world, replica->log, replica->node);
+    if (takes_part && may_not_know && is_voter) {
+        return is_whole(world, replica);
+    }
+    bool is_wrong = takes_part == has_forgotten(replica) && !world->nodes[replica->node].is_damaged;
+    if (is_wrong && is_voter) {
+        world_violate(world,
+                      "node %d log %u: %s, though it told of epoch %d and offset %" PRId64
+                      " and came back with %d and %" PRId64,
+                      replica->node + 1, replica->log,
+                      takes_part ? "takes part" : "does not take part", replica->heard_before.epoch,
+                      replica->heard_before.end, replica->started.epoch, replica->started.end);
+    }
+    return true;
+}
+
+/* Return whether bits of the disk of @node are still wrong: nobody mends a log that it has left. */
+static bool stays_damaged(struct world *world, struct world_node *node)
+{
+    bool is_whole = true;
+    for (uint32_t index = 0; node->is_damaged && index < world->options->logs; index++) {
+        struct world_replica *replica = &node->replicas[index];
+        is_whole = is_whole && (members_is_voter(world, index, node->number) ||
+                                read_walk(world, replica, replica->partition->offset_start,
+                                          replica->partition->offset_committed, pass, NULL));
+    }
+    return !is_whole;
+}
+
+static void back_look(struct world *world, struct world_node *node)
+{
+    bool has_failed = false;
+    for (uint32_t index = 0; index < world->options->logs; index++) {
+        if (!is_told(world, &node->replicas[index])) {
+            return;
+        }
+        has_failed = has_failed || member_health(node->replicas[index].member, NULL) != PYR_OK;
+    }
+    if (has_failed) {
+        world_count(world, WORLD_COUNT_forgotten);
+        node_crash(world, node, world->now_ns + world->options->timeout_ns / 4);
+        members_lose(world, node);
+        node_plan(world, node);
+    }
+    for (uint32_t index = 0; index < world->options->logs; index++) {
+        struct world_replica *replica = &node->replicas[index];
+        replica->promise_told = has_failed ? EPOCH_NONE : member_replica(replica->member)->promise;
+    }
+    bool is_damaged = !has_failed && stays_damaged(world, node);
+    rollback_end(world);
+    node->is_damaged = is_damaged;
+}
+
+/* -- All at once -- */
+
+static void mending_begin(struct world *world)
+{
+    struct world_rollback *rollback = &world->rollback;
+    for (uint32_t index = 0; index < world->options->logs; index++) {
+        rollback->acknowledged[index] = world->logs[index].acknowledged_end;
+    }
+    helix_damage(world);
+    nodes_fall(world, NOBODY);
+    rollback->state = ROLLBACK_MENDING;
+    rollback->since_ns = world->now_ns;
+}
+
+/* Return whether @node can read all that was acknowledged of the logs that it votes in. */
+static bool is_mended(struct world *world, struct world_node *node)
+{
+    bool is_mended = node->state == NODE_UP;
+    for (uint32_t index = 0; node->state == NODE_UP && index < world->options->logs; index++) {
+        struct world_replica *replica = &node->replicas[index];
+        if (members_is_voter(world, index, node->number)) {
+            is_mended &= helix_is_mended(world, replica) && is_whole(world, replica) &&
+                         !replica->member->is_blind && !member_replica(replica->member)->is_asking;
+        }
+    }
+    return is_mended;
+}
+
+static void mending_look(struct world *world)
+{
+    bool are_mended = true;
+    for (int32_t number = 0; number < world->options->nodes; number++) {
+        are_mended &= is_mended(world, &world->nodes[number]);
+    }
+    if (are_mended) {
+        for (int32_t number = 0; number < world->options->nodes; number++) {
+            struct world_node *node = &world->nodes[number];
+            bool is_damaged = stays_damaged(world, node);
+            node_trust(node);
+            node->is_damaged = is_damaged;
+        }
+        world->rollback = (struct world_rollback){.node = NOBODY};
+    } else if (world->now_ns >
+               world->rollback.since_ns + MEND_NS + TOLD_TIMEOUTS * world->options->timeout_ns) {
+        world_violate(world, "copies that are damaged in different places do not mend each other");
+    }
+}
+
+/* -- The turn -- */
+
+void rollback_refused(struct world *world, struct world_node *node, const struct pyr_error *error)
+{
+    HISTORY(world, node->number, WORLD_LOGS_MAX, "does not start: %.120s", error->message);
+    world_count(world, WORLD_COUNT_stops);
+    world_disk_leave(node);
+    node->state = NODE_DOWN;
+    members_lose(world, node);
+    node->start_ns = world->now_ns + world->options->timeout_ns / 4;
+    if (rollback_is_on(world) && world->rollback.node == node->number) {
+        rollback_end(world);
+    }
+}
+
+/* Return whether what is wanted for the disk of @node is within the bound now. */
+static bool may_begin(struct world *world, struct world_node *node)
+{
+    bool may_be = is_calm(world) && members_may_lose(world);
+    for (uint32_t index = 0; may_be && index < world->options->logs; index++) {
+        may_be = is_known(world, node, index);
+    }
+    return may_be && (!world->rollback.at_farewell || is_leaving(world));
+}
+
+/* Begin with what has been wanted for @node for @waited timeouts, or give it up. */
+static void wanted_look(struct world *world, struct world_node *node, uint64_t waited)
+{
+    enum world_rollback_depth depth = world->rollback.depth;
+    bool may_be = may_begin(world, node);
+    if (may_be && depth == ROLLBACK_HELIX) {
+        mending_begin(world);
+    } else if (may_be && depth >= ROLLBACK_WRITE_LOST) {
+        erring_begin(world, node);
+    } else if (may_be) {
+        put_back(world, node);
+    } else if (waited > CALM_TIMEOUTS) {
+        rollback_end(world);
+    } else if (depth == ROLLBACK_TO_NOW && node->state == NODE_UP) {
+        disk_keep(node);
+    }
+}
+
+void rollback_look(struct world *world)
+{
+    struct world_rollback *rollback = &world->rollback;
+    struct world_node *node = &world->nodes[rollback->node];
+    uint64_t waited = (world->now_ns - rollback->since_ns) / world->options->timeout_ns;
+    if (rollback->state == ROLLBACK_AWAY && node->state == NODE_UP) {
+        rollback->state = ROLLBACK_BACK;
+    }
+    if (rollback->state == ROLLBACK_MENDING) {
+        mending_look(world);
+        return;
+    }
+    if (rollback->state == ROLLBACK_BACK) {
+        back_look(world, node);
+    } else if (rollback->state == ROLLBACK_ERRING) {
+        erring_look(world, node);
+    } else if (rollback->state == ROLLBACK_WANTED) {
+        wanted_look(world, node, waited);
+        return;
+    }
+    uint64_t patience =
+        TOLD_TIMEOUTS + (node->is_damaged ? MEND_NS / world->options->timeout_ns : 0);
+    if (rollback_is_on(world) && waited > patience) {
+        world_violate(world, "node %d is not told what it has forgotten", node->number + 1);
+    }
+}
+
+uint64_t rollback_next_ns(const struct world *world)
+{
+    const struct world_rollback *rollback = &world->rollback;
+    bool is_soon = rollback->state == ROLLBACK_WANTED && rollback->is_struck;
+    uint64_t looks = is_soon ? LOOKS_AT_FAREWELL : LOOKS_PER_TIMEOUT;
+    return rollback_is_on(world) ? world->now_ns + 1 + world->options->timeout_ns / looks : NEVER;
+}

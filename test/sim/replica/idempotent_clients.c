@@ -1,0 +1,290 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cluster/world_producers - clients that number their records, and send again what they know
+ * nothing of.
+ *
+ *      window   |done|done| sent | to be sent | sent |  next: a new one, or the oldest that is due
+ *                          ^ first that is not done: all before it are there
+ *
+ * A batch goes again when its node fell, threw it away, or was silent for some timeouts, to whoever
+ * leads by then; now and then although nothing is wrong. So one batch may be with several nodes at
+ * once, and is to stand in the log once. A producer that forgets what is under way goes on in a
+ * higher epoch. An old batch may still come late, like a ghost: it must not get in behind newer
+ * ones.
+ *
+ * They have several batches under way from the first on: it may be turned away by a leader that is
+ * not ready yet, and the second come when it is (PRD-6).
+ */
+#include "sim/replica/internal.h"
+
+enum { RETRY_TIMEOUTS = 3, GHOST_ONE_IN = 16 };
+
+static struct world_send *send_at(struct world_producer *producer, uint32_t index)
+{
+    return &producer->sends[(producer->send_first + index) % WINDOW_MAX];
+}
+
+void producers_begin(struct world *world)
+{
+    for (uint32_t index = 0; index < world->options->logs; index++) {
+        struct world_log *log = &world->logs[index];
+        log->token_last = CONDITION_NONE;
+        fold_start(world, log);
+    }
+}
+
+bool producers_are_done(const struct world *world, const struct world_log *log)
+{
+    uint32_t count = 0;
+    for (uint32_t who = 0; who < world->options->producers; who++) {
+        count += log->producers[who].send_count;
+    }
+    return count == 0;
+}
+
+/* -- What is sent next -- */
+
+/* Draw what a new batch of @log asks for. */
+static struct member_request request_draw(struct world *world, const struct world_log *log)
+{
+    struct prng *prng = &world->client_prng;
+    struct member_request request = {.token = CONDITION_NONE, .expected_end = CONDITION_NONE};
+    if (prng_below(prng, THOUSAND) >= world->options->conditions) {
+        return request;
+    }
+    uint64_t kind = prng_below(prng, 4);
+    if (kind == 0 && log->token_last >= 0) {
+        request.token = log->token_last - (int64_t)prng_below(prng, 2);
+    } else {
+        const struct world_node *node = &world->nodes[log->guess];
+        int64_t seen = node->replicas[log - world->logs].position.end;
+        request.expected_end = kind == 1 ? log->committed_end : seen;
+    }
+    return request;
+}
+
+static struct world_send send_draw(struct world *world, struct world_log *log)
+{
+    uint64_t records = 1 + prng_below(&world->client_prng, world->options->records_max);
+    struct world_send send = {.number = log->value_last + 1,
+                              .records = (uint32_t)records,
+                              .request = request_draw(world, log)};
+    log->value_last += records;
+    return send;
+}
+
+/* Forget what is under way, and begin anew. */
+static void producer_restart(struct world_producer *producer)
+{
+    if (producer->send_count > 0) {
+        producer->ghost = *send_at(producer, 0);
+        producer->ghost_epoch = producer->epoch;
+    }
+    producer->send_count = 0;
+    producer->epoch++;
+    producer->sequence_next = 0;
+}
+
+/* Return which batch of @producer is to be sent now; NULL: none of those under way. */
+static struct world_send *send_due(struct world *world, struct world_producer *producer)
+{
+    uint64_t patience_ns = RETRY_TIMEOUTS * world->options->timeout_ns;
+    for (uint32_t index = 0; index < producer->send_count; index++) {
+        struct world_send *send = send_at(producer, index);
+        bool is_late = world->now_ns > send->tried_ns + patience_ns;
+        if (!send->is_done && (send->tried_ns == 0 || is_late)) {
+            return send;
+        }
+    }
+    struct prng *prng = &world->client_prng;
+    if (producer->send_count > 0 && prng_below(prng, THOUSAND) < world->options->repeats) {
+        return send_at(producer, (uint32_t)prng_below(prng, producer->send_count));
+    }
+    return NULL;
+}
+
+/* Return a new batch of @producer, or NULL if its window is full. */
+static struct world_send *send_new(struct world *world,
+                                   struct world_log *log,
+                                   struct world_producer *producer)
+{
+    if (producer->send_count >= world->options->window) {
+        return NULL;
+    }
+    struct world_send *send = send_at(producer, producer->send_count++);
+    *send = send_draw(world, log);
+    send->sequence = producer->sequence_next;
+    producer->sequence_next =
+        (int32_t)(((uint32_t)producer->sequence_next + send->records) & (uint32_t)INT32_MAX);
+    return send;
+}
+
+static bool producer_next(struct world *world,
+                          struct world_log *log,
+                          int32_t who,
+                          bool may_begin,
+                          struct world_offer *ret_offer)
+{
+    struct world_producer *producer = &log->producers[who];
+    struct prng *prng = &world->client_prng;
+    *ret_offer = (struct world_offer){.producer = who, .is_judged = true};
+    if (may_begin && prng_below(prng, THOUSAND) < world->options->restarts) {
+        producer_restart(producer);
+    }
+    if (may_begin && producer->ghost.records > 0 &&
+        prng_below(prng, THOUSAND) < world->options->repeats) {
+        ret_offer->is_ghost = true;
+        ret_offer->epoch = producer->ghost_epoch;
+        ret_offer->send = producer->ghost;
+        return true;
+    }
+    struct world_send *send = send_due(world, producer);
+    send = !send && may_begin ? send_new(world, log, producer) : send;
+    if (!send) {
+        return false;
+    }
+    ret_offer->epoch = producer->epoch;
+    ret_offer->is_first = send == send_at(producer, 0);
+    ret_offer->send = *send;
+    return true;
+}
+
+bool producers_next(struct world *world,
+                    struct world_log *log,
+                    int32_t who,
+                    bool may_begin,
+                    struct world_offer *ret_offer)
+{
+    const struct world_options *options = world->options;
+    struct prng *prng = &world->client_prng;
+    if (may_begin && prng_below(prng, THOUSAND) < options->tokens) {
+        *ret_offer = (struct world_offer){.producer = NOBODY, .is_judged = true};
+        ret_offer->send.request.token = ++log->token_last;
+        return true;
+    }
+    for (uint32_t more = 0; who != NOBODY && more < options->producers; more++) {
+        int32_t next = (int32_t)(((uint32_t)who + more) % options->producers);
+        if (producer_next(world, log, next, may_begin, ret_offer)) {
+            return true;
+        }
+    }
+    if (may_begin) {
+        *ret_offer = (struct world_offer){.producer = NOBODY,
+                                          .is_judged = prng_below(prng, 2) == 0,
+                                          .send = send_draw(world, log)};
+    }
+    return may_begin;
+}
+
+/* -- What became of it -- */
+
+/* Return the batch of @offer in the window of its producer, or NULL. */
+static struct world_send *send_find(struct world_log *log, const struct world_offer *offer)
+{
+    if (offer->producer == NOBODY || offer->is_ghost) {
+        return NULL;
+    }
+    struct world_producer *producer = &log->producers[offer->producer];
+    for (uint32_t index = 0; index < producer->send_count; index++) {
+        struct world_send *send = send_at(producer, index);
+        if (send->number == offer->send.number) {
+            return send;
+        }
+    }
+    return NULL;
+}
+
+void producers_sent(struct world *world, struct world_log *log, struct world_offer *offer)
+{
+    struct world_send *send = send_find(log, offer);
+    offer->send.tried_ns = world->now_ns;
+    if (send) {
+        send->tried_ns = world->now_ns;
+    }
+}
+
+/* The outcome of @send is known: move the window behind all that is. */
+static void send_done(struct world *world, struct world_producer *producer, struct world_send *send)
+{
+    send->is_done = true;
+    if (prng_below(&world->client_prng, GHOST_ONE_IN) == 0) {
+        producer->ghost = *send;
+        producer->ghost_epoch = producer->epoch;
+    }
+    while (producer->send_count > 0 && send_at(producer, 0)->is_done) {
+        producer->send_first = (producer->send_first + 1) % WINDOW_MAX;
+        producer->send_count--;
+    }
+}
+
+/* Return whether @proposal may be answered as it is. What is under way is remembered, and its
+ * producer known in no higher epoch; before the first of them nothing is missing. */
+static bool is_allowed(const struct world_proposal *proposal)
+{
+    const struct world_offer *offer = &proposal->offer;
+    switch (proposal->answer.verdict) {
+    case MEMBER_APPENDED:
+    case MEMBER_REFUSED:
+        return true;
+    case MEMBER_REPEATED:
+        return offer->producer != NOBODY || offer->send.records == 0;
+    case MEMBER_GAP:
+        return offer->producer != NOBODY && !offer->is_first;
+    case MEMBER_OLD:
+    case MEMBER_FENCED:
+        return offer->is_ghost;
+    case MEMBER_LOST:
+    case MEMBER_FULL:
+        break;
+    }
+    return false;
+}
+
+static void count(struct world *world, const struct world_proposal *proposal)
+{
+    static const enum world_count counts[] = {
+        [MEMBER_REPEATED] = WORLD_COUNT_repeats, [MEMBER_REFUSED] = WORLD_COUNT_declined,
+        [MEMBER_OLD] = WORLD_COUNT_stale,        [MEMBER_GAP] = WORLD_COUNT_gaps,
+        [MEMBER_FENCED] = WORLD_COUNT_stale,
+    };
+
+    if (proposal->answer.verdict != MEMBER_APPENDED) {
+        world_count(world, counts[proposal->answer.verdict]);
+    } else if (proposal->offer.send.records == 0) {
+        world_count(world, WORLD_COUNT_tokens);
+    }
+}
+
+void producers_told(struct world *world,
+                    struct world_replica *replica,
+                    const struct world_proposal *proposal,
+                    bool is_told)
+{
+    const struct world_offer *offer = &proposal->offer;
+    const struct member_answer *answer = &proposal->answer;
+    struct world_log *log = &world->logs[replica->log];
+    struct world_send *send = send_find(log, offer);
+    if (is_told && !is_allowed(proposal)) {
+        world_violate(world, "node %d log %u: producer %d epoch %d sequence %d is answered %d",
+                      replica->node + 1, replica->log, offer->producer, offer->epoch,
+                      offer->send.sequence, answer->verdict);
+        return;
+    }
+    if (is_told) {
+        count(world, proposal);
+    }
+    bool is_settled =
+        is_told && (answer->verdict == MEMBER_APPENDED || answer->verdict == MEMBER_REPEATED ||
+                    answer->verdict == MEMBER_REFUSED);
+    if (is_settled) {
+        judge_acknowledge(world, replica, proposal);
+    }
+    if (!send || send->is_done) {
+        return;
+    }
+    if (is_settled) {
+        send_done(world, &log->producers[offer->producer], send);
+    } else if (send->tried_ns == offer->send.tried_ns) {
+        send->tried_ns = 0;
+    }
+}

@@ -1,0 +1,34 @@
+# SPDX-License-Identifier: Apache-2.0
+# Whole clusters in one process: the simulator's heart, a program to run seeds by hand, and a test.
+replica_sim_lib = static_library('replica_sim',
+  'sim.c',
+  'clients.c',
+  'disk.c',
+  'faults.c',
+  'check_state.c',
+  'check_relaxed_ack.c',
+  'fault_disjoint_corruption.c',
+  'trace.c',
+  'check_crash_image.c',
+  'check_logs.c',
+  'fault_reconfigure.c',
+  'network.c',
+  'node.c',
+  'options.c',
+  'idempotent_clients.c',
+  'check_durability.c',
+  'log_reader.c',
+  'check_linearizable.c',
+  'check_leaks.c',
+  'fault_rollback.c',
+  'check_kv.c',
+  'codec_roundtrip.c',
+  implicit_include_directories: false,
+  dependencies: [kv_dep, peer_codec_dep, partition_dep, replication_dep, sim_dep])
+replica_sim_dep = declare_dependency(link_with: replica_sim_lib,
+  dependencies: [kv_dep, peer_codec_dep, partition_dep, replication_dep, sim_dep])
+executable('replica_sim', 'main.c', dependencies: replica_sim_dep)
+if dep_cmocka.found()
+  test('replica_sim', executable('test_replica_sim', 'test_sim.c', dependencies: [replica_sim_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
+endif

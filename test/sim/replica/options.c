@@ -1,0 +1,289 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * cluster/world_options - what a seed decides: the cluster, its speeds, and what goes wrong in it.
+ *
+ * Each seed has some kinds of trouble and not others, so that each kind is met alone, in pairs and
+ * in crowds. The kinds without which a run proves little, falls and lonely leaders, are always in.
+ */
+#include <inttypes.h>
+
+#include "sim/replica/internal.h"
+
+#define NS_PER_US UINT64_C(1000)
+
+/* N and W; small ones more often, since they are fast. */
+static const struct {
+    int32_t nodes;
+    int32_t write_quorum;
+} clusters[] = {{3, 2}, {3, 2}, {3, 2}, {3, 2}, {3, 2}, {3, 2}, {4, 3}, {4, 3}, {4, 3},
+                {3, 3}, {3, 1}, {5, 3}, {5, 3}, {5, 4}, {4, 2}, {5, 2}, {6, 4}, {7, 4}};
+
+/* How likely a kind is in a seed, in tenths, and how much of it there is at most. */
+static const struct {
+    uint32_t tenths;
+    uint32_t weight_max;
+} kinds[WORLD_FAULT_END] = {
+    [WORLD_FAULT_crash] = {10, 8},       [WORLD_FAULT_crash_leader] = {10, 12},
+    [WORLD_FAULT_crash_later] = {6, 10}, [WORLD_FAULT_crash_promise] = {6, 10},
+    [WORLD_FAULT_crash_lead] = {6, 10},  [WORLD_FAULT_blink] = {6, 10},
+    [WORLD_FAULT_siege] = {5, 8},        [WORLD_FAULT_stall] = {5, 8},
+    [WORLD_FAULT_cut_leader] = {6, 10},  [WORLD_FAULT_crash_all] = {4, 4},
+    [WORLD_FAULT_isolate] = {5, 8},      [WORLD_FAULT_isolate_leader] = {10, 12},
+    [WORLD_FAULT_cut_in] = {5, 8},       [WORLD_FAULT_cut_out] = {5, 8},
+    [WORLD_FAULT_cut_link] = {5, 12},    [WORLD_FAULT_split] = {5, 8},
+    [WORLD_FAULT_storm] = {4, 6},        [WORLD_FAULT_slow_link] = {4, 8},
+    [WORLD_FAULT_pause] = {5, 10},       [WORLD_FAULT_slow_disk] = {4, 8},
+    [WORLD_FAULT_sync_error] = {4, 6},   [WORLD_FAULT_wall_jump] = {4, 8},
+    [WORLD_FAULT_disk_full] = {3, 6},    [WORLD_FAULT_hand_over] = {5, 12},
+};
+
+static bool is_chosen(struct prng *prng, uint64_t tenths)
+{
+    return prng_below(prng, 10) < tenths;
+}
+
+/* One cluster of three nodes in five acknowledges what one node has, and elects by majorities all
+ * the same. Drawn by itself, so that the other seeds stay what they were. */
+static void unclean_draw(struct world_options *options)
+{
+    struct prng prng = prng_of(options->seed, 7);
+    if (options->nodes == 3 && prng_below(&prng, 5) == 0) {
+        options->unclean_election = 1;
+        options->write_quorum = 1;
+        options->read_quorum = 1;
+    }
+}
+
+static void cluster_draw(struct prng *prng, struct world_options *options)
+{
+    size_t cluster = (size_t)prng_below(prng, sizeof clusters / sizeof clusters[0]);
+    options->nodes = clusters[cluster].nodes;
+    options->write_quorum = clusters[cluster].write_quorum;
+    options->read_quorum = options->nodes - options->write_quorum + 1;
+    unclean_draw(options);
+    options->logs = is_chosen(prng, 6) ? 1 : 1 + (uint32_t)prng_below(prng, WORLD_LOGS_MAX);
+    options->timeout_ns = (40 + prng_below(prng, 160)) * NS_PER_MS;
+    options->beat_ns = options->timeout_ns / (3 + prng_below(prng, 4));
+    options->cache_bytes = is_chosen(prng, 8) ? 256 * KIB : 64 * KIB;
+    options->buffer_time_ns = (5 + prng_below(prng, 400)) * NS_PER_MS;
+    options->wal_files = 4 + (uint32_t)prng_below(prng, 4);
+    options->segment_bytes = (8 + prng_below(prng, 56)) * KIB;
+    options->fold_bytes = (4 + prng_below(prng, 124)) * KIB;
+    options->disk_ns_min = (10 + prng_below(prng, 100)) * NS_PER_US;
+    options->disk_ns_max = options->disk_ns_min * (2 + prng_below(prng, 20));
+    options->drift_ppm_max = is_chosen(prng, 5) ? 100 : (uint32_t)prng_below(prng, 50000);
+}
+
+static void network_draw(struct prng *prng, struct world_options *options)
+{
+    options->link_ns_min = (20 + prng_below(prng, 500)) * NS_PER_US;
+    options->link_ns_max = options->link_ns_min * (2 + prng_below(prng, 6));
+    options->lose = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 40);
+    options->repeat = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 60);
+    options->lose_openings = is_chosen(prng, 7) ? 0 : (uint32_t)prng_below(prng, 700);
+    options->spoil = is_chosen(prng, 7) ? 0 : (uint32_t)prng_below(prng, 20);
+    options->delay = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 30);
+}
+
+static void clients_draw(struct prng *prng, struct world_options *options)
+{
+    options->acknowledged_wanted = 1050;
+    options->faults_wanted = 24;
+    /* With W = 1 what is durable is committed, but where elections may miss it. */
+    options->cuts_wanted = options->write_quorum > 1 || options->unclean_election > 0;
+    options->trouble_ns_max = 400 * options->timeout_ns;
+    options->think_ns = options->timeout_ns / (15 + prng_below(prng, 15));
+    options->in_flight_max = 2 + (uint32_t)prng_below(prng, 20);
+    options->records_max = 1 + (uint32_t)prng_below(prng, 4);
+    options->value_bytes_max = 32 + (uint32_t)prng_below(prng, is_chosen(prng, 8) ? 100 : 600);
+    options->strays = 20 + (uint32_t)prng_below(prng, 200);
+    options->reads = (uint32_t)prng_below(prng, 100);
+    options->producers = 1 + (uint32_t)prng_below(prng, WORLD_PRODUCERS_MAX);
+    options->window = 1 + (uint32_t)prng_below(prng, 16);
+    options->plain = (uint32_t)prng_below(prng, 300);
+    options->repeats = is_chosen(prng, 3) ? 0 : (uint32_t)prng_below(prng, 100);
+    options->restarts = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 10);
+    options->conditions = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 100);
+    options->tokens = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 10);
+}
+
+/* Half of the logs lose their begin while they are written. None do where there are old nodes:
+ * those cannot be told to begin anew. */
+static void starts_draw(uint64_t seed, struct world_options *options)
+{
+    struct prng prng = prng_of(seed, 1);
+    options->start_wait_ns = 1 + prng_below(&prng, 20 * options->timeout_ns);
+    if (is_chosen(&prng, 5) && seed % SEEDS_PER_MIXED != 0) {
+        options->retention_bytes = 1 + prng_below(&prng, 2 * options->segment_bytes);
+        options->deletes = is_chosen(&prng, 5) ? 0 : (uint32_t)prng_below(&prng, 20);
+    }
+}
+
+/* Half of the logs have keys, and are compacted. None are where there are old nodes, as above. */
+static void keys_draw(uint64_t seed, struct world_options *options)
+{
+    struct prng prng = prng_of(seed, 8);
+    if (is_chosen(&prng, 5) && seed % SEEDS_PER_MIXED != 0) {
+        options->keys = 1 + (uint32_t)prng_below(&prng, is_chosen(&prng, 5) ? 10 : WORLD_KEYS_MAX);
+    }
+}
+
+static void trouble_draw(struct prng *prng, struct world_options *options)
+{
+    int32_t election = options->nodes - options->write_quorum + 1;
+    int32_t least = election > options->write_quorum ? election : options->write_quorum;
+    int32_t spare = options->nodes - least;
+    options->down_max = spare > 0 && is_chosen(prng, 7) ? spare : spare + 1;
+    options->down_max = is_chosen(prng, 1) ? options->nodes : options->down_max;
+    options->fault_ns = options->timeout_ns / 2 + prng_below(prng, options->timeout_ns * 2);
+    options->fault_life_ns = options->timeout_ns / 2 + prng_below(prng, options->timeout_ns * 3);
+    options->slow_ns_max = is_chosen(prng, 5) ? 100 * options->disk_ns_max
+                                              : 1 + prng_below(prng, 2 * options->timeout_ns);
+    for (int fault = 0; fault < WORLD_FAULT_lost_write; fault++) {
+        if (fault == WORLD_FAULT_members || fault == WORLD_FAULT_lost_disk) {
+            continue;
+        }
+        bool is_in = is_chosen(prng, kinds[fault].tenths);
+        uint64_t weight =
+            prng_below(prng, kinds[fault].weight_max + (kinds[fault].weight_max == 0));
+        options->weights[fault] = is_in && kinds[fault].weight_max > 0 ? 1 + (uint32_t)weight : 0;
+    }
+    options->crash_leads = is_chosen(prng, 7) ? 0 : (uint32_t)prng_below(prng, 600);
+    options->crash_cuts = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 500);
+    options->crash_opening = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 300);
+}
+
+/* Who has members that change is drawn by itself, so that the other seeds stay what they were. A
+ * disk may be lost where W and E can do without one. */
+static void members_draw(struct prng *prng, struct world_options *options)
+{
+    int32_t election = options->nodes - options->write_quorum + 1;
+    bool can_lose = options->write_quorum >= 2 && election >= 2;
+    bool has_changes = is_chosen(prng, 3);
+    uint32_t losing = 1 + (uint32_t)prng_below(prng, 12);
+    uint32_t changing = 1 + (uint32_t)prng_below(prng, 12);
+    uint64_t which = prng_below(prng, 3); /* One, the other, or both. */
+    options->weights[WORLD_FAULT_lost_disk] = has_changes && can_lose && which != 0 ? losing : 0;
+    options->weights[WORLD_FAULT_members] = has_changes && which != 1 ? changing : 0;
+}
+
+/* Likewise who has disks that are put back: a third of the seeds that can lose one. */
+static void rollbacks_draw(uint64_t seed, struct world_options *options)
+{
+    struct prng prng = prng_of(seed, 7);
+    int32_t election = options->nodes - options->write_quorum + 1;
+    bool can_lose = options->write_quorum >= 2 && election >= 2;
+    bool is_in = can_lose && is_chosen(&prng, 4) && seed % SEEDS_PER_MIXED != 0;
+    options->weights[WORLD_FAULT_roll_back] = is_in ? 1 + (uint32_t)prng_below(&prng, 8) : 0;
+    options->weights[WORLD_FAULT_damage] = is_in ? (uint32_t)prng_below(&prng, 8) : 0;
+    options->weights[WORLD_FAULT_empty_disk] = is_in ? (uint32_t)prng_below(&prng, 4) : 0;
+    options->weights[WORLD_FAULT_lost_write] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
+    options->weights[WORLD_FAULT_stray_write] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
+    options->weights[WORLD_FAULT_helix] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
+}
+
+/* What people do to machines. */
+static void mishaps_draw(uint64_t seed, struct world_options *options)
+{
+    struct prng prng = prng_of(seed, 10);
+    options->weights[WORLD_FAULT_exchange] =
+        is_chosen(&prng, 3) ? 1 + (uint32_t)prng_below(&prng, 6) : 0;
+    options->weights[WORLD_FAULT_wall_years] =
+        is_chosen(&prng, 3) ? 1 + (uint32_t)prng_below(&prng, 8) : 0;
+    options->ruin = is_chosen(&prng, 2);
+}
+
+/* Half of the logs that would keep everything let it expire. */
+static void expiry_draw(uint64_t seed, struct world_options *options)
+{
+    struct prng prng = prng_of(seed, 12);
+    bool keeps_all = options->retention_bytes == 0 && options->keys == 0;
+    if (keeps_all && is_chosen(&prng, 5) && seed % SEEDS_PER_MIXED != 0) {
+        options->retention_ns = (1 + prng_below(&prng, 3000)) * NS_PER_MS;
+    }
+}
+
+/* One cluster in five acknowledges from memory. None does where there are old nodes: those did not.
+ */
+static void policy_draw(uint64_t seed, struct world_options *options)
+{
+    struct prng prng = prng_of(seed, 11);
+    if (is_chosen(&prng, 2) && seed % SEEDS_PER_MIXED != 0) {
+        options->sync_ns = NS_PER_MS + prng_below(&prng, options->timeout_ns / 8);
+    }
+}
+
+void world_options_draw(uint64_t seed, struct world_options *ret_options)
+{
+    struct prng prng = prng_of(seed, 0);
+    *ret_options = (struct world_options){.seed = seed, .images = 1, .walks = 100};
+    cluster_draw(&prng, ret_options);
+    network_draw(&prng, ret_options);
+    clients_draw(&prng, ret_options);
+    trouble_draw(&prng, ret_options);
+    struct prng members_prng = prng_of(seed, 6);
+    members_draw(&members_prng, ret_options);
+    starts_draw(seed, ret_options);
+    rollbacks_draw(seed, ret_options);
+    keys_draw(seed, ret_options);
+    mishaps_draw(seed, ret_options);
+    expiry_draw(seed, ret_options);
+    policy_draw(seed, ret_options);
+}
+
+const char *world_fault_name(enum world_fault fault)
+{
+    static const char *const names[] = {
+#define X(name, text) [WORLD_FAULT_##name] = #name,
+        WORLD_FAULTS(X)
+#undef X
+            [WORLD_FAULT_END] = "none"};
+    return names[fault];
+}
+
+const char *world_count_name(enum world_count count)
+{
+    static const char *const names[] = {
+#define X(name) [WORLD_COUNT_##name] = #name,
+        WORLD_COUNTS(X)
+#undef X
+            [WORLD_COUNT_END] = "none"};
+    return names[count];
+}
+
+void world_options_print(const struct world_options *options, FILE *out)
+{
+    const struct {
+        const char *name;
+        uint64_t value;
+    } rows[] = {
+        {"seed", options->seed},
+
+#define WORLD_NUMBER(group, type, name, kind, least, most, text) {#name, (uint64_t)options->name},
+#include "sim/replica/options.def"
+#undef WORLD_NUMBER
+    };
+
+    for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
+        (void)fprintf(out, "%s %" PRIu64 "\n", rows[index].name, rows[index].value);
+    }
+    for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
+        (void)fprintf(out, "weight %s %u\n", world_fault_name((enum world_fault)fault),
+                      options->weights[fault]);
+    }
+}
+
+bool world_result_counts(const struct world_result *result)
+{
+    uint64_t faults = 0;
+    int kinds_seen = 0;
+    for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
+        faults += result->faults[fault];
+        kinds_seen += result->faults[fault] > 0;
+    }
+    return result->verdict == WORLD_GOOD && faults >= 20 && kinds_seen >= 5 &&
+           result->counts[WORLD_COUNT_acknowledged] >= 1000 &&
+           result->counts[WORLD_COUNT_crashes] >= 2 &&
+           result->counts[WORLD_COUNT_leader_changes] >= 2 &&
+           result->counts[WORLD_COUNT_truncations] >= 1;
+}

@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Plans that share partitions out anew: all nodes get equally much, and no more is moved than that
+ * takes. Covers cli/cluster/rebalance_plan.c.
+ */
+#include <string.h>
+
+#include "cli/cluster/rebalance_plan.h"
+#include "lib/case.h"
+
+enum { NODES_MAX = 8, PARTITIONS_MAX = 64, COPIES = 3 };
+
+/* A cluster as a command would see it. */
+struct scene {
+    struct wire_node rows[NODES_MAX];
+    struct view_node nodes[NODES_MAX];
+    struct wire_replica_node replicas[PARTITIONS_MAX][COPIES];
+    struct wire_partition partitions[PARTITIONS_MAX];
+    struct view_partition views[PARTITIONS_MAX];
+    struct wire_metadata_answer answer;
+    struct view view;
+};
+
+static struct scene scene; /* Too large for a stack. */
+
+/* Make @scene of @nodes nodes, of which the first three hold all @partitions partitions. */
+static void scene_init(uint32_t nodes, uint32_t partitions)
+{
+    memset(&scene, 0, sizeof scene);
+    scene.view.nodes = scene.nodes;
+    scene.view.partitions = scene.views;
+    scene.view.partition_count = partitions;
+    scene.view.answer = &scene.answer;
+    scene.answer.nodes = scene.rows;
+    scene.answer.node_count = nodes;
+    for (uint32_t node = 0; node < nodes; node++) {
+        scene.rows[node].node.value = (int32_t)node + 1;
+        scene.nodes[node].row = &scene.rows[node];
+        scene.nodes[node].is_up = true;
+    }
+    for (uint32_t index = 0; index < partitions; index++) {
+        for (int32_t copy = 0; copy < COPIES; copy++) {
+            scene.replicas[index][copy].node.value = copy + 1;
+        }
+        scene.partitions[index] =
+            (struct wire_partition){.replicas = scene.replicas[index], .replica_count = COPIES};
+        scene.views[index].row = &scene.partitions[index];
+    }
+}
+
+/* Return the difference between the nodes that have most and least once @plan is carried out; with
+ * @is_led of what they should lead. Nodes from @count on are not looked at. */
+static int32_t spread(const struct plan *plan, int32_t count, bool is_led)
+{
+    int32_t loads[NODES_MAX + 1] = {0};
+    int32_t most = 0;
+    int32_t least = INT32_MAX;
+    for (uint32_t index = 0; index < scene.view.partition_count; index++) {
+        const struct plan_row *row = NULL;
+        for (uint32_t move = 0; move < plan->count; move++) {
+            bool is_it = plan->rows[move].partition == &scene.views[index];
+            row = is_it ? &plan->rows[move] : row;
+        }
+        for (int32_t copy = 0; copy < (is_led ? 1 : COPIES); copy++) {
+            loads[row ? row->nodes[copy].value : scene.replicas[index][copy].node.value]++;
+        }
+    }
+    for (int32_t node = 1; node <= count; node++) {
+        most = loads[node] > most ? loads[node] : most;
+        least = loads[node] < least ? loads[node] : least;
+    }
+    return most - least;
+}
+
+/* Nodes that have come get their share, of copies and of leaders, and nothing goes in circles. */
+TEST(cluster_plan, gives_new_nodes_their_share)
+{
+    struct plan plan;
+    scene_init(5, 50);
+    plan_make(&scene.view, &plan);
+    CHECK(spread(&plan, 5, false) <= 1);
+    CHECK(spread(&plan, 5, true) <= 1);
+    CHECK(plan.copies <= 50);
+    for (uint32_t move = 0; move < plan.count; move++) {
+        const struct node_id *nodes = plan.rows[move].nodes;
+        CHECK(nodes[0].value != nodes[1].value && nodes[1].value != nodes[2].value &&
+              nodes[0].value != nodes[2].value);
+    }
+    plan_free(&plan);
+
+    scene_init(3, 50); /* All are full alike, but one leads everything. */
+    plan_make(&scene.view, &plan);
+    CHECK_INT(plan.copies, 0);
+    CHECK(spread(&plan, 3, true) <= 1);
+    plan_free(&plan);
+}
+
+/* Who is down, or leaves, gets nothing; a copy does not go where another one of its rack is. */
+TEST(cluster_plan, gives_nothing_to_who_cannot_take_it)
+{
+    struct plan plan;
+    scene_init(6, 30);
+    scene.nodes[3].is_up = false;
+    scene.rows[4].is_leaving = true;
+    scene.rows[0].rack = bytes_of_text("a");
+    scene.rows[1].rack = bytes_of_text("b");
+    scene.rows[2].rack = bytes_of_text("c");
+    scene.rows[5].rack = bytes_of_text("a");
+    plan_make(&scene.view, &plan);
+    CHECK(plan.copies > 0);
+    for (uint32_t move = 0; move < plan.count; move++) {
+        uint32_t found = 0;
+        for (int32_t copy = 0; copy < COPIES; copy++) {
+            found |= UINT32_C(1) << plan.rows[move].nodes[copy].value;
+        }
+        CHECK((found & (1U << 4 | 1U << 5)) == 0);
+        CHECK((found & (1U << 2 | 1U << 3)) == (1U << 2 | 1U << 3)); /* 6 takes the place of 1. */
+    }
+    plan_free(&plan);
+}

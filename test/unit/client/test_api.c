@@ -1,0 +1,623 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/test_program - what include/pyralog/ promises of clients, producers and consumers, against
+ * nodes that fail on demand.
+ *
+ * Covers client/api.c, client/admin/topics.c, client/producer/accumulator.c, client/producer/producer.c and client/consumer/consumer.c.
+ */
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "pyralog.h"
+
+#include "lib/case.h"
+#include "record/batch.h"
+#include "unit/client/fake_node.h"
+
+enum {
+    WAIT_MS = 60000,
+    THREADS = 4,
+    RECORDS_EACH = 300,
+    RECORD_BYTES_MAX = 32,
+    LINGER_MS = 400,
+};
+
+/* -- Fixture -- */
+
+struct desk {
+    struct fake_town *town;
+    struct pyr_client *client;
+    char addresses[2 * TRANSPORT_ADDRESS_BYTES_MAX];
+};
+
+static struct desk desk_open(void)
+{
+    struct desk desk = {.town = calloc(1, sizeof *desk.town)};
+    struct pyr_client_options options;
+    struct pyr_error error;
+    CHECK(desk.town != NULL);
+    fake_start(desk.town);
+    (void)snprintf(desk.addresses, sizeof desk.addresses, "%s,%s", desk.town->nodes[0].address,
+                   desk.town->nodes[1].address);
+    pyr_client_options_init(&options);
+    options.timeout_ms = WAIT_MS;
+    CHECK_INT(pyr_client_open(desk.addresses, &options, &desk.client, &error), PYR_OK);
+    return desk;
+}
+
+static void desk_close(struct desk *desk)
+{
+    pyr_client_close(desk->client);
+    fake_stop(desk->town);
+    free(desk->town);
+}
+
+static struct pyr_producer *producer_open(struct desk *desk,
+                                          const struct pyr_producer_options *options)
+{
+    struct pyr_producer *producer = NULL;
+    struct pyr_error error;
+    CHECK_INT(pyr_producer_open(desk->client, "orders", options, &producer, &error), PYR_OK);
+    return producer;
+}
+
+static struct pyr_consumer *consumer_open(struct desk *desk, int64_t offset)
+{
+    struct pyr_consumer *consumer = NULL;
+    struct pyr_error error;
+    CHECK_INT(pyr_consumer_open(desk->client, NULL, &consumer, &error), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, offset, &error), PYR_OK);
+    return consumer;
+}
+
+/* Start to append the text "@writer @number". */
+static enum pyr_err start(struct pyr_producer *producer,
+                          int writer,
+                          int number,
+                          pyr_delivered *delivered,
+                          void *ctx)
+{
+    char text[RECORD_BYTES_MAX];
+    int bytes = snprintf(text, sizeof text, "%d %d", writer, number);
+    const struct pyr_record record = {.value = text, .value_bytes = (size_t)bytes};
+    return pyr_producer_start(producer, PYR_PARTITION_ANY, &record, delivered, ctx, NULL);
+}
+
+/* Check that the log has the numbers from 0 to @count of each of @writers, each once and in order.
+ */
+static void check_log(struct desk *desk, int writers, int count)
+{
+    int next[THREADS] = {0};
+    int seen = 0;
+    struct pyr_batch batch = {0};
+    struct pyr_consumer *consumer = consumer_open(desk, 0);
+    while (seen < writers * count) {
+        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+        for (size_t index = 0; index < batch.record_count; index++, seen++) {
+            char text[RECORD_BYTES_MAX] = "";
+            const struct pyr_record *record = &batch.records[index];
+            memcpy(text, record->value, record->value_bytes);
+            char *rest = NULL;
+            long writer = strtol(text, &rest, 10);
+            CHECK_INT(strtol(rest, NULL, 10), next[writer]++); /* PRO-2 */
+            CHECK_INT(record->offset, seen);
+        }
+    }
+    CHECK(batch.is_end);
+    CHECK_INT(batch.offset_next, seen);
+    pyr_consumer_close(consumer);
+}
+
+/* -- Producers -- */
+
+struct writer {
+    struct pyr_producer *producer;
+    int number;
+    atomic_int told; /* Records whose end was told, */
+    atomic_int done; /* and those that were appended. */
+};
+
+static void writer_hear(void *ctx, const struct pyr_receipt *receipt, const struct pyr_error *error)
+{
+    struct writer *writer = ctx;
+    atomic_fetch_add(&writer->told, 1);
+    atomic_fetch_add(&writer->done, error->code == PYR_OK);
+    CHECK(error->code != PYR_OK || receipt->copies_durable == 2);
+}
+
+static void *writer_run(void *arg)
+{
+    struct writer *writer = arg;
+    for (int number = 0; number < RECORDS_EACH; number++) {
+        CHECK_INT(start(writer->producer, writer->number, number, writer_hear, writer), PYR_OK);
+    }
+    return NULL;
+}
+
+/* Several threads write while answers and connections are lost: each record is there once, in its
+ * thread's order, and each thread hears of each of its records once (PRO-1). */
+TEST(producer, many_threads_lose_and_repeat_nothing)
+{
+    static const enum fake_fate fates[] = {
+        FAKE_DONE, FAKE_LOST_AFTER, FAKE_BUSY, FAKE_DONE,        FAKE_UNSURE, FAKE_LOST_BEFORE,
+        FAKE_DONE, FAKE_BUSY,       FAKE_BUSY, FAKE_LOST_BEFORE, FAKE_DONE,   FAKE_LOST_AFTER};
+    struct desk desk = desk_open();
+    struct pyr_producer_options options;
+    pyr_producer_options_init(&options);
+    options.batch_records = 16;
+    struct pyr_producer *producer = producer_open(&desk, &options);
+    struct writer writers[THREADS] = {{0}};
+    pthread_t threads[THREADS];
+    fake_plan(desk.town, fates, sizeof fates / sizeof *fates);
+
+    for (int index = 0; index < THREADS; index++) {
+        writers[index].producer = producer;
+        writers[index].number = index;
+        CHECK_INT(pthread_create(&threads[index], NULL, writer_run, &writers[index]), 0);
+    }
+    for (int index = 0; index < THREADS; index++) {
+        CHECK_INT(pthread_join(threads[index], NULL), 0);
+    }
+    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
+
+    for (int index = 0; index < THREADS; index++) {
+        CHECK_INT(writers[index].told, RECORDS_EACH);
+        CHECK_INT(writers[index].done, RECORDS_EACH);
+    }
+    check_log(&desk, THREADS, RECORDS_EACH);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+/* Packed batches are the same records. */
+TEST(producer, packs_with_lz4)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer_options options;
+    pyr_producer_options_init(&options);
+    options.compression = PYR_COMPRESSION_LZ4;
+    options.linger_ms = WAIT_MS; /* One batch, however slowly it is filled. */
+    struct pyr_producer *producer = producer_open(&desk, &options);
+    struct batch_header header;
+
+    for (int number = 0; number < RECORDS_EACH; number++) {
+        char text[RECORD_BYTES_MAX];
+        int bytes = snprintf(text, sizeof text, "0 %-28d", number); /* Blanks are worth packing. */
+        const struct pyr_record record = {.value = text, .value_bytes = (size_t)bytes};
+        CHECK_INT(pyr_producer_start(producer, 0, &record, NULL, NULL, NULL), PYR_OK);
+    }
+    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
+
+    check_log(&desk, 1, RECORDS_EACH);
+    const struct bytes log = {desk.town->log, desk.town->log_bytes};
+    CHECK_INT(batch_header_read(log, &header, NULL), PYR_OK);
+    CHECK_INT(header.record_count, RECORDS_EACH);
+    CHECK_INT(batch_codec(&header), BATCH_CODEC_LZ4);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+/* Who starts records and flushes hears of the first that failed, once; later ones go on. */
+TEST(producer, flush_tells_of_what_failed)
+{
+    static const enum fake_fate fates[] = {FAKE_REFUSED};
+    struct desk desk = desk_open();
+    struct pyr_producer *producer = producer_open(&desk, NULL);
+    struct pyr_error error;
+    fake_plan(desk.town, fates, 1);
+
+    CHECK_INT(start(producer, 0, 0, NULL, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(producer, &error), PYR_ERR_TOO_LARGE);
+    CHECK(strncmp(error.message, "orders-0", strlen("orders-0")) == 0);
+    CHECK_INT(start(producer, 0, 0, NULL, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
+
+    check_log(&desk, 1, 1);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+/* Start the next record, as a program may that has only so many under way. */
+static void chain_hear(void *ctx, const struct pyr_receipt *receipt, const struct pyr_error *error)
+{
+    struct writer *writer = ctx;
+    int told = atomic_fetch_add(&writer->told, 1) + 1;
+    CHECK_INT(error->code, PYR_OK);
+    CHECK_INT(receipt->offset, told - 1);
+    if (told < RECORDS_EACH) {
+        CHECK_INT(start(writer->producer, 0, told, chain_hear, writer), PYR_OK);
+    }
+    /* Whoever waits here would hold up the thread that brings the answer. */
+    CHECK_INT(pyr_producer_flush(writer->producer, NULL), PYR_ERR_INVALID);
+}
+
+/* What is told of may start more, and must not wait: that is refused rather than a hang. */
+TEST(producer, who_is_told_may_start_more)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer *producer = producer_open(&desk, NULL);
+    struct writer writer = {.producer = producer};
+
+    CHECK_INT(start(producer, 0, 0, chain_hear, &writer), PYR_OK);
+    while (atomic_load(&writer.told) < RECORDS_EACH) {
+        CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
+    }
+
+    check_log(&desk, 1, RECORDS_EACH);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+/* Try to append to another producer, and to wait for it. */
+static void other_hear(void *ctx, const struct pyr_receipt *receipt, const struct pyr_error *error)
+{
+    struct writer *writer = ctx;
+    const struct pyr_record record = {.value = "0 0", .value_bytes = 3};
+    CHECK_INT(receipt->offset, 0);
+    CHECK_INT(error->code, PYR_OK);
+    CHECK_INT(pyr_producer_append(writer->producer, 0, &record, NULL, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_producer_flush(writer->producer, NULL), PYR_ERR_INVALID);
+    atomic_fetch_add(&writer->told, 1);
+}
+
+/* The thread that tells serves all producers of a client: it must not wait for another one either.
+ */
+TEST(producer, who_is_told_waits_for_no_other_producer)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer *producer = producer_open(&desk, NULL);
+    struct writer other = {.producer = producer_open(&desk, NULL)};
+
+    CHECK_INT(start(producer, 0, 0, other_hear, &other), PYR_OK);
+    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
+
+    CHECK_INT(atomic_load(&other.told), 1);
+    check_log(&desk, 1, 1);
+    pyr_producer_close(other.producer);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+/* Hear of a record as a program that takes its time: so long the batch counts as under way. */
+static void slow_hear(void *ctx, const struct pyr_receipt *receipt, const struct pyr_error *error)
+{
+    (void)usleep(5 * LINGER_MS * 1000 / 4);
+    writer_hear(ctx, receipt, error);
+}
+
+/* What lingers goes in its time, also if the batch before it was under way when the producer looked
+ * last: nobody appends again, and nobody flushes. */
+TEST(producer, what_lingers_is_never_forgotten)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer_options options;
+    pyr_producer_options_init(&options);
+    options.linger_ms = LINGER_MS;
+    options.batch_records = 2;
+    options.batches_max = 1;
+    struct pyr_producer *producer = producer_open(&desk, &options);
+    struct writer writer = {.producer = producer};
+
+    CHECK_INT(start(producer, 0, 0, slow_hear, &writer), PYR_OK);
+    CHECK_INT(start(producer, 0, 1, NULL, NULL), PYR_OK); /* The batch is full, and goes. */
+    (void)usleep(LINGER_MS * 1000 / 2);
+    CHECK_INT(start(producer, 0, 2, writer_hear, &writer), PYR_OK);
+    for (int look = 0; look < WAIT_MS / 10 && atomic_load(&writer.told) < 2; look++) {
+        (void)usleep(10000);
+    }
+
+    CHECK_INT(atomic_load(&writer.done), 2);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+/* A record that waits for others must not use up the time that it has to arrive. */
+TEST(producer, lingers_no_longer_than_it_can)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer_options options;
+    pyr_producer_options_init(&options);
+    options.timeout_ms = 2000;
+    options.linger_ms = 2000;
+    struct pyr_producer *producer = producer_open(&desk, &options);
+    struct writer writer = {.producer = producer};
+
+    CHECK_INT(start(producer, 0, 0, writer_hear, &writer), PYR_OK);
+    for (int look = 0; look < WAIT_MS / 10 && atomic_load(&writer.told) < 1; look++) {
+        (void)usleep(10000);
+    }
+
+    CHECK_INT(atomic_load(&writer.done), 1);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+/* Without a leader the memory fills up: appends are refused in their time, and all that was taken
+ * is told of. */
+TEST(producer, is_bounded_and_never_hangs)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer_options options;
+    pyr_producer_options_init(&options);
+    options.memory_bytes_max = 4096;
+    options.batch_bytes = 1024;
+    options.timeout_ms = 300;
+    struct pyr_producer *producer = producer_open(&desk, &options);
+    struct writer writer = {.producer = producer};
+    int taken = 0;
+    fake_lead(desk.town, 0, true);
+
+    enum pyr_err err = PYR_OK;
+    while (err == PYR_OK && taken < 100 * RECORDS_EACH) {
+        err = start(producer, 0, taken, writer_hear, &writer);
+        taken += err == PYR_OK;
+    }
+    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK); /* All were told. */
+
+    CHECK(err == PYR_ERR_BUSY || taken == 100 * RECORDS_EACH);
+    CHECK_INT(atomic_load(&writer.told), taken);
+    CHECK_INT(atomic_load(&writer.done), 0);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+/* Mistakes are told at once, in a sentence that names what is wrong. */
+TEST(producer, names_what_is_wrong)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer *producer = producer_open(&desk, NULL);
+    struct pyr_producer *missing = NULL;
+    struct pyr_error error;
+    const struct pyr_record record = {.value = "a", .value_bytes = 1};
+    const struct pyr_record large = {.value = "a", .value_bytes = BATCH_BYTES_MAX};
+
+    CHECK_INT(pyr_producer_open(desk.client, "fruit", NULL, &missing, &error), PYR_ERR_NOT_FOUND);
+    CHECK_TEXT(error.message, "there is no topic 'fruit'");
+    CHECK_INT(pyr_producer_append(producer, 3, &record, NULL, &error), PYR_ERR_INVALID);
+    CHECK_TEXT(error.message, "topic 'orders' has the partitions 0 to 0, not 3");
+    CHECK_INT(pyr_producer_append(producer, 0, &large, NULL, &error), PYR_ERR_TOO_LARGE);
+    CHECK_INT(pyr_producer_append(producer, 0, NULL, NULL, &error), PYR_ERR_INVALID);
+    CHECK_INT(pyr_producer_fence(producer, 0, &error), PYR_ERR_INVALID);
+    CHECK_TEXT(error.message, "this producer has no token");
+
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+/* A refusal leaves a producer's sequences as they are. A hole in them, as after a loss, ends them:
+ * else whoever only appends under conditions would be refused for ever. */
+TEST(producer, tells_a_hole_from_a_refusal)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer *producer = producer_open(&desk, NULL);
+    const struct pyr_record record = {.value = "a", .value_bytes = 1};
+    const struct pyr_append append = {.records = &record, .record_count = 1, .expected_end = 0};
+    fake_plan(desk.town, &(enum fake_fate){FAKE_TOO_LATE}, 1);
+    CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_OK);
+
+    (void)pthread_mutex_lock(&desk.town->lock);
+    int32_t epoch = desk.town->producer_epoch;
+    desk.town->sequence_next--;
+    (void)pthread_mutex_unlock(&desk.town->lock);
+    CHECK_INT(epoch, 0);
+    CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_OK);
+
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+/* -- Consumers -- */
+
+/* Headers come back as they went, also where many records have some. */
+TEST(consumer, shows_headers)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer *producer = producer_open(&desk, NULL);
+    const struct pyr_header headers[] = {
+        {.key = "a", .key_bytes = 1, .value = "one", .value_bytes = 3},
+        {.key = "b", .key_bytes = 1}};
+    struct pyr_record records[100];
+    struct pyr_batch batch;
+    for (size_t index = 0; index < 100; index++) {
+        records[index] =
+            (struct pyr_record){.key = "", .headers = headers, .header_count = index % 3};
+    }
+    const struct pyr_append append = {.records = records,
+                                      .record_count = 100,
+                                      .expected_end = PYR_END_ANY};
+    struct pyr_receipt receipt;
+    CHECK_INT(pyr_producer_append_if(producer, &append, &receipt, NULL), PYR_OK);
+    CHECK_INT(receipt.offset_end, 100);
+
+    struct pyr_consumer *consumer = consumer_open(&desk, 0);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+
+    CHECK_INT(batch.record_count, 100);
+    for (size_t index = 0; index < 100; index++) {
+        const struct pyr_record *record = &batch.records[index];
+        CHECK(record->key != NULL);
+        CHECK(record->value == NULL);
+        CHECK_INT(record->header_count, index % 3);
+        CHECK(record->header_count < 1 || memcmp(record->headers[0].value, "one", 3) == 0);
+        CHECK(record->header_count < 2 || record->headers[1].value == NULL);
+    }
+    pyr_consumer_close(consumer);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+/* What is gone is reported before the consumer goes on; so is an end that lies before the offset.
+ */
+TEST(consumer, reports_gaps)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer *producer = producer_open(&desk, NULL);
+    const struct pyr_record record = {.value = "a", .value_bytes = 1};
+    struct pyr_batch batch;
+    for (int number = 0; number < 10; number++) {
+        CHECK_INT(pyr_producer_append(producer, 0, &record, NULL, NULL), PYR_OK);
+    }
+    desk.town->offset_start = 7;
+
+    struct pyr_consumer *consumer = consumer_open(&desk, 2);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK_INT(batch.gap, PYR_GAP_DELETED);
+    CHECK_INT(batch.gap_first, 2);
+    CHECK_INT(batch.offset_next, 7);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK_INT(batch.gap, PYR_GAP_NONE);
+    CHECK_INT(batch.records[0].offset, 7);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", PYR_PARTITION_ALL, 50, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK_INT(batch.gap, PYR_GAP_LOST);
+    CHECK_INT(batch.offset_next, 10);
+
+    pyr_consumer_close(consumer);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+static const struct pyr_record one = {.value = "a", .value_bytes = 1};
+
+/* Have @producer append ten records, and @consumer read them. */
+static void pass_ten(struct pyr_producer *producer, struct pyr_consumer *consumer)
+{
+    struct pyr_batch batch = {0};
+    for (int number = 0; number < 10; number++) {
+        CHECK_INT(pyr_producer_append(producer, 0, &one, NULL, NULL), PYR_OK);
+    }
+    while (batch.offset_next < 10) {
+        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    }
+}
+
+/* The log is as long as it was, and has other records from some place on. */
+TEST(consumer, goes_back_to_where_a_log_has_parted)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer *producer = producer_open(&desk, NULL);
+    struct pyr_consumer *consumer = consumer_open(&desk, 0);
+    struct pyr_batch batch = {0};
+    pass_ten(producer, consumer);
+
+    (void)pthread_mutex_lock(&desk.town->lock);
+    desk.town->parted = 4;
+    (void)pthread_mutex_unlock(&desk.town->lock);
+    while (batch.gap == PYR_GAP_NONE) {
+        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    }
+    CHECK_INT(batch.gap, PYR_GAP_LOST);
+    CHECK_INT(batch.gap_first, 4);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK_INT(batch.records[0].offset, 4);
+
+    pyr_consumer_close(consumer);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+/* A log that lost what was read already, as after an unclean election, is read on from its end. */
+TEST(consumer, goes_on_where_a_log_was_cut_off)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer *producer = producer_open(&desk, NULL);
+    struct pyr_consumer *consumer = consumer_open(&desk, 0);
+    struct pyr_batch batch = {0};
+    pass_ten(producer, consumer);
+
+    (void)pthread_mutex_lock(&desk.town->lock);
+    desk.town->offset_end = 7;
+    desk.town->batch_count = 7;
+    (void)pthread_mutex_unlock(&desk.town->lock);
+    while (batch.gap == PYR_GAP_NONE) {
+        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    }
+    CHECK_INT(batch.gap, PYR_GAP_LOST);
+    CHECK_INT(batch.offset_next, 7);
+    CHECK_INT(pyr_producer_append(producer, 0, &one, NULL, NULL), PYR_OK);
+    while (batch.record_count == 0) {
+        CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    }
+    CHECK_INT(batch.records[0].offset, 7);
+
+    pyr_consumer_close(consumer);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+static void *wake_run(void *arg)
+{
+    pyr_consumer_wake(arg);
+    return NULL;
+}
+
+/* A paused partition is silent, and a program that is to end need not wait for a record. */
+TEST(consumer, can_be_paused_and_woken)
+{
+    struct desk desk = desk_open();
+    struct pyr_producer *producer = producer_open(&desk, NULL);
+    const struct pyr_record record = {.value = "a", .value_bytes = 1};
+    struct pyr_consumer *consumer = consumer_open(&desk, PYR_READ_END);
+    struct pyr_batch batch;
+    pthread_t thread;
+    CHECK_INT(pyr_producer_append(producer, 0, &record, NULL, NULL), PYR_OK);
+
+    pyr_consumer_pause(consumer, "orders", 0);
+    CHECK_INT(pyr_consumer_poll(consumer, 20, &batch, NULL), PYR_ERR_TIMEOUT);
+    CHECK_INT(pthread_create(&thread, NULL, wake_run, consumer), 0);
+    CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, NULL), PYR_ERR_CLOSED);
+    CHECK_INT(pthread_join(thread, NULL), 0);
+    pyr_consumer_resume(consumer, "orders", PYR_PARTITION_ALL);
+    CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
+    CHECK_INT(batch.record_count, 1);
+    pyr_consumer_unassign(consumer, "orders", 0);
+    CHECK_INT(pyr_consumer_poll(consumer, 0, &batch, NULL), PYR_ERR_TIMEOUT);
+
+    pyr_consumer_close(consumer);
+    pyr_producer_close(producer);
+    desk_close(&desk);
+}
+
+/* -- Clients -- */
+
+/* After an election a node may not know yet what was made just before. */
+TEST(program, finds_a_topic_that_was_made_just_now)
+{
+    struct desk desk = desk_open();
+    struct pyr_cluster *cluster = NULL;
+    struct pyr_error error;
+    (void)pthread_mutex_lock(&desk.town->lock);
+    desk.town->unaware = 3;
+    (void)pthread_mutex_unlock(&desk.town->lock);
+
+    CHECK_INT(pyr_cluster_read(desk.client, "orders", &cluster, &error), PYR_OK);
+
+    CHECK_INT(cluster->topic_count, 1);
+    pyr_cluster_free(cluster);
+    desk_close(&desk);
+}
+
+/* What a cluster consists of comes in one piece, and goes with one call. */
+TEST(program, reads_the_cluster)
+{
+    struct desk desk = desk_open();
+    struct pyr_cluster *cluster = NULL;
+    struct pyr_error error;
+
+    CHECK_INT(pyr_cluster_read(desk.client, "orders", &cluster, &error), PYR_OK);
+
+    CHECK_INT(cluster->node_count, FAKE_NODES);
+    CHECK_TEXT(cluster->nodes[1].address, desk.town->nodes[1].address);
+    CHECK_TEXT(cluster->topics[0].name, "orders");
+    CHECK_INT(cluster->topics[0].options.partitions, 1);
+    CHECK_INT(cluster->topics[0].partitions[0].replicas[1], 2);
+    pyr_cluster_free(cluster);
+    CHECK_INT(pyr_cluster_read(desk.client, "fruit", &cluster, &error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_topic_delete(desk.client, "orders", &error), PYR_OK);
+    CHECK_INT(pyr_topic_delete(desk.client, "", &error), PYR_ERR_INVALID);
+    desk_close(&desk);
+}

@@ -1,0 +1,150 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What members say to each other is what Kafka's consumers say, and what comes may be anything.
+ */
+#include "base/prng.h"
+#include "client/consumer/group_leader.h"
+#include "client/consumer/protocol.h"
+#include "lib/case.h"
+#include "unit/client/fake_node.h"
+
+enum { BYTES = 256 };
+
+static const struct subscription_part parts[] = {{{(const uint8_t *)"a", 1}, 0},
+                                                 {{(const uint8_t *)"a", 1}, 2},
+                                                 {{(const uint8_t *)"b", 1}, 1}};
+
+/* The bytes that Kafka's schema ConsumerProtocolSubscription gives in version 2. */
+TEST(subscription, has_the_bytes_of_kafkas_consumers)
+{
+    static const uint8_t expected[] = {0,    2,                           /* Version. */
+                                       0,    0,    0,    2,               /* Topics. */
+                                       0,    1,    'a',  0,    1, 'b',    /* Their names. */
+                                       0xff, 0xff, 0xff, 0xff,            /* No user data. */
+                                       0,    0,    0,    2,               /* Topics of parts. */
+                                       0,    1,    'a',  0,    0, 0,   2, /* a: two, */
+                                       0,    0,    0,    0,               /* 0 */
+                                       0,    0,    0,    2,               /* and 2; */
+                                       0,    1,    'b',  0,    0, 0,   1, /* b: one, */
+                                       0,    0,    0,    1,               /* 1. */
+                                       0,    0,    0,    7};              /* Generation. */
+    const struct bytes topics[] = {bytes_of_text("a"), bytes_of_text("b")};
+    const struct subscription said = {.topics = topics,
+                                      .topic_count = 2,
+                                      .parts = parts,
+                                      .part_count = 3,
+                                      .generation = 7};
+    uint8_t data[BYTES];
+
+    CHECK_INT(subscription_put(&said, NULL), sizeof expected);
+    CHECK_INT(subscription_put(&said, data), sizeof expected);
+    CHECK_BYTES(data, expected, sizeof expected);
+}
+
+/* Walk over all of @data, and return how many partitions it names. */
+static uint32_t walk_all(struct bytes data, int32_t *ret_generation)
+{
+    struct subscription_walk walk;
+    struct subscription_part part;
+    struct bytes topic;
+    uint32_t count = 0;
+    subscription_begin(&walk, data);
+    while (subscription_topic(&walk, &topic)) {
+        CHECK(!topic.data || (topic.data >= data.data && topic.count <= data.count));
+    }
+    subscription_parts(&walk);
+    while (subscription_part(&walk, &part)) {
+        CHECK(part.topic.count <= data.count);
+        count++;
+    }
+    *ret_generation = subscription_generation(&walk);
+    return count;
+}
+
+/* What was written is read; and of what others send each byte may be wrong, or missing. */
+TEST(subscription, is_read_whatever_it_is)
+{
+    const struct bytes topics[] = {bytes_of_text("a"), bytes_of_text("b")};
+    const struct subscription said = {.topics = topics,
+                                      .topic_count = 2,
+                                      .parts = parts,
+                                      .part_count = 3,
+                                      .generation = 7};
+    uint8_t data[BYTES];
+    int32_t generation = 0;
+    size_t bytes = subscription_put(&said, data);
+
+    CHECK_INT(walk_all((struct bytes){data, bytes}, &generation), 3);
+    CHECK_INT(generation, 7);
+    for (size_t count = 0; count < bytes; count++) {
+        uint8_t *cut = malloc(count + 1); /* So that a sanitizer sees what is read behind it. */
+        CHECK(cut);
+        memcpy(cut, data, count);
+        CHECK(walk_all((struct bytes){cut, count}, &generation) <= 3);
+        free(cut);
+    }
+    for (uint64_t seed = 0; seed < case_scale(20000); seed++) {
+        struct prng prng = prng_of(seed, 0);
+        uint8_t damaged[BYTES];
+        memcpy(damaged, data, bytes);
+        damaged[prng_below(&prng, bytes)] = (uint8_t)prng_next(&prng);
+        damaged[prng_below(&prng, bytes)] = (uint8_t)prng_next(&prng);
+        CHECK(walk_all((struct bytes){damaged, bytes}, &generation) < BYTES);
+    }
+}
+
+/* An assignment comes back as it went. */
+TEST(assignment, comes_back_as_it_went)
+{
+    uint8_t data[BYTES];
+    struct subscription_walk walk;
+    struct subscription_part part;
+    size_t bytes = assignment_put(parts, 3, data);
+
+    CHECK_INT(assignment_put(parts, 3, NULL), bytes);
+    assignment_begin(&walk, (struct bytes){data, bytes});
+    for (size_t index = 0; index < 3; index++) {
+        CHECK(subscription_part(&walk, &part));
+        CHECK(bytes_equal(part.topic, parts[index].topic));
+        CHECK_INT(part.number, parts[index].number);
+    }
+    CHECK(!subscription_part(&walk, &part));
+}
+
+/* A topic that is not there has no partitions; one of which nobody says how many it has is another
+ * matter: to share out without it would leave it without a reader. */
+TEST(share_out, knows_all_topics_or_refuses)
+{
+    struct fake_town *town = calloc(1, sizeof *town);
+    struct client *client = NULL;
+    struct shares shares = {0};
+    uint8_t data[BYTES];
+    CHECK(town != NULL);
+    fake_start(town);
+    const struct client_options options = {.io = town->io, .addresses = town->nodes[0].address};
+    CHECK_INT(client_open(&options, &client, NULL), PYR_OK);
+    const struct bytes topics[] = {bytes_of_text("orders"), bytes_of_text("fruit")};
+    const struct subscription said = {.topics = topics, .topic_count = 2, .generation = -1};
+    const struct wire_group_member member = {.member = bytes_of_text("ann"),
+                                             .metadata = {data, subscription_put(&said, data)}};
+    const struct wire_group_join_answer answer = {.protocol = bytes_of_text("range"),
+                                                  .members = &member,
+                                                  .member_count = 1};
+
+    CHECK_INT(share_out(client, &answer, &shares, NULL), PYR_OK);
+    struct subscription_walk walk;
+    struct subscription_part part;
+    assignment_begin(&walk, shares.rows[0].assignment);
+    CHECK(subscription_part(&walk, &part));
+    CHECK(bytes_equal(part.topic, topics[0]));
+    CHECK(!subscription_part(&walk, &part));
+    shares_free(client, &shares);
+
+    fake_kill(town, 1);
+    fake_kill(town, 2);
+    CHECK(share_out(client, &answer, &shares, NULL) != PYR_OK);
+    CHECK(shares.rows == NULL);
+    client_close(client);
+    fake_stop(town);
+    free(town);
+}

@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * client/test_guest - a client is a guest in the program: small, quiet, and not taken along by a
+ * fork.
+ *
+ * Covers client/api.c and io/fork_guard.c. A thread sanitizer does not like forks beside
+ * threads: this file is a runner of its own.
+ */
+#include <dirent.h>
+#include <malloc.h>
+#include <signal.h>
+#include <stdio.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "pyralog.h"
+
+#include "lib/case.h"
+
+enum { NAME_BYTES = 64, THREADS_MAX = 2, HEAP_BYTES_MAX = 1 << 20 };
+
+/* Nobody answers there: a client does not connect before it is asked for something. */
+static struct pyr_client *client_of_nobody(void)
+{
+    struct pyr_client *client = NULL;
+    CHECK_INT(pyr_client_open("127.0.0.1:1", NULL, &client, NULL), PYR_OK);
+    return client;
+}
+
+/* Read the file @name of the task @task of this process into @text. */
+static void task_read(const char *task, const char *name, char *text, size_t bytes)
+{
+    char path[2 * NAME_BYTES + 256];
+    (void)snprintf(path, sizeof path, "/proc/self/task/%s/%s", task, name);
+    FILE *file = fopen(path, "r");
+    CHECK(file != NULL);
+    size_t count = fread(text, 1, bytes - 1, file);
+    text[count] = '\0';
+    (void)fclose(file);
+}
+
+/* Count this process's threads but for those that carry bytes; check that none but the main one
+ * takes a signal. */
+static int threads_count(void)
+{
+    int count = 0;
+    char self[NAME_BYTES];
+    char name[NAME_BYTES];
+    static char status[1 << 14];
+    (void)snprintf(self, sizeof self, "%ld", (long)getpid());
+    DIR *tasks = opendir("/proc/self/task");
+    CHECK(tasks != NULL);
+    for (const struct dirent *task = readdir(tasks); task; task = readdir(tasks)) {
+        if (task->d_name[0] == '.') {
+            continue;
+        }
+        task_read(task->d_name, "comm", name, sizeof name);
+        count += strncmp(name, "pyr-poller", strlen("pyr-poller")) != 0;
+        task_read(task->d_name, "status", status, sizeof status);
+        const char *blocked = strstr(status, "SigBlk:\t");
+        CHECK(blocked != NULL);
+        uint64_t mask = strtoull(blocked + strlen("SigBlk:\t"), NULL, 16);
+        bool is_main = strcmp(task->d_name, self) == 0;
+        CHECK(is_main || (mask & UINT64_C(1) << (SIGTERM - 1)) != 0);
+    }
+    (void)closedir(tasks);
+    return count;
+}
+
+/* A program may have many clients, most of which do nothing most of the time. */
+TEST(guest, idle_client_is_small)
+{
+    struct pyr_client *first = client_of_nobody();
+    int threads = threads_count();
+    struct mallinfo2 before = mallinfo2();
+
+    struct pyr_client *second = client_of_nobody();
+
+    struct mallinfo2 after = mallinfo2();
+    CHECK(threads_count() - threads <= THREADS_MAX);
+    CHECK(after.uordblks + after.hblkhd - before.uordblks - before.hblkhd < HEAP_BYTES_MAX);
+    pyr_client_close(second);
+    pyr_client_close(first);
+}
+
+/* Ask nobody for something, and return whether that was found out in time. */
+static bool nobody_answers(void)
+{
+    struct pyr_client_options options;
+    struct pyr_client *client = NULL;
+    struct pyr_cluster *cluster = NULL;
+    struct pyr_error error;
+    pyr_client_options_init(&options);
+    options.timeout_ms = 200;
+    if (pyr_client_open("127.0.0.1:1", &options, &client, NULL) != PYR_OK) {
+        return false;
+    }
+    enum pyr_err err = pyr_cluster_read(client, NULL, &cluster, &error);
+    pyr_client_close(client);
+    return err == PYR_ERR_IO && strstr(error.message, "127.0.0.1:1") != NULL;
+}
+
+/* A child has none of its parent's threads: each call says so, rather than wait for ever. A client
+ * of its own is as good as any. */
+TEST(guest, forked_child_is_refused)
+{
+    struct pyr_client *client = client_of_nobody();
+    struct pyr_consumer *consumer = NULL;
+    CHECK_INT(pyr_consumer_open(client, NULL, &consumer, NULL), PYR_OK);
+    CHECK(nobody_answers());
+
+    pid_t child = fork();
+    if (child == 0) {
+        struct pyr_cluster *cluster = NULL;
+        struct pyr_producer *producer = NULL;
+        struct pyr_batch batch;
+        bool is_refused =
+            pyr_cluster_read(client, NULL, &cluster, NULL) == PYR_ERR_FORKED &&
+            pyr_producer_open(client, "orders", NULL, &producer, NULL) == PYR_ERR_FORKED &&
+            pyr_consumer_poll(consumer, -1, &batch, NULL) == PYR_ERR_FORKED;
+        pyr_consumer_pause(consumer, "orders", PYR_PARTITION_ALL);
+        pyr_consumer_wake(consumer);
+        pyr_consumer_close(consumer);
+        pyr_client_close(client);
+        _exit(is_refused && nobody_answers() ? 0 : 1);
+    }
+
+    int status = -1;
+    CHECK(child > 0);
+    CHECK_INT(waitpid(child, &status, 0), child);
+    CHECK_INT(status, 0);
+    pyr_consumer_close(consumer);
+    pyr_client_close(client);
+}

@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A table with one owner, against the map.
+ */
+#include "base/prng.h"
+#include "io/testing.h"
+#include "kv/local_table.h"
+#include "kv/skiplist.h"
+#include "lib/case.h"
+
+/* Check that @rows hold what @map does, in order and by key. */
+static void check_alike(const struct kv_rows *rows, const struct kv_map *map)
+{
+    struct kv_view view = {0};
+    const struct kv_entry *entry = kv_rows_after(rows, view.key);
+    while (kv_map_after(map, view.key, &view)) {
+        CHECK(entry && entry == kv_rows_get(rows, view.key));
+        CHECK(entry && bytes_equal(kv_entry_value(entry), view.value));
+        CHECK(entry && kv_entry_version(entry) == view.version);
+        entry = kv_rows_after(rows, view.key);
+    }
+    CHECK(!entry);
+}
+
+/* Make @change in @rows, whose @nth allocation fails meanwhile, and in @map if it was made. */
+static bool change_both(struct kv_rows *rows,
+                        struct kv_map *map,
+                        const struct kv_change *change,
+                        int64_t version,
+                        uint64_t nth)
+{
+    io_testing_fail_allocation(map->io, nth);
+    enum pyr_err err = kv_rows_apply(rows, change, version, NULL);
+    io_testing_fail_allocation(map->io, 0);
+    if (err != PYR_OK) {
+        CHECK_INT(err, PYR_ERR_NO_MEMORY);
+    } else if (change->is_deletion) {
+        (void)kv_map_delete(map, change->key);
+        CHECK(!kv_rows_get(rows, change->key));
+    } else {
+        CHECK_INT(kv_map_put(map, change->key, change->value, version, NULL), PYR_OK);
+    }
+    return err == PYR_OK;
+}
+
+/* A fold has no second try: what was replaced must give its room back, here ten times the limit,
+ * and what finds no memory must change nothing. */
+TEST(kv_rows, are_what_a_map_says)
+{
+    enum { KEYS = 40, STEPS = 30000 };
+
+    static const uint8_t value[2048] = {1, 2, 3};
+    struct io *io = NULL;
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
+    struct prng prng = prng_of(1, 0);
+    struct kv_rows rows;
+    struct kv_map map;
+    kv_rows_init(&rows, io, 1, 2 * MIB);
+    kv_map_init(&map, io, 1, UINT64_MAX);
+    uint64_t refused = 0;
+
+    for (int64_t step = 0; step < STEPS; step++) {
+        uint8_t key = (uint8_t)prng_below(&prng, KEYS);
+        const struct kv_change change = {.key = {&key, 1},
+                                         .value = {value, 512 * prng_below(&prng, 5)},
+                                         .is_deletion = prng_chance(&prng, 1, 3)};
+        for (uint64_t nth = 1; !change_both(&rows, &map, &change, step / 3, nth); nth++) {
+            CHECK(++refused < 100);
+            check_alike(&rows, &map);
+        }
+        check_alike(&rows, &map);
+    }
+    for (uint8_t key = 0; key < (uint8_t)KEYS; key++) {
+        const struct kv_change change = {.key = {&key, 1}, .is_deletion = true};
+        CHECK(change_both(&rows, &map, &change, STEPS, 0));
+    }
+
+    CHECK(refused > 0);
+    CHECK_INT(rows.bytes, 0);
+    kv_rows_clear(&rows);
+    CHECK_INT(io_testing_allocations_live(io), 0);
+    io_destroy(io);
+}

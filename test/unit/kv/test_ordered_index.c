@@ -1,0 +1,176 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The ordered index with so many keys that it has several levels: what is near a key, and what is
+ * left of the tree when its keys go.
+ */
+#include <inttypes.h>
+
+#include "base/endian.h"
+#include "base/prng.h"
+#include "kv/table.h"
+#include "lib/case.h"
+
+enum { KEYS = 20000, KEY_HEAD = 0x6b65793a };
+
+static struct io *make_io(void)
+{
+    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
+    struct io *io = NULL;
+    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
+    return io;
+}
+
+static struct kv_table *make_table(struct io *io)
+{
+    const struct kv_table_options options = {.io = io,
+                                             .seed = 7,
+                                             .bytes_max = (uint64_t)64 << 20,
+                                             .is_ordered = true};
+    struct kv_table *table = NULL;
+    CHECK_INT(kv_table_create(&options, &table, NULL), PYR_OK);
+    return table;
+}
+
+/* Write @number so that the order of keys is that of numbers. */
+static struct bytes key_of(int64_t number, uint8_t data[12])
+{
+    put_be32(data, KEY_HEAD);
+    put_be64(data + 4, (uint64_t)number);
+    return (struct bytes){data, 12};
+}
+
+static int64_t number_of(const struct kv_entry *entry)
+{
+    return entry ? (int64_t)get_be64(entry->data + 4) : -1;
+}
+
+/* Put or delete the key of @number as record @version. */
+static void change(struct kv_table *table, int64_t number, bool is_deletion, int64_t version)
+{
+    uint8_t data[12];
+    const struct kv_change change = {.key = key_of(number, data), .is_deletion = is_deletion};
+    struct kv_entry *entry = NULL;
+    CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
+    kv_table_confirm(table, entry, version);
+    kv_table_show(table, version + 1);
+    kv_table_settle(table);
+}
+
+/* Return the nearest number on @side of @number that is there, or -1. */
+static int64_t nearest(const bool *is_there, int64_t number, enum kv_side side)
+{
+    int64_t step = side == KV_SIDE_BEFORE ? -1 : 1;
+    number += side == KV_SIDE_AT_OR_AFTER ? 0 : step;
+    while (number >= 0 && number < KEYS && !is_there[number]) {
+        number += step;
+    }
+    return number < KEYS ? number : -1;
+}
+
+/* Check all three sides of some keys, and a few steps from there. */
+static void check_around(struct kv_table *table,
+                         struct kv_seat *seat,
+                         const bool *is_there,
+                         struct prng *prng)
+{
+    for (int look = 0; look < 20; look++) {
+        int64_t number = (int64_t)prng_below(prng, KEYS);
+        uint8_t data[12];
+        struct bytes key = key_of(number, data);
+        struct kv_cursor cursor;
+        for (int side = KV_SIDE_AT_OR_AFTER; side <= KV_SIDE_BEFORE; side++) {
+            const struct kv_entry *entry =
+                kv_table_seek(table, seat, key, (enum kv_side)side, &cursor);
+            CHECK_INT(number_of(entry), nearest(is_there, number, (enum kv_side)side));
+        }
+        int64_t at = number_of(kv_table_seek(table, seat, key, KV_SIDE_AFTER, &cursor));
+        for (int step = 0; step < 100 && at >= 0; step++) {
+            bool is_back = prng_chance(prng, 1, 3);
+            int64_t wanted = nearest(is_there, at, is_back ? KV_SIDE_BEFORE : KV_SIDE_AFTER);
+            at = number_of(kv_table_step(table, seat, &cursor, is_back));
+            CHECK_INT(at, wanted);
+        }
+    }
+}
+
+/* Keys come and go in long runs and one by one, and what is near is near at any time. KV-11. */
+TEST(kv_order, leads_to_the_nearest_key)
+{
+    struct io *io = make_io();
+    struct kv_table *table = make_table(io);
+    struct kv_seat *seat = kv_table_join(table);
+    bool *is_there = calloc(KEYS, sizeof *is_there);
+    struct prng prng = prng_of(3, 0);
+    int64_t version = 0;
+    for (uint64_t round = 0; round < case_scale(60); round++) {
+        bool is_deletion = prng_chance(&prng, 2, 5);
+        bool is_run = prng_chance(&prng, 1, 2);
+        int64_t first = (int64_t)prng_below(&prng, KEYS);
+        for (int64_t index = 0; index < 3000; index++) {
+            int64_t number = is_run ? (first + index) % KEYS : (int64_t)prng_below(&prng, KEYS);
+            change(table, number, is_deletion, version++);
+            is_there[number] = !is_deletion;
+        }
+        check_around(table, seat, is_there, &prng);
+    }
+    free(is_there);
+    kv_table_destroy(table);
+    io_destroy(io);
+}
+
+/* A step goes by what is there now, not by what was there when the scan came to its place. KV-12.
+ */
+TEST(kv_order, steps_to_what_was_put_since)
+{
+    struct io *io = make_io();
+    struct kv_table *table = make_table(io);
+    struct kv_seat *seat = kv_table_join(table);
+    change(table, 10, false, 0);
+    change(table, 20, false, 1);
+    uint8_t data[12];
+    struct kv_cursor cursor;
+    CHECK(kv_table_seek(table, seat, key_of(10, data), KV_SIDE_AT_OR_AFTER, &cursor));
+
+    change(table, 15, false, 2);
+    CHECK_INT(number_of(kv_table_step(table, seat, &cursor, false)), 15);
+    change(table, 15, true, 3);
+    change(table, 12, false, 4);
+    CHECK_INT(number_of(kv_table_step(table, seat, &cursor, true)), 12);
+    change(table, 20, true, 5);
+    CHECK(!kv_table_step(table, seat, &cursor, false));
+    kv_table_destroy(table);
+    io_destroy(io);
+}
+
+/* A table as a queue: keys are put at one end and deleted at the other. What they leave of the tree
+ * must go, too, or it would grow for ever. */
+TEST(kv_order, keeps_nothing_of_keys_that_are_gone)
+{
+    enum { WINDOW = 1000, ROUNDS = 100000 };
+
+    struct io *io = make_io();
+    struct kv_table *table = make_table(io);
+    struct kv_seat *seat = kv_table_join(table);
+    int64_t version = 0;
+    struct kv_table_stat early = {0};
+    struct kv_table_stat late;
+    for (int64_t number = 0; number < ROUNDS; number++) {
+        change(table, number, false, version++);
+        if (number >= WINDOW) {
+            change(table, number - WINDOW, true, version++);
+        }
+        if (number == ROUNDS / 10) {
+            kv_table_stat(table, &early);
+        }
+    }
+    kv_table_stat(table, &late);
+    struct kv_cursor cursor;
+    CHECK_INT(number_of(kv_table_last(table, seat, &cursor)), ROUNDS - 1);
+    const struct kv_entry *first =
+        kv_table_seek(table, seat, (struct bytes){0}, KV_SIDE_AFTER, &cursor);
+    CHECK_INT(number_of(first), ROUNDS - WINDOW);
+    CHECK_INT(late.keys, WINDOW);
+    CHECK(late.bytes <= early.bytes + (128 << 10));
+    kv_table_destroy(table);
+    io_destroy(io);
+}

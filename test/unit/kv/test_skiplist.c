@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The ordered map against a plain list, and at its limits.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/prng.h"
+#include "io/testing.h"
+#include "kv/skiplist.h"
+#include "lib/case.h"
+
+/* -- Fixture -- */
+
+static struct io *make_io(void)
+{
+    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
+    struct io *io = NULL;
+    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
+    return io;
+}
+
+static void put_text(struct kv_map *map, const char *key, const char *value, int64_t version)
+{
+    CHECK_INT(kv_map_put(map, bytes_of_text(key), bytes_of_text(value), version, NULL), PYR_OK);
+}
+
+/* The model: keys are numbers below MODEL_KEYS, as text, so that their order is another. */
+enum { MODEL_KEYS = 300 };
+
+struct model {
+    bool is_there[MODEL_KEYS];
+    int64_t versions[MODEL_KEYS];
+    size_t value_bytes[MODEL_KEYS];
+    char keys[MODEL_KEYS][8];
+    int32_t sorted[MODEL_KEYS]; /* Numbers of the keys, in the keys' order. */
+};
+
+static void make_model(struct model *model)
+{
+    for (int32_t number = 0; number < MODEL_KEYS; number++) {
+        (void)snprintf(model->keys[number], sizeof model->keys[0], "%" PRId32, number);
+        int32_t place = number;
+        for (; place > 0 && strcmp(model->keys[model->sorted[place - 1]], model->keys[number]) > 0;
+             place--) {
+            model->sorted[place] = model->sorted[place - 1];
+        }
+        model->sorted[place] = number;
+    }
+}
+
+/* Check that @map holds what @model does, in order. */
+static void check_alike(const struct kv_map *map, const struct model *model)
+{
+    struct kv_view view;
+    bool is_there = kv_map_seek(map, (struct bytes){0}, &view);
+    uint64_t count = 0;
+    for (int32_t place = 0; place < MODEL_KEYS; place++) {
+        int32_t number = model->sorted[place];
+        if (!model->is_there[number]) {
+            continue;
+        }
+        CHECK(is_there);
+        CHECK(bytes_equal(view.key, bytes_of_text(model->keys[number])));
+        CHECK_INT(view.version, model->versions[number]);
+        CHECK_INT(view.value.count, model->value_bytes[number]);
+        count++;
+        is_there = kv_map_next(map, &view);
+    }
+    CHECK(!is_there);
+    CHECK_INT(map->count, count);
+}
+
+/* Check the three ways into the order at the key of @number. */
+static void check_around(const struct kv_map *map, const struct model *model, int32_t number)
+{
+    int32_t place = 0;
+    while (model->sorted[place] != number) {
+        place++;
+    }
+    int32_t before = place - 1;
+    while (before >= 0 && !model->is_there[model->sorted[before]]) {
+        before--;
+    }
+    int32_t after = place + 1;
+    while (after < MODEL_KEYS && !model->is_there[model->sorted[after]]) {
+        after++;
+    }
+    struct bytes key = bytes_of_text(model->keys[number]);
+    struct kv_view view;
+    CHECK_INT(kv_map_get(map, key, &view), model->is_there[number]);
+    CHECK_INT(kv_map_before(map, key, &view), before >= 0);
+    if (before >= 0) {
+        CHECK(bytes_equal(view.key, bytes_of_text(model->keys[model->sorted[before]])));
+    }
+    CHECK_INT(kv_map_after(map, key, &view), after < MODEL_KEYS);
+    if (after < MODEL_KEYS) {
+        CHECK(bytes_equal(view.key, bytes_of_text(model->keys[model->sorted[after]])));
+    }
+}
+
+/* -- Cases -- */
+
+/* Put or delete something in @map and @model alike. */
+static void change(struct kv_map *map, struct model *model, struct prng *prng, int64_t version)
+{
+    static const uint8_t value[64] = {1, 2, 3};
+    int32_t number = (int32_t)prng_below(prng, MODEL_KEYS);
+    struct bytes key = bytes_of_text(model->keys[number]);
+    if (prng_chance(prng, 2, 5)) {
+        CHECK_INT(kv_map_delete(map, key), model->is_there[number]);
+        model->is_there[number] = false;
+        return;
+    }
+    size_t bytes = prng_below(prng, sizeof value);
+    CHECK_INT(kv_map_put(map, key, (struct bytes){value, bytes}, version, NULL), PYR_OK);
+    model->is_there[number] = true;
+    model->versions[number] = version;
+    model->value_bytes[number] = bytes;
+}
+
+/* Put and delete as @seed says, and hold the map against the model now and then. */
+static void live(struct io *io, uint64_t seed)
+{
+    struct prng prng = prng_of(seed, 0);
+    struct model *model = calloc(1, sizeof *model);
+    make_model(model);
+    struct kv_map map;
+    kv_map_init(&map, io, seed, UINT64_MAX);
+    for (int64_t step = 0; step < (int64_t)case_scale(4000); step++) {
+        change(&map, model, &prng, step);
+        if (step % 100 == 0) {
+            check_alike(&map, model);
+            check_around(&map, model, (int32_t)prng_below(&prng, MODEL_KEYS));
+        }
+    }
+    check_alike(&map, model);
+    kv_map_clear(&map);
+    CHECK_INT(map.bytes, 0);
+    free(model);
+}
+
+/* Whatever is put and deleted in whatever order, the map is what a plain list says. KV-1. */
+TEST(kv_map, is_what_a_plain_list_says)
+{
+    struct io *io = make_io();
+    for (uint64_t seed = 1; seed <= 5; seed++) {
+        live(io, seed);
+    }
+    io_destroy(io);
+}
+
+/* A prefix is a range: what begins with it stands together, behind it. */
+TEST(kv_map, keeps_what_has_a_prefix_together)
+{
+    struct io *io = make_io();
+    struct kv_map map;
+    kv_map_init(&map, io, 1, UINT64_MAX);
+    put_text(&map, "b", "", 1);
+    put_text(&map, "ab", "", 2);
+    put_text(&map, "a", "", 3);
+    put_text(&map, "ac", "", 4);
+    put_text(&map, "", "", 5);
+
+    struct kv_view view;
+    char seen[16] = {0};
+    CHECK(kv_map_seek(&map, bytes_of_text("a"), &view));
+    while (kv_has_prefix(view.key, bytes_of_text("a"))) {
+        CHECK(strlen(seen) + view.key.count + 1 < sizeof seen);
+        memcpy(seen + strlen(seen), view.key.data, view.key.count);
+        seen[strlen(seen)] = ' ';
+        CHECK(kv_map_next(&map, &view));
+    }
+
+    CHECK_TEXT(seen, "a ab ac ");
+    kv_map_clear(&map);
+    io_destroy(io);
+}
+
+/* A full map refuses, and is what it was: it never grows past its limit. KV-2, KV-3. */
+TEST(kv_map, refuses_what_does_not_fit_and_stays_as_it_was)
+{
+    struct io *io = make_io();
+    struct kv_map map;
+    kv_map_init(&map, io, 1, 4096);
+    char key[16];
+    int32_t count = 0;
+    struct pyr_error error = {0};
+    do {
+        (void)snprintf(key, sizeof key, "key %" PRId32, count++);
+    } while (kv_map_put(&map, bytes_of_text(key), bytes_of_text("value"), count, &error) == PYR_OK);
+
+    CHECK_INT(error.code, PYR_ERR_NO_MEMORY);
+    CHECK_INT(map.count, count - 1);
+    CHECK(map.bytes <= 4096);
+    struct kv_view view;
+    CHECK(!kv_map_get(&map, bytes_of_text(key), &view));
+    static const uint8_t large[2048];
+    CHECK_INT(
+        kv_map_put(&map, bytes_of_text("key 0"), (struct bytes){large, sizeof large}, 99, NULL),
+        PYR_ERR_NO_MEMORY);
+    CHECK(kv_map_get(&map, bytes_of_text("key 0"), &view));
+    CHECK_INT(view.version, 1);
+    put_text(&map, "key 0", "other", 100); /* As long as the old one: this always fits. */
+
+    kv_map_clear(&map);
+    io_destroy(io);
+}
+
+/* Keys come from users: one that is too long is their mistake, and said. */
+TEST(kv_map, refuses_a_key_that_is_too_long)
+{
+    struct io *io = make_io();
+    struct kv_map map;
+    kv_map_init(&map, io, 1, UINT64_MAX);
+    uint8_t *key = calloc(1, KV_KEY_BYTES_MAX + 1);
+
+    struct pyr_error error = {0};
+    enum pyr_err longest =
+        kv_map_put(&map, (struct bytes){key, KV_KEY_BYTES_MAX}, (struct bytes){0}, 1, NULL);
+    enum pyr_err longer =
+        kv_map_put(&map, (struct bytes){key, KV_KEY_BYTES_MAX + 1}, (struct bytes){0}, 2, &error);
+
+    CHECK_INT(longest, PYR_OK);
+    CHECK_INT(longer, PYR_ERR_TOO_LARGE);
+    CHECK_TEXT(error.message, "a key of 65537 bytes: at most 65536 are possible");
+    free(key);
+    kv_map_clear(&map);
+    io_destroy(io);
+}
+
+/* An allocation that fails is an error, and nothing is lost or left behind. KV-2. */
+TEST(kv_map, survives_an_allocation_that_fails)
+{
+    struct io *io = make_io();
+    struct kv_map map;
+    kv_map_init(&map, io, 1, UINT64_MAX);
+    put_text(&map, "one", "1", 1);
+    uint64_t bytes = map.bytes;
+
+    io_testing_fail_allocation(io, 1);
+    enum pyr_err err = kv_map_put(&map, bytes_of_text("one"), bytes_of_text("longer"), 2, NULL);
+
+    CHECK_INT(err, PYR_ERR_NO_MEMORY);
+    CHECK_INT(map.bytes, bytes);
+    struct kv_view view;
+    CHECK(kv_map_get(&map, bytes_of_text("one"), &view));
+    CHECK(bytes_equal(view.value, bytes_of_text("1")));
+    kv_map_clear(&map);
+    io_destroy(io);
+}

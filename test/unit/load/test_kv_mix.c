@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * load/kv_mix - how often each thing is done, and to which keys.
+ */
+#include "lib/case.h"
+#include "load/kv_mix.h"
+
+enum { DRAWS = 100000, KEYS = 1000, MORE_KEYS = 1500 };
+
+/* Each mix does what it says, as often as it says. */
+TEST(load_mix, keeps_its_shares)
+{
+    for (const struct load_mix *mix = load_mixes; mix->name; mix++) {
+        struct load_draw draw = load_draw_of(mix, LOAD_SKEW_ZIPF, KEYS, 1);
+        int counts[LOAD_ACT_COUNT] = {0};
+        for (int number = 0; number < DRAWS; number++) {
+            counts[load_draw_act(&draw)]++;
+        }
+        for (int act = 0; act < LOAD_ACT_COUNT; act++) {
+            int wanted = mix->percent[act] * (DRAWS / 100);
+            CHECK(abs(counts[act] - wanted) < DRAWS / 100);
+        }
+    }
+}
+
+/* Return how many of DRAWS are for the key @wanted, when there are @keys by now. */
+static int count_of(struct load_draw draw, uint64_t keys, uint64_t wanted)
+{
+    int count = 0;
+    for (int number = 0; number < DRAWS; number++) {
+        uint64_t key = load_draw_key(&draw, keys);
+        CHECK(key < keys);
+        count += key == wanted;
+    }
+    return count;
+}
+
+/* With 1000 keys the first is wanted 0.1294 of the times, and the second half as often; or the
+ * newest, where a mix says so. */
+TEST(load_mix, wants_few_keys_mostly)
+{
+    struct load_draw draw = load_draw_of(&load_mixes[0], LOAD_SKEW_ZIPF, KEYS, 1);
+    CHECK(abs(count_of(draw, KEYS, 0) - 12940) < 500);
+    CHECK(abs(count_of(draw, KEYS, 1) - 6515) < 400);
+    draw.skew = LOAD_SKEW_UNIFORM;
+    CHECK(abs(count_of(draw, KEYS, 0) - DRAWS / KEYS) < 50);
+    draw = load_draw_of(&load_mixes[3], LOAD_SKEW_ZIPF, KEYS, 1);
+    CHECK(abs(count_of(draw, MORE_KEYS, MORE_KEYS - 1) - 12940) < 500);
+}

@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Leaderships go back one by one, and only to who has settled.
+ */
+#include "lib/case.h"
+#include "metadata/leader_balance.h"
+
+static const struct balance_pace pace = {.settle_ns = 1000, .rest_ns = 10, .timeout_ns = 100};
+
+static struct balance *make_balance(void)
+{
+    struct balance *balance = calloc(1, sizeof *balance);
+    balance_init(balance, &pace);
+    return balance;
+}
+
+static struct balance_row row_of(uint8_t log, int32_t preferred, bool is_level)
+{
+    return (struct balance_row){.log = {{log}}, .preferred = {preferred}, .is_level = is_level};
+}
+
+/* A node that has just come back may go again: it gets nothing before it has settled. BAL-2. */
+TEST(balance, waits_until_a_node_has_settled)
+{
+    struct balance *balance = make_balance();
+    struct balance_row rows[] = {row_of(1, 2, true)};
+    size_t index = 9;
+
+    CHECK(!balance_choose(balance, rows, 1, 5000, &index));
+    balance_node(balance, (struct node_id){2}, true, 5000);
+    balance_node(balance, (struct node_id){2}, true, 5900); /* Nothing new. */
+    CHECK(!balance_choose(balance, rows, 1, 5999, &index));
+    balance_node(balance, (struct node_id){2}, false, 5999);
+    balance_node(balance, (struct node_id){2}, true, 6000);
+    CHECK(!balance_choose(balance, rows, 1, 6999, &index));
+
+    CHECK(balance_choose(balance, rows, 1, 7000, &index));
+    CHECK_INT(index, 0);
+    free(balance);
+}
+
+/* Writers feel each hand-over: one at a time, with a rest between. BAL-1. */
+TEST(balance, moves_one_at_a_time)
+{
+    struct balance *balance = make_balance();
+    balance_node(balance, (struct node_id){2}, true, 1);
+    struct balance_row rows[] = {row_of(1, 2, false), row_of(3, 2, true), row_of(2, 2, true)};
+    size_t first = 9;
+    size_t second = 9;
+
+    CHECK(balance_choose(balance, rows, 3, 2000, &first));
+    CHECK_INT(rows[first].log.value[0], 3); /* The first one is not level. */
+    CHECK(!balance_choose(balance, rows, 3, 2050, &second));
+    rows[1] = rows[2];
+    CHECK(!balance_choose(balance, rows, 2, 2060, &second)); /* It is gone: now a rest. */
+    CHECK(!balance_choose(balance, rows, 2, 2069, &second));
+    CHECK(balance_choose(balance, rows, 2, 2070, &second));
+
+    CHECK_INT(rows[second].log.value[0], 2);
+    CHECK_INT(balance->moves, 1);
+    CHECK_INT(balance->moves_failed, 0);
+    free(balance);
+}
+
+/* A log that will not go must not keep the others from going, nor be asked all the time. */
+TEST(balance, tries_another_after_a_failure)
+{
+    struct balance *balance = make_balance();
+    balance_node(balance, (struct node_id){2}, true, 1);
+    struct balance_row rows[] = {row_of(1, 2, true), row_of(2, 2, true)};
+    size_t first = 9;
+    size_t second = 9;
+
+    CHECK(balance_choose(balance, rows, 2, 2000, &first));
+    CHECK(!balance_choose(balance, rows, 2, 2101, &second));
+    CHECK(!balance_choose(balance, rows, 2, 2120, &second)); /* The rest is doubled. */
+    CHECK(balance_choose(balance, rows, 2, 2121, &second));
+
+    CHECK(first != second);
+    CHECK_INT(balance->moves_failed, 1);
+    free(balance);
+}

@@ -1,0 +1,168 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Who holds a partition: racks, spread, and how few groups there are.
+ */
+#include <stdio.h>
+
+#include "lib/case.h"
+#include "metadata/placement.h"
+
+/* -- Fixture -- */
+
+enum { PLAN_NODES = 128 };
+
+/* Nodes on paper; node ids count from 1. */
+struct plan {
+    struct io *io;
+    struct placement *placement;
+    struct prng prng;
+    int32_t replicas;
+    int32_t held[PLAN_NODES];
+    int32_t led[PLAN_NODES];
+};
+
+static void make_plan(struct plan *plan, int32_t nodes, int32_t racks, int32_t replicas)
+{
+    CHECK(nodes < PLAN_NODES);
+    *plan = (struct plan){.prng = prng_of(3, 0), .replicas = replicas};
+    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
+    CHECK_INT(io_create(&options, &plan->io, NULL), PYR_OK);
+    CHECK_INT(placement_create(plan->io, replicas, 0, &plan->placement, NULL), PYR_OK);
+    for (int32_t id = 1; id <= nodes; id++) {
+        char rack[16] = "";
+        if (racks > 0) {
+            (void)snprintf(rack, sizeof rack, "rack%d", (int)(id % racks));
+        }
+        placement_add_node(plan->placement, (struct node_id){id}, rack, (struct cluster_load){0});
+    }
+}
+
+static void free_plan(struct plan *plan)
+{
+    placement_destroy(plan->placement);
+    io_destroy(plan->io);
+}
+
+/* Check that the @count @nodes are different ones, at most @rack_most in one of @racks. PLC-1. */
+static void check_group(const struct node_id *nodes,
+                        int32_t count,
+                        int32_t racks,
+                        int32_t rack_most)
+{
+    for (int32_t index = 0; index < count; index++) {
+        int32_t in_rack = 1;
+        for (int32_t other = 0; other < index; other++) {
+            CHECK(!node_id_equal(nodes[index], nodes[other]));
+            in_rack += racks > 0 && nodes[index].value % racks == nodes[other].value % racks;
+        }
+        CHECK(racks == 0 || in_rack <= rack_most);
+    }
+}
+
+/* Place @count partitions, and check each of them. */
+static void place(struct plan *plan, int32_t count, int32_t racks, int32_t rack_most)
+{
+    for (int32_t partition = 0; partition < count; partition++) {
+        struct node_id nodes[REPLICATION_FACTOR_MAX];
+        CHECK_INT(placement_choose(plan->placement, &plan->prng, nodes, NULL), PYR_OK);
+        check_group(nodes, plan->replicas, racks, rack_most);
+        for (int32_t index = 0; index < plan->replicas; index++) {
+            plan->held[nodes[index].value]++;
+        }
+        plan->led[nodes[0].value]++;
+    }
+}
+
+/* Check that of nodes 1 to @nodes none has over @slack more than another. */
+static void check_even(const int32_t *counts, int32_t nodes, int32_t slack)
+{
+    int32_t least = INT32_MAX;
+    int32_t most = 0;
+    for (int32_t id = 1; id <= nodes; id++) {
+        least = counts[id] < least ? counts[id] : least;
+        most = counts[id] > most ? counts[id] : most;
+    }
+    CHECK(most - least <= slack);
+}
+
+/* -- Cases -- */
+
+/* A rack that burns takes one replica, where there are enough racks. PLC-1. */
+TEST(placement, spreads_replicas_over_racks)
+{
+    struct plan plan;
+    make_plan(&plan, 12, 4, 3);
+    place(&plan, 200, 4, 1);
+    check_even(plan.held, 12, 2);
+    check_even(plan.led, 12, 2);
+    free_plan(&plan);
+
+    make_plan(&plan, 9, 2, 3); /* Two racks for three replicas: two at the most in one. */
+    place(&plan, 200, 2, 2);
+    free_plan(&plan);
+}
+
+/* Nodes share the work equally, however many there are. */
+TEST(placement, gives_all_nodes_equally_much)
+{
+    static const int32_t nodes[] = {1, 2, 3, 4, 5, 7, 20};
+    for (size_t index = 0; index < sizeof nodes / sizeof nodes[0]; index++) {
+        for (int32_t replicas = 1; replicas <= 3 && replicas <= nodes[index]; replicas++) {
+            struct plan plan;
+            make_plan(&plan, nodes[index], 0, replicas);
+            place(&plan, 500, 0, 0);
+            check_even(plan.held, nodes[index], 2);
+            check_even(plan.led, nodes[index], 2);
+            free_plan(&plan);
+        }
+    }
+}
+
+/* The point of groups: no more of them than the scatter width needs, so that few sets of nodes can
+ * lose a partition together. PLC-2. */
+TEST(placement, makes_few_groups)
+{
+    struct plan plan;
+    make_plan(&plan, 100, 0, 3);
+    place(&plan, 10000, 0, 0);
+
+    /* Each node in five groups of three has ten partners: 100 * 5 / 3 groups, and some slack. */
+    CHECK(placement_groups(plan.placement) >= 166);
+    CHECK(placement_groups(plan.placement) <= 200);
+    check_even(plan.held, 100, 3);
+    free_plan(&plan);
+}
+
+/* The next topic must go into the groups that the last one made. */
+TEST(placement, goes_on_with_the_groups_there_are)
+{
+    struct plan plan;
+    make_plan(&plan, 6, 0, 3);
+    struct cluster_group group = {.node_count = 3, .nodes = {{2}, {4}, {6}}};
+    struct cluster_group foreign = {.node_count = 3, .nodes = {{2}, {4}, {60}}};
+    struct cluster_group smaller = {.node_count = 2, .nodes = {{2}, {4}}};
+
+    placement_add_group(plan.placement, &group);
+    placement_add_group(plan.placement, &foreign);
+    placement_add_group(plan.placement, &smaller);
+
+    CHECK_INT(placement_groups(plan.placement), 1);
+    free_plan(&plan);
+}
+
+/* Fewer nodes than replicas: it is said, and may be better later. */
+TEST(placement, needs_as_many_nodes_as_replicas)
+{
+    struct plan plan;
+    make_plan(&plan, 2, 0, 3);
+    struct cluster_group group = {.node_count = 3, .nodes = {{1}, {2}, {3}}};
+    struct node_id nodes[REPLICATION_FACTOR_MAX];
+    struct pyr_error error = {0};
+
+    placement_add_group(plan.placement, &group);
+    enum pyr_err err = placement_choose(plan.placement, &plan.prng, nodes, &error);
+
+    CHECK_INT(err, PYR_ERR_INVALID);
+    CHECK_TEXT(error.message, "3 replicas need as many nodes; the cluster has 2");
+    free_plan(&plan);
+}

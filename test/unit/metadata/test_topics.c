@@ -1,0 +1,371 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The controller's decisions about topics, one by one, and what is refused with which words. Covers
+ * metadata/result.c, metadata/image.c, metadata/query.c, metadata/index.c, metadata/check.c,
+ * metadata/nodes.c, metadata/partitions.c and metadata/periodic.c too.
+ */
+#include "lib/case.h"
+#include "metadata_case.h"
+
+/* -- Creating -- */
+
+/* A topic is there with all its partitions, each on as many nodes as it says. TOP-3. */
+TEST(cluster_topic_create, gives_each_partition_its_replicas)
+{
+    struct town *town = town_create(1, 5, 0);
+    struct cluster_topic topic;
+    CHECK_INT(town_create_topic(town, "orders", 10, 0, &topic), PYR_OK);
+
+    struct cluster_topic found;
+    CHECK(cluster_meta_topic_named(town->meta, "orders", &found));
+    CHECK(topic_id_equal(&found.id, &topic.id));
+    CHECK_INT(found.rules.voter_count, 3);
+    CHECK_INT(found.rules.write_quorum, 2);
+    struct cluster_partition partition = {.topic = topic.id, .number = -1};
+    int32_t count = 0;
+    while (cluster_meta_partition_next(town->meta, &partition)) {
+        CHECK_INT(partition.replica_count, 3);
+        CHECK(!partition.is_opened);
+        count++;
+    }
+    CHECK_INT(count, 10);
+    town_destroy(town);
+}
+
+/* The answer to a create may be lost: the client asks again, and must get the topic it has made.
+ * TOP-2. */
+TEST(cluster_topic_create, gives_a_retry_the_first_result)
+{
+    struct town *town = town_create(1, 3, 0);
+    struct cluster_topic first;
+    struct cluster_topic again;
+    struct cluster_topic other;
+    CHECK_INT(town_create_topic(town, "orders", 1, 7, &first), PYR_OK);
+    int64_t end = town->log_end;
+
+    CHECK_INT(town_create_topic(town, "orders", 1, 7, &again), PYR_OK);
+    enum pyr_err err = town_create_topic(town, "orders", 1, 8, &other);
+
+    CHECK(topic_id_equal(&first.id, &again.id));
+    CHECK_INT(town->log_end, end);
+    CHECK_INT(err, PYR_ERR_EXISTS);
+    CHECK_INT(town_create_topic(town, "others", 1, 7, &other), PYR_ERR_INVALID);
+    town_destroy(town);
+}
+
+/* A controller whose fold is old would give a name away twice: its batch must not stand. DCN-1,
+ * TOP-1. */
+TEST(cluster_topic_create, fails_on_an_old_fold)
+{
+    struct town *town = town_create(1, 3, 0);
+    struct cluster_desk desk = town_desk(town);
+    uint8_t *memory = malloc(CLUSTER_DECISION_BYTES_MAX);
+    desk.memory.data = memory;
+    struct cluster_creation creation = {.name = "orders"};
+    struct cluster_decision stale;
+    struct cluster_topic topic;
+    CHECK_INT(cluster_topic_create(&desk, &creation, &stale, NULL), PYR_OK);
+    CHECK_INT(town_create_topic(town, "orders", 1, 0, &topic), PYR_OK);
+
+    CHECK(!town_commit(town, &stale));
+
+    free(memory);
+    town_destroy(town);
+}
+
+/* Who asks for what cannot be must read why. */
+TEST(cluster_topic_create, says_what_is_wrong)
+{
+    static const struct {
+        struct cluster_creation creation;
+        enum pyr_err err;
+        const char *message;
+    } cases[] = {
+        {{.name = ""}, PYR_ERR_INVALID, "a topic's name has from 1 to 249 letters"},
+        {{.name = "a b"},
+         PYR_ERR_INVALID,
+         "topic 'a b': a name has letters, digits, '.', '_' and '-' only"},
+        {{.name = ".."}, PYR_ERR_INVALID, "topic '..': a name is not dots alone"},
+        {{.name = "__meta"},
+         PYR_ERR_INVALID,
+         "topic '__meta': names in '__' are the cluster's own"},
+        {{.name = "a", .partition_count = 10001},
+         PYR_ERR_INVALID,
+         "topic 'a': 10001 partitions: from 1 to 10000 are possible"},
+        {{.name = "a", .rules = {3, 1, 1, false}},
+         PYR_ERR_INVALID,
+         "topic 'a': write_quorum 1 and read_quorum 1 together are not above the 3 voters: raise "
+         "one of them, or set unclean_election, and a failover may lose acknowledged records"},
+        {{.name = "a", .rules = {8, 5, 5, false}},
+         PYR_ERR_INVALID,
+         "topic 'a': 8 replicas: at most 7 are possible"},
+        {{.name = "a", .rules = {5, 3, 3, false}},
+         PYR_ERR_INVALID,
+         "topic 'a': 5 replicas need as many nodes; the cluster has 3"},
+        {{.name = "a", .settings.segment_bytes = 1},
+         PYR_ERR_INVALID,
+         "topic 'a': segment_bytes 1 is not from 4096 to 2147483647"},
+    };
+    struct town *town = town_create(1, 3, 0);
+    for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
+        struct cluster_desk desk = town_desk(town);
+        struct cluster_decision decision;
+        struct pyr_error error = {0};
+        CHECK_INT(cluster_topic_create(&desk, &cases[index].creation, &decision, &error),
+                  cases[index].err);
+        CHECK_TEXT(error.message, cases[index].message);
+    }
+    town_destroy(town);
+}
+
+/* The cluster keeps offsets and the like in topics of its own: users must not take them away. */
+TEST(cluster_topic_create, makes_topics_that_are_the_clusters_own)
+{
+    struct town *town = town_create(1, 3, 0);
+    struct cluster_desk desk = town_desk(town);
+    struct cluster_creation creation = {.name = "__offsets",
+                                        .is_own = true,
+                                        .settings.policy = PARTITION_POLICY_BATCH};
+    struct cluster_decision decision;
+    CHECK_INT(cluster_topic_create(&desk, &creation, &decision, NULL), PYR_OK);
+    CHECK(town_commit(town, &decision));
+
+    struct cluster_choice choice = {.name = "__offsets"};
+    struct pyr_error error = {0};
+    enum pyr_err err = cluster_topic_delete(&desk, &choice, &decision, &error);
+
+    CHECK_INT(err, PYR_ERR_INVALID);
+    CHECK_TEXT(error.message, "topic '__offsets' is the cluster's own");
+    struct cluster_topic topic;
+    CHECK(cluster_meta_topic_named(town->meta, "__offsets", &topic));
+    CHECK_INT(topic.settings.interval_ms, SYNC_INTERVAL_MS_DEFAULT);
+    town_destroy(town);
+}
+
+/* -- Altering -- */
+
+/* What needs a change of the partitions' members is refused by its name; the rest is changed,
+ * unless somebody else did so meanwhile. */
+TEST(cluster_topic_alter, changes_what_it_can)
+{
+    struct town *town = town_create(1, 3, 0);
+    struct cluster_topic topic;
+    CHECK_INT(town_create_topic(town, "orders", 2, 0, &topic), PYR_OK);
+    CHECK(cluster_meta_topic_named(town->meta, "orders", &topic));
+    struct cluster_alteration good = {.choice.topic = topic.id,
+                                      .version = topic.version,
+                                      .settings.segment_bytes = 8192,
+                                      .settings.retention_ms = 1000,
+                                      .settings.retention_bytes = 65536,
+                                      .settings.is_compacted = true};
+    struct cluster_alteration refused[4] = {good, good, good, good};
+    refused[0].partition_count = 1;
+    refused[1].rules.unclean_election = true;
+    refused[2].rules.voter_count = 5;
+    refused[3].rules.voter_count = 8;
+    good.settings.policy = PARTITION_POLICY_BATCH;
+    static const char *const messages[] = {
+        "topic 'orders': it has 2 partitions, and can only get more",
+        "topic 'orders': unclean_election cannot be changed yet: make another topic",
+        "topic 'orders': 5 copies need as many nodes that answer; there are 3",
+        "topic 'orders': 8 replicas: at most 7 are possible",
+    };
+
+    struct cluster_decision decision;
+    for (size_t index = 0; index < sizeof refused / sizeof refused[0]; index++) {
+        struct cluster_desk desk = town_desk(town);
+        struct pyr_error error = {0};
+        CHECK_INT(cluster_topic_alter(&desk, &refused[index], &decision, &error),
+                  index < 2 ? PYR_ERR_UNSUPPORTED : PYR_ERR_INVALID);
+        CHECK_TEXT(error.message, messages[index]);
+    }
+    struct cluster_desk desk = town_desk(town);
+    CHECK_INT(cluster_topic_alter(&desk, &good, &decision, NULL), PYR_OK);
+    CHECK(town_commit(town, &decision));
+
+    CHECK(cluster_meta_topic_named(town->meta, "orders", &topic));
+    CHECK_INT(topic.settings.segment_bytes, 8192);
+    CHECK_INT(topic.settings.policy, PARTITION_POLICY_BATCH);
+    CHECK_INT(topic.settings.interval_ms, SYNC_INTERVAL_MS_DEFAULT);
+    CHECK(topic.version > good.version);
+    CHECK_INT(cluster_topic_alter(&desk, &good, &decision, NULL), PYR_ERR_CONDITION);
+    town_destroy(town);
+}
+
+/* Return the partitions of @topic, all of which have as many replicas as it says. */
+static int32_t partitions_of(const struct town *town, const struct cluster_topic *topic)
+{
+    struct cluster_partition partition = {.topic = topic->id, .number = -1};
+    int32_t count = 0;
+    while (cluster_meta_partition_next(town->meta, &partition)) {
+        CHECK_INT(partition.number, count++);
+        CHECK_INT(partition.replica_count, topic->rules.voter_count);
+        CHECK(partition.first_count == 0 ||
+              partition.first_count == topic->first_rules.voter_count);
+    }
+    return count;
+}
+
+/* A topic gets more partitions, also one that had more or fewer copies when it was made: all logs
+ * of a topic begin with the same rules, and are led on from there. TOP-3. */
+TEST(cluster_topic_alter, adds_partitions)
+{
+    for (int32_t copies = 2; copies <= 4; copies++) {
+        struct town *town = town_create(1, 5, 0);
+        struct cluster_topic topic;
+        struct cluster_decision decision;
+        struct pyr_error error = {0};
+        CHECK_INT(town_create_topic(town, "orders", 2, 0, &topic), PYR_OK);
+        struct cluster_alteration alteration = {.choice.topic = topic.id,
+                                                .partition_count = 5,
+                                                .rules.voter_count = copies};
+
+        struct cluster_desk desk = town_desk(town);
+        CHECK_INT(cluster_topic_alter(&desk, &alteration, &decision, NULL), PYR_OK);
+        CHECK(town_commit(town, &decision));
+        desk = town_desk(town);
+        alteration.partition_count = 7;
+        CHECK_INT(cluster_topic_alter(&desk, &alteration, &decision, NULL), PYR_OK);
+        CHECK(town_commit(town, &decision));
+
+        CHECK(cluster_meta_topic_named(town->meta, "orders", &topic));
+        CHECK_INT(partitions_of(town, &topic), 7);
+        CHECK_INT(cluster_meta_check(town->meta, &error), PYR_OK);
+        alteration.partition_count = TOPIC_PARTITIONS_MAX + 1;
+        CHECK_INT(cluster_topic_alter(&desk, &alteration, &decision, &error), PYR_ERR_INVALID);
+        town_destroy(town);
+    }
+}
+
+/* Other quorums are decided, and what its logs were made with stays on record: a replica that has
+ * nothing yet begins with that. */
+TEST(cluster_topic_alter, changes_quorums_and_remembers_the_first)
+{
+    struct town *town = town_create(1, 3, 0);
+    struct cluster_topic topic;
+    CHECK_INT(town_create_topic(town, "orders", 2, 0, &topic), PYR_OK);
+    struct cluster_alteration alteration = {.choice.topic = topic.id, .rules.write_quorum = 3};
+    struct cluster_decision decision;
+    struct pyr_error error = {0};
+
+    for (int32_t write = 3; write >= 2; write--) {
+        struct cluster_desk desk = town_desk(town);
+        alteration.rules.write_quorum = write;
+        CHECK_INT(cluster_topic_alter(&desk, &alteration, &decision, NULL), PYR_OK);
+        CHECK(town_commit(town, &decision));
+        CHECK(cluster_meta_topic_named(town->meta, "orders", &topic));
+        CHECK_INT(topic.rules.write_quorum, write);
+        CHECK_INT(topic.first_rules.write_quorum, 2);
+        CHECK_INT(topic.first_rules.voter_count, 3);
+    }
+
+    struct cluster_desk desk = town_desk(town);
+    alteration.rules.write_quorum = 1;
+    CHECK_INT(cluster_topic_alter(&desk, &alteration, &decision, &error), PYR_ERR_INVALID);
+    town_destroy(town);
+}
+
+/* -- Deleting and restoring -- */
+
+/* Delete or restore topic @name under request @request, and return what came of it. */
+static enum pyr_err carry_out(struct town *town,
+                              enum cluster_action action,
+                              const char *name,
+                              uint32_t request)
+{
+    struct cluster_desk desk = town_desk(town);
+    struct cluster_choice choice = {.request = town_request(request), .name = name};
+    struct cluster_decision decision;
+    enum pyr_err err = action == CLUSTER_ACTION_DELETE
+                           ? cluster_topic_delete(&desk, &choice, &decision, NULL)
+                           : cluster_topic_restore(&desk, &choice, &decision, NULL);
+    if (err == PYR_OK) {
+        CHECK(town_commit(town, &decision));
+    }
+    return err;
+}
+
+/* A script deletes and creates; the answer to the delete was lost, and it is tried again: the new
+ * topic must stay. TOP-2. */
+TEST(cluster_topic_delete, tried_again_spares_the_namesake)
+{
+    struct town *town = town_create(1, 3, 0);
+    struct cluster_topic old;
+    struct cluster_topic new;
+    struct cluster_topic found;
+    CHECK_INT(town_create_topic(town, "orders", 1, 1, &old), PYR_OK);
+    CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 2), PYR_OK);
+    CHECK_INT(town_create_topic(town, "orders", 1, 3, &new), PYR_OK);
+
+    CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 2), PYR_OK);
+
+    CHECK(cluster_meta_topic_named(town->meta, "orders", &found));
+    CHECK(topic_id_equal(&found.id, &new.id));
+    CHECK_INT(carry_out(town, CLUSTER_ACTION_RESTORE, "orders", 4), PYR_ERR_EXISTS);
+    town_destroy(town);
+}
+
+/* Of several topics of one name the one that was deleted last comes back, also while the clock
+ * stands still: it does until a jump is made up for (DCN-2). */
+TEST(cluster_topic_restore, takes_the_last_though_the_clock_stands)
+{
+    struct town *town = town_create(1, 3, 0);
+    for (int round = 0; round < 8; round++) {
+        struct cluster_topic topic;
+        struct cluster_topic found;
+        CHECK_INT(town_create_topic(town, "orders", 1, 0, &topic), PYR_OK);
+        CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
+        CHECK_INT(carry_out(town, CLUSTER_ACTION_RESTORE, "orders", 0), PYR_OK);
+        CHECK(cluster_meta_topic_named(town->meta, "orders", &found));
+        CHECK(topic_id_equal(&found.id, &topic.id));
+        CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
+    }
+    town_destroy(town);
+}
+
+/* A delete can be undone within its grace, not after; then the data may go, and long after the
+ * topic is forgotten. */
+TEST(cluster_topic_restore, works_until_the_grace_is_over)
+{
+    struct town *town = town_create(1, 3, 0);
+    struct cluster_topic topic;
+    struct cluster_topic found;
+    CHECK_INT(town_create_topic(town, "orders", 5, 1, &topic), PYR_OK);
+    CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
+    CHECK(!cluster_meta_topic_named(town->meta, "orders", &found));
+    CHECK_INT(carry_out(town, CLUSTER_ACTION_RESTORE, "orders", 0), PYR_OK);
+    CHECK(cluster_meta_topic_named(town->meta, "orders", &found));
+    CHECK(topic_id_equal(&found.id, &topic.id));
+    CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
+
+    town->now_ms = cluster_meta_time_ms(town->meta); /* It is a little ahead (DCN-2). */
+
+    static const struct {
+        int64_t wait_ms;
+        bool is_due;
+        uint32_t partitions;
+        uint32_t topics;
+    } steps[] = {{999, false, 5, 1},
+                 {1, true, 0, 1},
+                 {CLUSTER_GONE_MS - 1, false, 0, 1},
+                 {1, true, 0, 0}};
+
+    for (size_t index = 0; index < sizeof steps / sizeof steps[0]; index++) {
+        town->now_ms += steps[index].wait_ms;
+        struct cluster_desk desk = town_desk(town);
+        struct cluster_decision decision;
+        CHECK_INT(cluster_topics_sweep(&desk, 1000, &decision, NULL), PYR_OK);
+        CHECK_INT(decision.batch.data != NULL, steps[index].is_due);
+        CHECK(town_commit(town, &decision));
+        CHECK_INT(cluster_meta_counts(town->meta).partitions, steps[index].partitions);
+        CHECK_INT(cluster_meta_counts(town->meta).topics, steps[index].topics);
+        CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 0), PYR_ERR_NOT_FOUND);
+    }
+    CHECK_INT(carry_out(town, CLUSTER_ACTION_RESTORE, "orders", 0), PYR_ERR_NOT_FOUND);
+
+    /* The request that made it, if it comes once more, makes no other (TOP-2). */
+    CHECK_INT(town_create_topic(town, "orders", 5, 1, &found), PYR_OK);
+    CHECK(topic_id_equal(&found.id, &topic.id));
+    CHECK_INT(cluster_meta_counts(town->meta).topics, 0);
+    town_destroy(town);
+}

@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * When a silent peer is suspected: on a calm machine soon, on a busy one not for nothing.
+ */
+#include "base/prng.h"
+#include "lib/case.h"
+#include "node/peer/failure_detector.h"
+
+#define MS UINT64_C(1000000)
+
+static const struct suspicion_bounds bounds = {.look_ns = 20 * MS,
+                                               .least_ns = 200 * MS,
+                                               .most_ns = 2000 * MS};
+
+/* Let @count beats come every 50 ms, each up to @jitter_ns late, with a look every 20 ms. Return
+ * how often the peer was suspected, and the time in *@now_ns. */
+static uint32_t beat(struct suspicion *suspicion,
+                     struct prng *prng,
+                     uint32_t count,
+                     uint64_t jitter_ns,
+                     uint64_t *now_ns)
+{
+    uint32_t alarms = 0;
+    for (uint32_t index = 0; index < count; index++) {
+        uint64_t next_ns = *now_ns + 50 * MS + prng_below(prng, jitter_ns + 1);
+        for (; *now_ns + 20 * MS < next_ns; *now_ns += 20 * MS) {
+            alarms += suspicion_look(suspicion, *now_ns + 20 * MS);
+        }
+        *now_ns = next_ns;
+        suspicion_heard(suspicion, *now_ns);
+    }
+    return alarms;
+}
+
+/* Let nothing come from *@now_ns on, and return after how long that is suspected. SUS-2. */
+static uint64_t silence(struct suspicion *suspicion, uint64_t *now_ns)
+{
+    uint64_t since_ns = *now_ns;
+    do {
+        *now_ns += 20 * MS;
+        CHECK(*now_ns - since_ns <= bounds.most_ns + bounds.look_ns);
+    } while (!suspicion_look(suspicion, *now_ns));
+    return *now_ns - since_ns;
+}
+
+/* A calm peer that falls silent is missed at once: each failover waits for this. */
+TEST(suspicion, comes_soon_where_beats_are_regular)
+{
+    struct prng prng = prng_of(1, 0);
+    struct suspicion suspicion;
+    uint64_t now_ns = 1;
+    suspicion_init(&suspicion, &bounds, now_ns);
+    CHECK_INT(beat(&suspicion, &prng, 1000, 5 * MS, &now_ns), 0);
+
+    uint64_t after_ns = silence(&suspicion, &now_ns);
+
+    CHECK(after_ns <= 240 * MS);
+}
+
+/* A busy machine delays beats by more than the least time-out: it learns, and is not alarmed again.
+ */
+TEST(suspicion, learns_what_a_busy_machine_does)
+{
+    struct prng prng = prng_of(2, 0);
+    struct suspicion suspicion;
+    uint64_t now_ns = 1;
+    suspicion_init(&suspicion, &bounds, now_ns);
+    (void)beat(&suspicion, &prng, 200, 400 * MS, &now_ns); /* It may be wrong at first. */
+
+    uint32_t alarms = beat(&suspicion, &prng, (uint32_t)case_scale(100000), 400 * MS, &now_ns);
+    uint64_t busy_ns = silence(&suspicion, &now_ns);
+    suspicion_heard(&suspicion, now_ns);
+    (void)beat(&suspicion, &prng, 1300, 5 * MS, &now_ns);
+    uint64_t calm_ns = silence(&suspicion, &now_ns);
+
+    CHECK_INT(alarms, 0);
+    CHECK(busy_ns >= 600 * MS);
+    CHECK(calm_ns <= 240 * MS); /* What was long ago is forgotten. */
+}
+
+/* Who was not run for seconds has heard nobody, and must not take all for dead. SUS-1. */
+TEST(suspicion, does_not_blame_a_peer_for_our_own_pause)
+{
+    struct prng prng = prng_of(3, 0);
+    struct suspicion suspicion;
+    uint64_t now_ns = 1;
+    suspicion_init(&suspicion, &bounds, now_ns);
+    CHECK_INT(beat(&suspicion, &prng, 100, 5 * MS, &now_ns), 0);
+
+    now_ns += 10000 * MS;
+    bool is_suspected = suspicion_look(&suspicion, now_ns);
+    uint64_t after_ns = silence(&suspicion, &now_ns);
+
+    CHECK(!is_suspected);
+    CHECK(after_ns <= 240 * MS); /* But silence from then on counts. */
+}

@@ -1,0 +1,136 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What a log says of its members: partition/state/config_history.c, by itself.
+ */
+#include "io/io.h"
+#include "io/testing.h"
+#include "lib/case.h"
+#include "partition/state/config_history.h"
+
+static struct io *io;
+
+static void begin(struct membership *membership)
+{
+    const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
+    assert_int_equal(io_create(&options, &io, NULL), PYR_OK);
+    membership_init(membership, io);
+    assert_int_equal(membership_begin(membership, NULL, 0, 0), PYR_OK);
+    membership->is_known = true;
+}
+
+static void end(struct membership *membership)
+{
+    membership_deinit(membership);
+    CHECK_INT(io_testing_allocations_live(io), 0);
+    io_destroy(io);
+}
+
+/* A configuration of @voters nodes, from node @first on. */
+static struct quorum_config config_of(int32_t first, int32_t voters, int32_t learners)
+{
+    struct quorum_config config = {
+        .rules = {.voter_count = voters, .write_quorum = voters, .read_quorum = 1},
+        .learner_count = learners};
+    for (int32_t index = 0; index < voters + learners; index++) {
+        const struct quorum_member member = {.node = {first + index},
+                                             .storage = {{(uint8_t)(first + index), 0xee}}};
+        if (index < voters) {
+            config.voters[index] = member;
+        } else {
+            config.learners[index - voters] = member;
+        }
+    }
+    return config;
+}
+
+/* Let the log of @membership go on with the configuration of @first. */
+static void append(struct membership *membership, int32_t first)
+{
+    const struct membership_row row = {.config = config_of(first, 3, 0)};
+    uint8_t text[CONTROL_CONFIG_BYTES_MAX];
+    uint8_t memory[CONTROL_CONFIG_BATCH_BYTES_MAX];
+    const struct control control = {
+        .type = CONTROL_CONFIG,
+        .as.config = {text, membership_write(&row, (struct bytes_mut){text, sizeof text})}};
+    struct bytes_mut batch = control_build((struct bytes_mut){memory, sizeof memory}, &control, 1);
+    struct bytes whole = {batch.data, batch.count};
+    struct batch_header header;
+    batch_set_offset_and_epoch(batch, membership->offset_end, 1025);
+    assert_int_equal(batch_header_read(whole, &header, NULL), PYR_OK);
+    assert_int_equal(batch_verify(whole, &header, NULL), PYR_OK);
+    assert_int_equal(membership_append(membership, whole, &header), PYR_OK);
+}
+
+static int32_t newest(const struct membership *membership)
+{
+    const struct membership_row *row = membership_newest(membership);
+    return row ? row->config.voters[0].node.value : 0;
+}
+
+/* The largest there can be, in the midst of a change, comes back as it was; the bytes of a small
+ * one stand for ever. */
+TEST(membership, reads_what_it_wrote)
+{
+    const struct membership_row rows[] = {
+        {.is_joint = true, .config = config_of(1, 9, 0), .next = config_of(5, 9, 9)},
+        {.config = config_of(7, 1, 1)}};
+    static const uint8_t golden[] = {
+        1, 1, 1, 1,    0, 1,                                      /* N, W, R, flags, learners */
+        0, 7, 7, 0xee, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,  /* The voter, */
+        0, 8, 8, 0xee, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}; /* and the learner. */
+    uint8_t text[CONTROL_CONFIG_BYTES_MAX];
+    struct membership_row read;
+
+    for (size_t row = 0; row < 2; row++) {
+        size_t bytes = membership_write(&rows[row], (struct bytes_mut){text, sizeof text});
+        read = (struct membership_row){0};
+        CHECK(membership_read((struct bytes){text, bytes}, &read));
+        CHECK_BYTES(&read.config, &rows[row].config, sizeof read.config);
+        CHECK_BYTES(&read.next, &rows[row].next, sizeof read.next);
+        CHECK(!membership_read((struct bytes){text, bytes - 1}, &read));
+        CHECK(!membership_read((struct bytes){text, bytes + 1}, &read));
+    }
+
+    CHECK_BYTES(text, golden, sizeof golden);
+    text[2] = 2; /* W of 2 with one voter (MBS-2). */
+    CHECK(!membership_read((struct bytes){text, sizeof golden}, &read));
+}
+
+/* MBS-1: each cut brings back what was before, down to what is committed, and nothing is kept that
+ * no cut can ask for. */
+TEST(membership, goes_back_and_forth_with_the_log)
+{
+    struct membership membership;
+    begin(&membership);
+
+    for (int32_t first = 1; first <= 5; first++) {
+        append(&membership, first);
+    }
+
+    CHECK_INT(newest(&membership), 5);
+    membership_truncate(&membership, 3);
+    CHECK_INT(newest(&membership), 3);
+    append(&membership, 9);
+    CHECK_INT(newest(&membership), 9);
+    membership_commit(&membership, 3);
+    CHECK_INT(membership.count, 2);
+    CHECK_INT(membership_at(&membership, 3)->config.voters[0].node.value, 3);
+    membership_truncate(&membership, 3);
+    CHECK_INT(newest(&membership), 3);
+    end(&membership);
+}
+
+/* Without a configuration of its own a log has what it was made with. */
+TEST(membership, ends_where_the_log_has_none)
+{
+    struct membership membership;
+    begin(&membership);
+    uint64_t changes = membership.changes;
+    append(&membership, 1);
+
+    membership_truncate(&membership, 0);
+
+    CHECK_INT(newest(&membership), 0);
+    CHECK_INT(membership.changes, changes + 2);
+    end(&membership);
+}

@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What the machine gives, from a system's files as containers and services have them.
+ */
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "lib/case.h"
+#include "server/resources.h"
+
+/* Write @text to the file @name below @root, with the folders before it. */
+static void put(const char *root, const char *name, const char *text)
+{
+    char path[1024];
+    (void)snprintf(path, sizeof path, "%s/%s", root, name);
+    for (char *slash = strchr(path + strlen(root) + 1, '/'); slash;
+         slash = strchr(slash + 1, '/')) {
+        *slash = '\0';
+        (void)mkdir(path, 0700);
+        *slash = '/';
+    }
+    FILE *file = fopen(path, "w");
+    assert_non_null(file);
+    assert_true(fputs(text, file) >= 0);
+    assert_int_equal(fclose(file), 0);
+}
+
+/* A service of a slice: the slice's bound holds for it, too. */
+TEST(host, takes_the_least_bound_of_the_groups_above)
+{
+    const char *root = case_folder();
+    put(root, "proc/self/cgroup", "0::/pyralog.slice/node.service\n");
+    put(root, "sys/fs/cgroup/pyralog.slice/node.service/memory.max", "67108864\n");
+    put(root, "sys/fs/cgroup/pyralog.slice/memory.max", "33554432\n");
+    put(root, "sys/fs/cgroup/memory.max", "max\n");
+    put(root, "sys/fs/cgroup/pyralog.slice/node.service/cpu.max", "max 100000\n");
+
+    struct host host = host_look(root);
+
+    CHECK_INT(host.memory_bytes, 33554432);
+    CHECK_INT(host.memory_source, HOST_CGROUP);
+    CHECK_TEXT(host_source_name(host.memory_source), "the control group's limit");
+}
+
+/* In a container the path is one of the host's; what is mounted is the container's own group. */
+TEST(host, finds_the_bound_of_a_container)
+{
+    const char *root = case_folder();
+    put(root, "proc/self/cgroup",
+        "12:cpu,cpuacct:/docker/a1b2\n4:memory:/docker/a1b2\n0::/system.slice\n");
+    put(root, "sys/fs/cgroup/memory/memory.limit_in_bytes", "50331648\n");
+    put(root, "sys/fs/cgroup/cpu/cpu.cfs_quota_us", "90000\n");
+    put(root, "sys/fs/cgroup/cpu/cpu.cfs_period_us", "100000\n");
+
+    struct host host = host_look(root);
+
+    CHECK_INT(host.memory_bytes, 50331648);
+    CHECK_INT(host.cores, 1);
+}
+
+/* Half a core more than one still runs two threads at once. */
+TEST(host, counts_the_cores_that_the_quota_pays_for)
+{
+    const char *root = case_folder();
+    uint32_t cores = host_look("/nowhere").cores;
+    put(root, "proc/self/cgroup", "0::/\n");
+    put(root, "sys/fs/cgroup/cpu.max", "150000 100000\n");
+    CHECK_INT(host_look(root).cores, cores < 2 ? cores : 2);
+
+    put(root, "sys/fs/cgroup/cpu.max", "20000 100000\n");
+    CHECK_INT(host_look(root).cores, 1);
+}
+
+/* Files that are missing, or say what we do not know, bound nothing. */
+TEST(host, falls_back_to_what_the_machine_has)
+{
+    const char *root = case_folder();
+    struct host bare = host_look("/nowhere");
+    CHECK(bare.memory_bytes > (uint64_t)16 * MIB);
+    CHECK(bare.memory_source != HOST_CGROUP);
+    CHECK(bare.cores >= 1);
+    CHECK(bare.files_max > 0);
+
+    put(root, "proc/self/cgroup", "0::/a\n");
+    put(root, "sys/fs/cgroup/a/memory.max", "all of it\n");
+    put(root, "sys/fs/cgroup/a/cpu.max", "\n");
+    struct host host = host_look(root);
+
+    CHECK(host.memory_bytes == bare.memory_bytes);
+    CHECK_INT(host.cores, bare.cores);
+    CHECK(host_raise_files() >= bare.files_max);
+}

@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What a service manager hears, at a socket of the test's own.
+ */
+#include <stddef.h>
+#include <stdio.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "lib/case.h"
+#include "server/sd_notify.h"
+
+/* Listen at @address, whose first byte is 0 for a name without a file. */
+static int listen_at(const char *address, size_t count)
+{
+    struct sockaddr_un at = {.sun_family = AF_UNIX};
+    int file = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    assert_true(count < sizeof at.sun_path);
+    memcpy(at.sun_path, address, count);
+    socklen_t bytes = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + count);
+    assert_int_equal(bind(file, (const struct sockaddr *)&at, bytes), 0);
+    return file;
+}
+
+static void check_heard(int file, const char *expected)
+{
+    char heard[256] = {0};
+    CHECK_INT(recv(file, heard, sizeof heard - 1, MSG_DONTWAIT), strlen(expected));
+    CHECK_TEXT(heard, expected);
+    (void)close(file);
+}
+
+/* systemd starts what depends on a node only once it hears this. */
+TEST(notify, sends_its_lines_as_one_datagram)
+{
+    char path[100];
+    (void)snprintf(path, sizeof path, "%.80s/notify", case_folder());
+    int file = listen_at(path, strlen(path));
+
+    CHECK_INT(notify_send(path, "READY=1\nSTATUS=leads 3", NULL), PYR_OK);
+
+    check_heard(file, "READY=1\nSTATUS=leads 3");
+}
+
+/* In containers the socket has a name instead of a path. */
+TEST(notify, reaches_a_socket_without_a_file)
+{
+    char name[100];
+    (void)snprintf(name, sizeof name, "@pyralog-test-%d", (int)getpid());
+    size_t count = strlen(name);
+    name[0] = '\0';
+    int file = listen_at(name, count);
+    name[0] = '@';
+
+    CHECK_INT(notify_send(name, "STOPPING=1", NULL), PYR_OK);
+
+    check_heard(file, "STOPPING=1");
+}
+
+/* Most nodes run without a service manager, and one that has gone away must not matter. */
+TEST(notify, does_nothing_without_a_socket)
+{
+    struct pyr_error error;
+    CHECK_INT(notify_send(NULL, "READY=1", NULL), PYR_OK);
+    CHECK_INT(notify_send("", "READY=1", NULL), PYR_OK);
+    CHECK_INT(notify_send("/nowhere/notify", "READY=1", &error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(notify_send("notify", "READY=1", &error), PYR_ERR_INVALID);
+    CHECK_TEXT(error.message, "NOTIFY_SOCKET: 'notify' is no socket's name");
+}
+
+TEST(notify, knows_how_often_the_watchdog_wants_to_hear)
+{
+    CHECK_INT(notify_watchdog_ms(NULL), 0);
+    CHECK_INT(notify_watchdog_ms("30000000"), 15000);
+    CHECK_INT(notify_watchdog_ms("1"), 1);
+    CHECK_INT(notify_watchdog_ms("soon"), 0);
+}

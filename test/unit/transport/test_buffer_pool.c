@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * transport/test_pool - buffers are used again, counted, and bounded.
+ */
+#include "io/testing.h"
+#include "lib/case.h"
+#include "raw_socket.h"
+
+/* The hot path takes no memory from the heap. */
+TEST(pool, gives_the_same_buffer_again)
+{
+    struct transport *transport = bare_create(1 << 20);
+
+    struct transport_buffer *first = transport_buffer_acquire(transport, 300);
+    transport_buffer_release(first);
+    uint64_t allocations = io_testing_allocations(transport->io);
+    struct transport_buffer *second = transport_buffer_acquire(transport, 400);
+
+    CHECK(second == first);
+    CHECK_INT(second->count, 400);
+    CHECK_INT((uintptr_t)second->data % POOL_ALIGNMENT, 0);
+    CHECK_INT(io_testing_allocations(transport->io), allocations);
+    transport_buffer_release(second);
+    bare_destroy(transport);
+}
+
+/* One frame on its way to three followers is gone when the last has it. */
+TEST(pool, keeps_a_buffer_until_its_last_holder_lets_go)
+{
+    struct transport *transport = bare_create(1 << 20);
+    struct transport_buffer *buffer = transport_buffer_acquire(transport, 100);
+
+    CHECK(transport_buffer_retain(buffer) == buffer);
+    transport_buffer_release(buffer);
+    CHECK_INT(transport->pool.held, 1);
+    transport_buffer_release(buffer); /* POOL-2 */
+    CHECK_INT(transport->pool.held, 0);
+    bare_destroy(transport);
+}
+
+/* Too much is refused, not taken from the machine; and what is kept for reuse stands in nobody's
+ * way. */
+TEST(pool, never_holds_more_than_its_most)
+{
+    struct transport *transport = bare_create(1 << 20);
+    struct transport_buffer *held[64] = {NULL};
+    uint32_t count = 0;
+
+    while (count < 64 && (held[count] = transport_buffer_acquire(transport, 64 << 10))) {
+        CHECK(transport->pool.bytes <= 1 << 20); /* POOL-1 */
+        count++;
+    }
+    CHECK_INT(count, 15);
+    CHECK_INT(transport->pool.refused, 1);
+    while (count > 0) {
+        transport_buffer_release(held[--count]);
+    }
+    CHECK(transport->pool.bytes > 900 << 10);
+
+    struct transport_buffer *large = transport_buffer_acquire(transport, 500 << 10);
+    CHECK(large);
+    transport_buffer_release(large);
+    CHECK(!transport_buffer_acquire(transport, SIZE_MAX));
+    bare_destroy(transport);
+}
+
+/* A quiet node gives its memory back. */
+TEST(pool, keeps_little_for_reuse)
+{
+    struct transport *transport = bare_create(64 << 20);
+    struct transport_buffer *held[32];
+
+    for (uint32_t i = 0; i < 32; i++) {
+        held[i] = transport_buffer_acquire(transport, 1 << 20);
+        CHECK(held[i]);
+    }
+    for (uint32_t i = 0; i < 32; i++) {
+        transport_buffer_release(held[i]);
+    }
+    CHECK(transport->pool.bytes <= TRANSPORT_KEPT_BYTES_MAX);
+    CHECK(transport->pool.bytes > 0);
+    bare_destroy(transport);
+}
+
+/* When the heap fails, nothing is counted that is not there. */
+TEST(pool, refuses_when_the_heap_does)
+{
+    struct transport *transport = bare_create(1 << 20);
+
+    io_testing_fail_allocation(transport->io, 1);
+    CHECK(!transport_buffer_acquire(transport, 100));
+    CHECK_INT(transport->pool.bytes, 0);
+    bare_destroy(transport);
+}

@@ -1,0 +1,428 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * transport/test_storm - what a network does, and what strangers do: plain sockets that send half
+ * of something, break off, or say nothing, and many threads at once.
+ */
+#include <arpa/inet.h>
+#include <errno.h>
+#include <netinet/in.h>
+#include <poll.h>
+#include <sched.h>
+#include <stdio.h>
+#include <sys/resource.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/endian.h"
+#include "base/prng.h"
+#include "endpoint.h"
+#include "lib/case.h"
+
+#define THREADS 4
+
+static const struct transport_limits defaults = {0};
+
+/* Connect the plain socket @fd to @address, "127.0.0.1:port". */
+static void plain_connect_by(int fd, const char *address)
+{
+    struct sockaddr_in to = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    to.sin_port = htons((uint16_t)strtoul(strrchr(address, ':') + 1, NULL, 10));
+    CHECK_INT(connect(fd, (const struct sockaddr *)&to, sizeof to), 0);
+}
+
+/* Begin to connect to @address, and do not wait for it. */
+static int plain_try(const char *address)
+{
+    struct sockaddr_in to = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    to.sin_port = htons((uint16_t)strtoul(strrchr(address, ':') + 1, NULL, 10));
+    CHECK(connect(fd, (const struct sockaddr *)&to, sizeof to) == 0 || errno == EINPROGRESS);
+    return fd;
+}
+
+static int plain_connect(const char *address)
+{
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    CHECK(fd >= 0);
+    plain_connect_by(fd, address);
+    return fd;
+}
+
+/* Close @fd by a reset, as a machine does that forgot the connection. */
+static void plain_reset(int fd)
+{
+    struct linger now = {.l_onoff = 1, .l_linger = 0};
+    CHECK_INT(setsockopt(fd, SOL_SOCKET, SO_LINGER, &now, sizeof now), 0);
+    (void)close(fd);
+}
+
+/* Return the length of a frame for @count bytes behind it. */
+static void plain_send_length(int fd, uint32_t count)
+{
+    uint8_t length[4];
+    put_le32(length, count);
+    CHECK_INT(send(fd, length, sizeof length, MSG_NOSIGNAL), sizeof length);
+}
+
+/* nng's own sockets can be killed for ever by one connection that closes at the wrong moment. */
+TEST(storm, of_connections_that_break_off_does_not_end_a_listener)
+{
+    struct side *node = side_create(&defaults);
+    struct side *client = side_create(&defaults);
+    const char *address = side_listen(node, TRANSPORT_CLIENT);
+    node->is_echo = true;
+
+    for (uint64_t i = 0; i < case_scale(1000); i++) {
+        int fd = plain_connect(address);
+        if (i % 4 == 0) {
+            plain_send_length(fd, 100);
+        }
+        if (i % 4 == 1) {
+            CHECK_INT(shutdown(fd, SHUT_WR), 0);
+        }
+        if (i % 2 == 0) {
+            (void)close(fd);
+        } else {
+            plain_reset(fd);
+        }
+    }
+    struct connection_id id = side_connect(client, address);
+    struct transport_buffer *frame = side_frame(client, 100, TRANSPORT_BULK, 1);
+    CHECK_INT(transport_answer(client->transport, id, TRANSPORT_BULK, frame), PYR_OK);
+    transport_buffer_release(frame);
+    side_wait(client, SIDE_FRAMES, 1);
+    side_wait(node, SIDE_FRAMES, 1); /* It notes a frame after it has sent it back. */
+    CHECK_INT(side_count(node, SIDE_FRAMES), 1);
+    side_destroy(client);
+    side_destroy(node);
+}
+
+/* A process that has no file descriptor left takes connections again once it has, by itself. */
+TEST(storm, of_open_files_does_not_end_a_listener)
+{
+    const struct transport_limits quick = {.idle_ms = 400};
+    struct side *node = side_create(&quick);
+    const char *address = side_listen(node, TRANSPORT_CLIENT);
+    struct rlimit before;
+    CHECK_INT(getrlimit(RLIMIT_NOFILE, &before), 0);
+    int early = plain_connect(address);
+    side_wait(node, SIDE_OPENED, 1);
+    int late = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+
+    struct rlimit none = {.rlim_cur = 0, .rlim_max = before.rlim_max};
+    CHECK_INT(setrlimit(RLIMIT_NOFILE, &none), 0);
+    plain_connect_by(late, address);
+    side_wait(node, SIDE_CLOSED, 1); /* The first said nothing: so much time has passed. */
+    uint64_t opened = side_count(node, SIDE_OPENED);
+    CHECK_INT(setrlimit(RLIMIT_NOFILE, &before), 0);
+
+    CHECK_INT(opened, 1);
+    side_wait(node, SIDE_OPENED, 2);
+    (void)close(early);
+    (void)close(late);
+    side_destroy(node);
+}
+
+/* A length of gigabytes ends the connection, and takes no memory; others do not notice. */
+TEST(storm, of_bad_lengths_takes_no_memory)
+{
+    struct side *node = side_create(&defaults);
+    const char *address = side_listen(node, TRANSPORT_CLIENT);
+    uint64_t before = transport_count(node->transport).buffer_bytes;
+
+    int fd = plain_connect(address);
+    plain_send_length(fd, UINT32_MAX);
+    side_wait(node, SIDE_CLOSED, 1);
+    CHECK(strstr(node->reason, "announced a frame of 4294967299 bytes"));
+    CHECK_INT(transport_count(node->transport).buffer_bytes, before); /* TRP-2 */
+    char letter;
+    CHECK(recv(fd, &letter, 1, 0) <= 0);
+    (void)close(fd);
+    side_destroy(node);
+}
+
+/* A stranger at the port of peers may not claim memory, nor stay without a word. */
+TEST(storm, of_strangers_at_the_port_of_peers)
+{
+    const struct transport_limits impatient = {.idle_ms = 200};
+    struct side *node = side_create(&impatient);
+    const char *address = side_listen(node, TRANSPORT_PEER_IN);
+
+    int greedy = plain_connect(address);
+    plain_send_length(greedy, 1 << 20);
+    side_wait(node, SIDE_TROUBLES, 1);
+    CHECK(strstr(node->reason, "too long"));
+    int silent = plain_connect(address);
+    side_wait(node, SIDE_TROUBLES, 2);
+    CHECK_INT(side_count(node, SIDE_OPENED), 0);
+    CHECK_INT(side_count(node, SIDE_CLOSED), 0);
+    (void)close(greedy);
+    (void)close(silent);
+    side_destroy(node);
+}
+
+/* Half a frame is none; and who sends nothing more is dropped, though its connection stands. */
+TEST(storm, of_half_frames_hands_out_none)
+{
+    const struct transport_limits impatient = {.idle_ms = 200};
+    struct side *node = side_create(&impatient);
+    const char *address = side_listen(node, TRANSPORT_CLIENT);
+
+    int broken = plain_connect(address);
+    plain_send_length(broken, 1000);
+    (void)close(broken);
+    side_wait(node, SIDE_CLOSED, 1);
+    int silent = plain_connect(address);
+    plain_send_length(silent, 1000);
+    side_wait(node, SIDE_CLOSED, 2);
+    CHECK(strstr(node->reason, "nothing came"));
+    CHECK_INT(side_count(node, SIDE_FRAMES), 0);
+    (void)close(silent);
+    side_destroy(node);
+}
+
+/* A network that breaks off: a relay before a node, which forwards so many bytes and then cuts the
+ * connection, wherever in a frame that is. */
+struct relay {
+    int listener;
+    const char *target;
+    uint64_t cuts; /* The connection after these stays. */
+};
+
+/* Forward what comes from either end, @bytes from the first at the most; until one closes. */
+static void relay_forward(int first, int second, uint64_t bytes)
+{
+    uint8_t data[4096];
+    struct pollfd ends[2] = {{.fd = first, .events = POLLIN}, {.fd = second, .events = POLLIN}};
+
+    while (bytes > 0 && poll(ends, 2, -1) > 0) {
+        uint32_t from = ends[0].revents != 0 ? 0 : 1;
+        size_t room = from == 0 && bytes < sizeof data ? bytes : sizeof data;
+        ssize_t count = recv(ends[from].fd, data, room, 0);
+        if (count <= 0 || send(ends[1 - from].fd, data, (size_t)count, MSG_NOSIGNAL) != count) {
+            return;
+        }
+        bytes -= from == 0 ? (uint64_t)count : 0;
+    }
+}
+
+static void *relay_run(void *arg)
+{
+    const struct relay *relay = arg;
+    struct prng prng = prng_of(5, 0);
+
+    for (uint64_t i = 0; i <= relay->cuts; i++) {
+        int first = accept(relay->listener, NULL, NULL);
+        int second = plain_connect(relay->target);
+        relay_forward(first, second, i < relay->cuts ? 1 + prng_below(&prng, 300000) : UINT64_MAX);
+        if (i % 2 == 0) {
+            (void)close(first);
+            (void)close(second);
+        } else {
+            plain_reset(first);
+            plain_reset(second);
+        }
+    }
+    return NULL;
+}
+
+/* Listen with a plain socket; write to @address where. */
+static int plain_listen(char *address, size_t address_bytes)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t at_bytes = sizeof at;
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    CHECK_INT(bind(fd, (const struct sockaddr *)&at, sizeof at), 0);
+    CHECK_INT(listen(fd, 16), 0);
+    CHECK_INT(getsockname(fd, (struct sockaddr *)&at, &at_bytes), 0);
+    (void)snprintf(address, address_bytes, "127.0.0.1:%u", ntohs(at.sin_port));
+    return fd;
+}
+
+/* Connect to @address, where nobody is taken: the time that was given ends it. nng may take a
+ * connection for made that is still under way, and loses it later. */
+static void connect_in_vain(struct side *side, const char *address)
+{
+    struct connection_id id;
+    enum pyr_err err = transport_connect(side->transport, address, 100, &id, NULL);
+    CHECK(err == PYR_ERR_TIMEOUT || (err == PYR_OK && side_carrier() == TRANSPORT_CARRIER_NNG));
+}
+
+/* A port whose listener takes nobody: whoever connects neither gets through nor is refused. The
+ * time that was given ends it, and so does a peer that is removed, or the end of all. */
+TEST(storm, of_silence_at_a_port_holds_nobody_up)
+{
+    struct side *side = side_create(&defaults);
+    char address[64];
+    int waiting[3];
+    int listener = plain_listen(address, sizeof address);
+    CHECK_INT(listen(listener, 0), 0);
+    for (uint32_t i = 0; i < 3; i++) {
+        waiting[i] = plain_try(address);
+    }
+
+    connect_in_vain(side, address);
+    struct transport_buffer *greeting = side_frame(side, 64, TRANSPORT_URGENT, 1);
+    for (int32_t node = 2; node <= 3; node++) {
+        CHECK_INT(
+            transport_peer_add(side->transport, (struct node_id){node}, address, greeting, NULL),
+            PYR_OK);
+    }
+    transport_buffer_release(greeting);
+    connect_in_vain(side, address);
+    transport_peer_remove(side->transport, (struct node_id){2});
+    connect_in_vain(side, address);
+    side_destroy(side);
+    (void)close(listener);
+    for (uint32_t i = 0; i < 3; i++) {
+        (void)close(waiting[i]);
+    }
+}
+
+/* Send frames to node 2 until the connection is gone, @count_max at the most. */
+static void send_until_cut(struct side *side, uint64_t count_max)
+{
+    enum pyr_err err = PYR_OK;
+
+    for (uint64_t i = 1; i <= count_max && err != PYR_ERR_CLOSED; i++) {
+        struct transport_buffer *frame = side_frame(side, 16 + i * 7919 % 40000, TRANSPORT_BULK, i);
+        do {
+            err = transport_send(side->transport, (struct node_id){2}, TRANSPORT_BULK, frame);
+        } while (err == PYR_ERR_BUSY && sched_yield() == 0);
+        transport_buffer_release(frame);
+    }
+}
+
+/* What is cut off in the middle is not handed out, nor glued to what comes by the next connection.
+ */
+TEST(storm, of_cuts_leaves_whole_frames)
+{
+    const struct transport_limits quick = {.retry_ms_max = 50};
+    struct side *one = side_create(&quick);
+    struct side *two = side_create(&defaults);
+    char address[64];
+    pthread_t thread;
+    struct relay relay = {
+        .listener = plain_listen(address, sizeof address),
+        .target = side_listen(two, TRANSPORT_PEER_IN),
+        .cuts = case_scale(30),
+    };
+    CHECK_INT(pthread_create(&thread, NULL, relay_run, &relay), 0);
+    struct transport_buffer *greeting = side_frame(one, 64, TRANSPORT_URGENT, 1);
+    CHECK_INT(transport_peer_add(one->transport, (struct node_id){2}, address, greeting, NULL),
+              PYR_OK);
+    transport_buffer_release(greeting);
+
+    for (uint64_t cut = 1; cut <= relay.cuts; cut++) {
+        side_wait(one, SIDE_OPENED, cut);
+        send_until_cut(one, UINT64_MAX);
+    }
+    side_wait(one, SIDE_OPENED, relay.cuts + 1);
+    uint64_t before = side_count(two, SIDE_FRAMES);
+    send_until_cut(one, 100);
+    side_wait(two, SIDE_FRAMES, before + 100);
+
+    side_destroy(one);
+    CHECK_INT(pthread_join(thread, NULL), 0);
+    (void)close(relay.listener);
+    CHECK_INT(two->damages, 0); /* INB-1 */
+    side_destroy(two);
+}
+
+struct crowd {
+    struct side *client;
+    const char *address;
+    uint64_t seed;
+};
+
+/* Connect, ask something, and leave, again and again. */
+static void *crowd_run(void *arg)
+{
+    const struct crowd *crowd = arg;
+    struct prng prng = prng_of(crowd->seed, 0);
+    struct transport *transport = crowd->client->transport;
+
+    for (uint64_t i = 0; i < case_scale(200); i++) {
+        struct connection_id id;
+        if (transport_connect(transport, crowd->address, 60000, &id, NULL) != PYR_OK) {
+            continue; /* Too many at once: that is an answer. */
+        }
+        uint64_t frame_count = prng_below(&prng, 5);
+        for (uint64_t j = 0; j < frame_count; j++) {
+            struct transport_buffer *frame =
+                side_frame(crowd->client, 16 + prng_below(&prng, 50000), TRANSPORT_BULK, j + 1);
+            enum pyr_err err = transport_answer(transport, id, TRANSPORT_BULK, frame);
+            (void)err; /* It may be closed already. */
+            transport_buffer_release(frame);
+        }
+        transport_close(transport, id, "enough");
+    }
+    return NULL;
+}
+
+/* Everything at once, and then the end in the midst of it: nothing hangs, nothing is left. */
+TEST(storm, of_clients_ends_with_every_open_closed)
+{
+    struct side *node = side_create(&defaults);
+    struct side *client = side_create(&defaults);
+    struct crowd crowds[THREADS];
+    pthread_t threads[THREADS];
+    node->is_echo = true;
+    const char *address = side_listen(node, TRANSPORT_CLIENT);
+
+    for (uint32_t i = 0; i < THREADS; i++) {
+        crowds[i] = (struct crowd){.client = client, .address = address, .seed = i};
+        CHECK_INT(pthread_create(&threads[i], NULL, crowd_run, &crowds[i]), 0);
+    }
+    for (uint32_t i = 0; i < THREADS; i++) {
+        CHECK_INT(pthread_join(threads[i], NULL), 0);
+    }
+    transport_stop(client->transport);
+    transport_stop(node->transport);
+    CHECK_INT(client->counts[SIDE_OPENED], client->counts[SIDE_CLOSED]); /* TRP-1 */
+    CHECK_INT(node->counts[SIDE_OPENED], node->counts[SIDE_CLOSED]);
+    CHECK_INT(node->damages + client->damages, 0);
+    side_destroy(client);
+    side_destroy(node);
+}
+
+/* Send to node 2 until the transport stops. */
+static void *sender_run(void *arg)
+{
+    struct side *side = arg;
+    struct transport_buffer *frame = side_frame(side, 1000, TRANSPORT_BULK, 1);
+    enum pyr_err err = PYR_OK;
+
+    side_wait(side, SIDE_OPENED, 1);
+    while (err == PYR_OK || err == PYR_ERR_BUSY) {
+        err = transport_send(side->transport, (struct node_id){2}, TRANSPORT_BULK, frame);
+    }
+    transport_buffer_release(frame);
+    return NULL;
+}
+
+/* A stop does not wait for those who send, and they find out. */
+TEST(storm, of_senders_does_not_hold_up_a_stop)
+{
+    struct side *one = side_create(&defaults);
+    struct side *two = side_create(&defaults);
+    pthread_t threads[THREADS];
+    struct transport_buffer *greeting = side_frame(one, 64, TRANSPORT_URGENT, 1);
+    CHECK_INT(transport_peer_add(one->transport, (struct node_id){2},
+                                 side_listen(two, TRANSPORT_PEER_IN), greeting, NULL),
+              PYR_OK);
+    transport_buffer_release(greeting);
+
+    for (uint32_t i = 0; i < THREADS; i++) {
+        CHECK_INT(pthread_create(&threads[i], NULL, sender_run, one), 0);
+    }
+    side_wait(two, SIDE_FRAMES, case_scale(10000));
+    transport_stop(one->transport); /* TRP-3 */
+    for (uint32_t i = 0; i < THREADS; i++) {
+        CHECK_INT(pthread_join(threads[i], NULL), 0);
+    }
+    side_wait(two, SIDE_CLOSED, 1);
+    CHECK_INT(two->damages, 0);
+    side_destroy(one);
+    side_destroy(two);
+}

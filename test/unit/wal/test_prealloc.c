@@ -1,0 +1,75 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The spare file is filled in step with the active one.
+ */
+#include "unit/wal/wal_case.h"
+#include "wal/internal.h"
+
+#define FILE_BYTES (16 * MIB)
+#define TURN_NS    UINT64_C(1000000)
+
+/* Dispatch until no job fills a file, and return how far the spare is. */
+static int64_t spare_rest(struct journal_case *c)
+{
+    while (c->wal->is_preparing) {
+        journal_case_turn(c, TURN_NS);
+    }
+    return c->wal->prepare.zeros_done;
+}
+
+/* Start a journal whose reserve is made, and whose spare is begun. */
+static void begin(struct journal_case *c)
+{
+    journal_case_init(c);
+    c->options.file_bytes = FILE_BYTES;
+    journal_case_start(c);
+    journal_case_turn(c, 0);
+    CHECK(spare_rest(c) < FILE_BYTES / 4);
+    CHECK_INT(wal_files_count(&c->wal->files, WAL_FILE_READY), WAL_FILES_RESERVED); /* WAL-8 */
+    CHECK(wal_prepare_is_halfway(&c->wal->prepare));
+}
+
+/* However fast the journal grows, the spare is ahead of it; and an idle one gets it by and by. */
+TEST(spares, keep_ahead_of_the_active_file)
+{
+    struct journal_case c;
+    begin(&c);
+
+    journal_case_wait(&c, journal_case_append(&c, "half", FILE_BYTES / 2));
+
+    CHECK(spare_rest(&c) >= FILE_BYTES * 3 / 4);
+    journal_case_settle(&c);
+    CHECK_INT(c.wal->counters.waits_spare, 0);
+    journal_case_deinit(&c);
+}
+
+/* An entry that does not fit what is left of the active file must not wait for all the rests. */
+TEST(spares, are_filled_at_once_for_who_waits)
+{
+    struct journal_case c;
+    uint64_t position = 0;
+    begin(&c);
+    journal_case_wait(&c, journal_case_append(&c, "some", FILE_BYTES / 4));
+
+    CHECK_INT(journal_case_try(&c, "more", FILE_BYTES * 3 / 4, &position), PYR_ERR_BUSY);
+    journal_case_turn(&c, 0);
+
+    CHECK_INT(spare_rest(&c), FILE_BYTES);
+    CHECK_INT(journal_case_try(&c, "more", FILE_BYTES * 3 / 4, &position), PYR_OK);
+    journal_case_deinit(&c);
+}
+
+/* A stop does not wait for the spare, and leaves no half of it. WALX-1. */
+TEST(spares, are_given_up_at_a_stop)
+{
+    struct journal_case c;
+    begin(&c);
+    journal_case_durable(&c, "kept");
+
+    journal_case_stop(&c);
+
+    CHECK(io_remove(c.io, seam_path(c.options.folder, "00000003.new")) != 0);
+    journal_case_start(&c);
+    CHECK_TEXT(journal_case_texts(&c), "kept");
+    journal_case_deinit(&c);
+}

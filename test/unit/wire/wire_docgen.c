@@ -1,0 +1,287 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * wire_pages - the table of messages for other readers: for docgen.py.
+ *
+ *   wire_pages markdown       the tables of docs/reference/formats/wire.md
+ *   wire_pages samples        a sample of each kind in each version that changed it: what it says,
+ *                             and its bytes
+ *   wire_pages check FILE     decode the samples in FILE, print and encode them: the same comes out
+ *
+ * A sample counts: its numbers go up from 1001, an id has the next sixteen bytes, a text is its own
+ * name, and there are two of each row. So whatever is swapped or cut shows.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "wire/messages.h"
+#include "wire/schema.h"
+
+enum { KINDS_END = 256, ROOM_BYTES = 1 << 16, LINE_BYTES = 1 << 17, HEX = 16 };
+
+static uint64_t room_data[ROOM_BYTES / sizeof(uint64_t)];
+static uint8_t frame_data[ROOM_BYTES];
+static char line[LINE_BYTES];
+static char expected[LINE_BYTES];
+
+/* -- Markdown -- */
+
+static void type_print(const struct wire_field *field)
+{
+    static const char *const names[] = {
+        [WIRE_TYPE_U8] = "u8",       [WIRE_TYPE_U32] = "u32",   [WIRE_TYPE_U64] = "u64",
+        [WIRE_TYPE_I32] = "i32",     [WIRE_TYPE_I64] = "i64",   [WIRE_TYPE_FLAG] = "flag",
+        [WIRE_TYPE_ERROR] = "error", [WIRE_TYPE_NODE] = "node", [WIRE_TYPE_LOG] = "id",
+        [WIRE_TYPE_STORAGE] = "id",  [WIRE_TYPE_UUID] = "id",   [WIRE_TYPE_TEXT] = "text",
+        [WIRE_TYPE_PART] = "one",    [WIRE_TYPE_ROWS] = "rows"};
+
+    if (field->body) {
+        printf("%s [%s](#%s)", names[field->type], field->body->name, field->body->name);
+    } else {
+        printf("%s", names[field->type]);
+    }
+    if (field->most > 0) {
+        printf(", at most %" PRIu32, field->most);
+    }
+}
+
+static void bodies_print(void)
+{
+    for (size_t index = 0; wire_entry_at(index); index++) {
+        const struct wire_entry *entry = wire_entry_at(index);
+        printf("\n### %s\n\n%s\n\n| field | type | since | what |\n|---|---|---|---|\n",
+               entry->body->name, entry->help);
+        for (uint32_t nth = 0; nth < entry->body->field_count; nth++) {
+            const struct wire_field *field = &entry->body->fields[nth];
+            printf("| %s | ", field->name);
+            type_print(field);
+            printf(" | %u | %s |\n", field->since, field->help);
+        }
+    }
+}
+
+static void markdown_print(void)
+{
+    printf("\nThe newest version is %d.\n", WIRE_VERSION);
+    printf("\n## Kinds\n\n| number | kind | fields | payload | since | what |\n"
+           "|---|---|---|---|---|---|\n");
+    for (uint32_t kind = 0; kind < KINDS_END; kind++) {
+        const struct wire_kind_row *row = wire_kind_row(kind);
+        if (row) {
+            printf("| %" PRIu32 " | %s | [%s](#%s) | %s | %u | %s |\n", kind, row->name,
+                   row->body->name, row->body->name, row->has_payload ? "batches" : "", row->since,
+                   row->help);
+        }
+    }
+    printf("\n## Errors\n\n| number | error | what |\n|---|---|---|\n");
+    for (int error = 0; strcmp(err_name((enum pyr_err)error), "PYR_ERR_UNKNOWN") != 0; error++) {
+        printf("| %d | %s | %s |\n", error, err_name((enum pyr_err)error),
+               err_text((enum pyr_err)error));
+    }
+    printf("\n## Fields\n");
+    bodies_print();
+}
+
+/* -- Samples -- */
+
+/* What the next number, id and so on are. */
+struct counter {
+    uint64_t number;
+    uint8_t byte;
+    size_t used; /* Of the room. */
+};
+
+static void id_count(struct counter *counter, void *value)
+{
+    uint8_t *bytes = value;
+    for (size_t index = 0; index < sizeof(struct wire_uuid); index++) {
+        bytes[index] = ++counter->byte;
+    }
+}
+
+static void value_count(struct counter *counter, const struct wire_field *field, char *value)
+{
+    uint32_t half = (uint32_t)++counter->number;
+    switch (field->bytes) {
+    case sizeof(uint8_t):
+        *value = field->type == WIRE_TYPE_FLAG ? 1 : 2;
+        break;
+    case sizeof half:
+        half = field->type == WIRE_TYPE_ERROR ? PYR_ERR_NOT_LEADER : half;
+        memcpy(value, &half, sizeof half);
+        break;
+    case sizeof counter->number:
+        memcpy(value, &counter->number, sizeof counter->number);
+        break;
+    default:
+        id_count(counter, value);
+        break;
+    }
+}
+
+/* Fill @message, whose kind and version are set. */
+static void sample_make(struct wire_message *message)
+{
+    const struct wire_kind_row *row = wire_kind_row(message->kind);
+    struct counter counter = {.number = 1000};
+    memset(room_data, 0, sizeof room_data);
+    message->correlation = ++counter.number;
+    message->shard = (uint32_t)++counter.number;
+    if (row->is_peer) {
+        id_count(&counter, &message->sender.cluster);
+        id_count(&counter, &message->sender.storage);
+        message->sender.node.value = (int32_t)++counter.number;
+        message->sender.incarnation = ++counter.number;
+        message->sender.run = ++counter.number;
+    }
+    if (row->has_payload) {
+        message->payload = bytes_of_text("batches");
+    }
+    struct wire_walk walk;
+    wire_walk_begin(&walk, row->body, &message->as, message->version);
+    const char *place;
+    const struct wire_field *field;
+    while ((field = wire_walk_next(&walk, &place)) != NULL) {
+        char *value = bytes_unconst(place);
+        if (field->type == WIRE_TYPE_TEXT) {
+            struct bytes text = bytes_of_text(field->name);
+            memcpy(value, &text, sizeof text);
+        } else if (field->type == WIRE_TYPE_ROWS) {
+            char *rows = (char *)room_data + counter.used;
+            counter.used += (size_t)align_up(2 * (uint64_t)field->body->bytes, sizeof(uint64_t));
+            ASSERT(counter.used <= sizeof room_data);
+            wire_rows_set(field, value, rows, 2);
+            wire_walk_enter(&walk, field, rows, 2);
+        } else {
+            value_count(&counter, field, value);
+        }
+    }
+}
+
+/* Encode @message with its payload, and print it as text and as bytes. Return whether it went. */
+static bool message_print(const struct wire_message *message, FILE *file)
+{
+    struct text text = text_of(line, sizeof line);
+    wire_put(message, &text);
+    size_t bytes = 0;
+    struct bytes_mut out = {frame_data, sizeof frame_data};
+    if (wire_encode(message, out, &bytes, NULL) != PYR_OK || text.is_cut) {
+        return false;
+    }
+    if (message->payload.count > 0) {
+        memmove(frame_data + bytes, message->payload.data, message->payload.count);
+    }
+    text_put(&text, "\n");
+    for (size_t index = 0; index < bytes + message->payload.count; index++) {
+        text_format(&text, "%02x", frame_data[index]);
+    }
+    text_put(&text, "\n");
+    return !text.is_cut && (!file || fputs(line, file) >= 0);
+}
+
+/* Return whether a message of @row has in @version what it had not in the one before. */
+static bool is_new(const struct wire_kind_row *row, uint8_t version)
+{
+    struct wire_message message = {.kind = (enum wire_kind)row->kind, .version = version};
+    sample_make(&message);
+    size_t bytes = wire_head_bytes(&message);
+    if (version == row->since) {
+        return true;
+    }
+    message.version--;
+    return bytes != wire_head_bytes(&message);
+}
+
+/* Print the samples of the kind of @row. */
+static bool kind_print(const struct wire_kind_row *row)
+{
+    bool is_good = true;
+    for (uint8_t version = row->since; version <= WIRE_VERSION; version++) {
+        struct wire_message message = {.kind = (enum wire_kind)row->kind, .version = version};
+        if (is_new(row, version)) {
+            sample_make(&message);
+            is_good = is_good && message_print(&message, stdout);
+        }
+    }
+    return is_good;
+}
+
+static bool samples_print(void)
+{
+    bool is_good = true;
+    for (uint32_t kind = 0; kind < KINDS_END; kind++) {
+        const struct wire_kind_row *row = wire_kind_row(kind);
+        is_good = is_good && (!row || kind_print(row));
+    }
+    return is_good;
+}
+
+/* -- Checking -- */
+
+static uint8_t digit_of(char digit)
+{
+    return (uint8_t)(digit <= '9' ? digit - '0' : digit - 'a' + 10);
+}
+
+/* Decode the bytes in the second line of `expected`, and say them again into `line`. */
+static bool sample_check(size_t line_bytes)
+{
+    static uint8_t data[ROOM_BYTES];
+    const char *hex = expected + line_bytes;
+    size_t count = strcspn(hex, "\n") / 2;
+    if (count > sizeof data) {
+        return false;
+    }
+    for (size_t index = 0; index < count; index++) {
+        data[index] = (uint8_t)(digit_of(hex[2 * index]) * HEX + digit_of(hex[2 * index + 1]));
+    }
+    struct wire_room room = {(uint8_t *)room_data, sizeof room_data, 0};
+    struct wire_message message;
+    struct pyr_error error;
+    if (wire_decode((struct bytes){data, count}, &room, &message, &error) != PYR_OK) {
+        printf("%s", error.message);
+        return false;
+    }
+    return message_print(&message, NULL) && strcmp(line, expected) == 0;
+}
+
+/* Return how many samples of the file @name come out as they stand there, -1 if one does not. */
+static int file_check(const char *name)
+{
+    FILE *file = fopen(name, "r");
+    if (!file) {
+        perror(name);
+        return -1;
+    }
+    int good = 0;
+    while (good >= 0 && fgets(expected, sizeof expected, file)) {
+        size_t bytes = strlen(expected);
+        bool is_whole = fgets(expected + bytes, (int)(sizeof expected - bytes), file) != NULL;
+        if (is_whole && sample_check(bytes)) {
+            good++;
+        } else {
+            printf("\nexpected: %sfound: %s", expected, line);
+            good = -1;
+        }
+    }
+    (void)fclose(file); /* Only read. */
+    return good;
+}
+
+int main(int argc, char **argv)
+{
+    if (argc == 2 && strcmp(argv[1], "markdown") == 0) {
+        markdown_print();
+        return 0;
+    }
+    if (argc == 2 && strcmp(argv[1], "samples") == 0) {
+        return samples_print() ? 0 : 1;
+    }
+    if (argc == 3 && strcmp(argv[1], "check") == 0) {
+        int good = file_check(argv[2]);
+        printf("%d\n", good);
+        return good > 0 ? 0 : 1;
+    }
+    fputs("usage: wire_pages markdown | samples | check FILE\n", stderr);
+    return 2;
+}
