@@ -4,10 +4,10 @@
 
     tools/tidy.py [--root DIR] [PATH]...   print "path:line: rule Rnn: message, do this instead"
     tools/tidy.py --tap                    the same as TAP, one case a rule, for the suite
-    tools/tidy.py --write                  write docs/internals/invariants.md anew
+    tools/tidy.py --write                  write docs/internals/invariants.md again
 
 PATHs limit what is printed to files below them. The exit status is 1 if anything was found. The
-rules stand in tools/tidy/, one file per group; CONTRIBUTING.md sums them up.
+rules are in tools/tidy/, one file per group; CONTRIBUTING.md sums them up.
 """
 import argparse
 import sys
@@ -15,10 +15,10 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 
-from tidy import rules_code, rules_docs, rules_files, rules_includes  # noqa: E402
+from tidy import rules_code, rules_docs, rules_files, rules_includes, rules_words  # noqa: E402
 from tidy.source import Tree  # noqa: E402
 
-GROUPS = (rules_includes, rules_files, rules_code, rules_docs)
+GROUPS = (rules_includes, rules_files, rules_code, rules_docs, rules_words)
 
 
 def rules():

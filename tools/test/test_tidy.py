@@ -4,10 +4,10 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from tidy import rules_code, rules_docs, rules_files, rules_includes
+from tidy import rules_code, rules_docs, rules_files, rules_includes, rules_words
 from tidy.source import Source, Tree
 
-GROUPS = (rules_includes, rules_files, rules_code, rules_docs)
+GROUPS = (rules_includes, rules_files, rules_code, rules_docs, rules_words)
 SPDX = "/* SPDX-License-Identifier: Apache-2.0 */\n"
 HASH_SPDX = "# SPDX-License-Identifier: Apache-2.0\n"
 HEADER = SPDX + """/*
@@ -74,7 +74,7 @@ class Planted(unittest.TestCase):
         self.put("src/wal/ring.c", CODE)
         self.put("src/base/assert.h", BASE)
         self.put("src/base/README.md", "# base\n")
-        self.put("src/wal/README.md", "# wal\n\n- ring.h, mpsc_queue.c: a ring\n")
+        self.put("src/wal/README.md", "# wal\n\n- ring.h, ring.c: a ring\n")
         self.put("src/README.md", "# map\n\n- base/\n- wal/\n")
         self.put("test/unit/wal/test_ring.c", TEST)
         self.put("meson.build", HASH_SPDX)
@@ -92,7 +92,7 @@ class Planted(unittest.TestCase):
         self.put(name, text.replace(old, new, 1))
 
     def add(self, text):
-        """Put @text into a function of its own at the end of mpsc_queue.c."""
+        """Put @text into a function of its own at the end of ring.c."""
         self.put("src/wal/ring.c", CODE + "\nstatic void more(void)\n{\n" + text + "\n}\n")
 
     def found(self):
@@ -113,52 +113,63 @@ class Planted(unittest.TestCase):
         self.edit("src/wal/ring.c", '"base/assert.h"', '"segment/log.h"')
         self.finds("R1", "segment/log.h")
 
-    def test_unknown_room(self):
-        """a room without a row"""
+    def test_unknown_module(self):
+        """a module without a row"""
         self.put("src/attic/a.h", BASE)
         self.finds("R1", "attic")
 
     def test_library(self):
-        """a library in another library's room"""
+        """a library in another library's module"""
         self.edit("src/wal/ring.h", "<stdint.h>", "<liburing.h>")
         self.finds("R1", "liburing")
 
     def test_sans_io(self):
-        """an operating system's header in a driven room"""
+        """an operating system's header in a driven module"""
         self.edit("src/wal/ring.h", "<stdint.h>", "<pthread.h>")
         self.finds("R2", "pthread.h")
 
     def test_include_spelling(self):
-        """includes that climb, name no room, or put the own header last"""
+        """includes that climb, name no module, or put the own header last"""
         self.edit("src/wal/ring.c", '"base/assert.h"', '"../base/assert.h"')
         self.finds("R49", "climbs")
         self.put("src/wal/ring.c", CODE.replace('"wal/ring.h"', '"ring.h"'))
-        self.finds("R49", "names no room")
+        self.finds("R49", "names no module")
         self.finds("R49", "first")
 
-    def test_licence(self):
-        """a file without its licence line"""
+    def test_license(self):
+        """a file without its license line"""
         self.put("test/unit/wal/test_ring.c", TEST.removeprefix(SPDX))
         self.finds("R7", "SPDX")
         self.put("tools/x.py", "print()\n")
         self.finds("R7", "two lines")
 
     def test_opening(self):
-        """a file without an opening comment, or with another file's"""
+        """a test needs an opening comment; a .c file in src/ does not"""
+        self.edit("src/wal/ring.c", "/*\n * wal/ring - a ring of things.\n */\n", "")
+        self.assertEqual(self.found(), [])
         self.put("test/unit/wal/test_ring.c", SPDX + '#include "lib/case.h"\n')
         self.finds("R8", "no opening comment")
-        self.edit("src/wal/ring.c", "wal/ring - a ring", "wal/wheel - a ring")
-        self.finds("R8", "wal/ring")
 
     def test_file_length(self):
-        """long files, and the reason that excuses the middling ones"""
-        self.put("src/wal/ring.c", CODE + "\n" * 650)
-        self.finds("R6", "reason")
-        self.put("src/wal/ring.c", CODE.replace(" a ring of things.\n", " a ring of things.\n *\n"
-                                                " * Length: one table.\n") + "\n" * 650)
-        self.assertEqual([text for text in self.found() if "R6:" in text], [])
+        """a file of over 1,000 lines; one of 700 passes"""
+        self.put("src/wal/ring.c", CODE + "\n" * 700)
+        self.assertEqual(self.found(), [])
         self.put("src/wal/ring.c", CODE + "\n" * 1000)
         self.finds("R6", "at most 1000")
+
+    def test_retired_words(self):
+        """a retired word in an identifier, a comment, a message, a page and a file name"""
+        word = rules_words.RETIRED["directory"][0]
+        for text in (f"    int data_{word}_count;", f"    int open{word.title()};",
+                     f"    /* The {word}. */", f'    put("no\\n{word.upper()}");'):
+            self.add(text)
+            self.finds("R70", f"'{word}': write directory")
+        self.add(f"    int sub{word}ing;")
+        self.assertEqual(self.found(), [])
+        self.put("docs/page.md", f"A {word}.\n")
+        self.finds("R70", "docs/page.md:1")
+        self.put(f"docs/{word}.md", "Text.\n")
+        self.finds("R70", "file name")
 
     def test_function_length(self):
         """a function of 71 lines; one of 70 passes"""
@@ -168,7 +179,7 @@ class Planted(unittest.TestCase):
         self.finds("R22", "71 lines")
 
     def test_banned_calls(self):
-        """calls that no one makes, and calls that the room may not make"""
+        """calls that no one makes, and calls that the module may not make"""
         self.add("    strcpy(a, b);")
         self.finds("R38", "strcpy")
         self.add("    x = malloc(1);")
@@ -211,11 +222,6 @@ class Planted(unittest.TestCase):
         self.add("    /* count the things */")
         self.finds("R12", "sentence")
 
-    def test_density(self):
-        """too few assertions in a core room"""
-        self.edit("src/wal/ring.c", "    ASSERT(ring);\n", "")
-        self.finds("R43", "1 assertions in 1 functions")
-
     def test_nolint(self):
         """an exception from the linter without its reason"""
         self.add("    ring_count(0); /* NOLINT */")
@@ -251,11 +257,9 @@ class Planted(unittest.TestCase):
         self.finds("R47", "WAL_RING_H")
 
     def test_readmes(self):
-        """a folder's page that is missing, too long, or forgets or repeats a file"""
+        """a README that is missing, too long, or omits a file"""
         self.put("src/wal/README.md", "# wal\n")
-        self.finds("R14", "mpsc_queue.c 0 times")
-        self.put("src/wal/README.md", "# wal\n\nring.c, mpsc_queue.c\n")
-        self.finds("R14", "mpsc_queue.c 2 times")
+        self.finds("R14", "does not mention ring.c")
         self.put("src/wal/README.md", "# wal\n\nring.c\n" + "\n" * 60)
         self.finds("R14", "at most 60")
         (self.root / "src/wal/README.md").unlink()
@@ -272,7 +276,7 @@ class Planted(unittest.TestCase):
         """a source file that no test covers, until a test names it"""
         self.put("test/unit/wal/test_ring.c", SPDX + "/*\n * Tests of something.\n */\n")
         (self.root / "test/unit/wal/test_ring.c").rename(self.root / "test/unit/wal/test_all.c")
-        self.finds("R54", "test_mpsc_queue.c")
+        self.finds("R54", "test_ring.c")
         self.put("test/unit/wal/test_all.c", SPDX + "/*\n * Tests of wal/ring.c.\n */\n")
         self.assertEqual([text for text in self.found() if "R54" in text], [])
 

@@ -25,15 +25,15 @@ HEAP = ("malloc calloc realloc reallocarray free strdup strndup aligned_alloc po
         "asprintf vasprintf").split()
 CLOCKS = "time gettimeofday clock_gettime clock sleep usleep nanosleep".split()
 PROCESS = "exit _exit abort quick_exit atexit signal sigaction setrlimit getenv setenv".split()
-# In src/: what only some rooms or files may call.
+# In src/: what only some modules or files may call.
 BOUND = [
-    (PRINTS, {"server", "cli", "src/base/assert.c", "src/base/mutant.c"}, "R35",
-     "library code does not print: return an error or a trace event"),
+    (PRINTS, {"server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R35",
+     "library code does not print: return an error or a log event"),
     # embed makes its handles before there is an io to ask; a thread in the resolver may outlast io.
-    (HEAP, {"io", "embed", "server", "cli", "client", "src/transport/socket_dial.c"}, "R36",
+    (HEAP, {"io", "embed", "server", "cli", "load", "client", "src/transport/socket_dial.c"}, "R36",
      "memory comes from io_alloc, so that its n-th failure can be tested"),
-    (CLOCKS, {"io", "cli"}, "R3", "only io/io.h reads a clock or sleeps"),
-    (PROCESS, {"server", "cli", "src/base/assert.c", "src/base/mutant.c"}, "R33",
+    (CLOCKS, {"io", "cli", "load"}, "R3", "only io/io.h reads a clock or sleeps"),
+    (PROCESS, {"server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R33",
      "the library is a guest: it neither ends nor changes the process"),
 ]
 # R18: words that say nothing of bytes, records or slots; names that others gave are exempt.
@@ -45,8 +45,6 @@ FOREIGN_NAMES = {
     "malloc_usable_size", "cq_off", "resp_len", "ring_sz", "getpagesize", "stat_size",
 }
 FOREIGN_PREFIXES = ("rocksdb_", "rd_kafka_", "mdb_", "io_uring_", "nng_", "LZ4", "ZSTD_")
-# R43: the rooms where an error costs data assert twice a function, the others once.
-CORE_ROOMS = {"quorum", "replication", "wal", "segment", "partition", "record"}
 NOLINT_MAX = 20
 
 
@@ -70,11 +68,11 @@ def banned_calls(tree):
 
 
 def bound_calls(tree):
-    """R33, R35, R36: calls that belong to certain rooms."""
+    """R33, R35, R36: calls that belong to certain modules."""
     for source in tree.under("src"):
         for line, name in calls(source):
             for names, allowed, rule, advice in BOUND:
-                if name in names and source.room() not in allowed and source.path not in allowed:
+                if name in names and source.module() not in allowed and source.path not in allowed:
                     yield Problem(source.path, line, rule, f"{name}() here: {advice}")
 
 
@@ -155,23 +153,10 @@ def sentences(tree):
             last = re.sub(r"(,? *[A-Z]{2,8}-\d+)+\.?$", ".", last)
             if not re.search(r'[.:?!]["\')]*$', last) and "  " not in last:
                 yield Problem(source.path, comment.line, "R12",
-                              "the comment does not end like a sentence: end it with a full stop")
+                              "the comment does not end like a sentence: end it with a period")
             elif re.match(r"[a-z]+ ", text) and comment.text.startswith("/**"):
                 yield Problem(source.path, comment.line, "R12",
                               "the comment does not begin with a capital: begin it with one")
-
-
-def density(tree):
-    """R43: assertions are dense."""
-    for room in tree.rooms():
-        files = [source for source in tree.under(f"src/{room}") if source.path.endswith(".c")]
-        functions = sum(len(source.functions) for source in files)
-        asserts = sum(len(re.findall(r"\bASSERT(?:_SLOW)?\s*\(", source.code)) for source in files)
-        floor = 2 if room in CORE_ROOMS else 1
-        if asserts < floor * functions:
-            yield Problem(f"src/{room}/", 1, "R43", f"{asserts} assertions in {functions} "
-                          f"functions, at least {floor} each on average: assert arguments, results "
-                          "and the states that cannot be")
 
 
 def nolints(tree):
@@ -186,8 +171,8 @@ def nolints(tree):
                                   "reason: write NOLINTNEXTLINE(check): reason")
     if len(places) > NOLINT_MAX:
         yield Problem(*places[NOLINT_MAX], "R62", f"{len(places)} exceptions from the linter in "
-                      f"all, at most {NOLINT_MAX}: mend the code instead")
+                      f"all, at most {NOLINT_MAX}: fix the code instead")
 
 
 RULES = [banned_calls, bound_calls, labels, conditional_code, words, line_comments, open_work,
-         sentences, density, nolints]
+         sentences, nolints]

@@ -163,9 +163,9 @@ def claims(tree):
     """R67: no number without the benchmark that made it."""
     line = 1
     for paragraph in re.split(r"(\n\s*\n)", tree.read("README.md") or ""):
-        if CLAIM.search(paragraph) and not re.search(r"\bbench/|docs/results/", paragraph):
+        if CLAIM.search(paragraph) and not re.search(r"\bbench/|docs/benchmarks", paragraph):
             yield Problem("README.md", line, "R67", f"'{CLAIM.search(paragraph)[0]}' names no "
-                          "benchmark: link a file of bench/ or docs/results/")
+                          "benchmark: link docs/benchmarks.md or a file in bench/")
         line += paragraph.count("\n")
 
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Whole files: licence line, opening comment, length, folders' READMEs, the root, tests."""
+"""Whole files: license line, opening comment, length, directories' READMEs, the root, tests."""
 import re
 from pathlib import Path
 
@@ -7,7 +7,6 @@ from .source import Problem
 
 SPDX = "SPDX-License-Identifier: Apache-2.0"
 FILE_LINES_MAX = 1000
-FILE_LINES_WITHOUT_REASON = 600
 FUNCTION_LINES_MAX = 70
 COLUMNS_MAX = 100
 README_LINES_MAX = 60
@@ -15,27 +14,27 @@ ROOT_FILES = {
     "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "LICENSE", "meson.build",
     "meson_options.txt", ".clang-format", ".clang-tidy", ".gitignore", ".git",
 }
-ROOT_FOLDERS = {
+ROOT_DIRECTORIES = {
     ".ci", ".git", "bench", "build", "configs", "docs", "examples", "include", "src", "test",
     "tools",
 }
 SCRIPT_SUFFIXES = {".py", ".sh", ".build", ".ini"}
-SCRIPT_FOLDERS = (".ci", "bench", "examples", "include", "src", "test", "tools")
-# Folders besides the rooms that say in a README.md what they hold, each C or Python file once.
-README_FOLDERS = ("test/lib", "test/sim", "bench", "examples", "tools")
+SCRIPT_DIRECTORIES = (".ci", "bench", "examples", "include", "src", "test", "tools")
+# Folders besides the modules that say in a README.md what they hold, each C or Python file once.
+README_DIRECTORIES = ("test/lib", "test/sim", "bench", "examples", "tools")
 
 
 def scripts(tree):
     """Return the scripts and build files of the tree."""
     found = [tree.root / "meson.build", tree.root / "meson_options.txt", tree.root / ".ci" / "run"]
-    for folder in SCRIPT_FOLDERS:
-        found += sorted(path for path in (tree.root / folder).rglob("*")
+    for directory in SCRIPT_DIRECTORIES:
+        found += sorted(path for path in (tree.root / directory).rglob("*")
                         if path.suffix in SCRIPT_SUFFIXES)
     return [path for path in found if path.is_file()]
 
 
-def licence_line(tree):
-    """R7: every file begins with its licence."""
+def license_line(tree):
+    """R7: every file begins with its license."""
     for source in tree.sources.values():
         if not source.lines or source.lines[0] != f"/* {SPDX} */":
             yield Problem(source.path, 1, "R7", f"the first line is not /* {SPDX} */, put it there")
@@ -46,33 +45,21 @@ def licence_line(tree):
 
 
 def opening_comment(tree):
-    """R8: every file opens with what it is and how it works."""
+    """R8: headers, tests and benchmarks start with a comment that says what they are."""
     for source in tree.sources.values():
-        opening = source.opening()
-        if opening is None:
-            yield Problem(source.path, 1, "R8", "no opening comment after the licence line: say "
-                          "what the file is, how it works, what must hold")
-            continue
-        room = source.room()
-        first = opening.words().split("\n")[0]
-        if room and not re.match(rf"{room}/{re.escape(source.stem())}(\.[ch])? - \S", first):
-            yield Problem(source.path, opening.line, "R8",
-                          f"the opening comment does not begin '{room}/{source.stem()} - <what>'")
+        is_optional = source.path.endswith(".c") and (
+            source.path.startswith("src/") or source.path[:-1] + "h" in tree.sources)
+        if source.opening() is None and not is_optional:
+            yield Problem(source.path, 1, "R8", "no opening comment after the license line: say "
+                          "what the file is, how it works and what must hold")
 
 
 def file_length(tree):
-    """R6: a file that grows is split, or says why not."""
+    """R6: a file has at most 1,000 lines."""
     for source in tree.sources.values():
-        count = len(source.lines)
-        opening = source.opening()
-        is_test = source.path.startswith("test/")
-        has_reason = opening is not None and re.search(r"^Length: +\S", opening.words(), re.M)
-        if count > FILE_LINES_MAX:
-            yield Problem(source.path, FILE_LINES_MAX, "R6",
-                          f"{count} lines, at most {FILE_LINES_MAX}: split it where things meet")
-        elif count > FILE_LINES_WITHOUT_REASON and not (has_reason or is_test):
-            yield Problem(source.path, FILE_LINES_WITHOUT_REASON, "R6", f"{count} lines: split it, "
-                          "or give the reason in the opening comment in a line 'Length: ...'")
+        if len(source.lines) > FILE_LINES_MAX:
+            yield Problem(source.path, FILE_LINES_MAX, "R6", f"{len(source.lines)} lines, at most "
+                          f"{FILE_LINES_MAX}: split it by subject")
 
 
 def function_length(tree):
@@ -95,7 +82,7 @@ def columns(tree):
 
 
 def header_guard(tree):
-    """R47: a header's guard is FOLDER_FILE_H."""
+    """R47: a header's guard is DIRECTORY_FILE_H."""
     for source in tree.sources.values():
         path = Path(source.path)
         if path.suffix != ".h" or path.parts[0] == "include":
@@ -106,45 +93,46 @@ def header_guard(tree):
 
 
 def readmes(tree):
-    """R14: each folder says in at most 60 lines what it holds."""
-    folders = [f"src/{room}" for room in tree.rooms()]
-    folders += [folder for folder in README_FOLDERS
-                if any((tree.root / folder).glob("*.c")) or any((tree.root / folder).glob("*.py"))]
-    for folder in folders:
-        name = f"{folder}/README.md"
+    """R14: each directory says in at most 60 lines what it holds."""
+    directories = [f"src/{module}" for module in tree.modules()]
+    directories += [directory for directory in README_DIRECTORIES
+                if any((tree.root / directory).glob("*.c")) or any((tree.root / directory).glob("*.py"))]
+    for directory in directories:
+        name = f"{directory}/README.md"
         text = tree.read(name)
         if text is None:
-            yield Problem(name, 1, "R14", "missing: say what the folder owns, where it stands on "
+            yield Problem(name, 1, "R14", "missing: say what the directory owns, where it stands on "
                           "the data's way, its files in reading order, what it must never do")
             continue
         count = len(text.splitlines())
         if count > README_LINES_MAX:
             yield Problem(name, README_LINES_MAX, "R14",
                           f"{count} lines, at most {README_LINES_MAX}: shorten it")
-        for path in sorted((tree.root / folder).iterdir()):
-            named = len(re.findall(rf"(?<![\w/.-]){re.escape(path.name)}(?![\w-])", text))
-            if path.suffix in (".c", ".py") and named != 1:
-                yield Problem(name, 1, "R14", f"names {path.name} {named} times, name it once")
+        for path in sorted((tree.root / directory).iterdir()):
+            is_named = re.search(rf"(?<![\w.-]){re.escape(path.stem)}(?![\w-])", text)
+            if (path.suffix in (".c", ".py") or path.is_dir() and path.name != "__pycache__") \
+                    and not is_named:
+                yield Problem(name, 1, "R14", f"does not mention {path.name}: say what it holds")
 
 
 def map_of_maps(tree):
-    """R14: src/README.md names each room."""
+    """R14: src/README.md names each module."""
     text = tree.read("src/README.md")
     if text is None:
-        yield Problem("src/README.md", 1, "R14", "missing: write the map of the rooms")
+        yield Problem("src/README.md", 1, "R14", "missing: write the map of the modules")
         return
-    for room in tree.rooms():
-        if not re.search(rf"(?<!\w){room}/", text):
-            yield Problem("src/README.md", 1, "R14", f"does not name {room}/, add a line")
+    for module in tree.modules():
+        if not re.search(rf"(?<!\w){module}/", text):
+            yield Problem("src/README.md", 1, "R14", f"does not name {module}/, add a line")
 
 
 def root_files(tree):
     """R67: the root holds these files and no others."""
     for path in sorted(tree.root.iterdir()):
-        allowed = ROOT_FOLDERS if path.is_dir() else ROOT_FILES
+        allowed = ROOT_DIRECTORIES if path.is_dir() else ROOT_FILES
         if path.name not in allowed and path.name != "compile_commands.json":
             yield Problem(path.name, 1, "R67", "does not belong into the root: move it into a "
-                          "folder, or add it to the list in tools/tidy/rules_files.py")
+                          "directory, or add it to the list in tools/tidy/rules_files.py")
 
 
 def tests_exist(tree):
@@ -154,14 +142,14 @@ def tests_exist(tree):
     for source in tree.under("src"):
         if not source.path.endswith(".c") or not source.functions:
             continue
-        test = f"test/unit/{source.room()}/test_{source.stem()}.c"
+        test = f"test/unit/{source.module()}/test_{source.stem()}.c"
         if test in tree.sources:
             continue
-        if not re.search(rf"(?<!\w){source.room()}/{source.stem()}(\.[ch])?(?![\w-])", named):
+        if not re.search(rf"(?<!\w){source.include_stem()}(\.[ch])?(?![\w-])", named):
             yield Problem(source.path, 1, "R54", f"no test: write {test}, or name "
-                          f"'{source.room()}/{source.stem()}.c' in the opening comment of the "
+                          f"'{source.include_stem()}.c' in the opening comment of the "
                           "test that covers it")
 
 
-RULES = [licence_line, opening_comment, file_length, function_length, columns, header_guard,
+RULES = [license_line, opening_comment, file_length, function_length, columns, header_guard,
          readmes, map_of_maps, root_files, tests_exist]

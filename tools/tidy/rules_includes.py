@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Which room may include what: the project's rooms, the system's headers, the libraries."""
+"""Which module may include what: the project's modules, the system's headers, the libraries."""
 from .source import Problem
 
-# R1. Each room and the rooms it may include, as docs/architecture.md has them.
-_TO_3 = ["base", "record", "quorum", "wire", "config", "io", "board", "wal", "segment",
+# R1. Each module and the modules it may include, as docs/architecture.md has them.
+_TO_3 = ["base", "record", "quorum", "wire", "config", "io", "stats", "wal", "segment",
          "replication"]
 _TO_4 = _TO_3 + ["partition"]
 _TO_5 = _TO_4 + ["kv"]
-_TO_6 = _TO_5 + ["transport", "cluster", "group", "embed"]
+_TO_6 = _TO_5 + ["transport", "metadata", "group", "embed"]
 _TO_7 = _TO_6 + ["node"]
 MAY_INCLUDE = {
     "base": [],
@@ -16,22 +16,23 @@ MAY_INCLUDE = {
     "wire": ["base", "record"],
     "config": ["base"],
     "io": ["base"],
-    "board": ["base", "io"],
+    "stats": ["base", "io"],
     "wal": ["base", "io"],
     "segment": ["base", "record", "io"],
     "replication": ["base", "record", "quorum"],
     "transport": ["base", "wire", "io"],
     "partition": _TO_3,
     "kv": _TO_4,
-    "cluster": _TO_5 + ["transport"],
-    "group": _TO_5 + ["transport", "cluster"],
+    "metadata": _TO_5 + ["transport"],
+    "group": _TO_5 + ["transport", "metadata"],
     "embed": _TO_5,
-    "node": _TO_5 + ["cluster", "group"],
+    "node": _TO_5 + ["metadata", "group"],
     "client": ["base", "record", "wire", "transport", "io"],
     "kafka": _TO_7,
     "server": _TO_7 + ["client", "kafka"],
-    # pyralog-sim is the one program that has the simulator, test/sim, in it.
-    "cli": _TO_7 + ["client", "kafka", "server", "sim"],
+    # The load tool shares cli/common: argument parsing and formatting.
+    "load": _TO_7 + ["client", "server", "cli"],
+    "cli": _TO_7 + ["client", "kafka", "server", "load", "sim"],
 }
 
 # R2. The C library's headers that touch nothing outside the program; what some of them hold besides
@@ -40,29 +41,29 @@ PURE_HEADERS = {
     "stdalign.h", "stdarg.h", "stdbool.h", "stddef.h", "stdint.h", "inttypes.h", "limits.h",
     "string.h", "float.h", "math.h", "ctype.h", "stdlib.h",
 }
-# A driven room also reads the errno values that io returns, and formats text.
+# A driven module also reads the errno values that io returns, and formats text.
 DRIVEN_HEADERS = PURE_HEADERS | {"errno.h", "stdio.h", "stdatomic.h"}
 # base implements what the others build on; still nothing of the operating system.
 BASE_HEADERS = DRIVEN_HEADERS | {"cpuid.h", "immintrin.h", "nmmintrin.h", "x86intrin.h"}
-HEADERS_OF_ROOM = {
+HEADERS_OF_MODULE = {
     "record": PURE_HEADERS | {"stdio.h"}, "quorum": PURE_HEADERS, "replication": PURE_HEADERS,
     "wire": PURE_HEADERS | {"stdio.h"},
     "segment": DRIVEN_HEADERS, "wal": DRIVEN_HEADERS, "partition": DRIVEN_HEADERS,
-    "board": DRIVEN_HEADERS, "kv": DRIVEN_HEADERS, "cluster": DRIVEN_HEADERS, "node": DRIVEN_HEADERS, "base": BASE_HEADERS,
+    "stats": DRIVEN_HEADERS, "kv": DRIVEN_HEADERS, "metadata": DRIVEN_HEADERS, "node": DRIVEN_HEADERS, "base": BASE_HEADERS,
 }
 
-# The libraries and the rooms that may know them. A key that ends in / stands for a folder.
-LIBRARY_ROOMS = {
+# The libraries and the modules that may know them. A key that ends in / stands for a directory.
+LIBRARY_MODULES = {
     "xxhash.h": ["base"], "isa-l.h": ["base"], "isa-l/": ["base"],
     "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
-    "cjson/": ["cli", "config"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
+    "cjson/": ["cli", "load", "config"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
     "microhttpd.h": ["server"], "openssl/": ["kafka", "transport"],
 }
 
 
 def library_of(name):
-    for key in LIBRARY_ROOMS:
+    for key in LIBRARY_MODULES:
         if name == key or (key.endswith("/") and name.startswith(key)):
             return key
     return None
@@ -71,38 +72,38 @@ def library_of(name):
 def include_table(tree):
     """R1: the include graph is a table."""
     for source in tree.under("src"):
-        room = source.room()
-        if room not in MAY_INCLUDE:
-            yield Problem(source.path, 1, "R1", f"src/{room}/ is no room of the include table, give "
+        module = source.module()
+        if module not in MAY_INCLUDE:
+            yield Problem(source.path, 1, "R1", f"src/{module}/ is no module of the include table, give "
                           "it a row in docs/architecture.md and in tools/tidy/rules_includes.py")
             continue
-        allowed = set(MAY_INCLUDE[room]) | {room}
+        allowed = set(MAY_INCLUDE[module]) | {module}
         for line, name, is_system in source.includes():
             target = name.split("/")[0]
             if is_system or target in ("pyralog.h", "pyralog") or target in allowed:
                 continue
-            yield Problem(source.path, line, "R1", f"{room} may not include '{name}', only "
+            yield Problem(source.path, line, "R1", f"{module} may not include '{name}', only "
                           f"{', '.join(sorted(allowed))}: move the call up or the type down")
 
 
-def library_rooms(tree):
-    """R1: libraries have rooms too."""
+def library_modules(tree):
+    """R1: libraries have modules too."""
     for source in tree.under("src"):
         for line, name, is_system in source.includes():
             library = library_of(name) if is_system else None
-            if library and source.room() not in LIBRARY_ROOMS[library]:
+            if library and source.module() not in LIBRARY_MODULES[library]:
                 yield Problem(source.path, line, "R1", f"<{name}> belongs to "
-                              f"{', '.join(LIBRARY_ROOMS[library])}: call through that room")
+                              f"{', '.join(LIBRARY_MODULES[library])}: call through that module")
 
 
 def sans_io(tree):
-    """R2: pure and driven rooms know no operating system."""
+    """R2: pure and driven modules know no operating system."""
     for source in tree.under("src"):
-        allowed = HEADERS_OF_ROOM.get(source.room())
+        allowed = HEADERS_OF_MODULE.get(source.module())
         for line, name, is_system in source.includes():
             if allowed is not None and is_system and name not in allowed and not library_of(name):
                 yield Problem(source.path, line, "R2", f"<{name}> is outside what "
-                              f"src/{source.room()} may know: go through io/io.h")
+                              f"src/{source.module()} may know: go through io/io.h")
 
 
 def spelling(tree):
@@ -112,13 +113,13 @@ def spelling(tree):
         for line, name, is_system in includes:
             if ".." in name.split("/"):
                 yield Problem(source.path, line, "R49", f"'{name}' climbs: include from the root")
-            elif source.room() and not is_system and "/" not in name and name != "pyralog.h":
+            elif source.module() and not is_system and "/" not in name and name != "pyralog.h":
                 yield Problem(source.path, line, "R49",
-                              f"'{name}' names no room: write \"{source.room()}/{name}\"")
-        own = f"{source.room()}/{source.stem()}.h"
-        if source.room() and source.path.endswith(".c") and f"src/{own}" in tree.sources:
+                              f"'{name}' names no module: write \"{source.module()}/{name}\"")
+        own = f"{source.include_stem()}.h"
+        if source.module() and source.path.endswith(".c") and f"src/{own}" in tree.sources:
             if not includes or includes[0][1] != own:
                 yield Problem(source.path, 1, "R49", f"include \"{own}\" first")
 
 
-RULES = [include_table, library_rooms, sans_io, spelling]
+RULES = [include_table, library_modules, sans_io, spelling]

@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-C_FOLDERS = ("include", "src", "test", "bench", "examples")
+C_DIRECTORIES = ("include", "src", "test", "bench", "examples")
 
 
 class Problem:
@@ -102,13 +102,17 @@ class Source:
     def line_of(self, position):
         return self.text.count("\n", 0, position) + 1
 
-    def room(self):
+    def module(self):
         """Return "wal" for src/wal/x.c, "" elsewhere."""
         parts = Path(self.path).parts
         return parts[1] if parts[0] == "src" and len(parts) > 2 else ""
 
     def stem(self):
         return Path(self.path).stem
+
+    def include_stem(self):
+        """Return "partition/log/read" for src/partition/log/read.c."""
+        return self.path.removeprefix("src/")[:-2]
 
 
 class Tree:
@@ -117,21 +121,21 @@ class Tree:
     def __init__(self, root):
         self.root = Path(root)
         self.sources = {}
-        for folder in C_FOLDERS:
-            for path in sorted((self.root / folder).rglob("*.[ch]")):
+        for directory in C_DIRECTORIES:
+            for path in sorted((self.root / directory).rglob("*.[ch]")):
                 name = path.relative_to(self.root).as_posix()
                 self.sources[name] = Source(name, path.read_text(errors="replace"))
 
-    def under(self, *folders):
-        """Return the C files below the given folders."""
+    def under(self, *directories):
+        """Return the C files below the given directories."""
         return [source for name, source in self.sources.items()
-                if name.startswith(tuple(folder + "/" for folder in folders))]
+                if name.startswith(tuple(directory + "/" for directory in directories))]
 
     def read(self, name):
         """Return the text of the file @name, or None."""
         path = self.root / name
         return path.read_text(errors="replace") if path.is_file() else None
 
-    def rooms(self):
-        """Return the names of the folders of src/ that hold C files."""
-        return sorted({source.room() for source in self.under("src")} - {""})
+    def modules(self):
+        """Return the names of the directories of src/ that hold C files."""
+        return sorted({source.module() for source in self.under("src")} - {""})
