@@ -6,7 +6,7 @@ bench_lib = static_library('bench', 'bench.c', 'budget.c', 'device.c', 'team.c',
   dependencies: [base_dep, dep_threads])
 bench_dep = declare_dependency(link_with: bench_lib, dependencies: [base_dep, dep_threads])
 
-executable('model', 'model.c', dependencies: [bench_dep, metadata_dep])
+executable('paper', 'paper.c', dependencies: [bench_dep, metadata_dep])
 executable('bench_device', 'bench_device.c', dependencies: [bench_dep, dep_uring])
 executable('bench_memory', 'bench_memory.c', dependencies: bench_dep)
 executable('bench_transport', 'bench_transport.c', dependencies: [bench_dep, io_dep, transport_dep])

@@ -10,7 +10,7 @@
 #include "base/assert.h"
 #include "cli/commands.h"
 #include "load/options.h"
-#include "test/sim/runner/options.h"
+#include "sim/runner/options.h"
 
 /* Print the options of @command as words. */
 static void print_options(const struct args_command *command, FILE *out)

@@ -11,7 +11,7 @@
 #include "base/assert.h"
 #include "cli/commands.h"
 #include "load/options.h"
-#include "test/sim/runner/options.h"
+#include "sim/runner/options.h"
 
 /* Print @text within single quotes, with a backslash before each of @escaped. */
 static void put_quoted(const char *text, const char *escaped, FILE *out)

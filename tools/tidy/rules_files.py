@@ -88,6 +88,8 @@ def header_guard(tree):
         if path.suffix != ".h" or path.parts[0] == "include":
             continue
         guard = re.sub(r"\W", "_", f"{path.parent.name}_{path.stem}_h").upper()
+        if source.path.startswith("test/sim/"):  # Its directories share their names with src/.
+            guard = "SIM_" + guard
         if not re.search(rf"^#ifndef {guard}\n#define {guard}\n", source.text, re.M):
             yield Problem(source.path, 1, "R47", f"the guard is not {guard}, name it so")
 

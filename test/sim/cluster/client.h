@@ -4,8 +4,8 @@
  *
  * All of it is about a log called ASK_TOPIC-0, but for what has a name or a log as an argument.
  */
-#ifndef CLUSTER_CLIENT_H
-#define CLUSTER_CLIENT_H
+#ifndef SIM_CLUSTER_CLIENT_H
+#define SIM_CLUSTER_CLIENT_H
 
 #include "partition/datadir/datadir.h"
 #include "record/builder.h"
@@ -62,4 +62,4 @@ int64_t ask_append(struct town *town, int32_t nodes, const struct log_id *log, c
 /** Read all values of @log at node @number, joined, into @ret_text. */
 void ask_read(struct town *town, int32_t number, const struct log_id *log, char *ret_text);
 
-#endif /* CLUSTER_CLIENT_H */
+#endif /* SIM_CLUSTER_CLIENT_H */

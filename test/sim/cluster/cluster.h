@@ -14,8 +14,8 @@
  *
  * Threads: one.   Memory: of the heap; town_destroy frees it.
  */
-#ifndef CLUSTER_CLUSTER_H
-#define CLUSTER_CLUSTER_H
+#ifndef SIM_CLUSTER_CLUSTER_H
+#define SIM_CLUSTER_CLUSTER_H
 
 #include "base/prng.h"
 #include "node/broker_shard.h"
@@ -132,4 +132,4 @@ uint32_t town_stations(const struct town *town, int32_t number);
 /** Return station @index of node @number, which is up. */
 struct station *town_station(struct town *town, int32_t number, uint32_t index);
 
-#endif /* CLUSTER_CLUSTER_H */
+#endif /* SIM_CLUSTER_CLUSTER_H */

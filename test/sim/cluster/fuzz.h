@@ -19,8 +19,8 @@
  *
  * Threads: a storm belongs to one.   Memory: plain malloc.
  */
-#ifndef CLUSTER_FUZZ_H
-#define CLUSTER_FUZZ_H
+#ifndef SIM_CLUSTER_FUZZ_H
+#define SIM_CLUSTER_FUZZ_H
 
 #include <stdio.h>
 
@@ -137,4 +137,4 @@ const char *storm_count_name(enum storm_count count);
 /** Run the storm that @options describes, to its end or the first violation. */
 void storm_run(const struct storm_options *options, struct storm_result *ret_result);
 
-#endif /* CLUSTER_FUZZ_H */
+#endif /* SIM_CLUSTER_FUZZ_H */

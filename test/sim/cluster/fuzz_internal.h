@@ -14,8 +14,8 @@
  *
  * Threads: one.
  */
-#ifndef CLUSTER_FUZZ_INTERNAL_H
-#define CLUSTER_FUZZ_INTERNAL_H
+#ifndef SIM_CLUSTER_FUZZ_INTERNAL_H
+#define SIM_CLUSTER_FUZZ_INTERNAL_H
 
 #include "metadata/records.h"
 #include "sim/cluster/fuzz.h"
@@ -315,4 +315,4 @@ bool judge_read(struct storm *storm,
                 int64_t offset,
                 struct bytes_mut *ret_batches);
 
-#endif /* CLUSTER_FUZZ_INTERNAL_H */
+#endif /* SIM_CLUSTER_FUZZ_INTERNAL_H */

@@ -11,8 +11,8 @@
  *
  * Threads: one.   Memory: the caller's.
  */
-#ifndef CLUSTER_GROUP_CLIENTS_H
-#define CLUSTER_GROUP_CLIENTS_H
+#ifndef SIM_CLUSTER_GROUP_CLIENTS_H
+#define SIM_CLUSTER_GROUP_CLIENTS_H
 
 #include "sim/cluster/cluster.h"
 
@@ -78,4 +78,4 @@ bool readers_ask(struct readers *readers,
                  struct wire_message *question,
                  struct wire_message *ret_answer);
 
-#endif /* CLUSTER_GROUP_CLIENTS_H */
+#endif /* SIM_CLUSTER_GROUP_CLIENTS_H */

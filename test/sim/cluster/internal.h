@@ -7,8 +7,8 @@
  *
  * Threads: one.
  */
-#ifndef CLUSTER_INTERNAL_H
-#define CLUSTER_INTERNAL_H
+#ifndef SIM_CLUSTER_INTERNAL_H
+#define SIM_CLUSTER_INTERNAL_H
 
 #include "node/shard_msg.h"
 #include "sim/cluster/cluster.h"
@@ -116,4 +116,4 @@ void links_arrive(struct town *town);
 /** Free @frame (NULL does nothing). */
 void links_free(struct town_frame *frame);
 
-#endif /* CLUSTER_INTERNAL_H */
+#endif /* SIM_CLUSTER_INTERNAL_H */

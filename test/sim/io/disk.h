@@ -28,8 +28,8 @@
  * Threads: one.   Memory: plain malloc; running out of it aborts, as the simulator is not under
  * test.
  */
-#ifndef IO_DISK_H
-#define IO_DISK_H
+#ifndef SIM_IO_DISK_H
+#define SIM_IO_DISK_H
 
 #include "base/bytes.h"
 
@@ -179,4 +179,4 @@ void disk_sync_end(struct sim_disk *disk, uint32_t number, uint64_t point, bool 
 void disk_set_bytes(struct sim_disk *disk, uint32_t number, int64_t bytes);
 void disk_reserve(struct sim_disk *disk, uint32_t number, int64_t bytes);
 
-#endif /* IO_DISK_H */
+#endif /* SIM_IO_DISK_H */

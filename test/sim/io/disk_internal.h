@@ -7,8 +7,8 @@
  * more than one: nodes, contents, lists of names, pending entries. The live part (what is open or
  * locked) belongs to one disk and is not copied.
  */
-#ifndef IO_DISK_INTERNAL_H
-#define IO_DISK_INTERNAL_H
+#ifndef SIM_IO_DISK_INTERNAL_H
+#define SIM_IO_DISK_INTERNAL_H
 
 #include "sim/io/disk.h"
 #include "sim/io/file_content.h"
@@ -149,4 +149,4 @@ void record_event(struct sim_disk *disk, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 void record_free(struct sim_disk *disk);
 
-#endif /* IO_DISK_INTERNAL_H */
+#endif /* SIM_IO_DISK_INTERNAL_H */

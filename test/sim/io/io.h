@@ -25,8 +25,8 @@
  *
  * Threads: one.   Memory: the disk belongs to the caller and outlives the environment.
  */
-#ifndef IO_IO_H
-#define IO_IO_H
+#ifndef SIM_IO_IO_H
+#define SIM_IO_IO_H
 
 #include "io/io.h"
 #include "sim/io/disk.h"
@@ -161,4 +161,4 @@ void sim_set_stale(struct sim *sim, const char *name);
 /** Return a hash over all that happened: the same seed and program give the same. */
 uint64_t sim_trace(const struct sim *sim);
 
-#endif /* IO_IO_H */
+#endif /* SIM_IO_IO_H */

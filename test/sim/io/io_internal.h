@@ -2,8 +2,8 @@
 /*
  * sim/io_parts - the structs of the simulated environment, for its own files.
  */
-#ifndef IO_IO_INTERNAL_H
-#define IO_IO_INTERNAL_H
+#ifndef SIM_IO_IO_INTERNAL_H
+#define SIM_IO_IO_INTERNAL_H
 
 #include "io/loop.h"
 #include "io/ops.h"
@@ -169,4 +169,4 @@ void sim_reap(struct io_loop *loop);
 void sim_kick(struct io_loop *loop);
 void sim_job_start(struct io_loop *loop, struct io_job *job);
 
-#endif /* IO_IO_INTERNAL_H */
+#endif /* SIM_IO_IO_INTERNAL_H */

@@ -2,8 +2,8 @@
 /*
  * cluster/world_table - what the judge says to the tables of replicas.
  */
-#ifndef REPLICA_CHECK_KV_H
-#define REPLICA_CHECK_KV_H
+#ifndef SIM_REPLICA_CHECK_KV_H
+#define SIM_REPLICA_CHECK_KV_H
 
 #include "sim/replica/internal.h"
 
@@ -23,4 +23,4 @@ void tables_look(struct world *world, struct world_replica *replica);
 /** Hold all of the table of @replica, which has all that is committed, against the history. */
 void tables_compare(struct world *world, const struct world_replica *replica);
 
-#endif /* REPLICA_CHECK_KV_H */
+#endif /* SIM_REPLICA_CHECK_KV_H */

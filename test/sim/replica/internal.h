@@ -2,8 +2,8 @@
 /*
  * cluster/world_parts - the structs of a world, and what its files say to each other.
  */
-#ifndef REPLICA_INTERNAL_H
-#define REPLICA_INTERNAL_H
+#ifndef SIM_REPLICA_INTERNAL_H
+#define SIM_REPLICA_INTERNAL_H
 
 #include "base/assert.h"
 #include "base/prng.h"
@@ -819,4 +819,4 @@ void history_letter(struct world *world, const struct world_letter *letter, cons
 #define HISTORY(world, ...) \
     ((world)->options->history ? history_line((world), __VA_ARGS__) : (void)0)
 
-#endif /* REPLICA_INTERNAL_H */
+#endif /* SIM_REPLICA_INTERNAL_H */

@@ -26,8 +26,8 @@
  *
  * Threads: a world belongs to one; several may run in several.   Memory: plain malloc.
  */
-#ifndef REPLICA_SIM_H
-#define REPLICA_SIM_H
+#ifndef SIM_REPLICA_SIM_H
+#define SIM_REPLICA_SIM_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -208,4 +208,4 @@ void world_run(const struct world_options *options, struct world_result *ret_res
  * acknowledged batches, 20 faults of 5 kinds, 2 crashes, 2 changes of leader, 1 cut. */
 bool world_result_counts(const struct world_result *result);
 
-#endif /* REPLICA_SIM_H */
+#endif /* SIM_REPLICA_SIM_H */

@@ -3,8 +3,8 @@
  * sim/runner/main - pyralog-sim: whole clusters in virtual time, judged, a seed at a time.
  */
 #include "base/assert.h"
-#include "test/sim/runner/run.h"
-#include "test/sim/runner/seed_options.h"
+#include "sim/runner/run.h"
+#include "sim/runner/seed_options.h"
 
 /* Run what @options ask for; return the exit status. */
 static int sim_start(const struct args_command *command, struct sim_options *options)

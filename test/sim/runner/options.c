@@ -2,7 +2,7 @@
 /*
  * sim/runner/options - the table of pyralog-sim, and what follows from it.
  */
-#include "test/sim/runner/options.h"
+#include "sim/runner/options.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -14,8 +14,8 @@
  *
  * Threads: pure functions.   Memory: the heap.
  */
-#ifndef RUNNER_OPTIONS_H
-#define RUNNER_OPTIONS_H
+#ifndef SIM_RUNNER_OPTIONS_H
+#define SIM_RUNNER_OPTIONS_H
 
 #include "cli/common/args.h"
 #include "sim/replica/sim.h"
@@ -71,4 +71,4 @@ struct sim_options sim_options_untyped(void);
 /** Fill in what follows from what was typed, and refuse what does not fit together. */
 MUST_CHECK enum pyr_err sim_options_settle(struct sim_options *options, struct pyr_error *reterr);
 
-#endif /* RUNNER_OPTIONS_H */
+#endif /* SIM_RUNNER_OPTIONS_H */

@@ -2,7 +2,7 @@
 /*
  * sim/runner/report - a line, a few lines, a page.
  */
-#include "test/sim/runner/report.h"
+#include "sim/runner/report.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -10,11 +10,11 @@
  *
  * Threads: pure functions, but for those that print or write.
  */
-#ifndef RUNNER_REPORT_H
-#define RUNNER_REPORT_H
+#ifndef SIM_RUNNER_REPORT_H
+#define SIM_RUNNER_REPORT_H
 
 #include "base/strbuf.h"
-#include "test/sim/runner/totals.h"
+#include "sim/runner/totals.h"
 
 /* What a report is about. */
 struct sim_report {
@@ -41,4 +41,4 @@ MUST_CHECK enum pyr_err sim_report_write(const struct sim_report *report,
                                          const char *path,
                                          struct pyr_error *reterr);
 
-#endif /* RUNNER_REPORT_H */
+#endif /* SIM_RUNNER_REPORT_H */

@@ -2,7 +2,7 @@
 /*
  * sim/runner/resume - lines out, lines in.
  */
-#include "test/sim/runner/resume.h"
+#include "sim/runner/resume.h"
 
 #include <errno.h>
 #include <inttypes.h>

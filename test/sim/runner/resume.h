@@ -24,11 +24,11 @@
  *
  * Threads: the one that calls; blocks.
  */
-#ifndef RUNNER_RESUME_H
-#define RUNNER_RESUME_H
+#ifndef SIM_RUNNER_RESUME_H
+#define SIM_RUNNER_RESUME_H
 
 #include "base/strbuf.h"
-#include "test/sim/runner/totals.h"
+#include "sim/runner/totals.h"
 
 /* To whom a tally belongs. */
 struct sim_keep {
@@ -53,4 +53,4 @@ MUST_CHECK enum pyr_err sim_keep_write(const struct sim_keep *keep,
                                        const struct sim_tally *tally,
                                        struct pyr_error *reterr);
 
-#endif /* RUNNER_RESUME_H */
+#endif /* SIM_RUNNER_RESUME_H */

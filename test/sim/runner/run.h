@@ -7,10 +7,10 @@
  *
  * Threads: the one that calls; blocks.
  */
-#ifndef RUNNER_RUN_H
-#define RUNNER_RUN_H
+#ifndef SIM_RUNNER_RUN_H
+#define SIM_RUNNER_RUN_H
 
-#include "test/sim/runner/options.h"
+#include "sim/runner/options.h"
 
 /** Run one seed and print what came of it; return the exit status. */
 int sim_run_one(const struct args_command *command, const struct sim_options *options);
@@ -24,4 +24,4 @@ void sim_run_tell(const struct args_command *command,
  * return the exit status. A first signal ends it with what was done until then. */
 int sim_run_sweep(const struct args_command *command, const struct sim_options *options);
 
-#endif /* RUNNER_RUN_H */
+#endif /* SIM_RUNNER_RUN_H */

@@ -2,7 +2,7 @@
 /*
  * sim/runner/seed_options - the draw, the wishes above it, and words for both.
  */
-#include "test/sim/runner/seed_options.h"
+#include "sim/runner/seed_options.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -16,11 +16,11 @@
  *
  * Threads: pure functions, but for those that print or read a file.
  */
-#ifndef RUNNER_SEED_OPTIONS_H
-#define RUNNER_SEED_OPTIONS_H
+#ifndef SIM_RUNNER_SEED_OPTIONS_H
+#define SIM_RUNNER_SEED_OPTIONS_H
 
 #include "base/strbuf.h"
-#include "test/sim/runner/options.h"
+#include "sim/runner/options.h"
 
 /** Read the configuration @path, and take its quorums where @options has none typed.
  *
@@ -54,4 +54,4 @@ void sim_set_put_wishes(const struct args_command *command,
 /* The most that sim_set_put_wishes puts. */
 enum { SIM_SET_WISHES_BYTES = 8192 };
 
-#endif /* RUNNER_SEED_OPTIONS_H */
+#endif /* SIM_RUNNER_SEED_OPTIONS_H */

@@ -17,11 +17,11 @@
 #include "base/assert.h"
 #include "cli/common/format.h"
 #include "load/progress.h"
-#include "test/sim/runner/report.h"
-#include "test/sim/runner/resume.h"
-#include "test/sim/runner/run.h"
-#include "test/sim/runner/seed_options.h"
-#include "test/sim/runner/workers.h"
+#include "sim/runner/report.h"
+#include "sim/runner/resume.h"
+#include "sim/runner/run.h"
+#include "sim/runner/seed_options.h"
+#include "sim/runner/workers.h"
 
 enum { VERDICT_BYTES = 512, WAIT_MS = 1000 };
 

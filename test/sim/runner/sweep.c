@@ -11,11 +11,11 @@
 #include "cli/common/format.h"
 #include "load/progress.h"
 #include "load/stats.h"
-#include "test/sim/runner/report.h"
-#include "test/sim/runner/resume.h"
-#include "test/sim/runner/run.h"
-#include "test/sim/runner/seed_options.h"
-#include "test/sim/runner/workers.h"
+#include "sim/runner/report.h"
+#include "sim/runner/resume.h"
+#include "sim/runner/run.h"
+#include "sim/runner/seed_options.h"
+#include "sim/runner/workers.h"
 
 enum {
     TICK_MS = 200,

@@ -8,7 +8,7 @@
 
 #include "base/prng.h"
 #include "lib/case.h"
-#include "test/sim/runner/resume.h"
+#include "sim/runner/resume.h"
 
 enum { SEEDS = 300, ROUNDS = 20, LINE_MAX_BYTES = 256 };
 

@@ -9,7 +9,7 @@
 #include "base/prng.h"
 #include "lib/case.h"
 #include "quorum/sizes.h"
-#include "test/sim/runner/seed_options.h"
+#include "sim/runner/seed_options.h"
 
 enum { WORDS_MAX = 128, TEXT_BYTES = 8192, DRAWS = 2000 };
 

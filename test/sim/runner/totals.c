@@ -2,7 +2,7 @@
 /*
  * sim/runner/totals - ranges that grow together, and sums.
  */
-#include "test/sim/runner/totals.h"
+#include "sim/runner/totals.h"
 
 #include <inttypes.h>
 #include <stdio.h>

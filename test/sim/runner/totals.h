@@ -13,8 +13,8 @@
  *
  * Threads: one owner.   Memory: the heap.
  */
-#ifndef RUNNER_TOTALS_H
-#define RUNNER_TOTALS_H
+#ifndef SIM_RUNNER_TOTALS_H
+#define SIM_RUNNER_TOTALS_H
 
 #include "base/err.h"
 #include "sim/replica/sim.h"
@@ -85,4 +85,4 @@ void sim_tally_violation(struct sim_tally *tally, uint64_t seed, const char *tex
 /** Add @outcome, of a seed that is not done yet. */
 void sim_tally_add(struct sim_tally *tally, const struct sim_outcome *outcome);
 
-#endif /* RUNNER_TOTALS_H */
+#endif /* SIM_RUNNER_TOTALS_H */

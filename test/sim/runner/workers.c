@@ -2,7 +2,7 @@
 /*
  * sim/runner/workers - fork, two pipes and a piece of memory for each process.
  */
-#include "test/sim/runner/workers.h"
+#include "sim/runner/workers.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -19,7 +19,7 @@
 
 #include "base/assert.h"
 #include "base/strbuf.h"
-#include "test/sim/runner/seed_options.h"
+#include "sim/runner/seed_options.h"
 
 #define NS_PER_SECOND UINT64_C(1000000000)
 

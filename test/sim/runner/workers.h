@@ -16,14 +16,14 @@
  *
  * Threads: the one that calls.   Memory: the heap.
  */
-#ifndef RUNNER_WORKERS_H
-#define RUNNER_WORKERS_H
+#ifndef SIM_RUNNER_WORKERS_H
+#define SIM_RUNNER_WORKERS_H
 
 #include <poll.h>
 #include <sys/types.h>
 
-#include "test/sim/runner/options.h"
-#include "test/sim/runner/totals.h"
+#include "sim/runner/options.h"
+#include "sim/runner/totals.h"
 
 /* Seeds that this divides are run twice. */
 enum { SIM_REPEAT_EVERY = 100 };
@@ -82,4 +82,4 @@ bool sim_crew_wait(struct sim_crew *crew,
                    int timeout_ms,
                    struct sim_outcome *ret_outcome);
 
-#endif /* RUNNER_WORKERS_H */
+#endif /* SIM_RUNNER_WORKERS_H */
