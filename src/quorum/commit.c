@@ -1,21 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * quorum/commit - counting who has what.
- */
 #include "quorum/commit.h"
 
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "quorum/rank.h"
 
-/* Return the highest end that @needed voters of @half have durable. */
+/* Return the highest offset that is durable on @needed voters of @half. */
 static int64_t reached_by(const struct quorum_half *half,
                           const int64_t *durable_ends,
                           int32_t needed)
 {
     ASSERT(durable_ends);
 
-    /* One more than the end, so that what is unknown is 0, the lowest there is. */
+    /* Add one so that QUORUM_END_UNKNOWN becomes 0, the lowest unsigned value. */
     uint64_t reached[QUORUM_VOTERS_MAX];
     for (int32_t voter = 0; voter < half->voter_count; voter++) {
         int64_t end = durable_ends[half->members[voter]];
@@ -34,13 +31,13 @@ int64_t quorum_durable_end(const struct quorum_set *set, const int64_t *durable_
     for (int32_t index = 0; index < set->half_count; index++) {
         const struct quorum_half *half = &set->halves[index];
         int64_t end = reached_by(half, durable_ends, half->write_quorum);
-        lowest = end < lowest ? end : lowest; /* QUO-7: the slower configuration decides. */
+        lowest = end < lowest ? end : lowest; /* QUO-7: the slower configuration sets the limit. */
     }
     ASSERT(lowest >= QUORUM_END_UNKNOWN);
     return lowest;
 }
 
-/* Return the highest end that each configuration has on as many voters as a commit needs. */
+/* Return the highest offset that is durable on a commit quorum of every configuration. */
 static int64_t settled_end(const struct quorum_set *set, const int64_t *durable_ends)
 {
     ASSERT(set->half_count >= 1);
@@ -55,8 +52,8 @@ static int64_t settled_end(const struct quorum_set *set, const int64_t *durable_
     return lowest;
 }
 
-/* Return the highest end that W of the three voters of @half have durable: most logs have three,
- * and three are in order after three comparisons. */
+/* Return the highest offset that is durable on a commit quorum of @half, which has three voters.
+ * This is the common case, and it takes only three comparisons. */
 static int64_t durable_of_three(const struct quorum_half *half, const int64_t *durable_ends)
 {
     int64_t first = durable_ends[half->members[0]];
@@ -74,8 +71,8 @@ static int64_t durable_of_three(const struct quorum_half *half, const int64_t *d
     return half->commit == 1 ? (high > third ? high : third) : (low < third ? low : third);
 }
 
-/* Return the highest end that each configuration has on as many voters as a commit needs, or
- * @commit_end if it is not above that, which is the answer to most acknowledgements. */
+/* Return the highest offset that is durable on a commit quorum of every configuration. Returns
+ * @commit_end early if too few voters are past it, which is true of most acknowledgements. */
 static int64_t durable_above(const struct quorum_set *set,
                              const int64_t *durable_ends,
                              int64_t commit_end)
@@ -85,7 +82,7 @@ static int64_t durable_above(const struct quorum_set *set,
     ASSERT(durable_ends);
 
     int32_t further = 0;
-    int64_t lowest = INT64_MAX; /* Of those that are further. */
+    int64_t lowest = INT64_MAX; /* Among the voters that are past the commit offset. */
     for (int32_t voter = 0; voter < half->voter_count; voter++) {
         int64_t end = durable_ends[half->members[voter]];
         bool is_further = end > commit_end;

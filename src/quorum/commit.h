@@ -1,57 +1,52 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * quorum/commit - how far the log is committed.
+ * Computes the commit offset (high watermark) from the voters' acknowledgements.
  *
- * Part of the path:  acknowledgements (durable ends by voter) -> [commit] -> readers, producers
- *
- * The leader knows of each voter up to where its log matches the leader's own and is on stable
- * storage. The commit end is the highest end that W voters of each configuration have reached:
+ * For each voter, the leader tracks the offset up to which the voter's log matches its own and is
+ * on stable storage. The commit offset is the highest offset that W voters of each configuration
+ * have reached:
  *
  *     W = 2 of 3            0        5    7  9
- *     A (leader)   durable  |--------|----|          the leader's disk may lag behind:
- *     B            durable  |--------|               it counts like any other
- *     C            durable  |--------|----|--|       commit end = 7
+ *     A (leader)   durable  |--------|----|          the leader's own disk may lag;
+ *     B            durable  |--------|               it counts like any other voter
+ *     C            durable  |--------|----|--|       commit offset = 7
  *
- * Below it every later leader has everything: each election quorum holds one of those W voters, and
- * a candidate behind that voter's log is refused by it (quorum/log_position.h).
+ * Every later leader has all entries below it: each election quorum contains one of those W voters,
+ * which rejects any candidate whose log is behind its own (quorum/log_position.h).
  *
- * That argument needs the entry's epoch to be the leader's own. An entry of an older epoch may lie
- * on W voters and still be cut, by a candidate whose log ends in a newer epoch that these voters
- * have not seen:
+ * This holds only for entries of the leader's own epoch. An entry of an older epoch can be on W
+ * voters and still be truncated by a candidate whose log ends in a newer epoch:
  *
- *     epoch   1    2                 1. A leads 2, writes x to itself alone.
- *     A      [a]  [x]                2. B leads 3, writes y to itself alone.
- *     B      [a]       [y: epoch 3]  3. A leads 4 and copies x to C: x lies on 2 of 3.
- *     C      [a]  [x]                4. If it counted, x would be committed. But B's log ends in
- *                                       epoch 3, above 2: C may elect B, and B cuts x.
+ *     epoch   1    2                 1. A leads epoch 2 and writes x locally only.
+ *     A      [a]  [x]                2. B leads epoch 3 and writes y locally only.
+ *     B      [a]       [y: epoch 3]  3. A leads epoch 4 and copies x to C: x is on 2 of 3.
+ *     C      [a]  [x]                4. B's log ends in epoch 3, above 2, so C may still
+ *                                       elect B, and B would truncate x.
  *
- * Once an entry of epoch 4 is on W voters, B is behind each of them and cannot win. So the caller
- * says where its own epoch begins, and below that nothing commits by counting: what is older
- * commits together with the first own entry above it.
+ * Once an entry of epoch 4 is on W voters, B can no longer win. The caller therefore passes the
+ * first offset of its own epoch, and older entries commit only together with that entry.
  *
- * ACKNOWLEDGED AND COMMITTED. That every election quorum holds one of the W is true unless the
- * rules allow unclean elections: with W = 1 of 3 and E = 2, two may elect who never saw what the
- * third has. Who chose that wants the answer as soon as W voters have a record, and gets it; the
- * record is acknowledged. It is committed when N - E + 1 have it, which meets every election quorum
- * again:
+ * Acknowledged versus committed: with unclean elections (say W = 1 of 3 and E = 2), an election
+ * quorum may contain none of the W voters. A record is then acknowledged when W voters have it, but
+ * committed only when N - E + 1 have it:
  *
- *     A (leader)   |--------|====|      acknowledged up to 9: may be lost, if B and C elect one of
- * them B            |--------|           committed up to 5: what is read, and never cut C |-----|
+ *     A (leader)   |--------|====|   acknowledged up to 9: lost if B or C is elected
+ *     B            |--------|        committed up to 5: readable, never truncated
+ *     C            |-----|
  *
- * So an unclean election loses what was only acknowledged, and nothing that anybody has read, kept
- * or built on. Elsewhere N - E + 1 is W, and the two are one, unless a topic is answered from
- * memory (partition/replica/relaxed_ack.c).
+ * An unclean election can thus lose acknowledged records, but none that a consumer has seen. With
+ * clean elections N - E + 1 equals W, and the two offsets differ only under relaxed acknowledgement
+ * (partition/replica/relaxed_ack.c).
  *
- * Ends are exclusive, the offset behind the last durable record; -1 stands for a voter of which
- * nothing is known in this epoch.
+ * End offsets are exclusive. -1 marks a voter whose position is not yet known in this epoch.
  *
  * Invariants:
- *   QUO-9   The commit end moves only to an end above the first offset of the leader's own epoch
- *           that N - E + 1 voters of each configuration have durable, which are W at least.
- *   QUO-10  The commit end never goes back.
- *   QUO-15  Every election quorum has a voter that has what is committed, whatever E is.
+ *   QUO-9  The commit offset advances only to an offset that is past the first offset of the
+ *          leader's epoch and is durable on N - E + 1 (at least W) voters of each configuration.
+ *   QUO-10  The commit offset never decreases.
+ *   QUO-15  For any E, every election quorum contains a voter that has all committed entries.
  *
- * Threads: pure functions, called at every acknowledgement: no memory, no sorting, no surprises.
+ * Threads: pure functions. They run on every acknowledgement, so they neither allocate nor sort.
  * Reference: D. Ongaro, J. Ousterhout, "In search of an understandable consensus algorithm", 2014,
  * figure 8 and section 5.4.2.
  */
@@ -62,21 +57,20 @@
 
 #include "quorum/joint.h"
 
-/* The end of a voter of which nothing is known. */
+/* The end offset of a voter whose position is not known. */
 #define QUORUM_END_UNKNOWN INT64_C(-1)
 
-/** Return the highest end that W voters of each configuration of @set have durable, by their
- * @durable_ends by member; QUORUM_END_UNKNOWN if there is none. A leader may acknowledge what it
- * has appended itself up to there; what is committed says quorum_commit_end. Borrows. */
+/** Return the highest offset that is durable on W voters of each configuration of @set, or
+ * QUORUM_END_UNKNOWN if there is none. @durable_ends is indexed by voter. A leader may acknowledge
+ * its own appends up to this offset; for the commit offset, use quorum_commit_end. */
 int64_t quorum_durable_end(const struct quorum_set *set, const int64_t *durable_ends);
 
 /**
- * Return the new commit end of a leader.
+ * Return the leader's new commit offset.
  *
- * @durable_ends  by member: how far its log matches the leader's and is durable, or
- *                QUORUM_END_UNKNOWN. Borrowed.
- * @own_first     the offset of the first entry of the leader's own epoch, its opening batch.
- * @commit_end    the commit end so far, at least 0; never returned lower.
+ * @durable_ends holds, for each voter, the offset up to which its log matches the leader's and is
+ * durable, or QUORUM_END_UNKNOWN. @own_first is the offset of the leader's epoch-start batch.
+ * @commit_end is the current commit offset (at least 0); the result is never lower.
  */
 int64_t quorum_commit_end(const struct quorum_set *set,
                           const int64_t *durable_ends,

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * quorum/config - what a configuration must be before anything is counted with it.
- */
 #include "quorum/config.h"
 
 #include <inttypes.h>
@@ -9,7 +6,7 @@
 #include "base/assert.h"
 #include "quorum/epoch.h"
 
-/* Check one member by itself; @role is what it is called. */
+/* @role is "voter" or "learner", for the error message. */
 static enum pyr_err check_member(const struct quorum_member *member,
                                  const char *role,
                                  struct pyr_error *reterr)
@@ -18,18 +15,18 @@ static enum pyr_err check_member(const struct quorum_member *member,
     ASSERT(role);
 
     if (!epoch_node_is_valid(member->node)) {
-        return err_set(reterr, PYR_ERR_INVALID, "%s %" PRId32 ": a node id is from 1 to %d", role,
-                       member->node.value, EPOCH_NODES - 1);
+        return err_set(reterr, PYR_ERR_INVALID, "%s %" PRId32 ": node id must be between 1 and %d",
+                       role, member->node.value, EPOCH_NODES - 1);
     }
     if (!storage_id_is_set(&member->storage)) {
-        return err_set(reterr, PYR_ERR_INVALID, "%s %" PRId32 " has no storage identity", role,
+        return err_set(reterr, PYR_ERR_INVALID, "%s %" PRId32 " has no storage id", role,
                        member->node.value);
     }
     return PYR_OK;
 }
 
-/* Check that @member is none of the @count members at @others: not by its storage, nor, if
- * @by_node, by its node. */
+/* Check that none of the @count members at @others has the storage id of @member or, if @by_node,
+ * its node id. */
 static enum pyr_err check_single(const struct quorum_member *member,
                                  const struct quorum_member *others,
                                  int32_t count,
@@ -43,19 +40,18 @@ static enum pyr_err check_single(const struct quorum_member *member,
 
     for (int32_t index = 0; index < count; index++) {
         if (by_node && node_id_equal(member->node, others[index].node)) {
-            return err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 " stands there twice",
+            return err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 " is listed twice",
                            member->node.value);
         }
         if (storage_id_equal(&member->storage, &others[index].storage)) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "nodes %" PRId32 " and %" PRId32 " have the same storage identity",
+                           "nodes %" PRId32 " and %" PRId32 " have the same storage id",
                            others[index].node.value, member->node.value);
         }
     }
     return PYR_OK;
 }
 
-/* Check the voters by themselves and against each other. */
 static enum pyr_err check_voters(const struct quorum_config *config, struct pyr_error *reterr)
 {
     ASSERT(config->rules.voter_count >= 1);
@@ -76,7 +72,6 @@ static enum pyr_err check_voters(const struct quorum_config *config, struct pyr_
     return PYR_OK;
 }
 
-/* Check the learners by themselves, against each other and against the voters. */
 static enum pyr_err check_learners(const struct quorum_config *config, struct pyr_error *reterr)
 {
     ASSERT(config->learner_count >= 0);
@@ -109,7 +104,8 @@ enum pyr_err quorum_config_check(const struct quorum_config *config, struct pyr_
         return err;
     }
     if (config->learner_count < 0 || config->learner_count > QUORUM_LEARNERS_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " learners: from 0 to %d are possible",
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "%" PRId32 " learners: the count must be between 0 and %d",
                        config->learner_count, QUORUM_LEARNERS_MAX);
     }
     err = check_voters(config, reterr);

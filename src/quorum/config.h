@@ -1,25 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * quorum/config - a configuration: who votes, who learns, and by which rules.
+ * A membership configuration: the voters, the learners and the quorum sizes.
  *
- * It travels as a control batch in the partition's own log, so all replicas that hold the same
- * prefix hold the same configuration. A member is a node's id together with the identity of its
- * storage. Both count: a node that comes back with an empty disk has forgotten its promises and its
- * acknowledgements, and if it voted under its number alone, a write quorum that it was part of
- * would have lost a member without anybody knowing.
+ * A configuration is stored as a control batch in the partition's own log, so replicas with the
+ * same log prefix have the same configuration.
  *
- *     {3, storage 9c..}  voted       the disk dies       {3, storage 41..}  is a stranger, until
- *                                                        a change of members admits it
+ * A member is identified by node id and storage id together. A node that comes back with an empty
+ * disk has lost its promised epoch and the records it acknowledged. If it could vote under its node
+ * id alone, write quorums that it was part of would silently lose a member. With its new storage id
+ * it is a non-member until a membership change adds it.
  *
- * For the same reason one storage is never two voters, nor one node: a quorum counts things that
- * fail apart. A learner receives and acknowledges but does not count. It may carry the id of a
- * voter, with another storage: so a node with a new disk catches up while its dead self is still in
- * the list.
+ * Voters must fail independently, so no two of them share a node or a storage id. A learner
+ * replicates the log but counts toward no quorum. It may share a node id with a voter, which lets a
+ * node with a new disk catch up while its old disk is still listed.
  *
  * Invariants:
- *   QUO-6  In a configuration that was checked no node is two voters, and no storage two members.
+ *   QUO-6  In a validated configuration, no two voters share a node id and no two members share a
+ *          storage id.
  *
- * Threads: pure functions.   Memory: plain values, the caller's.
+ * Threads: pure functions.   Memory: plain values owned by the caller.
  */
 #ifndef QUORUM_CONFIG_H
 #define QUORUM_CONFIG_H
@@ -38,15 +37,15 @@ struct quorum_member {
     struct storage_id storage;
 };
 
-/* One configuration. Unused members are zero. */
+/* One configuration. Unused array elements are zero. */
 struct quorum_config {
-    struct quorum_rules rules; /* Its voter_count says how many voters are used. */
+    struct quorum_rules rules; /* rules.voter_count is the number of elements used in `voters`. */
     int32_t learner_count;     /* From 0 to QUORUM_LEARNERS_MAX. */
     struct quorum_member voters[QUORUM_VOTERS_MAX];
     struct quorum_member learners[QUORUM_LEARNERS_MAX];
 };
 
-/** Return whether @left and @right are the same replica: node and storage. */
+/** Return whether @left and @right have the same node id and storage id. */
 static inline bool quorum_member_equal(const struct quorum_member *left,
                                        const struct quorum_member *right)
 {
@@ -55,10 +54,10 @@ static inline bool quorum_member_equal(const struct quorum_member *left,
 }
 
 /**
- * Check that @config can be used, and say what is wrong if not. Borrows.
+ * Validate @config.
  *
- * PYR_ERR_INVALID: its rules (quorum_rules_check), its number of learners, a node id out of range,
- * a member without storage identity, or a node or storage that stands in it twice.
+ * PYR_ERR_INVALID: invalid quorum sizes (see quorum_rules_check), a learner count or node id out of
+ * range, a member without a storage id, or a duplicate node or storage id.
  */
 MUST_CHECK enum pyr_err quorum_config_check(const struct quorum_config *config,
                                             struct pyr_error *reterr);

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * quorum/epoch - rounds and nodes in one number.
- */
 #include "quorum/epoch.h"
 
 #include <inttypes.h>
@@ -9,15 +6,15 @@
 #include "base/assert.h"
 
 ASSERT_STATIC((int64_t)EPOCH_ROUNDS_MAX *EPOCH_NODES + EPOCH_NODES - 1 <= INT32_MAX,
-              "the last node's epoch of the last round fits into 32 bits");
+              "the highest epoch must fit in 32 bits");
 ASSERT_STATIC(EPOCH_ROUND_ALARM + EPOCH_ROUNDS_AHEAD_MAX < EPOCH_ROUNDS_MAX,
-              "one message cannot lead from below the alarm to the end of the range");
+              "one message must not jump from below the warning threshold to the end of the range");
 
 int32_t epoch_of(int32_t round, struct node_id node)
 {
     ASSERT(round >= 1);
     ASSERT(round <= EPOCH_ROUNDS_MAX);
-    ASSERT(epoch_node_is_valid(node)); /* QUO-1: then it can be read back. */
+    ASSERT(epoch_node_is_valid(node)); /* QUO-1: the node id can be decoded again. */
     return round * EPOCH_NODES + node.value;
 }
 

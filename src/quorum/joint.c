@@ -1,14 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * quorum/joint - numbering the voters of one or two configurations.
- */
 #include "quorum/joint.h"
 
 #include "base/mutant.h"
 
-ASSERT_STATIC(QUORUM_MEMBERS_MAX <= UINT8_MAX, "a member's number fits into a byte");
+ASSERT_STATIC(QUORUM_MEMBERS_MAX <= UINT8_MAX, "a voter index must fit in a byte");
 
-/* Return the number of @member, which gets one if it has none. */
 static int32_t number_of(struct quorum_set *set, const struct quorum_member *member)
 {
     int32_t number = quorum_set_find(set, member);
@@ -23,7 +19,7 @@ static int32_t number_of(struct quorum_set *set, const struct quorum_member *mem
     return number;
 }
 
-/* Return what @rules make of their voters, who are still to be named. */
+/* Return a configuration with the quorum sizes for @rules. The caller fills in the voters. */
 static struct quorum_half half_of(const struct quorum_rules *rules)
 {
     ASSERT(quorum_rules_check(rules, NULL) == PYR_OK);
@@ -42,7 +38,6 @@ static struct quorum_half half_of(const struct quorum_rules *rules)
     };
 }
 
-/* Add @config to @set. */
 static void add_half(struct quorum_set *set, const struct quorum_config *config)
 {
     ASSERT(set->half_count < QUORUM_CONFIGURATIONS_MAX);
@@ -56,7 +51,7 @@ static void add_half(struct quorum_set *set, const struct quorum_config *config)
     }
     if (MUTANT(learner_counts) && config->learner_count > 0) {
         half.members[half.voter_count++] = (uint8_t)number_of(set, &config->learners[0]);
-        half.lease++; /* So that no sum of numbers gives it away. */
+        half.lease++; /* Keep the quorum-size assertions from catching this mutant. */
         half.reach++;
     }
     set->halves[set->half_count] = half;
@@ -83,7 +78,7 @@ void quorum_set_init(struct quorum_set *set,
     ASSERT(set->member_count >= config->rules.voter_count);
 }
 
-/* Let only those voters of @half decide that are not in @gone. False: it stays as it is. */
+/* Remove the voters in @gone from @half. Returns false if @half was left unchanged. */
 static bool half_bury(struct quorum_half *half, uint32_t gone)
 {
     uint8_t left[QUORUM_VOTERS_MAX] = {0};

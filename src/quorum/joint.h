@@ -1,34 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * quorum/joint - the configurations that decide at the moment: one, or two during a change.
+ * The active configurations: normally one, and two during a membership change (joint consensus).
  *
- * Part of the path:  configuration batches of the log -> [set] -> commit, votes, lease, reads
+ * Membership cannot be switched in one step. Replicas learn of the new configuration at different
+ * times, and a quorum of the old one need not intersect a quorum of the new one:
  *
- * To change members one cannot switch at once: replicas learn of the new configuration at different
- * times, and a quorum of the old one and a quorum of the new one need not meet.
+ *     old {A B C}, W 2, E 2      A B . . .   elect a leader under the old configuration
+ *     new {C D E}, W 2, E 2      . . . D E   commit under the new one
  *
- *     old {A B C}, W 2, E 2      A B . . .   elects by the old,
- *     new {C D E}, W 2, E 2      . . . D E   commits by the new: nobody is in both.
+ * So once the joint entry is in a replica's log, its elections and commits need a quorum in both
+ * configurations. This is safe for any N, W and E on either side. A joint quorum is also a quorum
+ * of the old and of the new configuration, so it intersects the quorums of both. The old and the
+ * new configuration never act alone at the same time: the new one is appended only after the joint
+ * entry is committed, so every old election quorum has a voter that holds the joint entry and
+ * rejects candidates without it.
  *
- * So a change is joint: from the moment that the joint entry is in a replica's log, its elections
- * and commits need their quorum in the old AND in the new configuration. Why that is safe, for any
- * N, W and E on either side: at each time the replicas that act hold the old one, the joint one or
- * the new one. A joint decision is also a decision of the old and one of the new, so it meets
- * whatever either of them decides. And the old alone and the new alone never act at the same time:
- * the new is written only when the joint entry is committed, so every old election quorum has a
- * voter that holds it, and a candidate whose log lacks it is refused there.
- *
- * The set gives the voters of both one numbering, members 0 to member_count - 1: first the voters
- * of the first configuration in their order, then those that only the second has. Whoever is in
- * both is one member, counted in both. All tables of this room are arrays by member; a replica that
- * is no voter (a learner, a stranger, a known node with another storage) has no number, so nothing
- * can be counted for it by mistake.
+ * A quorum set numbers the voters from 0 to member_count - 1: first those of the first
+ * configuration, in order, then those that only the second has. A voter in both has one index and
+ * counts in both. All arrays in this module use these indexes. Learners, non-members and known
+ * nodes with a different storage id have no index, so they cannot be counted by mistake.
  *
  * Invariants:
- *   QUO-7  A decision holds in every configuration of the set.
- *   QUO-8  Only voters have a place in the tables, each one: by node and storage, not node alone.
+ *   QUO-7  A decision requires a quorum in every configuration of the set.
+ *   QUO-8  Only voters have an index, and each has exactly one. Voters are matched by node id and
+ *          storage id together.
  *
- * Threads: one owner; after init it is only read.   Memory: a plain value, the caller's.
+ * Threads: one owner; read-only after initialization.   Memory: a plain value owned by the caller.
  * Reference: D. Ongaro, "Consensus: bridging theory and practice", 2014, section 4.3.
  */
 #ifndef QUORUM_JOINT_H
@@ -41,38 +38,38 @@
 #include "base/limits.h"
 #include "quorum/config.h"
 
-/* What quorum_set_find returns for whoever is no voter. */
+/* Returned by quorum_set_find for a replica that is not a voter. */
 #define QUORUM_NO_MEMBER (-1)
 
-/* One configuration of a set, its numbers worked out once. */
+/* One configuration of a set, with its quorum sizes precomputed (see quorum/sizes.h). */
 struct quorum_half {
     int32_t voter_count;
     int32_t write_quorum;
-    int32_t commit; /* N - E + 1: W, and more where an election may miss what W have. */
+    int32_t commit; /* N - E + 1. Equals W unless elections are unclean, where it can be larger. */
     int32_t read_quorum;
     int32_t election;
     int32_t prevote;
     int32_t lease;
     int32_t reach;
     bool reads_allowed;
-    uint8_t members[QUORUM_VOTERS_MAX]; /* Its voters, as members of the set. */
+    uint8_t members[QUORUM_VOTERS_MAX]; /* The indexes of its voters in the set. */
 };
 
-/* What decides. */
+/* The voters of the active configurations. */
 struct quorum_set {
-    int32_t half_count;   /* 1, or 2 during a change. */
+    int32_t half_count;   /* 1, or 2 during a membership change. */
     int32_t member_count; /* From 1 to QUORUM_MEMBERS_MAX. */
     struct quorum_half halves[QUORUM_CONFIGURATIONS_MAX];
     struct quorum_member members[QUORUM_MEMBERS_MAX];
 };
 
-/** Make @set of @config, which was checked, and of @next during a change to it, else NULL. Borrows
- * both. */
+/** Initialize @set from the validated @config. During a membership change @next is the target
+ * configuration; otherwise it is NULL. */
 void quorum_set_init(struct quorum_set *set,
                      const struct quorum_config *config,
                      const struct quorum_config *next);
 
-/** Return the number of @member in @set, or QUORUM_NO_MEMBER if it is no voter. */
+/** Return the index of @member in @set, or QUORUM_NO_MEMBER if it is not a voter. */
 static inline int32_t quorum_set_find(const struct quorum_set *set,
                                       const struct quorum_member *member)
 {
@@ -86,8 +83,8 @@ static inline int32_t quorum_set_find(const struct quorum_set *set,
     return QUORUM_NO_MEMBER;
 }
 
-/** Return whether elections may miss what W voters have: then acknowledged is less than committed,
- * see quorum/commit.h. */
+/** Return whether an election can miss a record that W voters have, so that an acknowledged record
+ * is not necessarily committed. See quorum/commit.h. */
 static inline bool quorum_set_may_lose(const struct quorum_set *set)
 {
     ASSERT(set->half_count >= 1);
@@ -97,13 +94,14 @@ static inline bool quorum_set_may_lose(const struct quorum_set *set)
 }
 
 /**
- * Let the members of @gone, a bit each, decide nothing any more in @set: among the others the same
- * rules hold, with W of them at most. Return whether that was needed; a configuration whose others
- * can elect and commit by themselves stays as it is, and one that has no others, too.
+ * Exclude the voters in the bitmask @gone from all quorums of @set, and recompute the quorum sizes
+ * for the remaining voters, capping W at their number. A configuration is left unchanged if its
+ * remaining voters can elect and commit anyway, or if none remain. Returns whether anything
+ * changed.
  */
 bool quorum_set_bury(struct quorum_set *set, uint32_t gone);
 
-/** Return whether quorum reads are served: both configurations must allow them. */
+/** Return whether every configuration of @set allows quorum reads. */
 bool quorum_set_reads_allowed(const struct quorum_set *set);
 
 #endif /* QUORUM_JOINT_H */

@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * quorum/lease - the times of confirmations, ranked.
- */
 #include "quorum/lease.h"
 
 #include "base/assert.h"
 #include "quorum/rank.h"
 
-/* Return the highest time that @needed voters of @half have confirmed. */
+/* Return the latest time that @needed voters of @half have confirmed. */
 static uint64_t confirmed_by(const struct quorum_half *half,
                              const uint64_t *confirmed_ns,
                              int32_t needed)

@@ -1,35 +1,34 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * quorum/lease - since when a leader is known to be the leader.
+ * Leader leases and check-quorum: the latest time at which a quorum confirmed the leader.
  *
- * A leader sends rounds and notes when it sent each. A voter that confirms a round says: up to now
- * I have promised nobody a higher epoch, and for a minimum timeout I will grant nobody. The table
- * holds for each voter the send time of the last round that it confirmed:
+ * The leader sends heartbeat rounds and records when it sent each. By confirming a round, a voter
+ * states that it has not promised a higher epoch and will not grant a vote for one minimum election
+ * timeout. For each voter, the leader keeps the send time of the last confirmed round:
  *
- *     N = 5, E = 3, lease N - E + 1 = 3        now
- *     A (leader)  ------------------------------*     itself: now
- *     B           ----------------*                   these three have confirmed what was
- *     C           -----------*                        sent at C's time
+ *     N = 5, E = 3, lease quorum N - E + 1 = 3  now
+ *     A (leader)  ------------------------------*     confirms itself as of now
+ *     B           ----------------*
+ *     C           -----------*                        third latest: the lease starts here
  *     D           ------*
- *     E           (never)                             since C's time
+ *     E           (never)
  *
- * Why N - E + 1: that leaves E - 1 voters, too few to elect anybody. So from the send time on, and
- * until a minimum timeout later, there is no other leader, and a read may be answered from home. It
- * is the send time that counts, not the time at which the answer came: the voter's timeout runs
- * from when it heard the round, which is later than the one and earlier than the other. In a change
- * the candidate may hold the old, the joint or the new configuration, so the lease needs its quorum
- * in each of the set, as a candidate of the joint one would.
+ * N - E + 1 confirmations leave E - 1 voters, too few to elect a leader. So there is no other
+ * leader from that send time until one minimum timeout later, and reads can be served locally. The
+ * send time is used rather than the time of the response, because the voter's timeout starts
+ * between the two. During a membership change, a rival may hold the old, the joint or the new
+ * configuration, so the lease needs a quorum in each configuration.
  *
- * The same with max(W, N - E + 1) tells since when a leader has its following within reach. If that
- * is longer ago than an election timeout it steps down: it can commit nothing, or another leads.
+ * Check-quorum is the same computation with max(W, N - E + 1) voters. If the result is older than
+ * an election timeout, the leader steps down: it cannot commit, or it may have been replaced.
  *
- * Margins for clocks that drift are the caller's.
+ * The caller applies the margin for clock drift.
  *
  * Invariants:
- *   QUO-14  At least N - E + 1 voters of each configuration have confirmed a round sent at or after
- *           the time that is returned; for the reach at least max(W, N - E + 1).
+ *   QUO-14  At least N - E + 1 voters of each configuration (max(W, N - E + 1) for check-quorum)
+ *           have confirmed a round sent at or after the returned time.
  *
- * Threads: pure functions. They read no clock: times are numbers of the caller.
+ * Threads: pure functions. They read no clock.
  * Reference: D. Ongaro, "Consensus: bridging theory and practice", 2014, section 6.4.1.
  */
 #ifndef QUORUM_LEASE_H
@@ -40,15 +39,15 @@
 #include "quorum/joint.h"
 
 /**
- * Return the send time since which the leader's lease is confirmed; 0 if it is not.
+ * Return the time at which the leader's current lease starts, or 0 if it has none.
  *
- * @confirmed_ns  by member: when the last round that it confirmed in this epoch was sent, 0 if
- * none; for the leader itself, if it is a voter, now. Borrowed.
+ * @confirmed_ns holds, for each voter, the send time of the last round that it confirmed in this
+ * epoch, or 0. If the leader is a voter, its own element is the current time.
  */
 uint64_t quorum_lease_since_ns(const struct quorum_set *set, const uint64_t *confirmed_ns);
 
-/** Return the send time since which as many voters as a leader needs to go on have confirmed; 0 if
- * they have not. @confirmed_ns as above. Borrows. */
+/** Return the latest send time confirmed by enough voters for the leader to stay in office
+ * (check-quorum), or 0 if there is none. @confirmed_ns is as for quorum_lease_since_ns. */
 uint64_t quorum_reach_since_ns(const struct quorum_set *set, const uint64_t *confirmed_ns);
 
 #endif /* QUORUM_LEASE_H */

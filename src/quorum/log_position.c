@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * quorum/log_position - the order of logs.
- */
 #include "quorum/log_position.h"
 
 #include <inttypes.h>

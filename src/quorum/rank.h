@@ -1,15 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * quorum/rank - the highest value that so many voters have reached.
+ * Selects the k-th largest value: the highest value that at least k voters have reached. Commit
+ * offsets, leases and check-quorum all use it.
  *
- * Commit points, leases and reach all ask it: which is the highest number such that at least k
- * voters are there or further? It is the k-th largest value.
+ *     A 7   B 5   C 9       k = 2 gives 7
  *
- *     A 7   B 5   C 9       k = 2: 7, since A and C have reached it, and only C anything above
- *
- * It is found the way it is defined: for each value count who has reached it. With the three to
- * nine voters that there are, N * N comparisons without a branch are faster than to sort, and need
- * no memory but the values.
+ * With three to nine voters, N * N branch-free comparisons are faster than sorting and need no
+ * extra memory.
  *
  * Threads: pure function.
  */
@@ -21,8 +18,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 
-/** Return the highest of the @count numbers at @values that at least @rank of them reach. Borrows.
- */
+/** Return the @rank-th largest of the @count numbers at @values. */
 static inline uint64_t quorum_ranked(const uint64_t *values, int32_t count, int32_t rank)
 {
     ASSERT(count <= QUORUM_VOTERS_MAX);

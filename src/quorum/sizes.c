@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * quorum/sizes - the sums, and what they must come to.
- */
 #include "quorum/sizes.h"
 
 #include <inttypes.h>
@@ -20,8 +17,7 @@ static int32_t max_of(int32_t left, int32_t right)
     return left > right ? left : right;
 }
 
-/* Whoever counts with rules has checked them: they are never taken from a message or a file as they
- * are. */
+/* Settings from a message or a file must be validated before they are used here. */
 static void assert_valid(const struct quorum_rules *rules)
 {
     ASSERT(rules);
@@ -33,7 +29,6 @@ static void assert_valid(const struct quorum_rules *rules)
     ASSERT(rules->read_quorum <= rules->voter_count);
 }
 
-/* Check that a quorum called @name has from 1 to @voter_count voters. */
 static enum pyr_err check_quorum(const char *name,
                                  int32_t quorum,
                                  int32_t voter_count,
@@ -43,12 +38,12 @@ static enum pyr_err check_quorum(const char *name,
     ASSERT(voter_count >= 1);
 
     if (quorum < 1) {
-        return err_set(reterr, PYR_ERR_INVALID, "%s %" PRId32 " is below 1", name, quorum);
+        return err_set(reterr, PYR_ERR_INVALID, "%s %" PRId32 " must be at least 1", name, quorum);
     }
     if (quorum > voter_count) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "%s %" PRId32 " is above the number of voters, %" PRId32, name, quorum,
-                       voter_count);
+                       "%s %" PRId32 " must not exceed the number of voters, %" PRId32, name,
+                       quorum, voter_count);
     }
     return PYR_OK;
 }
@@ -59,10 +54,11 @@ enum pyr_err quorum_rules_check(const struct quorum_rules *rules, struct pyr_err
 
     int32_t voters = rules->voter_count;
     if (voters < 1) {
-        return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " voters: at least 1 is needed", voters);
+        return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " voters: at least 1 is required",
+                       voters);
     }
     if (voters > QUORUM_VOTERS_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " voters: at most %d are possible",
+        return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " voters: at most %d are supported",
                        voters, QUORUM_VOTERS_MAX);
     }
     enum pyr_err err = check_quorum("write_quorum", rules->write_quorum, voters, reterr);
@@ -75,9 +71,10 @@ enum pyr_err quorum_rules_check(const struct quorum_rules *rules, struct pyr_err
     }
     if (rules->write_quorum + rules->read_quorum <= voters && !rules->unclean_election) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "write_quorum %" PRId32 " and read_quorum %" PRId32
-                       " together are not above the %" PRId32 " voters: raise one of them, or set "
-                       "unclean_election, and a failover may lose acknowledged records",
+                       "write_quorum (%" PRId32 ") + read_quorum (%" PRId32
+                       ") must be greater than the number of voters (%" PRId32
+                       "): raise one, or set unclean_election to accept that a failover may lose "
+                       "acknowledged records",
                        rules->write_quorum, rules->read_quorum, voters);
     }
     assert_valid(rules);
@@ -98,7 +95,8 @@ bool quorum_is_unclean(const struct quorum_rules *rules)
     assert_valid(rules);
     bool is_unclean = rules->unclean_election && !quorum_reads_allowed(rules);
     if (is_unclean) {
-        ASSERT(rules->write_quorum < rules->voter_count); /* With W = N every R reads all. */
+        /* With W = N, W + R > N holds for every R. */
+        ASSERT(rules->write_quorum < rules->voter_count);
     }
     return is_unclean;
 }
@@ -163,7 +161,7 @@ int32_t quorum_reach(const struct quorum_rules *rules)
 {
     assert_valid(rules);
 
-    /* E is at most N - W + 1, so N - E + 1 is at least W: it is max(W, N - E + 1) by itself. */
+    /* E <= N - W + 1, so N - E + 1 >= W and already equals max(W, N - E + 1). */
     int32_t reach = quorum_lease(rules);
     ASSERT(reach >= rules->write_quorum);
     if (rules->write_quorum == 1 && quorum_is_unclean(rules)) {

@@ -1,44 +1,42 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * quorum/sizes - the numbers of a replicated partition: N, W, R, and what follows from them.
+ * Quorum sizes: the configured N, W and R, and the sizes derived from them.
  *
- * N voters hold a partition. A record is committed when W of them have it on stable storage. What
- * has to hold for ever after is that whoever decides anything later hears of that record. That is
- * counting and nothing else: two sets of voters whose sizes add up to more than N share a voter.
+ * A partition has N voters, and a record is committed when W of them have it on stable storage.
+ * Every later decision must involve a voter that has the record. This is a matter of counting: two
+ * sets of voters whose sizes add up to more than N intersect.
  *
  *     N = 5, W = 2, E = 4        A   B   C   D   E
  *     a write quorum             #   #                   2 + 4 > 5:
- *     an election quorum             o   o   o   o       B knows, and its vote tells.
+ *     an election quorum             o   o   o   o       B is in both
  *
- * So everything is a complement to W:
+ * The other sizes follow from W:
  *
- *   election E   N - W + 1         must grant a new leader, and must say "I never had it" before
- *                                  an entry may be dropped: fewer may miss a write quorum
- *   read R       any, W + R > N    asked by a quorum read; the user's choice
- *   pre-vote     max(E, W)         must answer before a candidate disturbs anybody: with fewer it
- *                                  could not win, or could win and not commit
- *   lease        N - E + 1         must have confirmed the leader: no E voters are left then that
- *                                  could have elected another meanwhile
- *   reach        max(W, N - E + 1) must be within a leader's reach, or it steps down: with fewer
- *                                  it can commit nothing, or another may lead
+ *     election E    N - W + 1          votes to elect a leader, or denials to drop an entry
+ *     read R        any, W + R > N     voters asked by a quorum read; chosen by the user
+ *     pre-vote      max(E, W)          responses needed to start an election: with fewer, the
+ *                                      candidate could not win, or could not commit
+ *     lease         N - E + 1          confirmations that leave too few voters to elect a rival
+ *     check-quorum  max(W, N - E + 1)  voters that a leader must be in contact with, or step down
  *
- * Elections need not meet each other, since epochs are unique (quorum/epoch.h).
+ * Election quorums need not intersect each other, because epochs are unique (quorum/epoch.h).
  *
- * What W buys: N = 5, W = 2 commits with the fastest two and elects with four of five; W = 4 waits
- * for four and elects with two. W = N elects with any one voter, but then no voter can be taken out
- * while the others go on: quorum_can_spare_one() says so before somebody tries.
+ * W trades write latency against election availability. With N = 5, W = 2 commits with the two
+ * fastest voters but needs four to elect; W = 4 waits for four and elects with two. With W = N,
+ * writes stop when any voter is down; see quorum_can_spare_one().
  *
- * UNCLEAN ELECTIONS. With W = 1 of 3 an election needs all three, so one dead node ends them. Who
- * wants low latency more than each record can say unclean_election. If W + R <= N besides, E falls
- * to a majority where that is less, and W + E may be N or less: an election may miss a record
- * that was acknowledged, and it is lost. Quorum reads are refused, since they would pretend. A
- * leader under W = 1 must reach a majority too: alone it could go on for hours acknowledging what a
- * new leader will never have seen.
+ * Unclean elections: with W = 1 of 3 an election needs all three voters, so one dead node prevents
+ * it. A topic that values latency over durability can set unclean_election. If also W + R <= N, E
+ * is capped at a majority. W + E may then be N or less, so an election can lose an acknowledged
+ * record. Quorum reads are rejected because they could not keep their guarantee. A leader with W =
+ * 1 must also stay in contact with a majority; otherwise it could keep acknowledging writes for
+ * hours after being replaced.
  *
  * Invariants:
- *   QUO-3  Every write quorum meets every election quorum, W + E > N, unless quorum_may_lose().
- *   QUO-4  Every write quorum meets every read quorum wherever quorum reads are allowed.
- *   QUO-5  The lease's quorum and the reach each meet every election quorum, whatever E is.
+ *   QUO-3  Every write quorum intersects every election quorum (W + E > N), unless
+ *          quorum_may_lose().
+ *   QUO-4  Where quorum reads are allowed, every write quorum intersects every read quorum.
+ *   QUO-5  For any E, the lease quorum and the check-quorum each intersect every election quorum.
  *
  * Threads: pure functions.
  * Reference: H. Howard, D. Malkhi, A. Spiegelman, "Flexible Paxos", 2016; docs/internals/quorum.md.
@@ -51,48 +49,52 @@
 
 #include "base/err.h"
 
-/* What a user chooses for a topic. The functions below, but for the first, want valid rules. */
+/* The quorum settings of a topic. All functions below except quorum_rules_check require valid
+ * settings. */
 struct quorum_rules {
     int32_t voter_count;   /* N: from 1 to QUORUM_VOTERS_MAX. */
     int32_t write_quorum;  /* W: from 1 to N. */
     int32_t read_quorum;   /* R: from 1 to N. */
-    bool unclean_election; /* Permission to have W + R <= N, and to lose records for it. */
+    bool unclean_election; /* Allows W + R <= N, at the risk of losing acknowledged records. */
 };
 
 /**
- * Check that @rules can be kept, and say what is wrong if not. Borrows.
+ * Validate @rules.
  *
- * PYR_ERR_INVALID: no voters or too many, W or R out of range, or W + R <= N without permission.
+ * PYR_ERR_INVALID: N, W or R is out of range, or W + R <= N without unclean_election.
  */
 MUST_CHECK enum pyr_err quorum_rules_check(const struct quorum_rules *rules,
                                            struct pyr_error *reterr);
 
-/** Return more than half of the voters. */
+/** Return the size of a majority, N / 2 + 1. */
 int32_t quorum_majority(const struct quorum_rules *rules);
 
-/** Return whether elections may be unclean: they were permitted, and W + R <= N makes use of it. */
+/** Return whether elections may be unclean: unclean_election is set and W + R <= N. */
 bool quorum_is_unclean(const struct quorum_rules *rules);
 
-/** Return E: how many voters must grant an election, or deny an entry. */
+/** Return E, the number of voters needed to elect a leader or to prove that an entry was never
+ * committed. */
 int32_t quorum_election(const struct quorum_rules *rules);
 
-/** Return whether an election can miss an acknowledged record: W + E <= N. Needs unclean rules. */
+/** Return whether an election can miss an acknowledged record: W + E <= N. This is possible only
+ * with unclean_election. */
 bool quorum_may_lose(const struct quorum_rules *rules);
 
-/** Return whether quorum reads are served: W + R > N. */
+/** Return whether quorum reads are allowed: W + R > N. */
 bool quorum_reads_allowed(const struct quorum_rules *rules);
 
-/** Return how many voters must answer a pre-vote; E of them positively. */
+/** Return how many voters must respond to a pre-vote. E of them must grant it. */
 int32_t quorum_prevote(const struct quorum_rules *rules);
 
-/** Return how many voters, the leader included, must have confirmed a lease. */
+/** Return how many voters, including the leader, must confirm a lease. */
 int32_t quorum_lease(const struct quorum_rules *rules);
 
-/** Return how many voters, itself included, a leader must reach to go on leading. */
+/** Return how many voters, including itself, a leader must be in contact with to keep leading
+ * (check-quorum). */
 int32_t quorum_reach(const struct quorum_rules *rules);
 
-/** Return whether one voter can be away and the others still elect and commit: what a restart
- * without a pause and the replacement of a dead voter need. */
+/** Return whether the partition can still elect and commit with one voter down. Rolling restarts
+ * and replacing a dead voter depend on this. */
 bool quorum_can_spare_one(const struct quorum_rules *rules);
 
 #endif /* QUORUM_SIZES_H */

@@ -1,16 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * quorum/votes - counting answers, and what is still possible.
- */
 #include "quorum/votes.h"
 
 #include "base/assert.h"
 #include "base/mutant.h"
 
-ASSERT_STATIC((int)QUORUM_ANSWER_UNREADABLE < (int)QUORUM_ANSWER_GRANTED, "it may be mended");
-ASSERT_STATIC((int)QUORUM_ANSWER_NEVER_HAD_IT < (int)QUORUM_ANSWER_REFUSED, "refusals stand");
+ASSERT_STATIC((int)QUORUM_ANSWER_UNREADABLE < (int)QUORUM_ANSWER_GRANTED,
+              "a definite response must override UNREADABLE");
+ASSERT_STATIC((int)QUORUM_ANSWER_NEVER_HAD_IT < (int)QUORUM_ANSWER_REFUSED,
+              "a negative response must override a positive one");
 
-/* Return whether @answer says yes or no, so that it does not change any more. */
 static bool is_definite(enum quorum_answer answer)
 {
     return answer >= QUORUM_ANSWER_GRANTED;
@@ -22,7 +20,7 @@ bool quorum_answer_put(const struct quorum_set *set,
                        enum quorum_answer answer)
 {
     ASSERT(answers);
-    ASSERT(member >= 0); /* QUO-8: who is no voter is not counted. */
+    ASSERT(member >= 0); /* QUO-8: only voters are counted. */
     ASSERT(member < set->member_count);
     ASSERT(answer != QUORUM_ANSWER_NONE);
     ASSERT(answer <= QUORUM_ANSWER_MAY_HAVE_HAD);
@@ -35,7 +33,6 @@ bool quorum_answer_put(const struct quorum_set *set,
     return !is_definite(before) || !is_definite(answer) || before == answer;
 }
 
-/* Return whether @answer says yes, where @positive is the one answer that does. */
 static bool is_positive(enum quorum_answer answer, enum quorum_answer positive)
 {
     ASSERT(positive == QUORUM_ANSWER_GRANTED || positive == QUORUM_ANSWER_NEVER_HAD_IT);
@@ -76,7 +73,8 @@ struct quorum_tally quorum_tally_of(const struct quorum_set *set,
     return tally;
 }
 
-/* Return what @tally decides, if @positive positive answers and @answers answers are needed. */
+/* Return the result for one configuration that needs @positive positive responses and @answers
+ * responses in total. */
 static enum quorum_decision decide_half(struct quorum_tally tally,
                                         int32_t positive,
                                         int32_t answers)
@@ -96,8 +94,7 @@ static enum quorum_decision decide_half(struct quorum_tally tally,
     return is_enough ? QUORUM_DECISION_YES : QUORUM_DECISION_OPEN;
 }
 
-/* Return what holds for both of @left and @right: no, if either is; else what stands in the way of
- * yes, the worse first. */
+/* Combine the results of two configurations: the worse one wins. */
 static enum quorum_decision both(enum quorum_decision left, enum quorum_decision right)
 {
     static const enum quorum_decision worst_first[] = {
@@ -116,8 +113,8 @@ static enum quorum_decision both(enum quorum_decision left, enum quorum_decision
     return QUORUM_DECISION_YES;
 }
 
-/* Return what @answers decide, if E of them must be @positive and, with @is_prevote, as many as a
- * pre-vote needs must be there. */
+/* Return the result of @answers. Each configuration needs E responses equal to @positive and, if
+ * @is_prevote, max(E, W) responses in total. */
 static enum quorum_decision decide(const struct quorum_set *set,
                                    const enum quorum_answer *answers,
                                    enum quorum_answer positive,
@@ -182,7 +179,7 @@ bool quorum_enough_heard(const struct quorum_set *set, const enum quorum_answer 
             heard += answers[half->members[voter]] != QUORUM_ANSWER_NONE;
         }
         if (half->voter_count > 1) {
-            ASSERT(half->prevote > 1); /* So somebody else is among those who were heard. */
+            ASSERT(half->prevote > 1); /* At least one response must come from another replica. */
         }
         is_enough = is_enough && heard >= half->prevote; /* QUO-7 */
     }

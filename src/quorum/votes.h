@@ -1,41 +1,40 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * quorum/votes - what the voters' answers decide: a pre-vote, an election, that an entry never was.
+ * Tallies the voters' responses to a pre-vote, a vote, or a query whether an entry ever existed.
  *
- * A question goes to all voters of all configurations; the answers come in any order, twice, or not
- * at all, into a table by member. After each answer the caller asks what is decided now:
+ * The request goes to all voters of all configurations. Responses may arrive in any order, twice or
+ * never, and are stored in an array indexed by voter. After each one, the caller asks for the
+ * result:
  *
- *     YES     enough positive answers in every configuration
- *     NO      whatever the others will say, it can no longer be enough in some configuration
- *     STUCK   enough is possible only if a voter that cannot tell now (its data unreadable, or not
- *             yet recovered) comes to know better
- *     OPEN    answers that are still out can decide
+ *     YES     every configuration has enough positive responses
+ *     NO      some configuration can no longer get enough
+ *     STUCK   a yes needs a voter that cannot give a definite response at present
+ *             (its data is unreadable, or it is still recovering)
+ *     OPEN    the outstanding responses can still decide
  *
- *   question      positive answers     answers in all, of each configuration
- *   pre-vote      E granted            max(E, W): who cannot reach W voters had better not disturb
- *                                      a leader that can
- *   election      E granted            E
- *   never was     E "never had it"     E
+ * Each configuration needs:
  *
- * Why E denials let an entry be dropped: it was committed only if W voters had it. The W include at
- * least one of any E = N - W + 1 voters, and that one would not have denied it. Why only a plain
- * "never had it" is a denial: a voter whose disk cannot be read, or that lost its unsynced tail,
- * may be the one. Silence, an error, "unreadable" and "may have had it" are all one here: not
- * positive. The bugs that came of treating "I cannot read it" as "I do not have it" are among the
- * worst that logs of this kind have had.
+ *     request       positive responses   responses in total
+ *     pre-vote      E grants             max(E, W)
+ *     election      E grants             E
+ *     absence       E "never had it"     E
  *
- * A voter answers once. If it answers again, what it withholds stands: of two answers to the same
- * question, negative beats positive beats "cannot tell" beats none. So "cannot tell" may be mended,
- * a repeated answer changes nothing, and one that contradicts itself does not help to decide
- * anything. Each question, and each round of it, has a new table, filled with zeros.
+ * E denials prove that an entry can be dropped: had it been committed, one of any E = N - W + 1
+ * voters would have had it. Only an explicit "never had it" is a denial, because a voter with an
+ * unreadable disk or a lost unsynced tail may be that one voter. Treating "I cannot read it" as "I
+ * do not have it" has caused some of the worst bugs in replicated logs.
+ *
+ * If a voter responds more than once, the response with the highest precedence counts: negative,
+ * then positive, then "unreadable". So "unreadable" can be superseded, a duplicate changes nothing,
+ * and a voter that contradicts itself counts as negative. Each round of each request starts with a
+ * zeroed array.
  *
  * Invariants:
- *   QUO-11  Only GRANTED is positive in a vote, only NEVER_HAD_IT for an entry; a voter counts once
- *           in each configuration.
- *   QUO-12  YES and NO stay what they are, whatever answers follow from voters that do not
- *           contradict themselves.
+ *   QUO-11  Only GRANTED is positive in a vote, and only NEVER_HAD_IT in an absence query. A voter
+ *           counts once in each configuration.
+ *   QUO-12  A result of YES or NO is final, unless a voter contradicts itself.
  *
- * Threads: pure functions.   Memory: tables of the caller, by member of the set.
+ * Threads: pure functions.   Memory: arrays owned by the caller, indexed by voter.
  */
 #ifndef QUORUM_VOTES_H
 #define QUORUM_VOTES_H
@@ -45,17 +44,18 @@
 
 #include "quorum/joint.h"
 
-/* A voter's answer, in ascending order of what stands if it gives several. */
+/* A voter's response, in ascending order of precedence. */
 enum quorum_answer {
     QUORUM_ANSWER_NONE = 0,
-    QUORUM_ANSWER_UNREADABLE,   /* It cannot tell: damaged, suspect, not yet recovered. */
-    QUORUM_ANSWER_GRANTED,      /* To a vote. */
-    QUORUM_ANSWER_NEVER_HAD_IT, /* About an entry. */
-    QUORUM_ANSWER_REFUSED,      /* To a vote. */
-    QUORUM_ANSWER_MAY_HAVE_HAD, /* About an entry; also if it has it. */
+    /* The voter cannot say: its data is damaged or it is still recovering. */
+    QUORUM_ANSWER_UNREADABLE,
+    QUORUM_ANSWER_GRANTED,      /* For votes. */
+    QUORUM_ANSWER_NEVER_HAD_IT, /* For absence queries. */
+    QUORUM_ANSWER_REFUSED,      /* For votes. */
+    QUORUM_ANSWER_MAY_HAVE_HAD, /* For absence queries; also used if the voter has the entry. */
 };
 
-/* What is decided. */
+/* The result of a tally. */
 enum quorum_decision {
     QUORUM_DECISION_OPEN = 0,
     QUORUM_DECISION_YES,
@@ -63,49 +63,50 @@ enum quorum_decision {
     QUORUM_DECISION_STUCK,
 };
 
-/* The answers in one configuration, counted. */
+/* Response counts for one configuration. */
 struct quorum_tally {
     int32_t positive;
     int32_t negative;
     int32_t unreadable;
-    int32_t open; /* No answer yet. */
+    int32_t open; /* No response yet. */
 };
 
-/** Put the answer of @member of @set into @answers; return false if it contradicts what that voter
- * said before, which is then at fault. */
+/** Record the response of voter @member in @answers. Returns false if it contradicts that voter's
+ * earlier response, which means the voter is faulty. */
 bool quorum_answer_put(const struct quorum_set *set,
                        enum quorum_answer *answers,
                        int32_t member,
                        enum quorum_answer answer);
 
-/** Return the count of @answers by the voters of configuration @half of @set, where @positive is
- * the one answer that says yes to the question. Borrows. */
+/** Count the @answers from the voters of configuration @half of @set. @positive is the response
+ * that counts as yes. */
 struct quorum_tally quorum_tally_of(const struct quorum_set *set,
                                     int32_t half,
                                     const enum quorum_answer *answers,
                                     enum quorum_answer positive);
 
-/** Return whether a candidate may go on to a real election. Borrows. */
+/** Return the result of a pre-vote: whether the candidate may start a real election. */
 enum quorum_decision quorum_decide_prevote(const struct quorum_set *set,
                                            const enum quorum_answer *answers);
 
-/** Return whether a candidate is elected; its own answer is in the table like any other, once its
- * promise is durable and if it is a voter. Borrows. */
+/** Return the result of an election. If the candidate is a voter, its own vote is in @answers once
+ * its promised epoch is durable. */
 enum quorum_decision quorum_decide_election(const struct quorum_set *set,
                                             const enum quorum_answer *answers);
 
-/** Return whether an entry was certainly never committed, and may be dropped. Borrows. */
+/** Return whether the responses prove that an entry was never committed and may be dropped. */
 enum quorum_decision quorum_decide_absence(const struct quorum_set *set,
                                            const enum quorum_answer *answers);
 
-/** Return whether every voter of @set has answered something. Borrows. */
+/** Return whether every voter of @set has responded. */
 bool quorum_all_answered(const struct quorum_set *set, const enum quorum_answer *answers);
 
 /**
- * Return whether enough voters were heard for a node to take part after its start: max(E, W) of
- * each configuration, so that they meet every quorum that it may have been part of before its disk
- * was put back. Any answer counts, its own too; with more than one voter, max(E, W) is more than
- * one, so somebody else is among them. Borrows.
+ * Return whether enough voters have responded for a restarted replica to participate again.
+ *
+ * It needs max(E, W) voters of each configuration, so that they intersect every quorum it may have
+ * been part of before its disk was rolled back. Any response counts, including its own. With more
+ * than one voter, max(E, W) > 1, so at least one response comes from another replica.
  */
 bool quorum_enough_heard(const struct quorum_set *set, const enum quorum_answer *answers);
 

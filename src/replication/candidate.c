@@ -1,28 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/candidate - standing for an election.
+ * The candidate role: pre-vote and election.
  *
- *      silence --> PREVOTE to all -- max(E, W) answered, E would grant --+
- *                     ^                                                 v
- *                     |                          promise the next round, make it durable
- *                     | patience over,                                  |
- *                     | longer each time                                v
- *                     +<---------------------------------------- VOTE to all -- E granted: LEADER
+ *     1. On an election timeout, send PREVOTE to all voters.
+ *     2. When max(E, W) have responded and E would grant, durably promise the next epoch.
+ *     3. Send VOTE to all voters. With E grants, become leader.
+ *     4. On another timeout, start over with a longer, randomized timeout.
  *
- * Who was refused a pre-vote asks again soon, for a while: others bear the leader's silence a
- * little longer. Who asked for votes and was refused none asks for the same again: an answer waits
- * for a disk, and another epoch would only add to its work.
+ * A rejected pre-vote is retried soon, a limited number of times, because the other voters'
+ * timeouts may simply not have expired yet. A vote request that no voter has rejected is resent for
+ * the same epoch: the responses are probably waiting for an fsync, and a new epoch would only add
+ * another.
  *
- * The pre-vote changes nothing anywhere. Without it, a replica that is cut off would raise its
- * round again and again, and end the leadership of the others when it comes back. It wants answers
- * of max(E, W) voters: with W = 4 of 5 two voters can elect, but a leader that reaches only those
- * can never commit, and would only take the place of one that can.
+ * A pre-vote changes no state. Without it, a partitioned replica would keep raising its epoch and
+ * depose the leader when it reconnects. It needs max(E, W) responses because with W = 4 of 5, two
+ * voters can elect a leader that could never commit, and that would displace one that can.
  */
 #include "replication/internal.h"
 
-/* Pre-votes that follow soon on a refused one, until a leader is there. Each comes a slot later
- * than the one before: together they take the time for which others may bear a silence, and a node
- * with ten thousand logs that lost one link does not ask for all of them without a pause. */
+/* Maximum number of fast retries of a rejected pre-vote until there is a leader again. Each waits
+ * one slot longer than the last, so that together they cover the spread of the voters' timeouts,
+ * and a node with ten thousand partitions and one broken link does not send pre-votes
+ * continuously. */
 enum { HURRIES_MAX = 8 };
 
 static void ask_all(struct replica *replica, enum replica_message_kind kind)
@@ -50,7 +49,6 @@ static void answers_begin(struct replica *replica)
     }
 }
 
-/* Count the own vote, if it votes. */
 static void grant_itself(struct replica *replica)
 {
     ASSERT(replica->role == REPLICA_CANDIDATE);
@@ -76,7 +74,6 @@ static void stand(struct replica *replica, uint64_t now_ns)
     answers_begin(replica);
 }
 
-/* Go where the answers lead. */
 static void decide(struct replica *replica, uint64_t now_ns)
 {
     ASSERT(replica->role == REPLICA_CANDIDATE);
@@ -93,7 +90,7 @@ static void decide(struct replica *replica, uint64_t now_ns)
     }
 }
 
-/* Choose the epoch to stand for. False if the rounds are used up. */
+/* Choose the epoch to campaign for. Returns false if all rounds are used up. */
 static bool epoch_choose(struct replica *replica)
 {
     ASSERT(peers_may_stand(replica));
@@ -114,7 +111,7 @@ void candidate_begin(struct replica *replica, uint64_t now_ns)
     replica->failures += replica->role == REPLICA_CANDIDATE && !replica->is_hurried;
     replica->is_hurried = false;
     if (!epochs_has_room(&replica->epochs) ||
-        !epoch_choose(replica)) { /* It could open no epoch. */
+        !epoch_choose(replica)) { /* It could not start a new epoch even if it won. */
         replica_become(replica, REPLICA_FOLLOWER, now_ns);
         return;
     }
@@ -157,8 +154,8 @@ void candidate_succeed(struct replica *replica, int32_t epoch, uint64_t now_ns)
     }
 }
 
-/* Somebody is there and refuses: most often it bears the leader's silence for a little longer. So
- * ask again soon, though not for ever. */
+/* Schedule an early retry of a rejected pre-vote. Usually the voter's own election timeout has not
+ * quite expired yet. */
 static void hurry(struct replica *replica, uint64_t now_ns)
 {
     ASSERT(replica->role == REPLICA_CANDIDATE);
@@ -209,8 +206,10 @@ void candidate_durable(struct replica *replica, uint64_t now_ns)
         return;
     }
     replica->has_asked = true;
-    replica->patient_ns = now_ns; /* Of the others: what the own disk took is not their fault. */
-    grant_itself(replica);        /* RPL-2: only now. */
+    /* Restart the timeout, so that time spent on the local fsync does not count against the
+     * voters. */
+    replica->patient_ns = now_ns;
+    grant_itself(replica); /* RPL-2: only now that the promised epoch is durable. */
     ask_all(replica, REPLICA_VOTE);
     decide(replica, now_ns);
 }

@@ -1,25 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/consensus - a step, the long way: fencing, roles, and when to be called again.
+ * The general path of a consensus step: fencing, role changes and deadlines. step.c has the fast
+ * path.
  */
 #include "replication/consensus.h"
 
 #include "replication/internal.h"
 
 enum {
-    /* Patience doubles so often with each election that came to nothing: spread enough for the few
-     * who stand, and no pause worth the name once the others are back. */
+    /* The random part of the election timeout doubles with each failed election, at most this many
+     * times. That separates the few candidates without delaying recovery much. */
     BACK_OFF_MAX = 2,
 
-    /* A lease is believed for all but this part of a timeout: clocks drift. */
+    /* A lease is shorter than the election timeout by 1/LEASE_MARGIN, to allow for clock drift. */
     LEASE_MARGIN = 8,
 };
 
-/* -- Changes of state -- */
+/* -- State changes -- */
 
-/* Each voter has a slot of its own at first, and stands in its second half, so that the next one
- * finds an election that has been won; only when that came to nothing is it left to chance, over a
- * wider span. */
+/* Choose the election jitter. At first each voter campaigns in the second half of its own time
+ * slot, so that the election is over before the next voter's turn. After a failed election the
+ * jitter is random over a wider range. */
 static void jitter_draw(struct replica *replica)
 {
     ASSERT(replica->timeout_ns > 0);
@@ -115,7 +116,7 @@ void replica_init(struct replica *replica, const struct replica_start *start)
         .promise = start->promise,
         .promise_durable = start->promise,
         .timeout_ns = start->timeout_ns,
-        .live_ns = start->now_ns, /* RPL-7: as if a leader had just been heard. */
+        .live_ns = start->now_ns, /* RPL-7: act as if a leader had just been heard from. */
         .patient_ns = start->now_ns,
         .leader = QUORUM_NO_MEMBER,
         .alike = QUORUM_END_UNKNOWN,
@@ -152,7 +153,8 @@ void replica_init(struct replica *replica, const struct replica_start *start)
 
 /* -- Messages -- */
 
-/* Whether @message can only come from who leads its epoch, or stands for it, and does not. */
+/* Return whether @message is one that only the leader or candidate of its epoch may send, but came
+ * from another node. */
 static bool is_forged(const struct replica_message *message, const struct quorum_member *from)
 {
     ASSERT(message->kind < REPLICA_MESSAGE_KINDS);
@@ -180,7 +182,7 @@ static void take_hand_over(struct replica *replica,
     }
 }
 
-/* Whether the epochs of @message are near enough to what is known here to be somebody's. */
+/* Return whether the epochs in @message are not implausibly far ahead of the promised epoch. */
 static bool is_credible(const struct replica *replica, const struct replica_message *message)
 {
     int32_t promise = replica->promise;
@@ -214,7 +216,7 @@ static void take_message(struct replica *replica, const struct replica_event *ev
     }
     bool is_overtaken = replica->role == REPLICA_LEADER && message->promise > replica->promise &&
                         message->epoch == replica->promise && !MUTANT(refused_leader_goes_on);
-    if (is_overtaken) { /* RPL-1: a refusal is enough. */
+    if (is_overtaken) { /* RPL-1: a single rejection is enough to step down. */
         replica_become(replica, REPLICA_FOLLOWER, event->now_ns);
         return;
     }
@@ -244,8 +246,8 @@ static void take_message(struct replica *replica, const struct replica_event *ev
     case REPLICA_TAIL:
         reads_tail(replica, event, member);
         return;
-    case REPLICA_TAIL_ANSWER: /* The reader has it. */
-    case REPLICA_MEND:        /* Likewise who mends. */
+    case REPLICA_TAIL_ANSWER: /* Handled by the quorum read code. */
+    case REPLICA_MEND:        /* Handled by the repair code. */
     case REPLICA_MEND_ANSWER:
     case REPLICA_MESSAGE_NONE:
     case REPLICA_MESSAGE_KINDS:
@@ -300,14 +302,15 @@ static void take_time(struct replica *replica, const struct replica_event *event
         }
     }
     if (replica->role != REPLICA_LEADER && replica_is_suspect(replica)) {
-        if (replica->role == REPLICA_CANDIDATE) { /* It was handed over to, in vain. */
+        /* A leadership transfer to this replica failed. */
+        if (replica->role == REPLICA_CANDIDATE) {
             replica_become(replica, REPLICA_FOLLOWER, now_ns);
         }
         suspect_time(replica, now_ns);
         return;
     }
-    /* To stand anew while a promise, the own or a voter's, is on its way to a disk would only add
-     * another. */
+    /* Do not start another election while the promised epoch is still being written: that would
+     * only queue another write. */
     bool is_promising =
         replica->role == REPLICA_CANDIDATE && !replica->is_prevote && !replica->has_asked;
     if (replica->role == REPLICA_LEADER) {
@@ -336,7 +339,8 @@ static void take_config(struct replica *replica, const struct replica_event *eve
     ASSERT(event->config);
     ASSERT(event->offset_end >= 0);
 
-    if (replica->role == REPLICA_CANDIDATE) { /* Its log does not change while it stands. */
+    /* A candidate's log must not change during its campaign. */
+    if (replica->role == REPLICA_CANDIDATE) {
         replica_become(replica, REPLICA_FOLLOWER, event->now_ns);
     }
     bool ends = !event->config_next && replica->set.half_count > 1;
@@ -350,8 +354,8 @@ static void take_config(struct replica *replica, const struct replica_event *eve
     }
 }
 
-/* Say when to be called again. A leader's deadline moves only when it has looked around: were it
- * moved by whatever comes after it, a busy leader would never look. */
+/* Set the deadline for the next TIME event. A leader's deadline moves only after its periodic check
+ * has run; if every event moved it, a busy leader would never run the check. */
 static void deadline_set(struct replica *replica, bool has_looked, uint64_t now_ns)
 {
     ASSERT(replica->timeout_ns > 0);
@@ -362,15 +366,17 @@ static void deadline_set(struct replica *replica, bool has_looked, uint64_t now_
             replica->deadline_ns = now_ns + replica->timeout_ns / LEADER_TIMES;
         }
     } else if (replica->is_asking) {
-        ASSERT(replica->role == REPLICA_FOLLOWER); /* It says itself when to be called. */
+        ASSERT(replica->role == REPLICA_FOLLOWER); /* The rollback check sets its own deadline. */
     } else if (replica->role == REPLICA_FOLLOWER && replica_is_suspect(replica)) {
         replica->deadline_ns = replica->suspect_ns + replica->timeout_ns / SUSPECT_TIMES;
-        replica->patient_ns = now_ns; /* So that not all stand at once when it is over. */
+        /* Keep replicas from all campaigning at once when recovery ends. */
+        replica->patient_ns = now_ns;
     } else if (replica->role == REPLICA_STOPPED || !peers_may_stand(replica)) {
         replica->deadline_ns = UINT64_MAX;
     } else {
         bool is_behind = replica->leader != QUORUM_NO_MEMBER && replica->leader < replica->number;
-        uint64_t slot_ns = is_behind ? replica->timeout_ns / STAGGER_TIMES : 0; /* The leader's. */
+        /* Skip the leader's slot. */
+        uint64_t slot_ns = is_behind ? replica->timeout_ns / STAGGER_TIMES : 0;
         replica->deadline_ns =
             replica->patient_ns + replica->timeout_ns + replica->jitter_ns - slot_ns;
     }
@@ -433,8 +439,9 @@ bool replica_takes_proposals(const struct replica *replica)
            replica->successor == QUORUM_NO_MEMBER;
 }
 
-/* Return since when enough voters have confirmed this leader, itself as of @own_ns; 0: they have
- * not, or it does not lead, or does not know yet what of its inheritance is committed. */
+/* Return the latest time confirmed by a lease quorum, counting the leader itself as of @own_ns.
+ * Returns 0 if there is none, if this replica is not leader, or if its epoch-start batch is not yet
+ * committed. */
 static uint64_t confirmed_since_ns(const struct replica *replica, uint64_t own_ns)
 {
     ASSERT(replica->set.member_count > 0);

@@ -1,60 +1,56 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/consensus - one replica of one log: what happened goes in, what is to be done comes
- * out.
+ * The consensus state machine for one replica of one log: events go in, effects come out.
  *
- * Part of the path:  partition -> [replica_step] -> partition: journal, truncate, send, commit
+ *      message, timer, fsync done, ... --> replica_step --> persist epoch, truncate, append,
+ *                                                           commit, send, stop
  *
- *                 event                                          effects
- *      message, time, durable up to, ... --> replica_step --> promise, truncate, append,
- *                                                              commit, send, open, stop
+ * The core does no I/O, reads no clock and has its own random generator, so the same events produce
+ * the same effects in a server and in the simulator. It sees offsets and epochs, never record data.
+ * The driver must execute all effects in order before the next step, and later report what has
+ * become durable. Messages that depend on durability (granted votes, acknowledgements) are held
+ * back until that report.
  *
- * The core does no I/O, reads no clock and draws from a generator of its own: the same events give
- * the same effects, in a node and in the simulator. It knows offsets and epochs of the log, never
- * bytes. Whoever drives it carries out the effects in their order, all of them, before the next
- * step, and tells it later what became durable. What waits for that, a granted vote, an
- * acknowledgement, is kept here and becomes an effect of the step that tells.
+ * The roles are those of Raft, plus one for fatal errors:
  *
- * Roles, one file each:
+ *     FOLLOWER   becomes a candidate after an election timeout
+ *     CANDIDATE  runs a pre-vote and a vote; becomes leader with E grants, or follower on
+ *                seeing a higher epoch
+ *     LEADER     steps down on seeing a higher epoch, losing its quorum or transferring leadership
+ *     STOPPED    was asked to truncate committed data, or found that its disk was rolled back;
+ *                ignores all further events
  *
- *               silence              E grants
- *      FOLLOWER -------> CANDIDATE ------------> LEADER
- *          ^                |  (first a pre-vote,    |
- *          |   higher epoch |   which promises       | higher epoch, out of reach,
- *          +----------------+   nothing)             | handed over
- *          +-----------------------------------------+
- *      STOPPED: told to cut what is committed, or that the disk has forgotten something; nothing is
- *               done any more, whatever comes
- *
- * Files in the order of a log's life: peers.c (who is who), rollback_check.c and recovering.c (is all there?),
- * voter.c (what is granted), candidate.c, leader.c (opening, commit), progress.c (what each
- * follower is sent), slow_disk.c (a leader with a slow disk), follower.c (taking, cutting,
- * acknowledging), consensus.c (a step, the lease), step.c (the same, shorter, for what nearly all
- * steps are).
+ * The promised epoch (Raft's currentTerm) is the highest epoch that the replica has accepted.
+ * README.md lists the source files.
  *
  * Invariants:
- *   RPL-1  Nothing that leads to a commit is taken from an epoch below the promise, and whatever is
- *          taken from a higher one raises it
- *   RPL-2  Nothing that a vote or a commit counts leaves before its promise and bytes are durable
- *   RPL-3  What is acknowledged is alike with that leader's log: a length, never the own end
- *   RPL-4  The log is cut only where it differs from the leader's, and never below the commit end
- *   RPL-5  A follower's commit end is at most what was found alike in that very epoch
- *   RPL-6  A leader commits by counting only what is of its own epoch
- *   RPL-7  Nothing is granted, and nobody stands, within a minimum timeout of a live leader or of a
- *          start
- *   RPL-8  A read barrier holds only by rounds that were sent after the read began
- *   RPL-9  A change of members begins and ends only on what is committed; whoever it strikes off
- *          leads until the end is
- *   RPL-10  A log is emptied only where all that it held, up to where it goes on, is committed and
- *          below the leader's start, or differs from what is
- *   RPL-11  Who starts says nothing that counts before others have said what it told them, and
- *          nothing ever again if that is more than its disk has
- *   RPL-12  What was acknowledged from memory is in the log of every later leader, unless all who
- *          held it then have lost it
+ *   RPL-1  A replica accepts nothing that could lead to a commit from an epoch below its promised
+ *          epoch, and raises its promised epoch whenever it accepts from a higher one.
+ *   RPL-2  No message that counts toward a vote or a commit is sent before the promised epoch and
+ *          the data it depends on are durable.
+ *   RPL-3  A follower acknowledges only the prefix known to match the leader's log, not its own log
+ *          end.
+ *   RPL-4  A log is truncated only where it differs from the leader's, and never below the commit
+ *          offset.
+ *   RPL-5  A follower commits only up to the offset known to match the leader's log in the current
+ *          epoch.
+ *   RPL-6  A leader commits by counting replicas only for entries of its own epoch.
+ *   RPL-7  A replica neither grants a vote nor campaigns within one minimum election timeout of
+ *          starting or of hearing from a live leader.
+ *   RPL-8  A read barrier is satisfied only by heartbeat rounds sent after the read began.
+ *   RPL-9  Each phase of a membership change starts only after the previous configuration is
+ *          committed. A leader that is being removed keeps leading until the final configuration is
+ *          committed.
+ *   RPL-10  A log is reset only if everything it held below the new start is either committed and
+ *           below the leader's log start, or conflicts with committed data.
+ *   RPL-11  After a restart, a replica neither votes nor acknowledges until its peers have reported
+ *           what it told them earlier, and never again if that exceeds what its disk holds.
+ *   RPL-12  A record acknowledged before fsync is in the log of every later leader, unless every
+ *           replica that held it has lost it.
  *
- * Threads: one owner.   Memory: the caller's; none is allocated. A node has thousands of replicas
- * and most of them follow, so what is large stands beside the struct: the effects, which those of a
- * thread share, and a row for each peer, of which there are three or five.
+ * Threads: one owner.   Memory: provided by the caller; nothing is allocated. A node has thousands
+ * of replicas, mostly followers, so the large parts live outside the struct: the effects array,
+ * which the replicas of a thread share, and the per-peer progress array.
  * Reference: docs/internals/replication.md.
  */
 #ifndef REPLICATION_CONSENSUS_H
@@ -74,142 +70,170 @@ enum replica_role {
     REPLICA_STOPPED,
 };
 
-/* Peers of a replica: the voters of all configurations that decide, and the learners of the newest.
- */
+/* Maximum number of peers: the voters of all active configurations plus the learners of the
+ * newest. */
 #define REPLICA_PEERS_MAX (QUORUM_MEMBERS_MAX + QUORUM_LEARNERS_MAX)
 
-ASSERT_STATIC(REPLICA_PEERS_MAX <= 32, "a bit each");
+ASSERT_STATIC(REPLICA_PEERS_MAX <= 32, "a peer bitmask must fit in 32 bits");
 
-/* Numbers of two peers that no configuration here knows, see peers.c. */
+/* Peer indexes reserved for two senders that are in no locally known configuration; see peers.c. */
 #define REPLICA_STRANGER_FOLLOWED REPLICA_PEERS_MAX
 #define REPLICA_STRANGER_ASKING   (REPLICA_PEERS_MAX + 1)
 
-/* At most a promise, a cut, an append, a commit, a configuration, two changes of the role, and two
- * messages for every peer. */
+/* Maximum effects of one step: a promised epoch, a truncation, an append, a commit, a
+ * configuration, two role changes, and two messages per peer. */
 #define REPLICA_EFFECTS_MAX (8 + 2 * REPLICA_PEERS_MAX)
 
-/* What is known when a replica starts: what the journal and the segments gave back. */
+/* Initial state of a replica, as recovered from the WAL and the segments. */
 struct replica_start {
     struct replica_envelope self;
     int32_t promise;
-    struct epoch_table epochs;    /* Rows borrowed for the replica's life; its end is the log's. */
-    int64_t committed;            /* What is known to be, at least the log's start. */
-    struct quorum_position floor; /* Where the log begins, see struct replica. */
+    /* Its rows must outlive the replica. Its end offset is the log end. */
+    struct epoch_table epochs;
+    int64_t committed;            /* Known commit offset; at least the log start offset. */
+    struct quorum_position floor; /* The log start; see struct replica. */
     const struct quorum_config *config;
-    const struct quorum_config *config_next; /* During a change, else NULL. */
-    int64_t config_end;  /* Where their batch in the log ends; 0: they come from outside. */
-    uint64_t timeout_ns; /* The minimum timeout of an election. */
+    /* The target of a membership change in progress, or NULL. */
+    const struct quorum_config *config_next;
+    /* End offset of the configuration batch; 0 for the initial configuration, which is not in the
+     * log. */
+    int64_t config_end;
+    uint64_t timeout_ns; /* Minimum election timeout. */
     uint64_t seed;
     uint64_t now_ns;
-    struct quorum_position had; /* The log once reached this, and may lack some of it; end 0: no. */
-    bool asks_first;  /* Others whether the disk has forgotten something, see rollback_check.c. */
-    bool has_company; /* There are other nodes, whether they are members or not. */
-    bool is_suspect;  /* It may have told from memory what it has no more, see recovering.c. */
+    /* The log end before a damaged tail was dropped. Its end is 0 if nothing was lost. */
+    struct quorum_position had;
+    /* Ask the peers whether the disk was rolled back before participating; see rollback_check.c. */
+    bool asks_first;
+    /* The cluster has other nodes, whether or not they are members of this log. */
+    bool has_company;
+    /* A crash may have lost records that were acknowledged before fsync; see recovering.c. */
+    bool is_suspect;
 
-    /* Memory, borrowed for the replica's life. */
-    struct replica_effect *effects;    /* REPLICA_EFFECTS_MAX. Replicas of one thread may share. */
-    struct replica_progress *progress; /* One for each peer that it may ever have. */
-    int32_t progress_max;              /* Up to REPLICA_PEERS_MAX. More: replica_move_progress. */
+    /* Memory that must outlive the replica. */
+    /* REPLICA_EFFECTS_MAX elements. Replicas on the same thread may share them. */
+    struct replica_effect *effects;
+    struct replica_progress *progress; /* One element per peer. */
+    /* At most REPLICA_PEERS_MAX. Use replica_move_progress to grow the array later. */
+    int32_t progress_max;
 };
 
 /* -- Events -- */
 
 enum replica_event_kind {
-    REPLICA_EVENT_TIME,      /* replica_deadline_ns() has come. */
-    REPLICA_EVENT_MESSAGE,   /* A message came, with its batches if it is an APPEND. */
-    REPLICA_EVENT_APPENDED,  /* Leader: the log goes on to `offset_end` with own batches, and is
-                                durable up to `durable`, if that is news. */
-    REPLICA_EVENT_SENT,      /* Leader: batches up to `offset_end` went to each of `members`. */
-    REPLICA_EVENT_DURABLE,   /* The log up to `offset_end`, and the promise `epoch`, are. */
-    REPLICA_EVENT_HELD,      /* The log up to `offset_end` may be told from memory: a start after a
-                                crash will be suspect. */
-    REPLICA_EVENT_LIVE,      /* The leader of `epoch` was heard; `committed` is its commit end. */
-    REPLICA_EVENT_CONFIRMED, /* Voter `member` has confirmed `epoch` in the round sent at `sent_ns`.
-                              */
-    REPLICA_EVENT_CONFIG, /* The newest configuration in the log is `config`, in a batch that ends
-                             at `offset_end`: the step before has put it there, or has cut the
-                             one above it. */
-    REPLICA_EVENT_HAND_OVER, /* An operator, or the balance, wants `member` to lead. */
+    REPLICA_EVENT_TIME,    /* The time returned by replica_deadline_ns() has been reached. */
+    REPLICA_EVENT_MESSAGE, /* A message arrived, with its batches if it is an APPEND. */
+    /* The leader appended up to `offset_end`. `durable` is the durable offset, if it has
+     * advanced. */
+    REPLICA_EVENT_APPENDED,
+    REPLICA_EVENT_SENT, /* The leader sent batches up to `offset_end` to each peer in `members`. */
+    /* The log up to `offset_end` and the promised epoch `epoch` are durable. */
+    REPLICA_EVENT_DURABLE,
+    /* The log up to `offset_end` may be acknowledged before fsync. After a crash, the replica will
+     * start as recovering. */
+    REPLICA_EVENT_HELD,
+    /* A heartbeat arrived from the leader of `epoch`, whose commit offset is `committed`. */
+    REPLICA_EVENT_LIVE,
+    /* Voter `member` confirmed `epoch` in the heartbeat round sent at `sent_ns`. */
+    REPLICA_EVENT_CONFIRMED,
+    /* The newest configuration in the log is now `config`, whose batch ends at `offset_end`. The
+     * previous step appended it or truncated a newer one. */
+    REPLICA_EVENT_CONFIG,
+    /* An operator or the leader balancer wants `member` to become leader. */
+    REPLICA_EVENT_HAND_OVER,
 };
 
 struct replica_event {
     enum replica_event_kind kind;
     uint64_t now_ns;
-    int32_t member;   /* A peer, see replica_find. */
-    uint32_t members; /* SENT: a bit for each peer that was sent the same. */
+    int32_t member;   /* A peer index; see replica_find. */
+    uint32_t members; /* SENT: bitmask of the peers that were sent the same batches. */
     int32_t epoch;
     int64_t offset_end;
-    int64_t durable; /* APPENDED. */
+    int64_t durable; /* APPENDED only. */
     int64_t committed;
     uint64_t sent_ns;
-    uint64_t heard_ns;   /* LIVE: when; 0: now. */
-    uint64_t bytes;      /* SENT: of the batches. */
-    uint64_t waiting_ns; /* TIME: how long the own journal's oldest flush that is
-                            under way has been so; 0: none is. */
-    bool is_full;        /* TIME: the own disk has been full for longer than a timeout. */
-    const struct replica_envelope *from; /* MESSAGE. Borrowed for the step. */
+    uint64_t heard_ns; /* LIVE: when the heartbeat arrived; 0 means now. */
+    uint64_t bytes;    /* SENT: total bytes of the batches. */
+    /* TIME: age of the oldest local WAL flush in progress, or 0 if there is none. */
+    uint64_t waiting_ns;
+    bool is_full; /* TIME: the local disk has been full for longer than an election timeout. */
+    const struct replica_envelope *from; /* MESSAGE: must stay valid during the step. */
     const struct replica_message *message;
-    const struct quorum_config *config;      /* CONFIG, checked. Borrowed for the step. */
-    const struct quorum_config *config_next; /* Of a joint one what it leads to, else NULL. */
-    bool is_ending;    /* CONFIG, while `is_asking`: that change has ended, but who leaves by it
-                          may have led since. Both are asked, and `config_next` decides. */
-    bool is_misplaced; /* CONFIG: the log knows this storage as that of another node. */
+    /* CONFIG: already validated; must stay valid during the step. */
+    const struct quorum_config *config;
+    /* CONFIG: the target of a joint configuration, or NULL. */
+    const struct quorum_config *config_next;
+    /* CONFIG, during the rollback check: the change is complete, but a removed voter may have led
+     * since. The voters of both configurations are queried, and only `config_next` needs a
+     * quorum. */
+    bool is_ending;
+    bool is_misplaced; /* CONFIG: the log lists this storage id under a different node id. */
 };
 
 /* -- Effects -- */
 
 enum replica_effect_kind {
-    REPLICA_EFFECT_PROMISE,  /* Journal the promise `epoch`. */
-    REPLICA_EFFECT_TRUNCATE, /* Cut the log at `offset`, in the journal before what follows. */
-    REPLICA_EFFECT_RESTART,  /* Empty the log: it goes on as the HEAD in `message` says, in the
-                                journal  before what follows. */
-    REPLICA_EFFECT_APPEND,   /* Append the message's batches from `offset` on. */
-    REPLICA_EFFECT_OPEN,     /* Append the opening batch of `epoch`, then tell APPENDED. */
-    REPLICA_EFFECT_SEND,     /* Send `message` to `member`. */
-    REPLICA_EFFECT_BATCHES,  /* Send each of `members` an APPEND as in `message`, with batches up to
-                                its end at most; then tell SENT. */
-    REPLICA_EFFECT_COMMIT,   /* The commit end is `offset`. */
-    REPLICA_EFFECT_CONFIG,   /* The joint configuration is committed: append what it leads to, then
-                                tell   APPENDED and CONFIG. */
-    REPLICA_EFFECT_ROLE,     /* The role has changed. */
-    REPLICA_EFFECT_STOP,     /* A leader of `epoch` wants the log cut at `offset`, below what is
-                                committed: an operator has to look. */
-    REPLICA_EFFECT_FORGOTTEN, /* `member` knows that the disk had the promise `epoch`, and the log
-                                 up to `offset` under it: it has less now, and takes no part. */
+    REPLICA_EFFECT_PROMISE, /* Write the promised epoch `epoch` to the WAL. */
+    /* Truncate the log at `offset`. The WAL must record this before the effects that follow. */
+    REPLICA_EFFECT_TRUNCATE,
+    /* Empty the log and continue at the position in `message`, an INSTALL_SNAPSHOT. The WAL must
+     * record this before the effects that follow. */
+    REPLICA_EFFECT_RESTART,
+    REPLICA_EFFECT_APPEND, /* Append the message's batches from `offset` on. */
+    REPLICA_EFFECT_OPEN,   /* Append the epoch-start batch of `epoch`, then report APPENDED. */
+    REPLICA_EFFECT_SEND,   /* Send `message` to `member`. */
+    /* Send `message`, an APPEND, to each peer in `members`, with batches up to at most its end
+     * offset. Then report SENT. */
+    REPLICA_EFFECT_BATCHES,
+    REPLICA_EFFECT_COMMIT, /* The commit offset has advanced to `offset`. */
+    /* The joint configuration is committed. Append the final configuration, then report APPENDED
+     * and CONFIG. */
+    REPLICA_EFFECT_CONFIG,
+    REPLICA_EFFECT_ROLE, /* The role has changed. */
+    /* The leader of `epoch` asked to truncate at `offset`, below the commit offset. An operator
+     * must intervene. */
+    REPLICA_EFFECT_STOP,
+    /* The disk was rolled back: `member` saw it with the promised epoch `epoch` and the log up to
+     * `offset`, and it now has less. The replica stops. */
+    REPLICA_EFFECT_FORGOTTEN,
 };
 
 struct replica_effect {
     enum replica_effect_kind kind;
-    int32_t member; /* A peer, see replica_peer. */
+    int32_t member; /* A peer index; see replica_peer. */
     int32_t epoch;
-    uint32_t members; /* BATCHES: a bit for each peer that goes on at the same place. */
+    uint32_t members; /* BATCHES: bitmask of the peers that continue at the same offset. */
     int64_t offset;
     struct replica_message message;
 };
 
-/* -- The replica -- */
+/* -- State -- */
 
-/* What was sent to a follower and not yet acknowledged. */
+/* An APPEND that was sent to a follower and is not yet acknowledged. */
 struct replica_flight {
     int64_t offset_end;
     uint64_t bytes;
 };
 
-/* What the leader knows of a follower; `seen` is what any replica knows of another. */
+/* The leader's replication state for one follower. Only `seen` is maintained in every role. */
 struct replica_progress {
-    int64_t next;       /* What it is sent next begins here. */
-    bool is_probing;    /* Whether it holds the batch before `next` is being asked. */
-    bool has_asked;     /* The probe is out. */
-    bool is_reading;    /* Batches for it are being read: SENT will come. */
-    uint64_t moved_ns;  /* When it was last asked, or answered. */
-    uint64_t bytes;     /* Of its flights. */
-    int64_t held;       /* It has so much in memory, alike; 0: it has not said. */
-    int64_t timed_end;  /* Batches up to here are timed; 0: none, see slow_disk.c. */
-    uint64_t timed_ns;  /* Since when. */
-    uint64_t answer_ns; /* How long such batches take to be durable there, */
-    bool has_answered;  /* if it is known. */
+    int64_t next;      /* The next offset to send. */
+    bool is_probing;   /* Still checking whether the follower has the batch before `next`. */
+    bool has_asked;    /* A probe has been sent and awaits a response. */
+    bool is_reading;   /* Batches are being read for this follower; a SENT event will follow. */
+    uint64_t moved_ns; /* Time of the last request or response. */
+    uint64_t bytes;    /* Total bytes in flight. */
+    int64_t held;      /* Matching offset that the follower has in memory; 0 if not reported. */
+    /* End offset of the batches whose latency is being measured, or 0; see slow_disk.c. */
+    int64_t timed_end;
+    uint64_t timed_ns;  /* Start time. */
+    uint64_t answer_ns; /* Measured time until sent batches are durable on the follower. */
+    bool has_answered;  /* Whether `answer_ns` has been measured. */
     struct quorum_position
-        seen; /* The furthest that it told of its disk, whoever led: rollback_check.c. */
+        /* Highest durable state that the peer has reported, under any leader; see
+         * rollback_check.c. */
+        seen;
     uint32_t flight_first;
     uint32_t flight_count;
     struct replica_flight flights[REPLICA_FLIGHTS_MAX];
@@ -218,148 +242,164 @@ struct replica_progress {
 struct replica {
     struct replica_envelope self;
     struct quorum_set set;
-    uint64_t configured; /* How often the set has changed. */
-    int64_t config_end;  /* Where the batch that says it ends. */
-    int32_t number;      /* Of this replica in the set; QUORUM_NO_MEMBER: no voter. */
-    bool is_removed;     /* A voter of its configuration says that one without it is committed. */
-    bool is_misplaced;   /* As its last CONFIG said. */
-    int32_t peer;        /* Its number among the peers; QUORUM_NO_MEMBER: in no configuration. */
-    int32_t peer_count;  /* Voters by their number in the set, and behind them learners. */
+    uint64_t configured; /* Number of times that `set` has changed. */
+    int64_t config_end;  /* End offset of the newest configuration batch. */
+    int32_t number;      /* This replica's index in `set`; QUORUM_NO_MEMBER if it is not a voter. */
+    bool is_removed; /* A voter reported that a configuration without this replica is committed. */
+    bool is_misplaced; /* From the last CONFIG event. */
+    int32_t peer; /* This replica's peer index; QUORUM_NO_MEMBER if it is in no configuration. */
+    /* Peers are the voters, by their index in `set`, followed by the learners. */
+    int32_t peer_count;
     struct quorum_member learners[QUORUM_LEARNERS_MAX];
     struct quorum_member strangers[2];
     enum replica_role role;
     struct prng prng;
-    uint64_t mark; /* Of its questions: another each time it is opened. */
+    /* Identifies this replica's requests. It changes each time the replica is opened. */
+    uint64_t mark;
 
-    struct epoch_table epochs;    /* And with it the log's end. */
-    struct quorum_position floor; /* Where the log begins, with the epoch of the batch before: what
-                                     was below is committed, and gone. End 0: all is there. */
-    int64_t durable;              /* The log is, up to here. */
-    int64_t held;                 /* And may be told from memory up to here. */
+    struct epoch_table epochs; /* Also holds the log end offset. */
+    /* The log start offset and the epoch of the batch before it. Everything below was committed and
+     * has been deleted. */
+    struct quorum_position floor;
+    int64_t durable; /* The log is durable up to this offset. */
+    int64_t held;    /* The log may be acknowledged before fsync up to this offset. */
     int64_t committed;
     int32_t promise;
     int32_t promise_durable;
 
     uint64_t timeout_ns;
-    uint64_t live_ns;    /* When a live leader was last heard, or the replica started. */
-    uint64_t patient_ns; /* From when its patience counts: that, or the last step of an election. */
-    uint64_t jitter_ns;  /* What is added to it, so that not all stand at once. */
-    uint64_t deadline_ns; /* When the step wants to be called with TIME. */
-    uint32_t failures;    /* Elections that came to nothing, since one did not. */
-    int32_t epoch_seen;   /* The highest promise that anybody told. */
+    uint64_t live_ns; /* When a live leader was last heard from, or when the replica started. */
+    /* Start of the election timer: `live_ns`, or the last step of an election. */
+    uint64_t patient_ns;
+    /* Added to the election timeout so that voters do not all campaign at once. */
+    uint64_t jitter_ns;
+    uint64_t deadline_ns; /* When the next TIME event is due. */
+    uint32_t failures;    /* Number of consecutive failed elections. */
+    int32_t epoch_seen;   /* Highest promised epoch reported by any peer. */
 
-    /* Who is gone for ever, as an operator says: force_reconfigure.c. */
+    /* Voters that an operator has declared permanently lost; see force_reconfigure.c. */
     struct quorum_member buried[QUORUM_MEMBERS_MAX];
     int32_t buried_count;
-    struct node_id rivals[QUORUM_VOTERS_MAX]; /* Who are no voters here, and would lead */
+    /* Non-voters that asked for a vote with a log that is ahead of `outdone`. */
+    struct node_id rivals[QUORUM_VOTERS_MAX];
     int32_t rival_count;
-    struct quorum_position outdone; /* with more than this, which is or was the log's end. */
+    struct quorum_position outdone; /* The local log end at the time that `rivals` were recorded. */
 
-    /* After the start. */
-    bool is_asking;                    /* It takes no part yet. */
-    bool has_company;                  /* As in struct replica_start. */
-    struct quorum_position remembered; /* The promise and the log's end, then. */
-    struct quorum_position had;        /* As in struct replica_start. */
-    struct quorum_position furthest;   /* Of the logs that others told of then, or since. */
-    uint64_t started_ns;               /* When it first asked them. */
-    bool has_heard;                    /* Somebody else has answered, */
-    bool is_behind;                    /* somebody who knows of newer members, */
-    bool has_heard_leader;             /* or somebody who leads. */
-    int32_t teller;                    /* The voter that sent batches meanwhile. */
-    bool asks_leavers;                 /* Of two configurations only the second decides. */
+    /* Rollback check after startup; see rollback_check.c. */
+    bool is_asking;   /* The check is running, and the replica does not participate yet. */
+    bool has_company; /* See struct replica_start. */
+    struct quorum_position remembered; /* The promised epoch and log end offset at startup. */
+    struct quorum_position had;        /* See struct replica_start. */
+    /* Highest log position that peers have reported since startup. */
+    struct quorum_position furthest;
+    uint64_t started_ns;   /* When the check first queried the peers. */
+    bool has_heard;        /* At least one peer has responded. */
+    bool is_behind;        /* A peer with a newer configuration has responded. */
+    bool has_heard_leader; /* A leader has responded. */
+    int32_t teller;        /* The voter that sent batches during the check. */
+    /* Removed voters are queried too, but only the second configuration needs a quorum. */
+    bool asks_leavers;
 
-    /* After a crash, if it answered from memory: recovering.c. */
-    struct quorum_position perhaps; /* The log may have reached this; end 0: no. */
-    int32_t suspect_epoch;          /* That of its last batch then. */
-    uint32_t suspect_alive;         /* Who have answered at all. */
-    uint32_t suspect_gone;          /* Voters that an operator has given up. */
-    uint32_t suspect_heard;         /* If it asks all: the voters that have answered this round, */
-    struct quorum_position suspect_furthest; /* and the furthest of their logs. */
-    uint64_t suspect_ns;                     /* When it last asked. */
+    /* Recovery after a crash with relaxed acknowledgements; see recovering.c. */
+    /* The log may have reached this position before the crash. Its end is 0 if not recovering. */
+    struct quorum_position perhaps;
+    int32_t suspect_epoch;  /* Epoch of the last batch at startup. */
+    uint32_t suspect_alive; /* Bitmask of the peers that have ever responded. */
+    uint32_t suspect_gone;  /* Bitmask of the voters that an operator has declared lost. */
+    /* When querying all voters: bitmask of those that responded in this round. */
+    uint32_t suspect_heard;
+    struct quorum_position suspect_furthest; /* Highest log position among those responses. */
+    uint64_t suspect_ns;                     /* When the last query was sent. */
 
-    /* Follower, in the epoch of the promise. */
-    int32_t leader;        /* As peer; QUORUM_NO_MEMBER: not heard yet. */
-    int64_t alike;         /* Found alike with that leader's log; -1: nothing yet. */
-    int64_t told;          /* What it said is committed: known up to where the logs are alike. */
-    int64_t answered;      /* What it was told is durable. */
-    int64_t answered_held; /* Or held in memory. */
-    bool owes_answer;      /* At once, or as soon as the promise is durable. */
-    bool owes_fork;        /* Likewise: that the place was not there. */
-    bool owes_unknown;     /* Likewise: that nothing was compared yet. */
-    int64_t place;         /* Of the last append. */
-    int32_t place_epoch;   /* The batch before it, as the leader has it. */
+    /* Follower state for the promised epoch. */
+    int32_t leader; /* Peer index; QUORUM_NO_MEMBER until the leader is heard from. */
+    /* The log is known to match the leader's up to this offset; -1 if not yet compared. */
+    int64_t alike;
+    int64_t told;          /* The leader's commit offset. It applies locally only up to `alike`. */
+    int64_t answered;      /* Last durable offset acknowledged to the leader. */
+    int64_t answered_held; /* Last in-memory offset acknowledged to the leader. */
+    bool owes_answer;      /* An acknowledgement is due as soon as the promised epoch is durable. */
+    bool owes_fork;        /* Likewise, a response that the logs diverge. */
+    bool owes_unknown;     /* Likewise, a response that the logs have not been compared yet. */
+    int64_t place;         /* Start offset of the last APPEND. */
+    int32_t place_epoch;   /* Epoch of the batch before that offset in the leader's log. */
 
-    /* Voter: a grant that waits for its promise. */
+    /* Voter state: a granted vote that waits for the promised epoch to become durable. */
     bool owes_ballot;
-    int32_t candidate; /* As peer. */
+    int32_t candidate; /* Peer index. */
 
-    /* Candidate. */
+    /* Candidate state. */
     bool is_prevote;
-    int32_t epoch_wanted; /* That of the pre-vote. */
-    bool has_asked;       /* For votes: its own promise is durable. */
-    bool is_hurried;      /* Its pre-vote was refused: it asks again soon, */
-    uint32_t hurries;     /* so often since a leader was there. */
-    int32_t handed_over;  /* The epoch whose leader asked, else EPOCH_NONE. */
-    enum quorum_answer answers[QUORUM_MEMBERS_MAX]; /* Also to what it asks after its start. */
+    int32_t epoch_wanted; /* The epoch being campaigned for. */
+    bool has_asked;       /* The promised epoch is durable, and the vote requests have been sent. */
+    bool is_hurried;      /* A pre-vote was rejected, and a fast retry is scheduled. */
+    uint32_t hurries;     /* Number of fast retries since there was last a leader. */
+    int32_t handed_over;  /* The epoch whose leader requested this election, or EPOCH_NONE. */
+    enum quorum_answer answers[QUORUM_MEMBERS_MAX]; /* Also used by the rollback check. */
 
-    /* Leader. */
-    int64_t opening;     /* Offset of its opening batch; -1: not yet appended. */
-    uint64_t leading_ns; /* Since when. */
-    int32_t successor;   /* As voter, while handing over; else QUORUM_NO_MEMBER. */
+    /* Leader state. */
+    int64_t opening;     /* Offset of the epoch-start batch; -1 until it is appended. */
+    uint64_t leading_ns; /* Start time. */
+    /* Voter index of the target of a leadership transfer, or QUORUM_NO_MEMBER. */
+    int32_t successor;
     bool has_handed_over;
-    bool owes_final;                          /* The final configuration was asked for. */
-    int64_t slow_mark;                        /* See slow_disk.c: what has to be durable here, */
-    uint64_t slow_ns;                         /* and was committed then. */
-    int64_t matches[REPLICA_PEERS_MAX];       /* Durable and alike, by peer; */
-    int32_t matches_epoch;                    /* in this epoch, which may be over. */
-    uint64_t confirmed_ns[REPLICA_PEERS_MAX]; /* Likewise, see quorum/lease.h. */
-    struct replica_progress *progress;        /* Borrowed. By peer. */
+    bool owes_final;   /* The driver has been asked to append the final configuration. */
+    int64_t slow_mark; /* A committed offset that is not yet durable locally; see slow_disk.c. */
+    uint64_t slow_ns;  /* When `slow_mark` was recorded. */
+    /* For each peer, the offset up to which its log matches and is durable. */
+    int64_t matches[REPLICA_PEERS_MAX];
+    int32_t matches_epoch; /* The epoch that `matches` belongs to, which may have ended. */
+    /* For each peer, the send time of the last confirmed heartbeat; see quorum/lease.h. */
+    uint64_t confirmed_ns[REPLICA_PEERS_MAX];
+    struct replica_progress *progress; /* Indexed by peer. Not owned. */
     int32_t progress_max;
 
     uint32_t effect_count;
-    struct replica_effect *effects; /* Borrowed: of the last step, of whoever shares them. */
+    /* Not owned. Holds the effects of the last step of any replica that shares the array. */
+    struct replica_effect *effects;
 };
 
-/** Set up @replica as a follower that has heard nobody. Borrows the rows of start->epochs, effects
- * and progress for the replica's life. */
+/** Initialize @replica as a follower with no known leader. The epoch rows, effects and progress
+ * arrays of @start must outlive the replica. */
 void replica_init(struct replica *replica, const struct replica_start *start);
 
-/** Take in @event: what is to be done stands in replica->effects afterwards, until the next step of
- * any replica that shares them. */
+/** Process @event. The resulting effects are in replica->effects until the next step of any replica
+ * that shares that array. */
 void replica_step(struct replica *replica, const struct replica_event *event);
 
 /**
- * Note that of the batches which the last step appended the log took only those below @offset_end.
+ * Report that the log accepted only the batches below @offset_end from the last step's append.
  *
- * It is as if the letter had ended there, and its answer had been lost: the leader finds out, and
- * sends the rest again.
+ * The replica behaves as if the message had ended there and the response had been lost. The leader
+ * notices and resends the rest.
  */
 void replica_undone(struct replica *replica, int64_t offset_end);
 
-/** Return the furthest that peer @member ever told of its disk: what it promised, and how far the
- * log was durable under that. Epoch 0: nothing. */
+/** Return the highest durable state that peer @member has ever reported: its promised epoch, and
+ * its durable offset in that epoch. The epoch is 0 if it has reported nothing. */
 struct quorum_position replica_told(const struct replica *replica, int32_t member);
 
-/** Note after a start that @member had told @seen of its disk before. */
+/** Restore, after a restart, the durable state @seen that @member had reported earlier. */
 void replica_remember(struct replica *replica,
                       const struct quorum_member *member,
                       struct quorum_position seen);
 
-/* An operator's word that the disks of some nodes are gone for ever. */
+/* An operator's declaration that the disks of some nodes are permanently lost. */
 struct replica_order {
     const struct node_id *nodes;
     int32_t node_count;
-    uint32_t alive; /* A bit for each voter that answers: such a disk is not meant. */
+    /* Bitmask of the voters that still respond. The declaration does not apply to them. */
+    uint32_t alive;
 };
 
 /**
- * Let the voters that @order means not count any more, beside those of earlier ones. *@ret_missing
- * is how many records there were, of what is known, that this log lacks.
+ * Exclude the voters named by @order from all quorums, in addition to those excluded earlier. A
+ * recovering replica also stops waiting for them. Sets *@ret_missing to the number of records known
+ * to be missing from this log.
  *
- * A suspect replica ceases to wait for what they may have.
- *
- * PYR_ERR_CONDITION: there is a leader, or somebody who should be; or those who are left are enough
- * and this one waits for nobody. PYR_ERR_INVALID: a node is not gone. Then nothing has changed.
+ * PYR_ERR_CONDITION: there is a leader or a better candidate, or the remaining voters form a quorum
+ * anyway and this replica is not waiting for the named ones. PYR_ERR_INVALID: a named node still
+ * responds. Nothing changes on error.
  */
 MUST_CHECK enum pyr_err replica_bury(struct replica *replica,
                                      const struct replica_order *order,
@@ -367,71 +407,74 @@ MUST_CHECK enum pyr_err replica_bury(struct replica *replica,
                                      int64_t *ret_missing,
                                      struct pyr_error *reterr);
 
-/** Return a bit for each voter that a suspect waits for, and that has never answered it. */
+/** Return a bitmask of the voters that a recovering replica is waiting for and that have never
+ * responded. */
 uint32_t replica_unheard(const struct replica *replica);
 
-/** Return whether the log may lack what was acknowledged from memory before a crash. */
+/** Return whether the log may lack records that were acknowledged before fsync and lost in a
+ * crash. */
 bool replica_is_suspect(const struct replica *replica);
 
-/** Return a bit for each voter whose word a suspect replica waits for. */
+/** Return a bitmask of the voters that a recovering replica is waiting for. */
 uint32_t replica_awaited(const struct replica *replica);
 
-/** Return up to where a leader may answer appends of its own epoch because W voters hold them, in
- * memory at least; QUORUM_END_UNKNOWN: nowhere. */
+/** Return the offset up to which W voters have the leader's log at least in memory, or
+ * QUORUM_END_UNKNOWN. Under relaxed acknowledgement, the leader may acknowledge appends of its own
+ * epoch up to there. */
 int64_t replica_held_end(const struct replica *replica);
 
-/** Return how far a leader knows voter @number to hold its log, in memory at least. */
+/** Return the offset up to which the leader knows that voter @number has its log, at least in
+ * memory. */
 int64_t replica_holds(const struct replica *replica, int32_t number);
 
-/** Move what is known of peers to @progress, of @progress_max zeroed rows, which are more than
- * before. Borrows them, and gives those before back. */
+/** Move the per-peer state to @progress, a larger zeroed array of @progress_max elements that must
+ * outlive the replica. The caller may then free the old array. */
 void replica_move_progress(struct replica *replica,
                            struct replica_progress *progress,
                            int32_t progress_max);
 
-/** Note that the log begins at @floor from now on, which is committed: what is below may be gone
- * already, and nobody is sent any of it. Its epochs stay in the table, since somebody may still ask
- * what became of an append there. */
+/** Advance the log start to @floor, which must be committed. Data below it may already be deleted
+ * and is never sent. Its epochs stay in the epoch cache, because a client may still ask about the
+ * outcome of an append there. */
 void replica_begins_at(struct replica *replica, struct quorum_position floor);
 
-/** Return when the step wants to be called with TIME. */
+/** Return when the next TIME event is due. */
 static inline uint64_t replica_deadline_ns(const struct replica *replica)
 {
     return replica->deadline_ns;
 }
 
-/** Return the number of @member among those whom @replica knows, QUORUM_NO_MEMBER if it is none of
- * them. Numbers are good until the next CONFIG. Borrows. */
+/** Return the peer index of @member, or QUORUM_NO_MEMBER if it is unknown. Indexes are valid until
+ * the next CONFIG event. */
 int32_t replica_find(const struct replica *replica, const struct quorum_member *member);
 
-/** Return who peer @number is: of an effect, say. The answer is good until the next step. */
+/** Return the identity of the peer with index @number. The pointer is valid until the next step. */
 const struct quorum_member *replica_peer(const struct replica *replica, int32_t number);
 
-/**
- * Return whether a joint configuration may be appended now, or a final one at once that differs in
- * its learners only: it leads, the final configuration
- * before is committed, and so is a batch of its own epoch. So there is one change at a time, and
- * whoever asks for it knows what it follows on.
- */
+/** Return whether a new configuration may be appended: a joint one, or a final one that changes
+ * only learners. The replica must be leader, and both the previous final configuration and a batch
+ * of its own epoch must be committed. This allows only one change at a time. */
 bool replica_may_change(const struct replica *replica);
 
-/** Return whether proposals are taken: it leads, and is not handing over. */
+/** Return whether the replica accepts proposals: it is leader and is not transferring
+ * leadership. */
 bool replica_takes_proposals(const struct replica *replica);
 
-/** Return whether a linearizable read may be answered from home now, before and after the value is
- * read: the opening batch is committed, and no other can have been elected yet. */
+/** Return whether the leader holds a lease: its epoch-start batch is committed, and no other leader
+ * can have been elected yet. A linearizable local read must check this both before and after
+ * reading the value. */
 bool replica_lease_holds(const struct replica *replica, uint64_t now_ns);
 
 /**
- * Return whether a linearizable read that began at @since_ns may be answered from home, up to the
- * commit end of now or later: the opening batch is committed, and of a round sent after @since_ns
- * as many have confirmed this epoch as a lease needs, itself included.
+ * Return whether a linearizable read that began at @since_ns may be served locally, at the current
+ * commit offset or later (Raft's ReadIndex). The epoch-start batch must be committed, and a lease
+ * quorum, including the leader, must have confirmed a heartbeat round sent strictly after
+ * @since_ns.
  *
- * Those voters had promised nobody a higher epoch when they confirmed, after the read began. They
- * leave fewer than E, so nobody had been elected above this leader by then, and all that had been
- * acknowledged is in its log: by itself, or by those before it, below its opening batch. No clock
- * but this leader's own is needed, which may stand still but not go back, and handing over changes
- * nothing. A round with the very time of @since_ns may have been sent before, and does not count.
+ * Those voters had not promised a higher epoch when the read began, and fewer than E others remain.
+ * So no newer leader existed, and this log held every acknowledged record. This needs only a local
+ * clock that never goes backward, and stays valid during a leadership transfer. A round stamped
+ * exactly @since_ns may have been sent before the read, and does not count.
  */
 bool replica_barrier_holds(const struct replica *replica, uint64_t since_ns);
 

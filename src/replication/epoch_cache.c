@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * replication/epoch_cache - looking up, adding and cutting stretches.
- */
 #include "replication/epoch_cache.h"
 
 static void table_check(const struct epoch_table *table)
@@ -12,8 +9,8 @@ static void table_check(const struct epoch_table *table)
            table->rows[table->count - 2].epoch < table->rows[table->count - 1].epoch); /* EPT-1 */
 }
 
-/* Return the index of the row whose stretch holds @offset: the last one that starts at or below it.
- * The table's count if there is none. */
+/* Return the index of the last row that starts at or below @offset, or the row count if there is
+ * none. */
 static uint32_t row_of(const struct epoch_table *table, int64_t offset)
 {
     ASSERT(offset < table->offset_end);
@@ -117,7 +114,7 @@ int64_t epochs_fork(const struct epoch_table *table, struct quorum_position thei
     if (ours.end < tried) {
         return ours.end;
     }
-    /* An answer to another question, or from a broken peer: a step back all the same. */
+    /* The response is stale or the peer is faulty. Step back one epoch anyway. */
     int32_t before = epochs_before(table, tried);
     return epochs_end_of(table, before == EPOCH_NONE ? EPOCH_NONE : before - 1).end;
 }

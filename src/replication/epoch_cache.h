@@ -1,26 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/epoch_cache - which epoch wrote which part of a log: the map by which forks are found.
+ * The leader epoch cache: maps offset ranges to the epochs that wrote them, to find where two logs
+ * diverge.
  *
- * Part of the path:  follower, leader -> [epochs]
- *
- * A log is a row of stretches, each written under one epoch, and the epochs rise. The table holds
- * where each stretch begins; the last one ends where the log ends:
+ * A log is a sequence of ranges with increasing epochs. The table stores the start of each range;
+ * the last one ends at the log end:
  *
  *      epoch     1.1         2.3      5.2
  *      offsets   |0 ....... 40|40 . 47|47 ......... 90|        rows: (1.1, 0) (2.3, 40) (5.2, 47)
  *
- * Two logs that hold the same (epoch, offset) are alike up to there (EPT-2), since a leader never
- * writes two different batches at one offset under one epoch, and never under an epoch that is not
- * its own. Where they part is therefore found from the tables alone, a stretch at a time: this is
- * what replaces a walk back entry by entry, and what a follower's own commit point, which may be
- * old, must never replace (KIP-101).
+ * Each epoch has one leader, which never writes two different batches at the same offset. So two
+ * logs with the same (epoch, offset) are identical up to there (EPT-2), and the point of divergence
+ * can be found from the tables alone, one epoch at a time rather than one entry at a time. A
+ * follower must never truncate to its own, possibly stale, commit offset instead (KIP-101).
  *
  * Invariants:
- *   EPT-1  rows rise strictly in epoch and in start
- *   EPT-2  same epoch at the same offset in two logs: the same bytes there and everywhere below
+ *   EPT-1  Rows are strictly increasing in both epoch and start offset.
+ *   EPT-2  If two logs have the same epoch at the same offset, they are identical up to and
+ *          including that offset.
  *
- * Threads: pure functions over the caller's rows.   Memory: the caller's.
+ * Threads: pure functions.   Memory: the rows belong to the caller.
  */
 #ifndef REPLICATION_EPOCH_CACHE_H
 #define REPLICATION_EPOCH_CACHE_H
@@ -29,7 +28,7 @@
 #include "quorum/epoch.h"
 #include "quorum/log_position.h"
 
-/* From here on, up to the next row, batches were appended under this epoch. */
+/* The first offset written in an epoch. */
 struct epoch_row {
     int32_t epoch;
     int64_t offset_start;
@@ -37,28 +36,27 @@ struct epoch_row {
 
 /* The epochs of one log. */
 struct epoch_table {
-    struct epoch_row *rows; /* Borrowed. */
+    struct epoch_row *rows; /* Not owned. */
     uint32_t count;
     uint32_t count_max;
-    int64_t offset_end; /* Of the log. */
+    int64_t offset_end; /* The log end offset. */
 };
 
-/** As epochs_before, by looking through the table. */
+/** Search the whole table; the slow path of epochs_before. */
 int32_t epochs_before_any(const struct epoch_table *table, int64_t offset_end);
 
-/** As epochs_end_of, by looking through the table. */
+/** Search the whole table; the slow path of epochs_end_of. */
 struct quorum_position epochs_end_of_any(const struct epoch_table *table, int32_t epoch);
 
-/** Return the last stretch, NULL if there is none: that of nearly all questions, so that the two
- * below look at it before they look at the others. */
+/** Return the last row, or NULL if the table is empty. Nearly all lookups concern this row. */
 static inline const struct epoch_row *epochs_last(const struct epoch_table *table)
 {
     ASSERT(table->count <= table->count_max);
     return table->count > 0 ? &table->rows[table->count - 1] : NULL;
 }
 
-/** Return the epoch of the batch that holds the offset before @offset_end: EPOCH_NONE where the
- * table begins and past the log's end. */
+/** Return the epoch of the record at @offset_end - 1, or EPOCH_NONE if that offset is outside the
+ * table. */
 static inline int32_t epochs_before(const struct epoch_table *table, int64_t offset_end)
 {
     ASSERT(offset_end >= 0);
@@ -67,7 +65,7 @@ static inline int32_t epochs_before(const struct epoch_table *table, int64_t off
     return is_last ? last->epoch : epochs_before_any(table, offset_end);
 }
 
-/** Return where the log stands. */
+/** Return the log's last epoch and end offset. */
 static inline struct quorum_position epochs_position(const struct epoch_table *table)
 {
     const struct epoch_row *last = epochs_last(table);
@@ -75,17 +73,17 @@ static inline struct quorum_position epochs_position(const struct epoch_table *t
     return (struct quorum_position){last ? last->epoch : EPOCH_NONE, table->offset_end};
 }
 
-/** Return whether another append can begin a row. */
+/** Return whether the table has space for another epoch. */
 static inline bool epochs_has_room(const struct epoch_table *table)
 {
     ASSERT(table->count <= table->count_max);
     return table->count < table->count_max;
 }
 
-/** As epochs_append, for an epoch that begins here. */
+/** Add a row for a new epoch; the slow path of epochs_append. */
 void epochs_append_row(struct epoch_table *table, int32_t epoch, int64_t offset_end);
 
-/** Let the log go on to @offset_end under @epoch, which is not below its last one. */
+/** Extend the log to @offset_end in @epoch, which must not be below the last epoch. */
 static inline void epochs_append(struct epoch_table *table, int32_t epoch, int64_t offset_end)
 {
     const struct epoch_row *last = epochs_last(table);
@@ -97,21 +95,20 @@ static inline void epochs_append(struct epoch_table *table, int32_t epoch, int64
     epochs_append_row(table, epoch, offset_end);
 }
 
-/** Let the log end at @offset_end. */
+/** Truncate the table so that the log ends at @offset_end. */
 void epochs_truncate(struct epoch_table *table, int64_t offset_end);
 
-/** Let the log be empty and end at @place, of whose batch before only the epoch is known. */
+/** Reset the table to an empty log that ends at @place, keeping only the epoch of the preceding
+ * batch. */
 void epochs_restart(struct epoch_table *table, struct quorum_position place);
 
-/** Forget the rows that end at or below @offset_start. What begins below and goes on stays as it
- * is, so that the epoch of the batch before the log's start is known. */
+/** Drop the rows that end below @offset_start. The row that covers the preceding batch is kept, so
+ * that its epoch stays known. */
 void epochs_forget(struct epoch_table *table, int64_t offset_start);
 
-/**
- * Return where the stretch of the newest epoch at or below @epoch ends in this log, and that epoch:
- * the answer of a leader to a follower whose log ends in @epoch, and of a follower to a leader.
- * Epoch EPOCH_NONE and the start of the table if all its epochs are above.
- */
+/** Return the largest epoch at or below @epoch and its end offset in this log, like Kafka's
+ * OffsetForLeaderEpoch. If all epochs are higher, returns EPOCH_NONE and the table's first
+ * offset. */
 static inline struct quorum_position epochs_end_of(const struct epoch_table *table, int32_t epoch)
 {
     const struct epoch_row *last = epochs_last(table);
@@ -122,12 +119,13 @@ static inline struct quorum_position epochs_end_of(const struct epoch_table *tab
 }
 
 /**
- * Return the offset at which to try next, below @tried, after a log that does not hold the batch
- * before @tried answered @theirs: its epochs_end_of(the epoch of that batch).
+ * Return the next offset to probe, below @tried, after a follower reported that it lacks the batch
+ * before @tried. @theirs is the follower's epochs_end_of for that batch's epoch.
  *
- * If both logs have that epoch they are alike up to the earlier of its two ends; else nothing above
- * the end of our next older epoch is common. Each step leaves an epoch behind, so that there are at
- * most as many steps as epochs, and mostly one or two. The start of the table: nothing is common.
+ * If both logs have the reported epoch, they match up to the lower of its two end offsets.
+ * Otherwise they share nothing past the end of our next older epoch. Each probe eliminates an
+ * epoch, and one or two usually suffice. If the logs share nothing, returns the table's first
+ * offset.
  */
 int64_t epochs_fork(const struct epoch_table *table, struct quorum_position theirs, int64_t tried);
 

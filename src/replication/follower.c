@@ -1,30 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/follower - taking what the leader sends: where it belongs, what gives way to it, what
- * is acknowledged.
+ * The follower role: matching the leader's batches against the local log, truncating, and
+ * acknowledging.
  *
- *     ours      |1.1 .......|2.3 ....|          before = (2.3, 47): there, so that all below is
- *     append            (2.3, 47)|5.2 .....|    alike (EPT-2); what follows is taken
+ * An APPEND names the (epoch, offset) that precedes its batches, here (2.3, 47):
  *
- *     ours      |1.1 .......|2.3 ....|3.1 ...|  likewise, but 3.1 stands where 5.2 shall be:
- *     append            (2.3, 47)|5.2 .....|    cut at 47, in the journal, before it goes on
+ *     local     |1.1 .......|2.3 ....|          that position exists, so the logs match up to
+ *     APPEND            (2.3, 47)|5.2 .....|    it (EPT-2): append the batches
  *
- *     ours      |1.1 .......|3.1 .......|       2.3 is not there: the answer says where our newest
- *     append            (2.3, 47)|5.2 .....|    epoch up to 2.3 ends, and the leader tries below
+ *     local     |1.1 .......|2.3 ....|3.1 ...|  it exists, but 3.1 conflicts with 5.2:
+ *     APPEND            (2.3, 47)|5.2 .....|    truncate at 47, then append
  *
- * Only what differs is cut (RPL-4). An append that was delayed, or sent twice, may end before the
- * log does, or lie wholly inside it: what is there already stays, with everything behind it. What
- * is acknowledged is the end of what was compared, and not of the log: behind it there may be
- * batches of a leader that lost (RPL-3). For the same reason a commit end that the leader tells is
- * believed only up to what was found alike since this epoch began here (RPL-5). Who starts anew in
- * an epoch has found nothing alike; it says so when it hears that leader, and is asked.
+ *     local     |1.1 .......|3.1 .......|       it does not exist: report the end of our newest
+ *     APPEND            (2.3, 47)|5.2 .....|    epoch <= 2.3, and the leader probes lower
  *
- *     ours      |1.1 ..|                        the leader's log begins at 47, behind (2.3): ours
- * is head              . . (2.3, 47)|          emptied and goes on there, as if it had all up to it
+ * Only conflicting batches are truncated (RPL-4). A delayed or duplicated APPEND may end before the
+ * local log does, and the rest of the log is then kept. The follower acknowledges the end of the
+ * matched prefix, not its log end, because batches of a deposed leader may follow (RPL-3). For the
+ * same reason, it applies the leader's commit offset only up to the prefix matched in this epoch
+ * (RPL-5). A follower that restarts has matched nothing; it reports this on the next heartbeat, and
+ * the leader probes it.
  *
- * That is no more than to have been sent all of it: what is below a leader's floor is committed,
- * and nobody needs it for anything any more (decisions/0010). What is below the own floor is alike
- * with every leader's log, for the same reason.
+ * If the follower's log ends below the leader's log start, the leader sends INSTALL_SNAPSHOT, and
+ * the follower empties its log and continues from that position. This is equivalent to having
+ * replicated the missing records, which are committed and no longer needed (decisions/0010).
+ * Likewise, everything below the follower's own log start matches every leader's log.
  */
 #include "replication/internal.h"
 
@@ -38,8 +38,8 @@ static bool place_is_there(const struct replica *replica, struct quorum_position
     return is_there || before.end < replica->floor.end;
 }
 
-/* Return whether a leader has @epoch where this log has, below its floor, an older one for good: it
- * lacks what is committed. */
+/* Return whether the leader has a newer @epoch at @offset, below the local log start, than this log
+ * committed there. Such a leader lacks committed data. */
 static bool is_rival_below(const struct replica *replica, int64_t offset, int32_t epoch)
 {
     ASSERT(offset >= 0);
@@ -48,7 +48,7 @@ static bool is_rival_below(const struct replica *replica, int64_t offset, int32_
     return offset < replica->floor.end && epoch > replica->floor.epoch;
 }
 
-/* Return how far the log holds what the leader sends, from its place on. */
+/* Return the offset up to which the local log already contains @batches. */
 static int64_t held_end(const struct replica *replica, const struct replica_batches *batches)
 {
     const struct epoch_table *epochs = &replica->epochs;
@@ -67,7 +67,8 @@ static int64_t held_end(const struct replica *replica, const struct replica_batc
     return end < batches->offset_end ? end : batches->offset_end;
 }
 
-/* Cut what differs at @offset. False: it is committed, and the replica stands still. */
+/* Truncate the log at @offset. If that would remove committed data, stop the replica and return
+ * false. */
 static bool cut(struct replica *replica, int64_t offset)
 {
     ASSERT(offset < replica->epochs.offset_end);
@@ -105,8 +106,8 @@ static void take(struct replica *replica, const struct replica_batches *batches)
     follower_committed(replica, batches->committed);
 }
 
-/* Follow the leader of @epoch, which is @member and was heard at @heard_ns. Its first message makes
- * a new count. */
+/* Follow @member as the leader of @epoch, last heard from at @heard_ns. A new epoch resets the
+ * matched offset. */
 static void follow(struct replica *replica, int32_t epoch, int32_t member, uint64_t heard_ns)
 {
     ASSERT(epoch >= replica->promise);
@@ -140,8 +141,8 @@ static bool batches_make_sense(const struct replica_message *message)
            batches->offset_end >= batches->before.end && is_risen;
 }
 
-/* Refuse what came from the leader of @epoch about @place, which is overtaken (RPL-1); the promise
- * in the answer says why. */
+/* Reject a request for offset @place from the deposed leader of @epoch (RPL-1). The response
+ * carries the higher promised epoch. */
 static void refuse(struct replica *replica, int32_t member, int32_t epoch, int64_t place)
 {
     ASSERT(epoch < replica->promise);
@@ -185,8 +186,8 @@ void follower_append(struct replica *replica, const struct replica_event *event,
     follower_durable(replica);
 }
 
-/* Empty the log, and go on where that of the leader begins. Nothing is acknowledged before the
- * journal has it. */
+/* Empty the log and continue at the leader's log start. Nothing is acknowledged until the reset is
+ * durable in the WAL. */
 static void restart(struct replica *replica, const struct replica_message *message)
 {
     struct quorum_position place = message->as.head.place;
@@ -221,7 +222,7 @@ void follower_head(struct replica *replica, const struct replica_event *event, i
     follow(replica, message->epoch, member, event->now_ns);
     replica->place = head->place.end;
     replica->place_epoch = head->place.epoch;
-    if (place_is_there(replica, head->place)) { /* It came twice, or late. */
+    if (place_is_there(replica, head->place)) { /* A duplicate or delayed message. */
         replica->alike = replica->alike > head->place.end ? replica->alike : head->place.end;
         replica->owes_answer |= replica->durable >= head->place.end;
     } else if (head->place.end <= replica->committed) {
@@ -253,13 +254,15 @@ void follower_live(struct replica *replica, const struct replica_event *event)
     follow(replica, event->epoch, event->member,
            event->heard_ns > 0 ? event->heard_ns : event->now_ns);
     follower_committed(replica, event->committed);
-    /* Nothing, or only what an old message brought, was compared since the start. */
+    /* Ask to be probed if nothing has been matched since startup, or only the batches of an old
+     * message. */
     replica->owes_unknown = replica->alike == QUORUM_END_UNKNOWN || replica->alike < replica->told;
     follower_durable(replica);
 }
 
-/* Return how much more than @durable may be told from memory, or 0. Not what is committed already:
- * nobody waits for that, and who catches up is fed no faster than its disk takes it. */
+/* Return the offset above @durable that may be acknowledged before fsync, or 0. Committed offsets
+ * are excluded: no producer waits for them, and a follower that is catching up should be paced by
+ * its disk. */
 static int64_t held_of(const struct replica *replica, int64_t durable)
 {
     int64_t held = replica->alike < replica->held ? replica->alike : replica->held; /* RPL-3 */
@@ -308,7 +311,7 @@ void follower_durable(struct replica *replica)
         durable = replica->told;
     }
     if (durable < replica->floor.end) {
-        return; /* The journal does not have it yet that the log begins there. */
+        return; /* The log reset is not yet durable in the WAL. */
     }
     int64_t held = held_of(replica, durable);
     if (durable > replica->answered || held > replica->answered_held || replica->owes_answer) {

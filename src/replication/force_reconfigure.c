@@ -1,29 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/force_reconfigure - voters that an operator says are gone for ever do not decide any more.
+ * Forced reconfiguration (unsafe recovery): excludes voters that an operator declares permanently
+ * lost.
  *
- *      A, B, C with W = 2     B and C burn down     A alone can neither be elected nor commit
- *      "B and C are gone"     A decides alone, by W = 1, and leads; the members are changed next
+ * Suppose A, B and C have W = 2, and B and C are destroyed. A alone can neither be elected nor
+ * commit. Once the operator declares B and C lost, A elects itself with W = 1, and a normal
+ * membership change follows.
  *
- * Nothing here can know that it is true, and elections of before may have counted on those voters:
- * what only they had is lost, and were they to come back, they could elect each other. So it is an
- * order, never an inference, and is refused where those who are left are enough by themselves.
+ * The replica cannot verify the declaration. Records that only those voters had are lost, and if
+ * the voters came back they could elect a second leader. So this happens only on an explicit
+ * request, which is rejected if the remaining voters form a quorum anyway. If they form a quorum
+ * but are recovering, the request only ends their wait for the lost voters (recovering.c).
  *
- * Where they are enough, but suspect, the order only ends their wait for those (recovering.c).
+ * A replica that was offline may have a stale configuration in which it is the only survivor. If a
+ * non-voter with a more up-to-date log has asked for its vote, the request is rejected unless it
+ * names that node too. Otherwise this replica would lead without records that a live replica has.
  *
- * A replica that was away may go by members of which it alone is left, while the log has long had
- * others. Once one of those has asked for its vote with a log that is further, it buries nobody
- * unless that one is named, too: it would lead without what a living copy has.
- *
- * It is a matter of who counts (quorum_set_bury): the same rules then hold among those who are
- * left. It lasts as long as the process, and each replica has to be told. By then the log should
- * have other members; a buried voter counts in none of its configurations under its old storage.
+ * The exclusion (quorum_set_bury) is held in memory only, and must be requested on each remaining
+ * replica. The membership should be changed before the process restarts. An excluded storage id
+ * counts in no later configuration.
  */
 #include <inttypes.h>
 
 #include "replication/internal.h"
 
-/* Return a bit for each voter of @set that @replica has buried. */
+/* Return a bitmask of the voters of @set that have been excluded. */
 static uint32_t buried_of(const struct replica *replica, const struct quorum_set *set)
 {
     uint32_t gone = 0;
@@ -60,7 +61,7 @@ static bool is_among(struct node_id node, const struct node_id *nodes, int32_t c
     return is_there;
 }
 
-/* Return how many rivals there are: none any more once this log is another than they outdid. */
+/* Return the number of recorded rivals. They are discarded once the local log has changed. */
 static int32_t rivals_count(const struct replica *replica)
 {
     ASSERT(replica->rival_count <= QUORUM_VOTERS_MAX);
@@ -90,7 +91,8 @@ void bury_heed(struct replica *replica, int32_t member, struct quorum_position l
     }
 }
 
-/* Return a node that @order does not name, whose copy is no voter here and has more; 0: none. */
+/* Return a non-voter whose log is ahead of ours and that @order does not name, or node 0 if there
+ * is none. */
 static struct node_id rival_find(const struct replica *replica, const struct replica_order *order)
 {
     ASSERT(order->node_count >= 0);
@@ -105,8 +107,8 @@ static struct node_id rival_find(const struct replica *replica, const struct rep
     return (struct node_id){0};
 }
 
-/* Set *@ret_gone to the voters that @order means: all disks of its nodes but those that answer. In
- * the midst of a change a node may have two. */
+/* Set *@ret_gone to the voters on the nodes of @order that do not respond. During a membership
+ * change, one node may have two voters with different storage ids. */
 static enum pyr_err gone_find(const struct replica *replica,
                               const struct replica_order *order,
                               uint32_t *ret_gone,
@@ -122,7 +124,8 @@ static enum pyr_err gone_find(const struct replica *replica,
         uint32_t voters = peers_voters_of(replica, order->nodes[index]);
         uint32_t gone = voters & ~alive;
         if (voters != 0 && gone == 0) {
-            return err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 " answers, and is not gone",
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "node %" PRId32 " is still responding and cannot be declared lost",
                            order->nodes[index].value);
         }
         *ret_gone |= MUTANT(buries_one_disk) ? gone & (0U - gone) : gone;
@@ -130,7 +133,8 @@ static enum pyr_err gone_find(const struct replica *replica,
     return PYR_OK;
 }
 
-/* Go by @set, in which the voters @gone do not count. Return how many records are known to miss. */
+/* Adopt @set, which excludes the voters @gone. Returns the number of records known to be
+ * missing. */
 static int64_t bury(struct replica *replica, const struct quorum_set *set, uint32_t gone)
 {
     ASSERT(gone != 0);
@@ -167,11 +171,12 @@ enum pyr_err replica_bury(struct replica *replica,
                                             now_ns < replica->live_ns + 2 * replica->timeout_ns);
     if (has_leader || replica->role == REPLICA_STOPPED) {
         return err_set(reterr, PYR_ERR_CONDITION,
-                       has_leader ? "it has a leader" : "its disk has forgotten something");
+                       has_leader ? "the partition already has a leader"
+                                  : "this replica has stopped because its disk lost data");
     }
-    /* Who is suspect may be needed for a vote that it does not know to have. */
+    /* A recovering replica may be a voter in a configuration that it lost in the crash. */
     if (replica->number == QUORUM_NO_MEMBER && !replica_is_suspect(replica)) {
-        return err_set(reterr, PYR_ERR_CONDITION, "this copy has no vote");
+        return err_set(reterr, PYR_ERR_CONDITION, "this replica is not a voter");
     }
     enum pyr_err err = gone_find(replica, order, &gone, reterr);
     if (err != PYR_OK) {
@@ -185,9 +190,11 @@ enum pyr_err replica_bury(struct replica *replica,
     if (is_enough || (are_needed && !is_outdone)) {
         return PYR_OK;
     }
-    return is_outdone
-               ? err_set(reterr, PYR_ERR_CONDITION,
-                         "the copy on node %" PRId32 " has more: that one is to lead", rival.value)
-               : err_set(reterr, PYR_ERR_CONDITION,
-                         "enough others have a vote: they elect a leader once they are reached");
+    return is_outdone ? err_set(reterr, PYR_ERR_CONDITION,
+                                "the replica on node %" PRId32
+                                " has a more complete log; elect that one instead",
+                                rival.value)
+                      : err_set(reterr, PYR_ERR_CONDITION,
+                                "the remaining voters form a quorum and will elect a leader once "
+                                "they are reachable");
 }
