@@ -13,7 +13,8 @@ sim_lib = static_library('sim',
 sim_dep = declare_dependency(link_with: sim_lib,
   include_directories: [includes, include_directories('..')], dependencies: [base_dep, io_dep])
 if dep_cmocka.found()
-  test('sim', executable('test_sim', 'io/test_disk.c', dependencies: [sim_dep, case_dep]),
+  test('sim', executable('test_sim', 'io/test_disk.c', implicit_include_directories: false,
+    dependencies: [sim_dep, case_dep]),
     protocol: 'tap', suite: 'unit')
 endif
 subdir('replica')
