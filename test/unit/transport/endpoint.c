@@ -243,6 +243,14 @@ uint64_t side_count(struct side *side, enum side_news news)
     return count;
 }
 
+const char *side_reason(struct side *side)
+{
+    (void)pthread_mutex_lock(&side->lock);
+    memcpy(side->reason_copy, side->reason, sizeof side->reason_copy);
+    (void)pthread_mutex_unlock(&side->lock);
+    return side->reason_copy;
+}
+
 struct transport_buffer *side_frame(struct side *side,
                                     size_t count,
                                     enum transport_priority priority,

@@ -48,6 +48,8 @@ struct side {
     uint64_t last_number[3]; /* By priority. */
     struct transport_buffer *held[SIDE_HELD_MAX];
     uint32_t held_count;
+
+    char reason_copy[256]; /* Returned by side_reason; used by the test's thread only. */
 };
 
 /** Return the carrier that all tests of this run use: PYRALOG_TEST_CARRIER is auto, nng or socket.
@@ -71,6 +73,9 @@ void side_wait(struct side *side, enum side_news news, uint64_t count);
 
 /** Return how often @side was told of @news. */
 uint64_t side_count(struct side *side, enum side_news news);
+
+/** Return a copy of the reason for the last close or error. It is valid until the next call. */
+const char *side_reason(struct side *side);
 
 /** Return a frame of @count bytes with @number in it, for @priority. */
 struct transport_buffer *side_frame(struct side *side,

@@ -133,7 +133,7 @@ TEST(storm, of_bad_lengths_takes_no_memory)
     int fd = plain_connect(address);
     plain_send_length(fd, UINT32_MAX);
     side_wait(node, SIDE_CLOSED, 1);
-    CHECK(strstr(node->reason, "announced a frame of 4294967299 bytes"));
+    CHECK(strstr(side_reason(node), "announced a frame of 4294967299 bytes"));
     CHECK_INT(transport_count(node->transport).buffer_bytes, before); /* TRP-2 */
     char letter;
     CHECK(recv(fd, &letter, 1, 0) <= 0);
@@ -151,7 +151,7 @@ TEST(storm, of_strangers_at_the_port_of_peers)
     int greedy = plain_connect(address);
     plain_send_length(greedy, 1 << 20);
     side_wait(node, SIDE_TROUBLES, 1);
-    CHECK(strstr(node->reason, "too long"));
+    CHECK(strstr(side_reason(node), "too long"));
     int silent = plain_connect(address);
     side_wait(node, SIDE_TROUBLES, 2);
     CHECK_INT(side_count(node, SIDE_OPENED), 0);
@@ -175,7 +175,7 @@ TEST(storm, of_half_frames_hands_out_none)
     int silent = plain_connect(address);
     plain_send_length(silent, 1000);
     side_wait(node, SIDE_CLOSED, 2);
-    CHECK(strstr(node->reason, "nothing came"));
+    CHECK(strstr(side_reason(node), "nothing came"));
     CHECK_INT(side_count(node, SIDE_FRAMES), 0);
     (void)close(silent);
     side_destroy(node);

@@ -74,7 +74,7 @@ TEST(transport, carries_a_request_and_its_answer)
     CHECK_INT(node->last_kind, TRANSPORT_CLIENT);
     side_destroy(client);
     side_wait(node, SIDE_CLOSED, 1);
-    CHECK_TEXT(node->reason, "closed by the other end");
+    CHECK_TEXT(side_reason(node), "closed by the other end");
     side_destroy(node);
 }
 
@@ -206,7 +206,7 @@ TEST(transport, sends_what_waits_before_it_closes)
 
     CHECK_INT(client->counts[SIDE_FRAMES], 20);
     CHECK_INT(client->damages + client->order_breaks, 0);
-    CHECK_TEXT(node->reason, "we are done");
+    CHECK_TEXT(side_reason(node), "we are done");
     answer(client, id, 100, 1, PYR_ERR_CLOSED);
     transport_close(node->transport, node->last_opened, "again");
     side_destroy(client);
@@ -257,7 +257,7 @@ TEST(transport, closes_a_client_that_does_not_read)
     transport_buffer_release(frame);
     CHECK_INT(err, PYR_ERR_BUSY);
     side_wait(node, SIDE_CLOSED, 1);
-    CHECK(strstr(node->reason, "reads too slowly"));
+    CHECK(strstr(side_reason(node), "reads too slowly"));
     side_destroy(client);
     side_destroy(node);
 }
@@ -562,7 +562,7 @@ TEST(transport, refuses_a_greeting_with_a_reason)
     side_wait(two, SIDE_GREETINGS, 3);
     side_wait(two, SIDE_TROUBLES, 2);
     side_wait(one, SIDE_CLOSED, 2);
-    CHECK_TEXT(two->reason, "you are of another cluster");
+    CHECK_TEXT(side_reason(two), "you are of another cluster");
     CHECK_INT(side_count(two, SIDE_OPENED), 0);
     side_destroy(one);
     side_destroy(two);
