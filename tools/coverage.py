@@ -1,16 +1,14 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""tools/coverage.py - how much of src/ the tests run: lines and branches, a row each room; TAP.
+"""Measure the line and branch coverage of each module in src/ with gcov. Prints TAP.
 
-    tools/coverage.py [--write] [--show PATH]... [--no-tests]
+    tools/coverage.py [--show PATH]... [--no-tests]
 
-It builds build/coverage, runs all its tests there, each with a tenth of the cases, and
-asks gcov, which comes with gcc. The table goes to the terminal and, with --write, to
-docs/results/coverage.md. --show lists the lines of a file, or of a folder's files, that no test ran
-and the branches that none took; --no-tests looks once more at what the last run left.
+Builds build/coverage and runs its tests with a tenth of their iterations. --show lists the lines
+and branches under PATH that no test reached. --no-tests reuses the counters of the last run.
 
-Not counted are the branches of ASSERT, since one of them is an error of ours, and of MUTANT, which
-is constant. The case fails when a test fails, or when a room has fallen below LINES_MIN.
+Branches of ASSERT and MUTANT are not counted, because one side is never taken. The run fails if a
+test fails or if a module's line coverage is below LINES_MIN.
 """
 import argparse
 import json
@@ -22,18 +20,18 @@ import tempfile
 from pathlib import Path
 
 import suite
+import tap
 
 ROOT = Path(__file__).resolve().parent.parent
 BUILD = ROOT / "build" / "coverage"
-RESULT = ROOT / "docs/results/coverage.md"
 SUITES = {"unit", "fuzz", "fault", "sim", "cluster"}
-LEFT_OUT = {"installed": "an installed tree has nothing to add", "examples": "likewise"}
+EXCLUDED = dict.fromkeys(("installed", "examples"), "adds no coverage")
 LINES_MIN = 80  # Percent.
 NOT_COUNTED = re.compile(r"\b(ASSERT(_SLOW)?|MUTANT)\(")
 
 
 def uncounted_lines(path):
-    """Return the numbers of the lines of @path on which an ASSERT or a MUTANT stands."""
+    """Return the numbers of the lines in @path that belong to an ASSERT or a MUTANT."""
     found, is_open = set(), False
     for number, line in enumerate(path.read_text().splitlines(), 1):
         is_open = is_open or bool(NOT_COUNTED.search(line))
@@ -44,7 +42,7 @@ def uncounted_lines(path):
 
 
 class File:
-    """What ran of one file: counts of lines, and of each line's branches."""
+    """The execution counts of one source file, by line and by branch."""
 
     def __init__(self, path):
         self.path = path
@@ -52,7 +50,7 @@ class File:
         self.uncounted = uncounted_lines(path)
 
     def add(self, line):
-        """Add a line of gcov's; a header's stands in many objects."""
+        """Add one line record from gcov. A header's lines appear in many object files."""
         number = line["line_number"]
         self.lines[number] = self.lines.get(number, 0) + line["count"]
         counts = [branch["count"] for branch in line["branches"]]
@@ -62,7 +60,7 @@ class File:
                 known[index] += count
 
     def totals(self):
-        """Return lines run, lines, branches taken, branches."""
+        """Return (lines executed, lines, branches taken, branches)."""
         taken = [count > 0 for counts in self.branches.values() for count in counts]
         return (sum(count > 0 for count in self.lines.values()), len(self.lines), sum(taken),
                 len(taken))
@@ -71,13 +69,13 @@ class File:
         text = self.path.read_text().splitlines()
         partly = {number for (number, _), counts in self.branches.items() if 0 in counts}
         for number in sorted(self.lines):
-            mark = "none" if self.lines[number] == 0 else "half" if number in partly else ""
+            mark = "not run" if self.lines[number] == 0 else "partial" if number in partly else ""
             if mark:
                 print(f"# {self.path.relative_to(ROOT)}:{number}: {mark}: {text[number - 1].strip()}")
 
 
-def gather():
-    """Return the Files of src/, by path, from what the tests left in build/coverage."""
+def read_counters():
+    """Read the counters in build/coverage. Return a File for each path in src/."""
     files = {}
     for notes in sorted(BUILD.glob("src/**/*.gcno")):
         done = subprocess.run(["gcov", "--json-format", "--stdout", "--branch-probabilities", str(notes)],
@@ -92,77 +90,65 @@ def gather():
     return files
 
 
-def share(part, whole):
-    return f"{100 * part / whole:.1f} %" if whole else "-"
+def percent(part, total):
+    return f"{100 * part / total:.1f}%" if total else "-"
 
 
 def rows_of(files):
-    """Return for each room its name and totals, and at the end those of all."""
-    rooms = {}
+    """Return (name, totals) for each module, followed by the overall totals."""
+    modules = {}
     for path, file in sorted(files.items()):
-        room = path.relative_to(ROOT).parts[1]
-        rooms[room] = [a + b for a, b in zip(rooms.get(room, [0] * 4), file.totals())]
-    return [*rooms.items(), ("all", [sum(column) for column in zip(*rooms.values())])]
+        module = path.relative_to(ROOT).parts[1]
+        modules[module] = [a + b for a, b in zip(modules.get(module, [0] * 4), file.totals())]
+    return [*modules.items(), ("all", [sum(column) for column in zip(*modules.values())])]
 
 
 def table(rows):
-    lines = ["| room | lines | run | branches | taken |", "|---|---|---|---|---|"]
-    for room, (run, whole, taken, branches) in rows:
-        lines.append(f"| {room} | {whole} | {share(run, whole)} | {branches} | {share(taken, branches)} |")
+    lines = ["| module | lines | executed | branches | taken |", "|---|---|---|---|---|"]
+    for module, (run, total, taken, branches) in rows:
+        lines.append(f"| {module} | {total} | {percent(run, total)} | {branches} | {percent(taken, branches)} |")
     return lines
 
 
-def write(rows):
-    head = ["# What the tests run", "",
-            "Made by `tools/coverage.py --write` with gcc's counts: all tests, with a tenth of the cases. A",
-            "process that is killed leaves no counts. Branches of ASSERT and MUTANT are not counted, since one side",
-            "of them is never taken.", ""]
-    RESULT.write_text("\n".join(head + table(rows)) + "\n")
-
-
 def run_tests():
-    """Build, forget what was counted, and run; return the Tally."""
+    """Build, reset the counters and run the tests. Return the Tally."""
+    status = subprocess.run([sys.executable, ROOT / "tools/build.py", "coverage", "--without", "bench"],
+                            check=False).returncode
+    if status != 0:
+        return tap.Tally(failed=[("cannot build build/coverage", "")])
+    for counters in BUILD.glob("**/*.gcda"):
+        counters.unlink()
     with tempfile.TemporaryDirectory(prefix="coverage-", dir=ROOT / "build") as scratch:
-        one = suite.Suite("default", scratch)
-        one.left_out = LEFT_OUT
-        tally = one.build("coverage", SUITES)
-        if one.built["coverage"]:
-            for counts in BUILD.glob("**/*.gcda"):
-                counts.unlink()
-            tally.add(one.tests("coverage", SUITES))
-    return tally
+        return suite.run_suites("coverage", SUITES, scratch, excluded=EXCLUDED)
 
 
 def measure(options):
-    """Return the Tally of the tests and of the least that each room must reach."""
+    """Return the Tally of the tests and of the minimum coverage check."""
     if not shutil.which("gcov"):
-        raise suite.NotHere("gcov is not installed")
-    tally = suite.Tally() if options.no_tests else run_tests()
+        raise tap.Unavailable("gcov is not installed")
+    tally = tap.Tally() if options.no_tests else run_tests()
     if tally.failed:
         return tally
-    files = gather()
+    files = read_counters()
     rows = rows_of(files)
     print("\n".join("# " + line for line in table(rows)))
     for name in options.show:
         for path, file in sorted(files.items()):
             if path.is_relative_to((ROOT / name).resolve()):
                 file.show()
-    for room, (run, whole, _, _) in rows:
-        if 100 * run < LINES_MIN * whole:
-            tally.failed.append((f"{room}: tests run {share(run, whole)} of its lines", ""))
+    for module, (run, total, _, _) in rows:
+        if 100 * run < LINES_MIN * total:
+            tally.failed.append((f"{module}: line coverage {percent(run, total)} is below {LINES_MIN}%", ""))
     tally.passed += 1
-    if options.write and not tally.failed:
-        write(rows)
     return tally
 
 
 def main():
     parser = argparse.ArgumentParser(prog="tools/coverage.py")
-    parser.add_argument("--write", action="store_true")
     parser.add_argument("--show", action="append", default=[], metavar="PATH")
     parser.add_argument("--no-tests", action="store_true")
     options = parser.parse_args()
-    return suite.report(["coverage"], lambda _: measure(options))
+    return tap.report(["coverage"], lambda _: measure(options))
 
 
 if __name__ == "__main__":

@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""tools/filesystems.py - run the tests that touch a disk on several file systems; TAP, one case each.
+"""Run the unit and cluster tests on several file systems. Prints one TAP case per file system.
 
     tools/filesystems.py [NAME]...      default: ext4 xfs btrfs tmpfs
 
-Each gets an image of its own on a loop device, mounted into a scratch folder that becomes the tests'
-TMPDIR, and is unmounted and removed whatever happens. It needs root, and the release build; where a
-file system cannot be made here the case is skipped with the reason.
+Each file system is created in an image file, mounted through a loop device as the tests' TMPDIR,
+and always removed afterward. Needs root and the release build. A file system that cannot be
+created on this machine is skipped.
 """
 import os
 import shutil
@@ -15,13 +15,15 @@ import sys
 import tempfile
 from pathlib import Path
 
+import build
 import suite
+import tap
 
 ROOT = Path(__file__).resolve().parent.parent
 IMAGE_BYTES = 4 << 30  # Sparse.
 SUITES = {"unit", "cluster"}
-PATIENCE = 5  # btrfs writes a tree for each sync: an append takes ten times that of ext4.
-MAKERS = {
+SLOWDOWN = 5  # btrfs writes a tree on every fsync, so an append takes ten times as long as on ext4.
+MKFS_COMMANDS = {
     "ext4": ["mkfs.ext4", "-q", "-F"],
     "xfs": ["mkfs.xfs", "-q", "-f"],
     "btrfs": ["mkfs.btrfs", "-q", "-f"],
@@ -30,37 +32,34 @@ MAKERS = {
 
 
 def mount(name, scratch):
-    """Make the file system @name below @scratch and return where it is mounted."""
+    """Create the file system @name under @scratch and return its mount point."""
     if os.geteuid() != 0:
-        raise suite.NotHere("needs root")
-    place = scratch / "mounted here"
-    place.mkdir()
-    if MAKERS[name] is None:
-        suite.call("mount", "-t", "tmpfs", "-o", f"size={IMAGE_BYTES}", "tmpfs", place)
-        return place
-    if not shutil.which(MAKERS[name][0]):
-        raise suite.NotHere(f"{MAKERS[name][0]} is not installed")
+        raise tap.Unavailable("needs root")
+    mount_point = scratch / "mounted here"
+    mount_point.mkdir()
+    if MKFS_COMMANDS[name] is None:
+        build.prepare("mount", "-t", "tmpfs", "-o", f"size={IMAGE_BYTES}", "tmpfs", mount_point)
+        return mount_point
+    if not shutil.which(MKFS_COMMANDS[name][0]):
+        raise tap.Unavailable(f"{MKFS_COMMANDS[name][0]} is not installed")
     image = scratch / "image"
     with open(image, "wb") as file:
         file.truncate(IMAGE_BYTES)
-    suite.call(*MAKERS[name], image)
-    suite.call("mount", "-o", "loop", image, place)
-    return place
+    build.prepare(*MKFS_COMMANDS[name], image)
+    build.prepare("mount", "-o", "loop", image, mount_point)
+    return mount_point
 
 
 def run(name):
     """Return the Tally of the tests on the file system @name."""
     with tempfile.TemporaryDirectory(prefix="filesystem-", dir=ROOT / "build") as scratch:
-        place = mount(name, Path(scratch))
+        mount_point = mount(name, Path(scratch))
         try:
-            one = suite.Suite("default", place)
-            one.built["release"] = True
-            one.patience = PATIENCE
-            return one.tests("release", SUITES)
+            return suite.run_suites("release", SUITES, mount_point, slowdown=SLOWDOWN)
         finally:
-            subprocess.run(["umount", "--lazy", str(place)], check=False)
+            subprocess.run(["umount", "--lazy", str(mount_point)], check=False)
 
 
 if __name__ == "__main__":
     sys.dont_write_bytecode = True
-    sys.exit(suite.report(sys.argv[1:] or list(MAKERS), run))
+    sys.exit(tap.report(sys.argv[1:] or list(MKFS_COMMANDS), run))

@@ -1,16 +1,14 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""tools/mutants.py - show that the suite finds every deliberate mistake; TAP, one case a mistake.
+"""Check that the tests detect every mutant (deliberate bug). Prints one TAP case per mutant.
 
-    tools/mutants.py [--write] [NAME]...
+    tools/mutants.py [NAME]...
 
-src/base/mutant.def holds the mistakes, test/mutants.txt says which test finds each: a line
+src/base/mutant.def lists the mutants. test/mutants.txt names the test that detects each one:
 
-    NAME  TEST  [PART-OF-CASE]
+    NAME  TEST  [CASE-FILTER]
 
-where TEST is a meson test of build/mutants and the last word chooses among its cases. First each
-such test must pass with no mistake switched on; then, with the mistake on, it must fail. With
---write the table goes to docs/results/mutants.md.
+TEST is a meson test in build/mutants. It must pass with no mutant enabled, and fail with this one.
 """
 import argparse
 import json
@@ -24,11 +22,15 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 BUILD = ROOT / "build" / "mutants"
-SECONDS_MAX = 60
+BASELINE_SECONDS_MAX = 600
+# A mutant may make its test hang. That counts as detected after this many times the test's normal
+# duration, so that a merely slow machine detects nothing.
+HANG_FACTOR = 20
+HANG_SECONDS_MIN = 60
 NO_SUCH_CASE = 2
 
 
-def read_mistakes():
+def read_mutants():
     text = (ROOT / "src/base/mutant.def").read_text()
     return re.findall(r'^X\((\w+),\s*"([^"]*)"', text, re.M)
 
@@ -47,81 +49,76 @@ def read_tests():
     return {row["name"]: row for row in rows}
 
 
-def run(row, part_of_case, mistake):
-    """Return (did it fail, how, seconds) of one test with @mistake, or none, switched on."""
+def run(row, case_filter, mutant, timeout):
+    """Run one test with @mutant enabled, if any. Return (failed, description, seconds)."""
     env = dict(os.environ, PYRALOG_TEST_PERCENT="10")
     env.update(row["env"])
     env.pop("PYRALOG_MUTANT", None)
-    if mistake:
-        env["PYRALOG_MUTANT"] = mistake
-    words = row["cmd"] + ([part_of_case] if part_of_case else [])
+    if mutant:
+        env["PYRALOG_MUTANT"] = mutant
+    words = row["cmd"] + ([case_filter] if case_filter else [])
     start = time.monotonic()
     try:
         done = subprocess.run(words, env=env, cwd=row["workdir"] or BUILD, text=True,
                               errors="replace", stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, timeout=SECONDS_MAX, check=False)
+                              stderr=subprocess.STDOUT, timeout=timeout, check=False)
     except subprocess.TimeoutExpired:
-        return True, f"no end after {SECONDS_MAX} s", SECONDS_MAX
+        return True, f"timed out after {timeout:.0f} s", timeout
     seconds = time.monotonic() - start
     if done.returncode == NO_SUCH_CASE:
-        return False, f"no case matches '{part_of_case}'", seconds
+        return False, f"no case matches '{case_filter}'", seconds
     failed = re.findall(r"^not ok \d+ - (.*)$", done.stdout, re.M)
     running = re.findall(r"^# run \d+ - (.*)$", done.stdout, re.M)
     if done.returncode != 0 and not failed:
         how = f"status {done.returncode} in {running[-1] if running else row['name']}"
     else:
         how = ", ".join(failed)
-    if not mistake:
+    if not mutant:
         how = how + "\n" + done.stdout[-2000:]
     return done.returncode != 0, how, seconds
 
 
-def judge(mistake, killers, tests, baseline):
-    """Return (problem, who killed it) for one mistake."""
-    if mistake not in killers:
-        return "no line in test/mutants.txt says which test finds it", ""
-    for test, part_of_case in killers[mistake]:
+def check_mutant(mutant, killers, tests, baseline):
+    """Return (error message or "", the test that detected it) for one mutant."""
+    if mutant not in killers:
+        return "test/mutants.txt names no test that detects it", ""
+    for test, case_filter in killers[mutant]:
         if test not in tests:
             return f"test/mutants.txt: no meson test '{test}'", ""
-        if baseline[(test, part_of_case)]:
-            return f"{test} {part_of_case} fails without any mistake", ""
-        is_killed, how, seconds = run(tests[test], part_of_case, mistake)
+        has_failed, how, seconds = baseline[(test, case_filter)]
+        if has_failed:
+            return f"{test} {case_filter} fails with no mutant enabled: {how}", ""
+        is_killed, how, seconds = run(tests[test], case_filter, mutant,
+                                      max(HANG_SECONDS_MIN, HANG_FACTOR * seconds))
         if is_killed:
             return "", f"{test}: {how} ({seconds:.1f} s)"
-    return f"survived {killers[mistake]}", ""
+    return f"survived {killers[mutant]}", ""
 
 
 def main():
     parser = argparse.ArgumentParser(prog="tools/mutants.py")
-    parser.add_argument("--write", action="store_true")
     parser.add_argument("name", nargs="*")
     options = parser.parse_args()
-    mistakes = [row for row in read_mistakes() if not options.name or row[0] in options.name]
+    mutants = [row for row in read_mutants() if not options.name or row[0] in options.name]
     killers, tests = read_killers(ROOT / "test/mutants.txt"), read_tests()
-    known = {name for name, _ in read_mistakes()}
-    strays = [name for name in killers if name not in known]
+    known = {name for name, _ in read_mutants()}
+    unknown = [name for name in killers if name not in known]
 
-    pairs = sorted({pair for name, _ in mistakes for pair in killers.get(name, [])
+    pairs = sorted({pair for name, _ in mutants for pair in killers.get(name, [])
                     if pair[0] in tests})
     with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
-        baseline = dict(zip(pairs, pool.map(lambda pair: run(tests[pair[0]], pair[1], "")[0],
-                                            pairs)))
-        results = list(pool.map(lambda row: judge(row[0], killers, tests, baseline), mistakes))
+        baseline = dict(zip(pairs, pool.map(
+            lambda pair: run(tests[pair[0]], pair[1], "", BASELINE_SECONDS_MAX), pairs)))
+        results = list(pool.map(lambda row: check_mutant(row[0], killers, tests, baseline), mutants))
 
-    print(f"1..{len(mistakes) + 1}")
-    for number, ((name, _), (problem, killer)) in enumerate(zip(mistakes, results), 1):
-        print(f"# {problem or killer}")
+    print(f"1..{len(mutants) + 1}")
+    for number, ((name, _), (problem, killer)) in enumerate(zip(mutants, results), 1):
+        print("# " + (problem or killer).replace("\n", "\n# "))
         print(f"{'not ' if problem else ''}ok {number} - mutant {name} is killed")
-    for name in strays:
+    for name in unknown:
         print(f"# test/mutants.txt names '{name}', which is not in src/base/mutant.def")
-    print(f"{'not ' if strays else ''}ok {len(mistakes) + 1} - every line names a mutant")
-    if options.write:
-        rows = [f"| {name} | {text} | {killer or 'NOT KILLED: ' + problem} |"
-                for (name, text), (problem, killer) in zip(mistakes, results)]
-        head = ["# Mutants and what kills them", "", "Made by `tools/mutants.py --write`.", "",
-                "| mutant | the mistake | killed by |", "|---|---|---|"]
-        (ROOT / "docs/results/mutants.md").write_text("\n".join(head + rows) + "\n")
-    return 1 if strays or any(problem for problem, _ in results) else 0
+    print(f"{'not ' if unknown else ''}ok {len(mutants) + 1} - every line of test/mutants.txt names a mutant")
+    return 1 if unknown or any(problem for problem, _ in results) else 0
 
 
 if __name__ == "__main__":

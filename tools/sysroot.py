@@ -1,13 +1,12 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""tools/sysroot.py - fetch Debian's libraries for a foreign machine into build/sysroot/ARCH.
+"""Download Debian's libraries for another architecture into build/sysroot/ARCH.
 
-    tools/sysroot.py ARCH...        arm64 s390x, or another of Debian's names
+    tools/sysroot.py ARCH...        arm64, s390x, or another Debian architecture name
 
-apt works here on lists and a package database of its own, below build/sysroot, so that the machine's
-are neither read nor changed: no foreign architecture is added to it, and no right is needed. The
-packages are unpacked, not installed. Beside the folder stands ARCH.ini, which gives its place to the
-machine files of tools/meson/. A sysroot that is there already is left alone, without network.
+apt runs with its own package lists and database under build/sysroot, so it needs no privileges and
+does not change the system. The packages are unpacked, not installed. ARCH.ini, next to the
+directory, passes its path to the cross files in tools/meson/. An existing sysroot is reused.
 """
 import os
 import re
@@ -15,7 +14,8 @@ import shutil
 import sys
 from pathlib import Path
 
-import suite
+import build
+import tap
 
 PACKAGES = ["libc6-dev", "liburing-dev", "liblz4-dev", "libcjson-dev", "libisal-dev", "libxxhash-dev",
             "zlib1g-dev", "libzstd-dev", "libsnappy-dev", "libmicrohttpd-dev", "libcmocka-dev"]
@@ -23,45 +23,45 @@ FALLBACK = ("deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] "
             "http://deb.debian.org/debian bookworm main\n")
 
 
-def write_sources(folder, etc=Path("/etc/apt")):
-    """Copy this machine's sources of Debian itself into @folder, for any architecture."""
-    folder.mkdir(parents=True)
+def write_sources(directory, etc=Path("/etc/apt")):
+    """Copy the system's Debian apt sources into @directory, without architecture restrictions."""
+    directory.mkdir(parents=True)
     for path in [etc / "sources.list", *sorted(etc.glob("sources.list.d/*"))]:
         if path.suffix not in (".list", ".sources") or not path.is_file():
             continue
         text = path.read_text(errors="replace")
         if re.search(r"^(URIs:|deb\s).*/debian", text, re.M):
             text = re.sub(r"^Architectures:.*\n|\barch=[\w,-]+", "", text, flags=re.M)
-            (folder / path.name).write_text(text)
-    if not any(folder.iterdir()):
-        (folder / "debian.list").write_text(FALLBACK)
+            (directory / path.name).write_text(text)
+    if not any(directory.iterdir()):
+        (directory / "debian.list").write_text(FALLBACK)
 
 
 def make_relative(root):
-    """Let the absolute symbolic links below @root point into it."""
-    for folder, _, names in os.walk(root):
+    """Rewrite the absolute symbolic links under @root to point inside @root."""
+    for directory, _, names in os.walk(root):
         for name in names:
-            link = Path(folder) / name
+            link = Path(directory) / name
             if link.is_symlink() and os.readlink(link).startswith("/"):
                 target = root / os.readlink(link).lstrip("/")
                 link.unlink()
-                link.symlink_to(os.path.relpath(target, folder))
+                link.symlink_to(os.path.relpath(target, directory))
 
 
 def make(arch):
-    """Return the sysroot of @arch, having fetched it unless it is there."""
-    place = suite.sysroot_of(arch)
-    machine = place.with_suffix(".ini")
-    if machine.exists():
-        return place
-    scratch = place.with_suffix(".part")
+    """Return the path of the sysroot for @arch, downloading it first if necessary."""
+    sysroot_path = build.sysroot_of(arch)
+    cross_file = sysroot_path.with_suffix(".ini")
+    if cross_file.exists():
+        return sysroot_path
+    scratch = sysroot_path.with_suffix(".part")
     shutil.rmtree(scratch, ignore_errors=True)
-    shutil.rmtree(place, ignore_errors=True)
+    shutil.rmtree(sysroot_path, ignore_errors=True)
     for name in ("lists/partial", "cache/archives/partial", "root"):
         (scratch / name).mkdir(parents=True)
     (scratch / "status").touch()
     write_sources(scratch / "sources")
-    # Through a file, whose values may have spaces.
+    # Use a configuration file, because the paths may contain spaces.
     (scratch / "apt.conf").write_text("".join(f'{name} "{value}";\n' for name, value in {
         "APT::Architecture": arch, "APT::Architectures": arch, "APT::Sandbox::User": "",
         "Acquire::Languages": "none", "Acquire::Retries": 3, "Dir::State": scratch,
@@ -69,16 +69,16 @@ def make(arch):
         "Dir::Cache": scratch / "cache", "Dir::Etc::SourceList": "/dev/null",
         "Dir::Etc::SourceParts": scratch / "sources"}.items()))
     apt = ["apt-get", "-c", scratch / "apt.conf", "-q"]
-    suite.call(*apt, "update")
-    suite.call(*apt, "install", "-y", "--download-only", "--no-install-recommends", *PACKAGES)
+    build.prepare(*apt, "update")
+    build.prepare(*apt, "install", "-y", "--download-only", "--no-install-recommends", *PACKAGES)
     for package in sorted((scratch / "cache/archives").glob("*.deb")):
-        suite.call("dpkg-deb", "-x", package, scratch / "root")
+        build.prepare("dpkg-deb", "-x", package, scratch / "root")
     make_relative(scratch / "root")
-    (scratch / "root").rename(place)
+    (scratch / "root").rename(sysroot_path)
     shutil.rmtree(scratch)
-    # Last: this file says that the folder is whole.
-    machine.write_text(f"[constants]\nsysroot = '{place}'\n")
-    return place
+    # Written last: its presence marks the sysroot as complete.
+    cross_file.write_text(f"[constants]\nsysroot = '{sysroot_path}'\n")
+    return sysroot_path
 
 
 def main(archs):
@@ -87,7 +87,7 @@ def main(archs):
     for arch in archs:
         try:
             print(make(arch))
-        except suite.NotHere as reason:
+        except tap.Unavailable as reason:
             sys.exit(f"sysroot: {arch}: {reason}")
 
 

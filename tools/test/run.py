@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""tools/test/run.py - run the tests of the scripts in tools/ and print TAP.
+"""Run the tests of the scripts in tools/ and print TAP.
 
-Each test_*.py beside this file is a unittest module; a test's first docstring line is its name.
+Every test_*.py in this directory is a unittest module. The first line of a test's docstring is its
+name. The other Python test runners import TapResult from this file.
 """
+import os
 import sys
 import unittest
 from pathlib import Path
@@ -11,10 +13,12 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent)]
 sys.dont_write_bytecode = True
+if "PYRALOG_TEST_CASE" in os.environ:  # Set by tools/test.sh --case; matches method names.
+    unittest.defaultTestLoader.testNamePatterns = [f"*{os.environ['PYRALOG_TEST_CASE']}*"]
 
 
 class TapResult(unittest.TestResult):
-    """Prints one TAP line a test."""
+    """Prints one TAP line per test."""
 
     def line(self, test, problem="", directive=""):
         for text in problem.splitlines():

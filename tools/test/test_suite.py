@@ -1,243 +1,308 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of tools/suite.py: what counts as passed, failed and skipped."""
+"""Tests of the test runner: suite.py, scheduler.py, tap.py, build.py and .ci/run."""
+import argparse
 import contextlib
 import io
+import json
 import os
-import re
+import shutil
 import signal
 import subprocess
 import sys
 import tempfile
 import time
 import unittest
-import unittest.mock
 from pathlib import Path
+from unittest import mock
 
+import build
+import scheduler
 import suite
+import tap
 
 TOOLS = Path(__file__).resolve().parent.parent
 
 
+class TempDirCase(unittest.TestCase):
+    def setUp(self):
+        directory = tempfile.TemporaryDirectory(prefix="a clone ")
+        self.addCleanup(directory.cleanup)
+        self.root = Path(directory.name)
+
+    def write(self, name, text):
+        path = self.root / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+        path.chmod(0o755)
+
+
 class CountTap(unittest.TestCase):
     def counts(self, output, status=0):
-        tally = suite.count_tap("p", output, status)
+        tally = tap.count("p", output, status)
         return tally.passed, len(tally.failed), len(tally.skipped)
 
     def test_counts(self):
         """cases are counted, and a skip keeps its reason"""
-        tally = suite.count_tap("p", "1..3\nok 1 - a\nok 2 - b # SKIP no disk\n# why\nnot ok 3 - c\n",
-                                1)
+        tally = tap.count("p", "1..3\nok 1 - a\nok 2 - b # SKIP no disk\n# why\nnot ok 3 - c\n", 1)
         self.assertEqual(tally.passed, 1)
         self.assertEqual(tally.skipped, [("p: b", "no disk")])
         self.assertEqual(tally.failed, [("p: c", "# why\n")])
 
-    def test_early_end(self):
-        """a program that ends before its plan has failed, and the running case is named"""
-        tally = suite.count_tap("p", "1..3\nok 1 - a\n# run 2 - b\n", -11)
+    def test_early_exit(self):
+        """a program that exits early fails, and the running case is named"""
+        tally = tap.count("p", "1..3\nok 1 - a\n# run 2 - b\n", -11)
         self.assertEqual(tally.passed, 1)
         self.assertIn("in b", tally.failed[0][0])
 
     def test_bad_status(self):
-        """a bad status is a failure though no case failed"""
+        """a nonzero exit status is a failure even if every case passed"""
         self.assertEqual(self.counts("1..1\nok 1 - a\n", 1), (1, 1, 0))
-        self.assertEqual(self.counts("1..1\nok 1 - a\n", "time-out"), (1, 1, 0))
+        self.assertEqual(self.counts("1..1\nok 1 - a\n", scheduler.HUNG), (1, 1, 0))
 
     def test_no_plan(self):
-        """cases without a plan are a failure, since their end may be missing"""
+        """results without a plan line are a failure, because the output may be cut off"""
         self.assertEqual(self.counts("ok 1 - a\n"), (1, 1, 0))
 
     def test_plain_program(self):
-        """a program without TAP is one case"""
+        """a program that prints no TAP counts as one case"""
         self.assertEqual(self.counts("hello\n"), (1, 0, 0))
         self.assertEqual(self.counts("hello\n", 3), (0, 1, 0))
 
     def test_bail_out(self):
-        """a program that gives up has failed"""
+        """a program that bails out fails"""
         self.assertGreater(self.counts("1..1\nBail out! no disk\n", 1)[1], 0)
 
-    def test_no_case(self):
-        """an empty plan runs nothing and fails nothing"""
+    def test_empty_plan(self):
+        """an empty plan counts no cases"""
         self.assertEqual(self.counts("1..0\n"), (0, 0, 0))
 
 
-class Table(unittest.TestCase):
-    HEAD = "| part | from | planned s | command | shows |\n|---|---|---|---|---|\n"
+class Parts(unittest.TestCase):
+    TABLE = "a fast,default 5 all - true\nb deep 5 all a true\n# note\nc deep 9 - b tests x y\nd long 1 one - true"
 
-    def test_rows(self):
-        """rows become parts, and a length includes the shorter ones"""
-        parts = suite.read_parts(self.HEAD + "| a | fast | 5 | `build release` | x |\n"
-                                 "| b | long | 9 | `tests release unit` | x |\n\n| c | d |\n")
-        self.assertEqual([part.name for part in parts], ["a", "b"])
-        self.assertEqual([part.name for part in suite.choose(parts, "default", [])], ["a"])
-        self.assertEqual(len(suite.choose(parts, "long", [])), 2)
+    def selected(self, mode, names=()):
+        return "".join(part.name for part in suite.select_parts(suite.read_parts(self.TABLE), mode, names))
 
-    def test_needed_build(self):
-        """a part chosen by name brings the build it needs"""
-        parts = suite.read_parts(self.HEAD + "| a | fast | 5 | `build release` | x |\n"
-                                 "| b | fast | 9 | `tests release unit` | x |\n")
-        self.assertEqual([part.name for part in suite.choose(parts, "fast", ["b"])], ["a", "b"])
+    def test_modes(self):
+        """a mode selects its parts and their prerequisites, and --long selects all parts"""
+        self.assertEqual([self.selected(mode) for mode in ("default", "deep", "long")], ["a", "abc", "abcd"])
 
-    def test_bad_row(self):
-        """a row that cannot be read stops the run"""
-        with self.assertRaises(ValueError):
-            suite.read_parts(self.HEAD + "| a | sometimes | 5 | `true` | x |\n")
-        with self.assertRaises(ValueError):
-            suite.read_parts("# no table\n")
+    def test_names(self):
+        """a part selected by name brings its prerequisites, and an unknown name is an error"""
+        self.assertEqual(self.selected("default", ["c"]), "abc")
+        self.assertRaisesRegex(ValueError, "unknown part 'z'", self.selected, "default", ["z"])
 
-    def test_real_table(self):
-        """docs/internals/testing.md can be read"""
-        parts = suite.read_parts((suite.ROOT / "docs/internals/testing.md").read_text())
-        self.assertEqual(parts[0].name, "set-up")
+    def test_invalid_lines(self):
+        """an invalid line in the table is an error"""
+        for line in ("a sometimes 5 one - true", "a fast x one - true", "a fast 5 two - true",
+                     "a fast 5 - - true", "a fast 5 one missing true", "a fast 5 one -"):
+            self.assertRaises(ValueError, suite.read_parts, line)
 
-    def test_budget(self):
-        """the plans of docs/internals/testing.md fit into the budget that stands there"""
-        text = (suite.ROOT / "docs/internals/testing.md").read_text()
-        fast, default = map(int, re.search(r"^Budget: (\d+) s fast .*?, (\d+) s default", text,
-                                           re.M).groups())
-        parts = suite.read_parts(text)
-        planned = {length: sum(part.planned for part in suite.choose(parts, length, []))
-                   for length in ("fast", "default")}
-        self.assertLessEqual(planned["fast"] - parts[0].planned, fast)
-        self.assertLessEqual(planned["default"], default)
+    def test_time_budget(self):
+        """even without overlap, the default run is planned at 10 minutes and CI at 27"""
+        parts = suite.read_parts((TOOLS / "parts.txt").read_text())
+        for modes, budget in ((["fast"], 180), (["default"], 600), (["default", "deep"], 27 * 60)):
+            selected = {part for mode in modes for part in suite.select_parts(parts, mode)}
+            self.assertLessEqual(sum(part.seconds for part in selected), budget, modes)
+
+    def test_ci_covers_fast(self):
+        """CI runs every part that --fast runs"""
+        for part in suite.read_parts((TOOLS / "parts.txt").read_text()):
+            self.assertNotEqual(part.modes, ["fast"], part.name)
 
 
-class Judge(unittest.TestCase):
-    def judge(self, seconds, skips=(), is_ci=False, passed=1):
-        one = suite.Suite.__new__(suite.Suite)
-        one.is_ci, one.allowed = is_ci, ["p: known*"]
-        tally = suite.Tally()
-        tally.skipped, tally.passed = list(skips), passed
-        with contextlib.redirect_stdout(io.StringIO()) as output:
-            one.judge(suite.Part("a", "fast", 10, "true"), tally, seconds)
-        self.verdict = output.getvalue().split()[0]
-        return tally
+class Targets(unittest.TestCase):
+    def selected(self, **options):
+        directory = build.ROOT / "build/release"
+        targets = [{"id": name, "name": Path(name).name, "filename": [str(directory / name)],
+                    "type": "executable", "build_by_default": True}
+                   for name in ("src/server", "test/a", "test/b", "test/canary", "bench/speed")]
+        tests = [{"name": "a", "suite": ["p:unit"], "cmd": [str(directory / "test/a")], "depends": []},
+                 {"name": "b", "suite": ["p:cluster"], "cmd": ["sh"], "depends": ["src/server"]}]
+        with mock.patch("build.introspect", lambda _, topic: tests if topic == "tests" else targets):
+            return build.select_targets(argparse.Namespace(
+                **{"kind": "release", "without": None, "suites": None, "test": None, **options}))
 
-    def test_late(self):
-        """a part over twice its plan is late, which is no failure"""
-        self.assertEqual(len(self.judge(20).failed), 0)
-        self.assertEqual(self.verdict, "ok")
-        self.assertEqual(len(self.judge(20.1).failed), 0)
-        self.assertEqual(self.verdict, "late")
+    def test_subsets(self):
+        """a partial build compiles only what was asked for"""
+        self.assertEqual(self.selected(), [])
+        self.assertEqual(self.selected(without="bench"), ["src/server", "test/a", "test/b", "test/canary"])
+        self.assertEqual(self.selected(suites="unit"), ["test/a", "test/canary"])
+        self.assertEqual(self.selected(test="b"), ["build.ninja", "src/server"])
 
-    def test_empty(self):
-        """a part that ran no case has failed"""
-        self.assertEqual(len(self.judge(1, passed=0).failed), 1)
-
-    def test_skips(self):
-        """in CI only listed skips are allowed"""
-        skips = [("p: known case", "x"), ("p: other", "y")]
-        self.assertEqual(len(self.judge(1, skips).failed), 0)
-        tally = self.judge(1, skips, is_ci=True)
-        self.assertEqual([name for name, _ in tally.skipped], ["p: known case"])
-        self.assertEqual(len(tally.failed), 1)
+    def test_unknown_test(self):
+        """an unknown test name is an error that lists the known names"""
+        self.assertRaisesRegex(SystemExit, "choose from: a b", self.selected, test="c")
 
 
-class Again(unittest.TestCase):
-    """A program that failed has a second go."""
+class Scheduling(TempDirCase):
+    def job(self, cpu, command="true", limit=600, priority=0):
+        return scheduler.Job(cpu, ["sh", "-c", command], cpu=cpu, limit=limit, priority=priority,
+                             log=self.root / f"{cpu}.log", cwd=self.root, env=None)
 
-    def again(self, reason, second_fails=False, count=0):
-        """Return how often the program ran again, and the Tally that counts."""
-        first, second = suite.Tally(), suite.Tally()
-        first.failed = [("p: late", reason)] if reason else []
-        second.passed, second.failed = 1, [("p: late", reason)] if second_fails else []
-        one = suite.Suite.__new__(suite.Suite)
-        one.unsteady_count = count
-        one.test = unittest.mock.Mock(return_value=second)
-        return one.again("release", {}, first), one.test.call_count
+    def test_pools(self):
+        """waiting jobs overlap with computing jobs, and nothing overlaps with an exclusive job"""
+        for running, allowed in (("", "one all waits alone"), ("one", "one all waits"),
+                                 ("one one", "waits"), ("all waits", "waits"),
+                                 ("waits waits", "one all"), ("alone", "")):
+            queue = scheduler.Scheduler(cores=2)
+            queue.running = [self.job(cpu) for cpu in running.split()]
+            self.assertEqual([cpu for cpu in scheduler.CPU_CLASSES if queue.can_start(self.job(cpu))],
+                             allowed.split(), running)
 
-    def test_unsteady(self):
-        """what passes alone is called unsteady, with what it said at first"""
-        tally, runs = self.again("no answer after 10 s")
-        self.assertEqual((tally.passed, tally.failed, runs), (1, [], 1))
-        self.assertEqual(tally.unsteady, [("p: late", "no answer after 10 s")])
+    def test_order(self):
+        """the longest job starts first, and exclusive jobs start last"""
+        queue, order = scheduler.Scheduler(cores=1), []
+        for cpu, priority in (("alone", 9), ("one", 1), ("one", 5)):
+            queue.submit(self.job(cpu, priority=priority))
+        queue.run(lambda job: order.append(job.priority))
+        self.assertEqual(order, [5, 1, 9])
 
-    def test_real(self):
-        """what fails again has failed, and what passed is not run again"""
-        tally, runs = self.again("no answer after 10 s", second_fails=True)
-        self.assertEqual((len(tally.failed), tally.unsteady, runs), (1, [], 1))
-        self.assertEqual(self.again("")[1], 0)
+    def test_hang(self):
+        """a job that hangs is killed, and the failure names the running case"""
+        job = self.job("waits", "printf '1..1\\n# run 1 - stuck\\n'; sleep 1000")
+        job.start()
+        self.addCleanup(job.kill)
+        while "stuck" not in job.log.read_text():
+            self.assertFalse(job.poll(0))
+            time.sleep(0.01)
+        self.assertFalse(job.poll(599))
+        self.assertTrue(job.poll(2))
+        self.assertIn("in stuck, status killed as hung", job.tally().failed[0][0])
 
-    def test_proof(self):
-        """no crash, assertion or sanitizer's report is forgiven, nor what fails often"""
-        for reason in ("pyralog: assertion failed: x, at y.c:1", "WARNING: ThreadSanitizer: data race",
-                       "ended after 1 of 2 cases, status -11"):
-            tally, runs = self.again(reason)
-            self.assertEqual((len(tally.failed), runs), (1, 0), reason)
-        self.assertEqual(self.again("slow", count=suite.UNSTEADY_MAX)[1], 0)
+    def test_overload(self):
+        """hang limits stretch when the machine is overloaded"""
+        for load, rate in ((0, 1), (4, 1), (16, 0.25)):
+            with mock.patch("os.getloadavg", return_value=(load, 0, 0)):
+                self.assertEqual(scheduler.Scheduler(cores=2).clock_rate(), rate)
+
+    def test_progress(self):
+        """progress is one updating line on a terminal, and a periodic line otherwise"""
+        for is_live, expected in ((True, "\r\033[K[0:01] x\r\033[K[0:40] x"), (False, "[0:40] x\n")):
+            with contextlib.redirect_stdout(io.StringIO()) as output, \
+                    mock.patch.dict(os.environ, TERM="xterm"), \
+                    mock.patch("time.monotonic", return_value=0) as clock:
+                output.isatty = lambda is_live=is_live: is_live
+                console = scheduler.Console()
+                for clock.return_value in (1, 40, 40.1):
+                    console.progress(lambda: "x")
+            self.assertEqual(output.getvalue(), expected)
+
+    def test_build_progress(self):
+        """the progress line shows how far a build is"""
+        job = self.job("all")
+        job.log.write_text("[1/9] Compiling a.c\n[2/9] Compiling b.c\n")
+        self.assertEqual(job.describe(), "all 2/9")
 
 
-class WholeRun(unittest.TestCase):
-    """The suite on a small project of its own, whose path has a space."""
+class WholeRun(TempDirCase):
+    """Runs the suite in a small fake project whose path contains a space."""
 
-    def start(self, rows, **env):
-        """Start the suite with the parts @rows; return its folder and its process."""
-        holder = tempfile.TemporaryDirectory(prefix="a clone ")
-        self.addCleanup(holder.cleanup)
-        root = Path(holder.name)
-        (root / "docs").mkdir()
-        (root / "tools").mkdir()
-        (root / "tools/suite.py").write_text((TOOLS / "suite.py").read_text())
-        (root / "docs/internals/testing.md").write_text(Table.HEAD + rows)
-        environment = {key: value for key, value in os.environ.items() if key != "CI"}
-        environment.update(env)
-        return root, subprocess.Popen(
-            [sys.executable, str(root / "tools/suite.py")], text=True, env=environment, cwd="/",
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    TESTS = "t default 5 - - tests release unit"
+    FAILS_ONCE = "[ -e {0} ] && exit 0; touch {0}; echo '{1}'; exit 1"
 
-    def run_suite(self, rows, **env):
-        root, child = self.start(rows, **env)
-        output, _ = child.communicate(timeout=60)
-        self.assertEqual(list((root / "build").glob("scratch-*")), [])
-        return child.returncode, output
+    def start(self, table, *arguments, tests=(), **env):
+        """Start the suite. @tests are the shell scripts of the meson tests t0, t1 and so on."""
+        self.write("tools/parts.txt", table)
+        for name in ("suite.py", "scheduler.py", "tap.py", "build.py"):
+            shutil.copy(TOOLS / name, self.root / "tools")
+        self.write("build/release/meson-info/intro-tests.json", json.dumps(
+            [{"name": f"t{index}", "cmd": ["sh", "-c", script], "suite": ["p:unit"], "env": {},
+              "timeout": 30, "priority": 0, "is_parallel": True, "workdir": None}
+             for index, script in enumerate(tests)]))
+        return subprocess.Popen(
+            [sys.executable, "-B", self.root / "tools/suite.py", *arguments], text=True, cwd="/",
+            env={**os.environ, "CI": "", **env}, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT)
+
+    def check_end(self, process, passed, failed, skipped=0):
+        """Check the last line, the exit status and the cleanup. Return the output."""
+        output, _ = process.communicate()
+        self.assertEqual(output.splitlines()[-1], f"{passed} passed, {failed} failed, {skipped} skipped", output)
+        self.assertEqual(process.returncode, 1 if failed else 0)
+        self.assertEqual(list((self.root / "build").glob("scratch-*")), [])
+        return output
 
     def test_interrupt(self):
-        """Ctrl-C and SIGTERM end the run, its programs and its scratch folder at once"""
+        """SIGINT and SIGTERM stop the run, kill its programs and remove its scratch directory"""
         for number in (signal.SIGINT, signal.SIGTERM):
-            root, child = self.start("| a | fast | 5 | `sh -c 'echo $$ >\"$PYRALOG_ROOT/pid\"; "
-                                     "exec sleep 100'` | x |\n")
-            pid = root / "pid"
-            for _ in range(1000):
-                if pid.exists() and pid.read_text().strip():
-                    break
+            self.write("pid", "")
+            process = self.start("a default 5 one - sh -c 'echo $$ >pid; exec sleep 1000'")
+            while not (self.root / "pid").read_text() and process.poll() is None:
                 time.sleep(0.01)
-            os.kill(child.pid, number)
-            output, _ = child.communicate(timeout=20)
-            self.assertNotEqual(child.returncode, 0)
-            self.assertRegex(output.splitlines()[-1], r"^0 passed, 1 failed, 0 skipped$")
-            self.assertEqual(list((root / "build").glob("scratch-*")), [])
-            # Dead, though perhaps not yet taken off by init.
-            stat = Path("/proc") / pid.read_text().strip() / "stat"
-            self.assertTrue(not stat.exists() or stat.read_text().split(") ")[1][0] in "ZX")
+            process.send_signal(number)
+            self.check_end(process, 0, 1)
+            self.assertFalse(Path("/proc", (self.root / "pid").read_text().strip()).exists())
 
-    def test_pass(self):
-        """a run that passes says so in its last line"""
-        status, output = self.run_suite("| a | fast | 5 | `true` | x |\n")
-        self.assertEqual(status, 0)
-        self.assertEqual(output.splitlines()[-1], "1 passed, 0 failed, 0 skipped")
+    def test_slow_part(self):
+        """a part that is slower than planned passes"""
+        self.check_end(self.start("a default 0 one - sleep 0.2"), 1, 0)
 
-    def test_fail(self):
-        """a run that fails says so in its last line and by its status"""
-        status, output = self.run_suite("| a | fast | 5 | `true` | x |\n| b | fast | 5 | `false` | |\n")
-        self.assertEqual(status, 1)
-        self.assertEqual(output.splitlines()[-1], "1 passed, 1 failed, 0 skipped")
+    def test_failure(self):
+        """a failure is counted, blocks the parts that need it, and prints how to run it again"""
+        output = self.check_end(self.start(
+            "a default 5 one - true\nb default 5 one - false\nc default 5 one b true"), 1, 2)
+        self.assertIn("c: not run, because b failed", output)
+        self.assertIn("tools/test.sh --part b\n", output)
 
-    def test_broken(self):
-        """a run that cannot even begin ends with a closing line too"""
-        status, output = self.run_suite("| a | never | 5 | `true` | x |\n")
-        self.assertEqual(status, 1)
-        self.assertEqual(output.splitlines()[-1], "0 passed, 1 failed, 0 skipped")
+    def test_broken_setup(self):
+        """an invalid table, a missing program and a part without cases each fail the run"""
+        for table in ("a never 5 one - true", "a default 5 waits - no-such-program", self.TESTS):
+            self.check_end(self.start(table), 0, 1)
 
-    def test_missing_program(self):
-        """a part whose program is missing ends the run with a closing line"""
-        status, output = self.run_suite("| a | fast | 5 | `no-such-program` | x |\n")
-        self.assertEqual(status, 1)
-        self.assertRegex(output.splitlines()[-1], r"^\d+ passed, [1-9]\d* failed, 0 skipped$")
+    def test_uncovered(self):
+        """a meson test that no part runs fails the run"""
+        output = self.check_end(self.start("build-release default 5 all - true", tests=["true"]), 1, 1)
+        self.assertIn("t0: no part", output)
 
-    def test_unlisted_skip(self):
-        """a skip is printed with its reason, and fails in CI"""
-        row = "| a | fast | 5 | `printf '1..1\\nok 1 - b # SKIP no disk\\n'` | x |\n"
-        status, output = self.run_suite(row)
-        self.assertEqual(status, 0)
-        self.assertIn("skipped: a: b: no disk", output)
-        status, output = self.run_suite(row, CI="true")
-        self.assertEqual(status, 1)
+    def test_skips(self):
+        """a skip is printed with its reason, and fails in CI unless it is listed"""
+        table = "a default 5 one - printf '1..1\\nok 1 - b # SKIP no disk\\n'"
+        self.assertIn("skipped: a: b: no disk", self.check_end(self.start(table), 0, 0, 1))
+        self.check_end(self.start(table, CI="true"), 0, 1)
+        self.write("test/skips.txt", "a: b*  # a reason\n")
+        self.check_end(self.start(table, CI="true"), 0, 0, 1)
+
+    def test_retry(self):
+        """a test that passes on its retry is reported as flaky, and one that fails twice fails"""
+        tests = [self.FAILS_ONCE.format("a", "no response"), "echo x >>attempts; false"]
+        output = self.check_end(self.start(self.TESTS, tests=tests), 1, 1)
+        self.assertIn("flaky: t0: exit status 1\n        no response", output)
+        self.assertIn("tools/test.sh --test t1\n", output)
+        self.assertEqual((self.root / "build/release/attempts").read_text(), "x\nx\n")
+
+    def test_no_retry(self):
+        """a crash, a failed assertion or a sanitizer report is never retried"""
+        tests = [self.FAILS_ONCE.format("a", "pyralog: assertion failed: x, at y.c:1"),
+                 self.FAILS_ONCE.format("b", "WARNING: ThreadSanitizer: data race"),
+                 "[ -e c ] || { touch c; kill -KILL $$; }"]
+        self.check_end(self.start(self.TESTS, tests=tests), 0, 3)
+
+    def test_flaky_limit(self):
+        """at most two test programs per run may be flaky"""
+        self.check_end(self.start(self.TESTS, tests=[self.FAILS_ONCE.format(name, "") for name in "abc"]), 2, 1)
+
+    def test_one_program(self):
+        """--test runs one program, and --case passes the filter to it"""
+        self.write("bin/python3", "#!/bin/sh\n")  # Stands in for the build.
+        process = self.start(self.TESTS, "--test", "t1", "--case", "x",
+                             tests=["false", '[ "$PYRALOG_TEST_CASE" = x ]'],
+                             PATH=f"{self.root}/bin:{os.environ['PATH']}")
+        self.check_end(process, 2, 0)
+
+
+class ContinuousIntegration(TempDirCase):
+    def test_totals(self):
+        """.ci/run runs both modes, adds up their totals, and fails if either fails"""
+        good = "echo 5 passed, 0 failed, 1 skipped"
+        bad = "echo 4 passed, 2 failed, 0 skipped; exit 1"
+        self.write(".ci/run", (TOOLS.parent / ".ci/run").read_text())
+        for default, deep, expected in ((good, good, (10, 0, 2)), (bad, good, (9, 2, 1)),
+                                        (good, "echo crashed", (5, 1, 1)),
+                                        (good, good + "; exit 1", (10, 1, 2))):
+            self.write("tools/test.sh", f'#!/bin/sh\ncase "$CI $*" in\n"true ") {default} ;;\n'
+                       f'"true --deep") {deep} ;;\nesac\n')
+            done = subprocess.run(["bash", self.root / ".ci/run"], capture_output=True, text=True, check=False)
+            self.assertEqual([line for line in done.stdout.splitlines() if line[0].isdigit()],
+                             ["%d passed, %d failed, %d skipped" % expected])
+            self.assertEqual(done.returncode, 1 if expected[1] else 0)
