@@ -1,22 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog.h - the public interface of Pyralog, an append-only log: inside a program, or replicated
- * by a cluster.
+ * The public API of Pyralog, an append-only log that can be embedded in an application or
+ * replicated by a cluster.
  *
- * A program includes this file. Its chapters can be read one by one:
+ * Applications include this file. It includes the following headers, each of which can be read on
+ * its own:
  *
- *   pyralog/base.h      errors, the version, records, receipts: what all the others share
- *   pyralog/log.h       a log in a folder, inside the program
- *   pyralog/kv.h        keys and values over such a log
- *   pyralog/client.h    the way to a cluster; its nodes and topics
- *   pyralog/producer.h  appending to a topic
- *   pyralog/consumer.h  reading topics
- *   pyralog/group.h     groups of consumers, seen from outside
+ *   pyralog/base.h      errors, version, records and receipts (shared by all the others)
+ *   pyralog/log.h       embedded log, stored in a local directory
+ *   pyralog/kv.h        embedded key-value tables, backed by a log
+ *   pyralog/client.h    connecting to a cluster; managing its nodes and topics
+ *   pyralog/producer.h  producing to a topic
+ *   pyralog/consumer.h  consuming from topics
+ *   pyralog/group.h     inspecting and managing consumer groups
  *
- * C99 with a C++ guard. Handles are opaque; every call that can fail returns enum pyr_err and fills
- * the caller's struct pyr_error, if one is given, with a sentence that names what failed and where.
- * Options are filled by their init function; then change what you need. The library is a guest: it
- * installs no signal handler, keeps no state outside of handles, never prints and never exits.
+ * The headers are C99 and can be included from C++. Handles are opaque. Every function that can
+ * fail returns an enum pyr_err and, if the caller passes a struct pyr_error, fills it with a
+ * message that says what failed. Initialize an options struct with its init function before setting
+ * any field. The library installs no signal handlers, keeps no global state, never prints and never
+ * exits the process.
  */
 #ifndef PYRALOG_H
 #define PYRALOG_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog/base.h - what all parts of the interface share: errors, the version, records, receipts.
+ * Types shared by the whole public API: errors, version, records and receipts.
  */
 #ifndef PYRALOG_BASE_H
 #define PYRALOG_BASE_H
@@ -13,16 +13,18 @@
 extern "C" {
 #endif
 
-/* Marks what the shared library exports. Everything else is hidden. */
+/* Marks a symbol that the shared library exports. All other symbols are hidden. */
 #define PYR_API __attribute__((visibility("default")))
 
-/* The compiler warns when a result of this kind is dropped. */
+/* Makes the compiler warn if the caller ignores the return value. */
 #define PYR_MUST_CHECK __attribute__((warn_unused_result))
 
-/* -- Errors --
+/*
+ * -- Errors --
  *
- * Values are numbered by hand and never reused: they travel on the wire and stand in files. The
- * text, the exit status and whether a retry can help stand in one table (src/base/err.def).
+ * The numeric values are stable and never reused, because they appear in the wire protocol and in
+ * files. src/base/err.def lists each code's description, its exit status and whether it is
+ * retriable.
  *
  *     struct pyr_error error;
  *     struct pyr_log *log;
@@ -35,33 +37,33 @@ extern "C" {
  */
 enum pyr_err {
     PYR_OK = 0,
-    PYR_ERR_INVALID = 1,   /* An argument or an option makes no sense. */
-    PYR_ERR_CORRUPT = 2,   /* Bytes on disk or from a peer fail their check. */
-    PYR_ERR_IO = 3,        /* The operating system reported an error. */
-    PYR_ERR_DISK_FULL = 4, /* No space is left; appends resume by themselves when there is. */
-    PYR_ERR_FAILED = 5, /* A sync or a durable write failed before: this handle takes no appends. */
-    PYR_ERR_BUSY = 6,   /* A bounded queue is full; try again. */
+    PYR_ERR_INVALID = 1,      /* An argument or option is invalid. */
+    PYR_ERR_CORRUPT = 2,      /* Data from disk or from a peer failed validation. */
+    PYR_ERR_IO = 3,           /* The operating system reported an error. */
+    PYR_ERR_DISK_FULL = 4,    /* The disk is full. Appends resume once space is available. */
+    PYR_ERR_FAILED = 5,       /* An earlier fsync or durable write failed; appends are rejected. */
+    PYR_ERR_BUSY = 6,         /* A bounded queue is full; retry later. */
     PYR_ERR_NO_MEMORY = 7,    /* An allocation failed. */
-    PYR_ERR_NOT_FOUND = 8,    /* The named thing does not exist. */
-    PYR_ERR_OUT_OF_RANGE = 9, /* The offset lies before the log's start or past its end. */
-    PYR_ERR_LOCKED = 10,  /* Another process, or another handle of this one, has the folder open. */
-    PYR_ERR_VERSION = 11, /* The format is newer than this program. */
-    PYR_ERR_FOREIGN = 12, /* The folder, file or log belongs to something else. */
-    PYR_ERR_TOO_LARGE = 13,   /* A record or batch is above its limit. */
+    PYR_ERR_NOT_FOUND = 8,    /* The requested item does not exist. */
+    PYR_ERR_OUT_OF_RANGE = 9, /* The offset is before the log start or past the log end. */
+    PYR_ERR_LOCKED = 10,      /* Another process or handle has the directory open. */
+    PYR_ERR_VERSION = 11,     /* The data format is newer than this library supports. */
+    PYR_ERR_FOREIGN = 12,     /* The directory, file or log belongs to another store or cluster. */
+    PYR_ERR_TOO_LARGE = 13,   /* A record or batch exceeds its size limit. */
     PYR_ERR_CLOSED = 14,      /* The handle is closing. */
-    PYR_ERR_TIMEOUT = 15,     /* The deadline passed first. */
-    PYR_ERR_UNSUPPORTED = 16, /* This build or this host cannot do it. */
-    PYR_ERR_FORKED = 17,      /* The handle was opened before a fork, and this is the child. */
-    PYR_ERR_CONDITION = 18,   /* A conditional request found something else. */
-    PYR_ERR_EXISTS = 19,      /* The thing to be made is there already. */
-    PYR_ERR_NOT_LEADER = 20,  /* Another replica leads this log, or none does. */
-    PYR_ERR_FENCED = 21,      /* A newer writer has taken over from this one. */
+    PYR_ERR_TIMEOUT = 15,     /* The operation timed out. */
+    PYR_ERR_UNSUPPORTED = 16, /* Not supported by this build or this host. */
+    PYR_ERR_FORKED = 17,      /* The handle was opened before fork() and is used in the child. */
+    PYR_ERR_CONDITION = 18,   /* The condition of a conditional request was not met. */
+    PYR_ERR_EXISTS = 19,      /* The item to be created already exists. */
+    PYR_ERR_NOT_LEADER = 20,  /* This replica is not the leader of the log. */
+    PYR_ERR_FENCED = 21,      /* This writer was fenced by a newer one. */
 };
 
-/* The longest message, with its closing zero. */
+/* Maximum size of an error message, including the terminating NUL. */
 #define PYR_ERROR_MESSAGE_MAX 512
 
-/* One error: a code for programs and a sentence for people. It belongs to the caller. */
+/* An error code and a human-readable message. The caller allocates this struct. */
 struct pyr_error {
     enum pyr_err code;
     char message[PYR_ERROR_MESSAGE_MAX];
@@ -70,7 +72,7 @@ struct pyr_error {
 /** Return the name of @err, such as "PYR_ERR_CORRUPT". Never NULL. */
 PYR_API const char *pyr_err_name(enum pyr_err err);
 
-/** Return one line that says what @err means. Never NULL. */
+/** Return a one-line description of @err. Never NULL. */
 PYR_API const char *pyr_err_text(enum pyr_err err);
 
 /* -- Version --
@@ -81,14 +83,16 @@ PYR_API const char *pyr_err_text(enum pyr_err err);
 /** Return this library's version, such as "0.1.0". */
 PYR_API const char *pyr_version(void);
 
-/** Return one line with version, commit, the libraries inside and the backends built in. */
+/** Return one line with the version, the git commit, the linked libraries and the built-in
+ * backends. */
 PYR_API const char *pyr_version_details(void);
 
-/* -- Records --
+/*
+ * -- Records --
  *
- * One record is the same everywhere: appended to a log inside a program or to a cluster, and read
- * from either. Keys and values are bytes. A topic is divided into partitions, numbered from 0; each
- * is a log of its own, in which a record has an offset.
+ * The same record type is used to write and to read, both in embedded logs and with a cluster. Keys
+ * and values are arbitrary bytes. A topic is divided into partitions, numbered from 0. Each
+ * partition is a separate log, in which a record is identified by its offset.
  *
  *     struct pyr_header trace = {.key = "trace", .key_bytes = 5, .value = "7f", .value_bytes = 2};
  *     struct pyr_record record = {.value = "5 apples", .value_bytes = 8};
@@ -99,18 +103,19 @@ PYR_API const char *pyr_version_details(void);
  *     printf("%s: %s\n", (const char *)record.key, (const char *)record.value);
  */
 
-/* A header of a record. */
+/* A record header, as in Kafka. */
 struct pyr_header {
-    const char *key; /* UTF-8, not zero-terminated. */
+    const char *key; /* UTF-8, not NUL-terminated. */
     size_t key_bytes;
-    const void *value; /* NULL is a null value. */
+    const void *value; /* NULL for a null value. */
     size_t value_bytes;
 };
 
-/* A record to append, or a view of one read. A NULL key or value is null, not empty. */
+/* A record to append, or a view of a record that was read. A NULL key or value means null, which is
+ * different from empty. */
 struct pyr_record {
-    int64_t offset;       /* Set when read. */
-    int64_t timestamp_ms; /* 0 when appending: now. */
+    int64_t offset;       /* Set by the library when reading. */
+    int64_t timestamp_ms; /* When appending, 0 means the current time. */
     const void *key;
     size_t key_bytes;
     const void *value;
@@ -119,34 +124,34 @@ struct pyr_record {
     size_t header_count;
 };
 
-/* What an acknowledgement states. */
+/* The acknowledgement of an append: where the records were written, and how durable they are. */
 struct pyr_receipt {
-    int64_t offset;          /* Of the first record. */
-    int64_t offset_end;      /* One past the last record. */
-    int32_t epoch;           /* Under whose leadership. */
-    uint32_t copies_memory;  /* Copies in memory at least. */
-    uint32_t copies_durable; /* Copies known to be on stable storage when the call returned. */
-    uint32_t partition;      /* Of the topic. */
+    int64_t offset;          /* Offset of the first record. */
+    int64_t offset_end;      /* Offset of the last record plus one. */
+    int32_t epoch;           /* Leader epoch in which the records were appended. */
+    uint32_t copies_memory;  /* At least this many replicas hold the records in memory. */
+    uint32_t copies_durable; /* Replicas known to have the records on stable storage. */
+    uint32_t partition;      /* Partition that the records were appended to. */
 };
 
-/* What an acknowledged append has reached (docs/guides/durability.md has the whole table). */
+/* Sync policy: how durable an append is when it is acknowledged. See docs/guides/durability.md. */
 enum pyr_sync {
-    PYR_SYNC_ALWAYS = 0,  /* Stable storage. Survives a power cut. */
-    PYR_SYNC_BATCH = 1,   /* Memory; stable storage at most sync_interval_ms later. */
-    PYR_SYNC_OS = 2,      /* Memory; handed to the kernel at most 1 ms or 256 KiB later. */
-    PYR_SYNC_DEFAULT = 3, /* Of a new topic: as the cluster's configuration says, else always. */
+    PYR_SYNC_ALWAYS = 0,  /* On stable storage. Survives a power failure. */
+    PYR_SYNC_BATCH = 1,   /* In memory; on stable storage within sync_interval_ms. */
+    PYR_SYNC_OS = 2,      /* In memory; written to the kernel within 1 ms or 256 KiB. */
+    PYR_SYNC_DEFAULT = 3, /* For a new topic: the cluster's default, or else PYR_SYNC_ALWAYS. */
 };
 
-/* Of a new topic: remove nothing, whatever the configuration of the nodes says. */
+/* Retention value for a new topic: unlimited, regardless of the cluster's default. */
 #define PYR_FOREVER UINT64_MAX
 
-/* Compression of the batches that this handle makes. */
+/* Compression codec for the batches that a handle writes. */
 enum pyr_compression {
     PYR_COMPRESSION_NONE = 0,
-    PYR_COMPRESSION_LZ4 = 1, /* Kept only where it saves an eighth or more. */
+    PYR_COMPRESSION_LZ4 = 1, /* A batch is stored compressed only if that saves 1/8 or more. */
 };
 
-/* Where a reader may begin, besides an offset: the log's start, and behind its last record. */
+/* Special start offsets for a reader: the log start offset, and the end of the log. */
 #define PYR_READ_FIRST INT64_C(-2)
 #define PYR_READ_END   INT64_C(-1)
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog/kv.h - tables inside a program: keys and values whose only truth is a log.
+ * Embedded key-value tables, each backed by a compacted log.
  */
 #ifndef PYRALOG_KV_H
 #define PYRALOG_KV_H
@@ -11,11 +11,12 @@
 extern "C" {
 #endif
 
-/* -- Tables --
+/*
+ * -- Tables --
  *
- * A table is a log of a store, in which each record sets its key or, with a null value, deletes it.
- * Everything is kept in memory as well, so that reading never waits for a disk: it takes no lock,
- * and any number of threads read beside those that write. Opening a table reads its log.
+ * A table is a log in a store. Each record sets a key, or deletes it if the value is null. The
+ * current contents are also kept in memory, so reads never wait for the disk and take no locks. Any
+ * number of threads can read while others write. Opening a table replays its log.
  *
  *     struct pyr_error error;
  *     struct pyr_store *store;
@@ -36,52 +37,55 @@ extern "C" {
  *     pyr_kv_close(kv);
  *     pyr_store_close(store);
  *
- * The version of a key is the offset of the record that wrote it. A change is seen by readers once
- * the log has kept what its policy promises, and then whole: of several that were written together
- * all are seen, or none. What was deleted or replaced goes from the log as that is compacted.
+ * A key's version is the offset of the record that last wrote it. A write becomes visible to
+ * readers once it is as durable as the sync policy requires. Changes that are written together
+ * become visible atomically. Compaction removes deleted and overwritten values from the log.
  */
 
-/* What an index goes by. */
+/* The type of field that a secondary index is built on. */
 enum pyr_kv_index_kind {
-    PYR_KV_INDEX_TEXT = 0,   /* A string in values that are JSON; its first 1024 bytes. */
-    PYR_KV_INDEX_NUMBER = 1, /* A number there, as exact as it is written. */
-    PYR_KV_INDEX_BYTES = 2,  /* Bytes of the value. */
+    PYR_KV_INDEX_TEXT = 0,   /* A string in a JSON value. The first 1024 bytes are indexed. */
+    PYR_KV_INDEX_NUMBER = 1, /* A number in a JSON value, compared as an exact decimal. */
+    PYR_KV_INDEX_BYTES = 2,  /* A fixed byte range of the value. */
 };
 
-/* An index of a table. A value that does not have the field, or has something else there, is not in
- * it. */
+/* The definition of a secondary index. Values in which the field is missing or has another type are
+ * not indexed. */
 struct pyr_kv_index {
     const char *name;
     enum pyr_kv_index_kind kind;
-    const char *field; /* Of JSON: "city", or "address.city" for one within another. */
-    size_t first;      /* PYR_KV_INDEX_BYTES: where they begin in the value, */
-    size_t bytes;      /* and how many there are: 1 to 1024. */
+    const char *field; /* JSON field, such as "city", or "address.city" for a nested one. */
+    size_t first;      /* PYR_KV_INDEX_BYTES: position of the range in the value. */
+    size_t bytes;      /* PYR_KV_INDEX_BYTES: length of the range, 1 to 1024. */
 };
 
 /*
- * How a table is opened.
+ * Options for pyr_kv_open. Call pyr_kv_options_init before setting any field.
  *
- * A cache deletes keys when its memory is used up: the oldest of which nobody has asked for since
- * they were put, or since they were spared. A value may take a thirty-second of its memory, it has
- * no indexes, and what readers hold for long, or are pinned to, it has to wait for: a second, then
- * the write is refused. Opened with less memory than it had, it may begin empty.
- *
- * Fill it with pyr_kv_options_init, then change what you need. */
+ * With is_cache, a full table evicts its oldest keys, except those that were read since they were
+ * written or last considered for eviction. A cache cannot have indexes, and a value is limited to
+ * 1/32 of the cache's memory. Memory that a reader still references or has pinned cannot be reused:
+ * a write waits up to one second for it and then fails. A cache that is reopened with a lower
+ * memory limit may start empty.
+ */
 struct pyr_kv_options {
-    enum pyr_sync sync;        /* What a write waits for, as in a log. */
-    uint32_t sync_interval_ms; /* PYR_SYNC_BATCH: the bound. */
-    bool is_ordered;           /* Keep the keys in order, for pyr_kv_scan: 12 bytes more a key. */
-    bool is_cache;             /* A full table deletes what nobody asks for, instead of refusing. */
-    uint8_t cache_hit_percent; /* A cache takes only what so many hits need; 0: all it may. */
-    uint64_t memory_max_size;  /* Bytes of keys, values and all that finds them. */
-    uint64_t memory_warm_bytes; /* So many are made ready when it is opened, for faster writes. */
-    uint64_t segment_max_size;  /* Bytes of a segment file; at most 2 GiB - 1. */
+    enum pyr_sync sync;        /* Sync policy, as for a log. */
+    uint32_t sync_interval_ms; /* PYR_SYNC_BATCH: maximum time until a write is synced. */
+    bool is_ordered;           /* Keep keys sorted, for pyr_kv_scan. Costs 12 bytes per key. */
+    bool is_cache;             /* When full, evict cold keys instead of rejecting writes. */
+    /* Target hit rate: the cache uses only as much memory as it needs to reach it. 0 uses all of
+     * memory_max_size. */
+    uint8_t cache_hit_percent;
+    uint64_t memory_max_size;   /* Memory limit for keys, values and indexes, in bytes. */
+    uint64_t memory_warm_bytes; /* Memory to allocate and prefault at open, to speed up writes. */
+    uint64_t segment_max_size;  /* Maximum segment size in bytes; at most 2 GiB - 1. */
     enum pyr_compression compression;
-    const struct pyr_kv_index *indexes; /* At most 8, made when the table is opened. */
+    const struct pyr_kv_index *indexes; /* At most 8. Built when the table is opened. */
     size_t index_count;
 };
 
-/* A key with its value, where they lie: see pyr_kv_get on how long. */
+/* A key and its value. The pointers refer to the table's memory; see pyr_kv_get for how long they
+ * are valid. */
 struct pyr_kv_entry {
     const void *key;
     size_t key_bytes;
@@ -90,60 +94,63 @@ struct pyr_kv_entry {
     int64_t version;
 };
 
-/* A key that is asked for. */
+/* A key, or a bound of a key range. */
 struct pyr_kv_key {
     const void *data;
     size_t bytes;
 };
 
-/* What must hold for a write to be made. */
+/* The precondition of a write. */
 enum pyr_kv_condition {
     PYR_KV_ALWAYS = 0,
-    PYR_KV_IF_ABSENT = 1,  /* The key is not there. */
-    PYR_KV_IF_PRESENT = 2, /* It is. */
-    PYR_KV_IF_VERSION = 3, /* It is there, and of the version that is given. */
+    PYR_KV_IF_ABSENT = 1,  /* The key must not exist. */
+    PYR_KV_IF_PRESENT = 2, /* The key must exist. */
+    PYR_KV_IF_VERSION = 3, /* The key must exist and have the given version. */
 };
 
-/* One change. */
+/* One put, delete or event for pyr_kv_write. */
 struct pyr_kv_write {
     const void *key;
     size_t key_bytes;
-    const void *value; /* NULL: the key is deleted. */
+    const void *value; /* NULL deletes the key. */
     size_t value_bytes;
-    int64_t ttl_ms; /* After so long the key is gone by itself; 0: it stays. */
+    int64_t ttl_ms; /* Time to live; 0 means that the key never expires. */
     enum pyr_kv_condition condition;
-    int64_t version; /* PYR_KV_IF_VERSION: which. */
-    bool is_event;   /* Not a change but an event, without a key: see pyr_kv_txn_event. */
+    int64_t version; /* The expected version, for PYR_KV_IF_VERSION. */
+    bool is_event;   /* Write an event, which has no key. See pyr_kv_txn_event. */
 };
 
-/* Which keys a scan goes through. Zeroed: all, from the first on. */
+/* The range of keys to scan. A zeroed struct selects all keys in ascending order. */
 struct pyr_kv_range {
-    struct pyr_kv_key prefix; /* Only keys that begin with it. */
-    struct pyr_kv_key first;  /* Only keys from here on. */
-    struct pyr_kv_key end;    /* Only keys before this; no bytes: to the last one. */
-    struct pyr_kv_key after;  /* Go on behind this place, see pyr_kv_place; with is_backward, before
-                                 it. `data` is NULL: begin at the range's end. */
+    struct pyr_kv_key prefix; /* Only keys with this prefix. */
+    struct pyr_kv_key first;  /* Inclusive lower bound. */
+    struct pyr_kv_key end;    /* Exclusive upper bound; unbounded if empty. */
+    /* Resume an earlier scan just past this position, as returned by pyr_kv_place. If `data` is
+     * NULL, the scan starts from the beginning (or from the end, with is_backward). */
+    struct pyr_kv_key after;
     bool is_backward;
-    const char *index; /* Go by this index instead, and let prefix, first and end be of what that
-                          goes by: a text, a number as in JSON, such as "17.5", or bytes. */
+    /* Name of a secondary index to scan, or NULL. With an index, prefix, first and end refer to the
+     * indexed field: a string, a JSON number such as "17.5", or raw bytes. */
+    const char *index;
 };
 
-/* The state of a table. */
+/* Statistics of a table. */
 struct pyr_kv_stat {
-    uint64_t keys;  /* With those that were just deleted, or whose time is over. */
-    uint64_t bytes; /* Of memory. */
+    uint64_t keys;  /* Includes deleted and expired keys that have not been removed yet. */
+    uint64_t bytes; /* Memory in use. */
     uint64_t bytes_max;
-    uint64_t pieces_held;  /* Of memory, that wait until no reader can see them. */
-    int64_t version_end;   /* Readers see all versions below it. */
-    int64_t version_saved; /* Opening reads the log only from here on; 0: there is nothing saved. */
-    /* Of a cache, since it was opened: */
-    uint64_t hits;         /* Keys that readers asked for and found, */
-    uint64_t misses;       /* and those that they did not. */
-    uint64_t keys_evicted; /* Deleted to make room, since nobody had asked for them. */
-    uint64_t keys_spared;  /* Old ones that stayed since somebody had; each time counts. */
-    uint64_t bytes_wanted; /* What it keeps below: bytes_max, or less by cache_hit_percent. */
-    /* Of any table, since it was opened: changes that it has taken, and those that it had no room
-     * for. */
+    uint64_t pieces_held; /* Allocations that will be freed once no reader references them. */
+    int64_t version_end;  /* All versions below this one are visible to readers. */
+    /* Version of the latest snapshot, from which pyr_kv_open replays the log; 0 if there is no
+     * snapshot. */
+    int64_t version_saved;
+    /* Cache counters, since the table was opened. */
+    uint64_t hits;         /* Lookups that found the key. */
+    uint64_t misses;       /* Lookups that did not find the key. */
+    uint64_t keys_evicted; /* Keys evicted to free memory. */
+    uint64_t keys_spared;  /* Times that a key escaped eviction because it had been read. */
+    uint64_t bytes_wanted; /* Current memory target: bytes_max, or less with cache_hit_percent. */
+    /* Changes accepted, and changes rejected because the table was full, since it was opened. */
     uint64_t changes_admitted;
     uint64_t changes_refused;
 };
@@ -155,12 +162,14 @@ struct pyr_kv_reader;
 PYR_API void pyr_kv_options_init(struct pyr_kv_options *options);
 
 /**
- * Open the table @name of @store, reading what was saved of it and its log; create it if it is
- * missing.
+ * Open the table @name in @store, creating it if it does not exist. Blocks while it loads the
+ * snapshot and replays the log.
  *
- * @options may be NULL. Gives: pyr_kv_close, before the store's. The log is that of topic @name,
- * partition 0. Fails as pyr_store_log, with PYR_ERR_NO_MEMORY if the table does not fit into
- * memory_max_size, and with PYR_ERR_CORRUPT if a record cannot be read. Blocks.
+ * @options may be NULL. The table is stored in partition 0 of the topic @name. The caller must
+ * close it with pyr_kv_close before closing the store.
+ *
+ * Errors: those of pyr_store_log; PYR_ERR_NO_MEMORY if the table does not fit in memory_max_size;
+ * PYR_ERR_CORRUPT if a record cannot be read.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open(struct pyr_store *store,
                                                 const char *name,
@@ -169,15 +178,16 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open(struct pyr_store *store,
                                                 struct pyr_error *reterr);
 
 /**
- * Open the table as it was at @version, with all changes below that: for reading, beside @kv, which
- * stays as it is and is closed later. Reads the log from its start, and takes as much memory as the
- * table had.
+ * Open a read-only view of @kv as of @version, that is, with all changes below @version. This
+ * replays the log from its start, and uses as much memory as the table needed at that version.
  *
- * @options may be NULL; only is_ordered, memory_max_size and indexes count. Gives: pyr_kv_close. A
- * version that cuts through what was made together shows a part of it: a receipt says where a write
- * ended, and pyr_kv_pin where one did. A value that is over its time is not there.
- * PYR_ERR_OUT_OF_RANGE: the log no longer says, since it was compacted or its beginning is gone; or
- * there is no such version yet. Otherwise as pyr_kv_open.
+ * @options may be NULL; only is_ordered, memory_max_size and indexes are used. The caller must
+ * close the view with pyr_kv_close before closing @kv. If @version falls inside an atomic write,
+ * the view contains only part of that write; to avoid this, use a receipt's offset_end or the
+ * result of pyr_kv_pin. Values that have expired by now are not visible.
+ *
+ * Errors: those of pyr_kv_open; PYR_ERR_OUT_OF_RANGE if @version does not exist yet, or if the
+ * records needed to rebuild it were compacted or deleted.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open_past(struct pyr_kv *kv,
                                                      int64_t version,
@@ -185,26 +195,29 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open_past(struct pyr_kv *kv,
                                                      struct pyr_kv **ret_past,
                                                      struct pyr_error *reterr);
 
-/** Close @kv (NULL does nothing), as pyr_log_close. Its readers are closed before, and no other
- * call is running. */
+/** Close @kv, as pyr_log_close closes a log. Does nothing if @kv is NULL. All readers must be
+ * closed first, and no other call on @kv may be in progress. */
 PYR_API void pyr_kv_close(struct pyr_kv *kv);
 
-/** Return the log of @kv. What is appended to it is seen by the table only after that is opened
- * again. */
+/** Return the log that backs @kv. Records appended directly to the log do not appear in the table
+ * until it is reopened. */
 PYR_API struct pyr_log *pyr_kv_log(struct pyr_kv *kv);
 
 /**
- * Make @count changes together: after a crash all of them are there, or none, and readers see all
- * of them, or none. Wait for what the table's policy promises.
+ * Write @count changes atomically, and wait until they are as durable as the sync policy requires.
+ * Readers see all of the changes or none, and a crash keeps all of them or none. Thread-safe.
  *
- * Each change is judged after those before it. Deleting a key that is not there changes nothing; a
- * call in which nothing changes gives a receipt without records. @ret_receipt may be NULL; its
- * offset is the first change's version, and the next ones' follow. Any thread.
+ * Each condition is evaluated after the preceding changes in the call. Deleting a missing key is a
+ * no-op; if nothing changes, the receipt covers no records. @ret_receipt may be NULL. Its offset is
+ * the version of the first change, and the others have consecutive versions.
  *
- * PYR_ERR_CONDITION: one of the conditions does not hold, and nothing was changed; the message
- * names the key. PYR_ERR_NO_MEMORY: the table is full; deletions still work. PYR_ERR_TOO_LARGE: a
- * key above 64 KiB, or more than a batch holds. Otherwise the errors of pyr_log_append; but on a
- * full disk a write that the log has begun waits for room, and only those behind it are refused.
+ * Errors:
+ *   PYR_ERR_CONDITION  A condition was not met, and nothing was written. The message names the key.
+ *   PYR_ERR_NO_MEMORY  The table is full. Deletes still work.
+ *   PYR_ERR_TOO_LARGE  A key exceeds 64 KiB, or the changes do not fit in one batch.
+ *
+ * The errors of pyr_log_append also apply, except that on a full disk a write that the log has
+ * already accepted waits for space, and only later writes are rejected.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_write(struct pyr_kv *kv,
                                                  const struct pyr_kv_write *writes,
@@ -212,7 +225,7 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_write(struct pyr_kv *kv,
                                                  struct pyr_receipt *ret_receipt,
                                                  struct pyr_error *reterr);
 
-/** Set the key @key to @value. As pyr_kv_write with one change. */
+/** Set @key to @value. Equivalent to pyr_kv_write with one change. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_put(struct pyr_kv *kv,
                                                const void *key,
                                                size_t key_bytes,
@@ -220,20 +233,21 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_put(struct pyr_kv *kv,
                                                size_t value_bytes,
                                                struct pyr_error *reterr);
 
-/** Delete the key @key. As pyr_kv_write with one change, but PYR_ERR_NOT_FOUND if it is not there.
- */
+/** Delete @key. Like pyr_kv_write with one change, but returns PYR_ERR_NOT_FOUND if the key does
+ * not exist. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_delete(struct pyr_kv *kv,
                                                   const void *key,
                                                   size_t key_bytes,
                                                   struct pyr_error *reterr);
 
 /**
- * Add @amount to the number at the key @key, 0 if it is not there, and return the sum in @ret_sum,
- * which may be NULL. Whoever else adds at the same time: no amount is lost.
+ * Atomically add @amount to the counter stored at @key, and return the new value in @ret_sum, which
+ * may be NULL. A missing key counts as 0.
  *
- * A number is 8 bytes, the most significant first, as Kafka's clients write a Long.
- * PYR_ERR_INVALID: the value is not one; PYR_ERR_OUT_OF_RANGE: the sum would not be. Otherwise as
- * pyr_kv_write.
+ * A counter is an 8-byte big-endian integer, as written by Kafka's LongSerializer.
+ *
+ * Errors: those of pyr_kv_write; PYR_ERR_INVALID if the current value is not a counter;
+ * PYR_ERR_OUT_OF_RANGE if the sum would overflow.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_add(struct pyr_kv *kv,
                                                const void *key,
@@ -243,35 +257,38 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_add(struct pyr_kv *kv,
                                                struct pyr_error *reterr);
 
 /**
- * Save the table beside its log, so that the next pyr_kv_open reads that, and of the log only what
- * came since. Nobody has to wait for it but the caller.
+ * Write a snapshot of the table, so that the next pyr_kv_open loads it and replays only the records
+ * that follow. Blocks the caller, but not other readers or writers. Thread-safe.
  *
- * That happens by itself, too: now and then while the table is written to, in a thread of its own,
- * and in pyr_kv_close after many changes. PYR_ERR_DISK_FULL: less than twice the table's memory is
- * free; PYR_ERR_UNSUPPORTED: the log was appended to or cut past the table. What was saved before
- * stays then. Any thread; blocks.
+ * Snapshots are also written automatically: from time to time by a background thread while the
+ * table is being written to, and by pyr_kv_close after many changes.
+ *
+ * Errors: PYR_ERR_DISK_FULL if the free disk space is less than twice the table's memory;
+ * PYR_ERR_UNSUPPORTED if the log was appended to or trimmed directly, bypassing the table. On
+ * error, the previous snapshot is kept.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_save(struct pyr_kv *kv, struct pyr_error *reterr);
 
-/** Fill @ret_stat with the state of @kv. Any thread. */
+/** Fill @ret_stat with the statistics of @kv. Thread-safe. */
 PYR_API void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat);
 
-/**
- * Open a reader of @kv. Gives: pyr_kv_reader_close. A reader belongs to one thread at a time; a
- * thread that reads has its own. PYR_ERR_BUSY: 256 are open.
- */
+/** Open a reader of @kv. The caller must close it with pyr_kv_reader_close. A reader is not
+ * thread-safe, so each reading thread needs its own. Returns PYR_ERR_BUSY if 256 readers are
+ * already open. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
                                                        struct pyr_kv_reader **ret_reader,
                                                        struct pyr_error *reterr);
 
-/** Close @reader (NULL does nothing); what it handed out is gone. */
+/** Close @reader, which invalidates all entries that it returned. Does nothing if @reader is
+ * NULL. */
 PYR_API void pyr_kv_reader_close(struct pyr_kv_reader *reader);
 
 /**
- * Find the key @key and return whether it is there.
+ * Look up @key and return whether it exists.
  *
- * @ret_entry may be NULL. Its memory is not copied: it stays as it is, whatever happens to the key,
- * until the next pyr_kv_get, pyr_kv_get_many or pyr_kv_rest with this reader. @key may lie in it.
+ * @ret_entry may be NULL. The entry points into the table's memory. It stays valid and unchanged,
+ * even if the key is overwritten or deleted, until the next pyr_kv_get, pyr_kv_get_many or
+ * pyr_kv_rest on this reader. @key may point into the previous entry.
  */
 PYR_API bool pyr_kv_get(struct pyr_kv_reader *reader,
                         const void *key,
@@ -279,9 +296,11 @@ PYR_API bool pyr_kv_get(struct pyr_kv_reader *reader,
                         struct pyr_kv_entry *ret_entry);
 
 /**
- * Find @count @keys at once, which is twice as fast as one by one, and return how many are there.
+ * Look up @count @keys and return how many exist. This is about twice as fast as separate
+ * pyr_kv_get calls.
  *
- * The others have a value of NULL in @ret_entries. All live as long as pyr_kv_get's.
+ * For a missing key, the value in @ret_entries is NULL. The entries are valid for as long as those
+ * of pyr_kv_get.
  */
 PYR_API size_t pyr_kv_get_many(struct pyr_kv_reader *reader,
                                const struct pyr_kv_key *keys,
@@ -289,51 +308,54 @@ PYR_API size_t pyr_kv_get_many(struct pyr_kv_reader *reader,
                                struct pyr_kv_entry *ret_entries);
 
 /**
- * Begin to go through the keys of @range (NULL: all), in the order of their bytes, or in that of an
- * index and, where that is the same, of their bytes.
+ * Start a scan of @range (NULL for all keys). Keys are returned in byte order. An index scan is
+ * ordered by the indexed field and then by key, and reads a snapshot of the table taken by this
+ * call.
  *
- * Keeps the bytes of @range until the scan is over or another begins. A scan by an index sees the
- * table as it is now, to its end. PYR_ERR_UNSUPPORTED: the table is not ordered; PYR_ERR_NOT_FOUND:
- * it has no such index; PYR_ERR_INVALID: @range is of numbers that are none; PYR_ERR_NO_MEMORY.
+ * The memory that @range points to must stay valid until the scan ends or another scan starts.
+ *
+ * Errors: PYR_ERR_UNSUPPORTED if the table is not ordered; PYR_ERR_NOT_FOUND if there is no such
+ * index; PYR_ERR_INVALID if a bound for a numeric index is not a number; PYR_ERR_NO_MEMORY.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
                                                 const struct pyr_kv_range *range,
                                                 struct pyr_error *reterr);
 
 /**
- * Step to the next key of the scan and return whether there is one. Each key that is there all the
- * while comes once, as new as it is at this step, whatever else is written meanwhile.
+ * Advance the scan and return whether there is another key. Regardless of concurrent writes, each
+ * key that exists for the whole scan is returned exactly once, with its value at the time of this
+ * call.
  *
- * @ret_entry lives until the next pyr_kv_next, pyr_kv_scan or pyr_kv_rest with this reader.
+ * @ret_entry is valid until the next pyr_kv_next, pyr_kv_scan or pyr_kv_rest on this reader.
  */
 PYR_API bool pyr_kv_next(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry);
 
-/** Return where the scan stands, which is `after` for one that goes on from there: the key or, in a
- * scan by an index, what that has of it. Lives as long as the entry of the last pyr_kv_next. */
+/** Return the current position of the scan, for use as `after` in the range of a later scan that
+ * resumes from here. The position is the current key, or the index key in an index scan. It is
+ * valid for as long as the entry from the last pyr_kv_next. */
 PYR_API struct pyr_kv_key pyr_kv_place(const struct pyr_kv_reader *reader);
 
-/**
- * Let @reader see the table as it is now, until pyr_kv_unpin: a snapshot, in no time. Return up to
- * which version, exclusively, it sees. What is replaced meanwhile stays in memory. A scan by an
- * index is over.
- */
+/** Pin @reader to the current state of the table until pyr_kv_unpin, and return the version below
+ * which it sees all changes. Nothing is copied, but overwritten values stay in memory while the
+ * reader is pinned. Ends any index scan on @reader. */
 PYR_API int64_t pyr_kv_pin(struct pyr_kv_reader *reader);
 
-/** Let @reader see what is new again. A scan by an index is over. */
+/** Unpin @reader, so that it sees new writes again. Ends any index scan on @reader. */
 PYR_API void pyr_kv_unpin(struct pyr_kv_reader *reader);
 
 /**
- * Say that @reader needs nothing any more of what it was given; a scan is over, too.
+ * Release all entries that @reader has returned, and end its scan, if any.
  *
- * Who will not read for a while should say so: memory that it might still look at cannot be used
- * again, and a table that is written to would fill up.
+ * Call this before a reader goes idle. Memory that the reader might still reference cannot be
+ * reused, so a table that is being written to would eventually fill up.
  */
 PYR_API void pyr_kv_rest(struct pyr_kv_reader *reader);
 
-/* -- Watching --
+/*
+ * -- Watching --
  *
- * Who keeps something that follows from a table, such as a cache, pins a reader, reads the table,
- * and watches from the version on that pyr_kv_pin gave.
+ * To maintain state derived from a table, such as a cache: pin a reader, read the table, and then
+ * watch from the version that pyr_kv_pin returned.
  *
  *     struct pyr_error error;
  *     struct pyr_store *store;
@@ -349,7 +371,7 @@ PYR_API void pyr_kv_rest(struct pyr_kv_reader *reader);
  *     }
  *     while (pyr_kv_watch_next(watch, 0, &change, &error) == PYR_OK) {
  *         printf("%.*s %s\n", (int)change.key_bytes, (const char *)change.key,
- *                change.value ? "has changed" : "is gone");
+ *                change.value ? "was updated" : "was deleted");
  *     }
  *     pyr_kv_watch_close(watch);
  *     pyr_kv_close(kv);
@@ -359,14 +381,15 @@ PYR_API void pyr_kv_rest(struct pyr_kv_reader *reader);
 struct pyr_kv_watch;
 
 /**
- * Follow what changes among the keys of @range (NULL: all) from @version on: that which pyr_kv_pin
- * gave, for what that reader does not see; PYR_READ_FIRST, for all that the log has; PYR_READ_END,
- * for what comes from now on.
+ * Watch for changes to the keys in @range (NULL for all keys), starting at @version. Pass the
+ * result of pyr_kv_pin to get the changes that the pinned reader does not see, PYR_READ_FIRST for
+ * everything in the log, or PYR_READ_END for future changes only.
  *
- * Gives: pyr_kv_watch_close, before the table is closed. Any table, ordered or not. A watcher
- * belongs to one thread at a time. PYR_ERR_OUT_OF_RANGE: what has changed since @version is not all
- * there any more; read the table anew. PYR_ERR_INVALID: @range is backward, or goes on behind a
- * key.
+ * The table need not be ordered. A watcher is not thread-safe. The caller must close it with
+ * pyr_kv_watch_close before closing the table.
+ *
+ * Errors: PYR_ERR_OUT_OF_RANGE if some changes since @version are no longer in the log (read the
+ * table again); PYR_ERR_INVALID if @range sets is_backward or `after`.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
                                                       const struct pyr_kv_range *range,
@@ -374,19 +397,22 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
                                                       struct pyr_kv_watch **ret_watch,
                                                       struct pyr_error *reterr);
 
-/** Close @watch (NULL does nothing). */
+/** Close @watch. Does nothing if @watch is NULL. */
 PYR_API void pyr_kv_watch_close(struct pyr_kv_watch *watch);
 
 /**
- * Return the next change, waiting at most @timeout_ms for one (negative: without limit).
+ * Return the next change, waiting up to @timeout_ms for one (forever if negative).
  *
- * Its offset is the version, and a value of NULL says that the key was deleted. A key of NULL: it
- * is an event, which only those are told of who watch all keys. Changes come in the order in which
- * they were made, none is left out, and who then looks the key up finds this one or a later one.
- * Only of changes that were replaced long ago the newest of each key may be all that is left. A
- * value that is over its time is deleted a while later. The memory is valid until the next call
- * with @watch. Errors as pyr_reader_next; PYR_ERR_OUT_OF_RANGE: @watch is so far behind that
- * changes are missing. Read the table anew, and watch from there.
+ * The record's offset is the version of the change. A NULL value means that the key was deleted. A
+ * NULL key marks an event; events are delivered only to watchers of all keys. The record is valid
+ * until the next call on @watch.
+ *
+ * Changes are delivered in order and without gaps, except that compaction may have reduced old
+ * changes to the latest one per key. A lookup made after receiving a change sees that change or a
+ * later one. An expired key is reported as deleted some time after it expires.
+ *
+ * Errors: those of pyr_reader_next; PYR_ERR_OUT_OF_RANGE if @watch fell so far behind that it
+ * missed changes (read the table again, and watch from there).
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_next(struct pyr_kv_watch *watch,
                                                       int64_t timeout_ms,
@@ -394,22 +420,22 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_next(struct pyr_kv_watch *watch
                                                       struct pyr_error *reterr);
 
 /**
- * Say that nobody needs the events of versions below @version any more: whoever told others of them
- * is done. They go from the log as that is compacted, and who watches from further back misses
- * them.
+ * Declare that all events below @version have been processed. Compaction may then remove them from
+ * the log, so a watcher that starts at an earlier version can miss them. Thread-safe.
  *
- * Who has told of some says so now and then, and again after each start. PYR_ERR_OUT_OF_RANGE:
- * there is no such version yet. Any thread.
+ * The version is not persisted: call this periodically, and again after every restart. Returns
+ * PYR_ERR_OUT_OF_RANGE if @version does not exist yet.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_events_done(struct pyr_kv *kv,
                                                        int64_t version,
                                                        struct pyr_error *reterr);
 
-/* -- Transactions --
+/*
+ * -- Transactions --
  *
- * A transaction reads the table as it was at one moment, and its changes are made together, if what
- * it has read is still so. Otherwise nothing is changed, and the error names the key: it is as if
- * all transactions had come one after the other.
+ * Transactions are optimistic and serializable. A transaction reads from a snapshot of the table,
+ * and commits its writes atomically if nothing that it read has changed since. Otherwise it writes
+ * nothing, and the error message names the conflicting key.
  *
  *     struct pyr_error error;
  *     struct pyr_store *store;
@@ -430,84 +456,90 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_events_done(struct pyr_kv *kv,
  *     pyr_kv_close(kv);
  *     pyr_store_close(store);
  *
- * pyr_kv_transact calls a function that does the same, again whenever somebody came between:
- * examples/kv.c has one. What goes wrong on the way, such as a lack of memory, is told at the end;
- * nothing is changed then.
+ * pyr_kv_transact runs a callback in a transaction and retries it on conflict; see examples/kv.c.
+ * An error during a transaction, such as running out of memory, is reported by the commit, which
+ * then writes nothing.
  */
 
 struct pyr_kv_txn;
 
-/** What a transaction does. @arg is the caller's. Return whether its changes are to be made. */
+/** The callback of pyr_kv_transact. Return true to commit the transaction, or false to abort it. */
 typedef bool pyr_kv_body(struct pyr_kv_txn *txn, void *arg);
 
 /**
- * Run @body as a transaction, again and again until nothing that it reads is changed meanwhile.
+ * Run @body in a transaction, passing it @arg, and retry until the transaction commits without a
+ * conflict.
  *
- * Errors as pyr_kv_txn_commit; PYR_ERR_CONDITION after a thousand tries. PYR_OK also if @body did
- * not want its changes.
+ * Returns PYR_OK also if @body aborts the transaction. Errors: those of pyr_kv_txn_commit;
+ * PYR_ERR_CONDITION after 1000 attempts.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
                                                     pyr_kv_body *body,
                                                     void *arg,
                                                     struct pyr_error *reterr);
 
-/** Begin a transaction. Gives: pyr_kv_txn_commit or pyr_kv_txn_abort, before the table is closed.
- * It belongs to one thread at a time, and counts as a reader; what is replaced meanwhile stays in
- * memory. Errors as pyr_kv_reader_open. */
+/**
+ * Begin a transaction. The caller must end it with pyr_kv_txn_commit or pyr_kv_txn_abort before
+ * closing the table.
+ *
+ * A transaction is not thread-safe. It counts as a pinned reader, so overwritten values stay in
+ * memory until it ends. Errors: those of pyr_kv_reader_open.
+ */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
                                                      struct pyr_kv_txn **ret_txn,
                                                      struct pyr_error *reterr);
 
-/** Find the key @key, as @txn has written it or as it was when that began, and return whether it is
- * there. @ret_entry, which may be NULL, lives until @txn ends or writes the key; the version of
- * what it has written itself is -1. */
+/** Look up @key in the transaction's own writes and then in its snapshot, and return whether it
+ * exists. @ret_entry may be NULL. It is valid until @txn ends or writes the key. Entries written by
+ * @txn itself have version -1. */
 PYR_API bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
                             const void *key,
                             size_t key_bytes,
                             struct pyr_kv_entry *ret_entry);
 
-/** Begin to go through the keys of @range, as pyr_kv_scan: as @txn has written them or as they were
- * when that began. A key that comes into what was gone through, or goes from there, is a change. */
+/** Start a scan of @range, like pyr_kv_scan, over the transaction's snapshot and its own writes. A
+ * concurrent insert or delete within the scanned part of the range counts as a conflict. */
 PYR_API void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range);
 
-/** Step to the next key of the scan and return whether there is one. @ret_entry is as that of
- * pyr_kv_txn_get. What @txn writes meanwhile is seen if it lies ahead. */
+/** Advance the scan and return whether there is another key. @ret_entry is as for pyr_kv_txn_get.
+ * The scan sees keys that @txn writes ahead of the current position. */
 PYR_API bool pyr_kv_txn_next(struct pyr_kv_txn *txn, struct pyr_kv_entry *ret_entry);
 
-/** Set the key @key to @value when @txn is committed. Copies both. */
+/** Set @key to @value when @txn commits. Both are copied. */
 PYR_API void pyr_kv_txn_put(struct pyr_kv_txn *txn,
                             const void *key,
                             size_t key_bytes,
                             const void *value,
                             size_t value_bytes);
 
-/** Delete the key @key, if it is there, when @txn is committed. */
+/** Delete @key, if it exists, when @txn commits. */
 PYR_API void pyr_kv_txn_delete(struct pyr_kv_txn *txn, const void *key, size_t key_bytes);
 
 /**
- * Tell who watches the table of an event, whose value is @value, when @txn is committed.
+ * Publish an event with the payload @value to the table's watchers when @txn commits.
  *
- * An event stands in the table's log with the changes that were made together with it: there is
- * never one without the other. So a program that has to tell others of what it has done, once and
- * only if it was done, needs no queue of its own: who tells them watches the table, and keeps at
- * which version it is. Events come behind the changes of their transaction, in order, and are of no
- * key. They stay in the log until pyr_kv_events_done.
+ * The event is written to the table's log atomically with the transaction's changes, so it can
+ * serve as a transactional outbox: the component that forwards events watches the table and records
+ * the version it has reached. Events have no key, and follow the changes of their transaction in
+ * the order they were added. They stay in the log until released by pyr_kv_events_done.
  */
 PYR_API void pyr_kv_txn_event(struct pyr_kv_txn *txn, const void *value, size_t value_bytes);
 
 /**
- * Make the changes of @txn, and end it, whatever comes of that.
+ * Commit @txn. The transaction is freed whether or not the commit succeeds. A read-only transaction
+ * never conflicts. @ret_receipt is as for pyr_kv_write and may be NULL.
  *
- * PYR_ERR_CONDITION: a key or range that it has read was changed since it began, and nothing was
- * done; the message names the key. PYR_ERR_TOO_LARGE: it has read or written more than 32 MiB;
- * PYR_ERR_UNSUPPORTED: a scan of a table that is not ordered. Otherwise as pyr_kv_write; so is
- * @ret_receipt, which may be NULL. One that has only read cannot fail for what others do.
+ * Errors: those of pyr_kv_write, and:
+ *   PYR_ERR_CONDITION    A key or range that @txn read has changed since it began. Nothing was
+ *                        written, and the message names the key.
+ *   PYR_ERR_TOO_LARGE    @txn read or wrote more than 32 MiB.
+ *   PYR_ERR_UNSUPPORTED  @txn scanned a table that is not ordered.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_txn_commit(struct pyr_kv_txn *txn,
                                                       struct pyr_receipt *ret_receipt,
                                                       struct pyr_error *reterr);
 
-/** End @txn (NULL does nothing) without its changes. */
+/** Discard the writes of @txn and free it. Does nothing if @txn is NULL. */
 PYR_API void pyr_kv_txn_abort(struct pyr_kv_txn *txn);
 
 #ifdef __cplusplus

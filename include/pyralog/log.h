@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog/log.h - the log inside a program: stores, logs and readers, without a network.
+ * The embedded log API: stores, logs and readers that run inside the application, without a
+ * network.
  */
 #ifndef PYRALOG_LOG_H
 #define PYRALOG_LOG_H
@@ -11,11 +12,12 @@
 extern "C" {
 #endif
 
-/* -- Embedded log --
+/*
+ * -- Embedded log --
  *
- * The engine inside a program, without a network: a store is a folder, and holds logs. Many threads
- * may append to one log and read from it. The library is a guest: it installs no signal handler,
- * changes no process-wide state, never prints and never exits.
+ * A store is a directory that holds one or more logs. Multiple threads can append to and read from
+ * the same log. The library installs no signal handlers, changes no process-wide state, never
+ * prints and never exits the process.
  *
  *     struct pyr_error error;
  *     struct pyr_log *log;
@@ -32,101 +34,107 @@ extern "C" {
  *     pyr_log_close(log);
  */
 
-/* How files are written. */
+/* The I/O backend used to write files. */
 enum pyr_backend {
-    PYR_BACKEND_AUTO = 0,  /* io_uring where the host allows it, else posix. */
+    PYR_BACKEND_AUTO = 0,  /* io_uring if available, otherwise POSIX. */
     PYR_BACKEND_POSIX = 1, /* pwritev2. */
-    PYR_BACKEND_URING = 2, /* io_uring, or an error. */
+    PYR_BACKEND_URING = 2, /* io_uring; opening fails if it is unavailable. */
 };
 
-/* How a store is opened. Fill it with pyr_store_options_init, then change what you need. */
+/* Options for pyr_store_open. Call pyr_store_options_init before setting any field. */
 struct pyr_store_options {
     enum pyr_backend backend;
-    bool must_exist;             /* Fail rather than create a new store. */
-    bool cache_enabled;          /* false: every append goes to its segment at once. */
-    uint64_t cache_max_size;     /* Bytes of appends held in memory, written to segments or not. */
-    uint32_t max_buffer_time_ms; /* The longest an append stays only in cache and journal. */
-    uint64_t wal_file_bytes;     /* One journal file. */
-    uint32_t wal_files_max;      /* The most journal files; what is full is checkpointed. */
-    uint64_t delete_grace_ms;    /* How long it is open before a deleted log is removed. */
-    uint64_t scrub_bytes_per_s;  /* The pace of the background scrub; 0: none. */
-    uint64_t scrub_interval_ms;  /* From the beginning of a pass of it to that of the next. */
-    bool accept_clock_step; /* Confirm a step of the wall clock that retention holds back for. */
-    uint32_t shards; /* Journals, each with its share of the logs; 0: as many as the store has, 1
-                   for a new one. Another number than it has changes that, see pyr_store_open. */
+    bool must_exist;         /* Fail instead of creating a new store. */
+    bool cache_enabled;      /* If false, each append is written to its segment immediately. */
+    uint64_t cache_max_size; /* Size of the cache of recent appends, flushed or not, in bytes. */
+    uint32_t max_buffer_time_ms; /* Maximum time until a cached append is flushed to its segment. */
+    uint64_t wal_file_bytes;     /* Size of each WAL file. */
+    uint32_t wal_files_max;      /* Maximum number of WAL files; full ones are checkpointed. */
+    /* How long a deleted log can be restored, counting only time that the store is open. */
+    uint64_t delete_grace_ms;
+    uint64_t scrub_bytes_per_s; /* Read rate of the background scrub; 0 disables it. */
+    uint64_t scrub_interval_ms; /* Time from the start of one scrub pass to the next. */
+    bool accept_clock_step;     /* Accept a jump of the wall clock that has paused retention. */
+    /* Number of shards, each with its own WAL and a share of the logs. 0 keeps the current number
+     * (1 for a new store). Any other number reshards the store; see pyr_store_open. */
+    uint32_t shards;
 };
 
-/* How a log of a store is opened. Fill it with pyr_log_options_init, then change what you need. */
+/* Options for opening a log. Call pyr_log_options_init before setting any field. */
 struct pyr_log_options {
     enum pyr_sync sync;
-    uint32_t sync_interval_ms; /* PYR_SYNC_BATCH: the bound. */
-    bool hand_over_at_once;    /* PYR_SYNC_OS: every append is with the kernel when it returns. */
-    bool sync_on_write; /* Segments are synced before an append returns; only with the cache off. */
-    bool use_mmap;      /* Read through mappings. Mind SIGBUS if the files are cut by others. */
-    bool is_compacted;  /* Keep the newest record of each key rather than all. */
+    uint32_t sync_interval_ms; /* PYR_SYNC_BATCH: maximum time until an append is synced. */
+    bool hand_over_at_once;    /* PYR_SYNC_OS: write each append to the kernel before returning. */
+    /* Sync the segment before an append returns. Requires the cache to be disabled. */
+    bool sync_on_write;
+    bool use_mmap;     /* Read with mmap. Risks SIGBUS if another process truncates the files. */
+    bool is_compacted; /* Compact the log: keep only the latest record for each key. */
     enum pyr_compression compression;
-    uint64_t segment_max_size;   /* Bytes of a segment file; at most 2 GiB - 1. */
-    uint64_t segment_max_age_ms; /* Roll a segment older than this, used or not; 0: never. */
+    uint64_t segment_max_size;   /* Maximum segment size in bytes; at most 2 GiB - 1. */
+    uint64_t segment_max_age_ms; /* Roll the active segment at this age, even if idle; 0: never. */
     uint64_t retention_ms;       /* Delete segments older than this by the log's clock; 0: never. */
-    uint64_t retention_bytes;    /* Delete oldest segments above this; 0: never. */
-    const struct pyr_store_options *store; /* pyr_log_open: the store's options, or NULL. */
+    uint64_t retention_bytes;    /* Delete the oldest segments above this total size; 0: never. */
+    const struct pyr_store_options *store; /* Store options for pyr_log_open, or NULL. */
 };
 
-/* A place in a log: the segment's first offset, and the record's offset. */
+/* A position in a log: the base offset of a segment, and the offset of a record in it. */
 struct pyr_position {
     int64_t segment;
     int64_t offset;
 };
 
-/* What opening found and did. */
+/* A report of the recovery that ran when a store was opened. */
 struct pyr_recovery {
     uint32_t partitions;
     uint64_t segments;      /* Segment files opened. */
-    uint64_t batches;       /* Batches read from the journal and found valid. */
-    uint64_t records;       /* Records in them. */
-    uint64_t bytes_scanned; /* Journal and segment bytes read. */
-    uint64_t bytes_cut; /* Bytes that were torn by the crash and cut off; none was acknowledged. */
+    uint64_t batches;       /* Valid batches replayed from the WAL. */
+    uint64_t records;       /* Records in those batches. */
+    uint64_t bytes_scanned; /* Bytes read from the WAL and from segments. */
+    uint64_t bytes_cut;     /* Bytes of torn writes truncated. None had been acknowledged. */
     uint64_t indexes_rebuilt;
-    uint64_t quarantined; /* Files moved to quarantine/, because nothing explains them. */
+    uint64_t quarantined; /* Unexpected files moved to quarantine/. */
     uint64_t duration_us;
-    bool was_clean;       /* The last stop was a clean one. */
-    char cut_reason[160]; /* Why bytes were cut; empty if none were. */
+    bool was_clean;       /* The previous shutdown was clean. */
+    char cut_reason[160]; /* Why data was truncated; empty if none was. */
 };
 
-/* The state of a log. */
+/* Statistics of a log. */
 struct pyr_log_stat {
-    int64_t offset_first;     /* Log start. */
-    int64_t offset_end;       /* One past the last append. */
-    int64_t offset_committed; /* Readers see everything below. */
-    int64_t offset_durable;   /* Everything below is on stable storage. */
-    int64_t segment;          /* First offset of the segment that is written to. */
-    uint64_t segment_bytes;   /* Its bytes, those still in the cache included. */
+    int64_t offset_first;     /* Log start offset. */
+    int64_t offset_end;       /* Log end offset: the last appended offset plus one. */
+    int64_t offset_committed; /* Records below this offset are visible to readers. */
+    int64_t offset_durable;   /* Records below this offset are on stable storage. */
+    int64_t segment;          /* Base offset of the active segment. */
+    uint64_t segment_bytes;   /* Size of the active segment, including unflushed data. */
     uint64_t segments;
-    uint64_t bytes; /* Of all segments. */
+    uint64_t bytes; /* Total size of all segments. */
     uint64_t cache_bytes;
-    uint64_t appends_waiting; /* Times an append had to wait for room. */
-    bool has_failed;          /* A sync failed: see pyr_log_append's errors. */
-    uint64_t scrub_passes;    /* How often the background scrub got through the log, */
-    uint64_t scrub_bytes;     /* what it read of it, */
-    uint64_t scrub_damages;   /* the segments that it met damaged, counted again in each pass, */
-    uint64_t scrub_errors;    /* and those that it could not read. */
-    int64_t damage_segment;   /* First offset of the first of both; -1: none. */
-    int64_t damage_offset;    /* Where it cannot be read. */
-    uint64_t pack_bytes;      /* Compression: what was tried since the log was opened, */
-    uint64_t packed_bytes;    /* what that takes as it was kept, packed or plain, */
-    uint64_t pack_ns;         /* and how long the processor worked on it. */
+    uint64_t appends_waiting; /* Number of times an append had to wait for buffer space. */
+    bool has_failed;          /* An fsync failed; see pyr_log_append. */
+    uint64_t scrub_passes;    /* Completed background scrub passes over this log. */
+    uint64_t scrub_bytes;     /* Bytes read by the scrub. */
+    uint64_t scrub_damages;   /* Corrupt segments found by the scrub, counted once per pass. */
+    uint64_t scrub_errors;    /* Segments that the scrub could not read. */
+    int64_t damage_segment;   /* Base offset of the first corrupt or unreadable segment, or -1. */
+    int64_t damage_offset;    /* First unreadable offset in that segment. */
+    uint64_t pack_bytes;      /* Bytes passed to the compressor since the log was opened. */
+    uint64_t packed_bytes;    /* Stored size of those bytes, compressed or not. */
+    uint64_t pack_ns;         /* CPU time spent compressing. */
 };
 
-/* The state of a store, since it was opened. */
+/* Statistics of a store, since it was opened. */
 struct pyr_store_stat {
     uint64_t logs;
     uint32_t shards;
-    uint64_t logs_deleted; /* Whose grace is not over. */
-    uint64_t scrub_passes; /* Passes over all logs that are over. The rest as in pyr_log_stat. */
+    uint64_t logs_deleted; /* Deleted logs that can still be restored. */
+    /* Completed scrub passes over all logs. For the other scrub counters, see pyr_log_stat. */
+    uint64_t scrub_passes;
     uint64_t scrub_bytes;
     uint64_t scrub_damages;
     uint64_t scrub_errors;
-    char scrub_first[320]; /* The first damage or error: log, file, position, offset; or empty. */
+    /* Log, file, position and offset of the first corruption or read error that the scrub found;
+     * empty if none. */
+    char scrub_first[320];
 };
 
 struct pyr_store;
@@ -140,46 +148,54 @@ PYR_API void pyr_store_options_init(struct pyr_store_options *options);
 PYR_API void pyr_log_options_init(struct pyr_log_options *options);
 
 /**
- * Open the store in the folder @path, recovering what a crash left; create it if it is missing.
+ * Open the store in the directory @path, creating it if it does not exist. Blocks while it recovers
+ * from a crash.
  *
- * @options may be NULL. Gives: pyr_store_close. Fails with PYR_ERR_LOCKED if another handle or
- * process has it, PYR_ERR_CORRUPT if bytes that were acknowledged cannot be read, PYR_ERR_FOREIGN
- * if the folder holds something else; nothing is changed then. Blocks for the recovery.
+ * @options may be NULL. The caller must close the store with pyr_store_close.
  *
- * The store keeps its number of shards. If options->shards asks for another, everything is
- * recovered and written to segments first, then journals for the new number are made, and storing
- * it is the last step: a crash leaves the one or the other, and every record. An error before that
- * (PYR_ERR_DISK_FULL, say) leaves the store as it was. PYR_ERR_INVALID above 64 shards;
- * PYR_ERR_UNSUPPORTED if the store has more, and no other number is asked for.
+ * If options->shards differs from the store's number of shards, the store is resharded: it is
+ * recovered, all data is flushed to segments, new WALs are created, and the new number is stored
+ * last. A crash leaves the store with the old or the new number, and with all of its records. An
+ * error before the last step, such as PYR_ERR_DISK_FULL, leaves the store as it was.
+ *
+ * Errors that leave the directory unchanged:
+ *   PYR_ERR_LOCKED       Another handle or process has the store open.
+ *   PYR_ERR_CORRUPT      Acknowledged data cannot be read.
+ *   PYR_ERR_FOREIGN      The directory contains something other than this kind of store.
+ *   PYR_ERR_INVALID      More than 64 shards were requested.
+ *   PYR_ERR_UNSUPPORTED  The store has more than 64 shards, and no other number was requested.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_store_open(const char *path,
                                                    const struct pyr_store_options *options,
                                                    struct pyr_store **ret_store,
                                                    struct pyr_error *reterr);
 
-/** Write what is in memory, sync it, and close @store (NULL does nothing). Its logs are closed
- * before. */
+/** Flush and sync all buffered data, and close @store. Does nothing if @store is NULL. All of its
+ * logs must be closed first. */
 PYR_API void pyr_store_close(struct pyr_store *store);
 
-/** Fill @ret_recovery with what opening @store found. Any thread. */
+/** Fill @ret_recovery with the report of the recovery that ran when @store was opened.
+ * Thread-safe. */
 PYR_API void pyr_store_recovery(struct pyr_store *store, struct pyr_recovery *ret_recovery);
 
-/** Describe how @store writes, such as "uring, O_DIRECT, RWF_DSYNC". Valid until it is closed. */
+/** Return a description of how @store writes, such as "uring, O_DIRECT, RWF_DSYNC". The string is
+ * valid until the store is closed. */
 PYR_API const char *pyr_store_describe(struct pyr_store *store);
 
 /**
- * Fill @ret_stat with the state of @store; in a forked child with zeros. Any thread.
+ * Fill @ret_stat with the statistics of @store, or with zeros in a forked child. Thread-safe.
  *
- * The background scrub reads all logs over, from time to time and slowly, past the page cache, to
- * find what the disk has lost while a copy may still exist elsewhere. Damage is counted here, and
- * met by readers as PYR_ERR_CORRUPT; the scrub changes nothing.
+ * The background scrub periodically rereads all logs at a low rate, bypassing the page cache, to
+ * detect corruption while another copy of the data may still exist. It only counts corruption and
+ * does not modify any file. A reader that reaches corrupt data gets PYR_ERR_CORRUPT.
  */
 PYR_API void pyr_store_stat(struct pyr_store *store, struct pyr_store_stat *ret_stat);
 
 /**
- * Open the log @topic-@partition of @store; create it if it is missing.
+ * Open the log @topic-@partition in @store, creating it if it does not exist.
  *
- * @options may be NULL. Gives: pyr_log_close. Fails with PYR_ERR_LOCKED if it is open already.
+ * @options may be NULL. The caller must close the log with pyr_log_close. Returns PYR_ERR_LOCKED if
+ * the log is already open.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_store_log(struct pyr_store *store,
                                                   const char *topic,
@@ -189,16 +205,16 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_store_log(struct pyr_store *store,
                                                   struct pyr_error *reterr);
 
 /**
- * Delete the log @topic-@partition: it is gone at once and for good, also after a crash, and its
- * name is free again. Blocks.
+ * Delete the log @topic-@partition. The deletion is immediate and durable, and the name can be
+ * reused. Blocks. Thread-safe.
  *
- * Its folder is renamed, and removed once the store was open for delete_grace_ms since then; until
- * then pyr_store_restore_log undoes it. Who has the log open gets
- * PYR_ERR_NOT_FOUND from its calls, and closes it as ever; what a reader holds stays valid. Any
- * thread.
+ * The log's directory is renamed, and is removed after the store has been open for another
+ * delete_grace_ms. Until then, pyr_store_restore_log can undo the deletion. If the log is open,
+ * calls on its handle return PYR_ERR_NOT_FOUND, and the handle must still be closed. Records that a
+ * reader has already returned stay valid.
  *
- * PYR_ERR_NOT_FOUND: there is no such log. PYR_ERR_DISK_FULL: what the log has in memory only finds
- * no room. After an error the log is there as before.
+ * Errors: PYR_ERR_NOT_FOUND if there is no such log; PYR_ERR_DISK_FULL if the log's buffered
+ * records cannot be flushed. On error, the log is unchanged.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_store_delete_log(struct pyr_store *store,
                                                          const char *topic,
@@ -206,12 +222,13 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_store_delete_log(struct pyr_store *store
                                                          struct pyr_error *reterr);
 
 /**
- * Undo the deletion of the log @topic-@partition: all its records are there again. Blocks. Any
- * thread.
+ * Restore the deleted log @topic-@partition with all of its records. Blocks. Thread-safe.
  *
- * @log_id, 32 hexadecimal digits as in the folder's name, says which one if several logs of that
- * name were deleted; NULL: the only one. PYR_ERR_EXISTS: the name has been taken again.
- * PYR_ERR_NOT_FOUND: there is none, or its grace is over. PYR_ERR_CONDITION: there are several.
+ * If several logs with this name were deleted, @log_id selects one: it is the 32 hexadecimal digits
+ * in the name of the log's directory. Otherwise @log_id may be NULL.
+ *
+ * Errors: PYR_ERR_EXISTS if the name is in use again; PYR_ERR_NOT_FOUND if there is no such deleted
+ * log, or its grace period has ended; PYR_ERR_CONDITION if several logs match.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_store_restore_log(struct pyr_store *store,
                                                           const char *topic,
@@ -219,40 +236,41 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_store_restore_log(struct pyr_store *stor
                                                           const char *log_id,
                                                           struct pyr_error *reterr);
 
-/**
- * Open a store that holds one log, in the folder @path: pyr_store_open and pyr_store_log in one
- * call. Closing the log closes the store. The errors are those of both.
- */
+/** Open a store with a single log in the directory @path. This combines pyr_store_open and
+ * pyr_store_log, and returns the errors of both. Closing the log also closes the store. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_open(const char *path,
                                                  const struct pyr_log_options *options,
                                                  struct pyr_log **ret_log,
                                                  struct pyr_error *reterr);
 
 /**
- * Wait for what was appended to be synced and close @log (NULL does nothing). No other call is
- * running.
+ * Sync all appended records and close @log. Does nothing if @log is NULL. No other call on @log may
+ * be in progress.
  *
- * On a full disk it waits a second for space at most; what is then still in memory only is dropped.
- * Under the policies batch and os that can be acknowledged records: pyr_log_sync before says which.
+ * If the disk is full, this waits up to one second for space and then drops the records that are
+ * still only in memory. With the sync policies `batch` and `os`, these may have been acknowledged;
+ * call pyr_log_sync first to find out which records are affected.
  */
 PYR_API void pyr_log_close(struct pyr_log *log);
 
-/** Return the store of @log. */
+/** Return the store that contains @log. */
 PYR_API struct pyr_store *pyr_log_store(struct pyr_log *log);
 
 /**
- * Append one record, and wait for what the log's policy promises.
+ * Append one record, and wait until it is as durable as the log's sync policy requires.
+ * @ret_receipt may be NULL. Thread-safe.
  *
- * @ret_receipt may be NULL. Any thread. Errors: PYR_ERR_DISK_FULL (nothing was appended, try
- * again), PYR_ERR_TOO_LARGE, PYR_ERR_INVALID, and PYR_ERR_FAILED once a sync has failed: the record
- * may or may not survive, reads go on, and only closing and opening again helps.
+ * Errors: PYR_ERR_TOO_LARGE, PYR_ERR_INVALID, and:
+ *   PYR_ERR_DISK_FULL  Nothing was appended. Retry later.
+ *   PYR_ERR_FAILED     An fsync failed, and the record may or may not be durable. Reads still work,
+ *                      but appends fail until the store is closed and reopened.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_append(struct pyr_log *log,
                                                    const struct pyr_record *record,
                                                    struct pyr_receipt *ret_receipt,
                                                    struct pyr_error *reterr);
 
-/** Append @count records as one batch: after a crash all of them are there, or none. As
+/** Append @count records as one atomic batch: a crash keeps all of them or none. Otherwise like
  * pyr_log_append. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_append_batch(struct pyr_log *log,
                                                          const struct pyr_record *records,
@@ -261,9 +279,11 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_append_batch(struct pyr_log *log,
                                                          struct pyr_error *reterr);
 
 /**
- * As pyr_log_append_batch, but only if no record stands at @expected_end or behind it: the
- * offset_end of the last receipt, or one more than the offset of the last record read. Else
- * PYR_ERR_CONDITION: read what is new, which may still be on its way to the disk, and decide again.
+ * Append like pyr_log_append_batch, but only if the log has no record at or after @expected_end.
+ * Pass the offset_end of the last receipt, or the offset of the last record read plus one.
+ *
+ * Returns PYR_ERR_CONDITION if there is a newer record. In that case, read the new records (which
+ * may not be committed yet) and decide whether to retry.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_append_if(struct pyr_log *log,
                                                       int64_t expected_end,
@@ -272,98 +292,100 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_append_if(struct pyr_log *log,
                                                       struct pyr_receipt *ret_receipt,
                                                       struct pyr_error *reterr);
 
-/**
- * Start appending @count records as one batch and return without waiting for the policy; the
- * records are copied. pyr_log_wait with the receipt's offset_end waits for them. As pyr_log_append
- * otherwise; it waits only while the log's bounded memory is full.
- */
+/** Append @count records as one batch, without waiting for them to become durable. The records are
+ * copied. To wait for them, pass the receipt's offset_end to pyr_log_wait. Blocks only while the
+ * log's buffer is full. Otherwise like pyr_log_append. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_append_start(struct pyr_log *log,
                                                          const struct pyr_record *records,
                                                          size_t count,
                                                          struct pyr_receipt *ret_receipt,
                                                          struct pyr_error *reterr);
 
-/**
- * Wait until everything below @offset_end has reached what the log's policy promises, at most
- * @timeout_ms (negative: without limit). PYR_ERR_TIMEOUT if not, PYR_ERR_FAILED if it never will.
- * Any thread.
- */
+/** Wait up to @timeout_ms (forever if negative) until all records below @offset_end are as durable
+ * as the log's sync policy requires. Returns PYR_ERR_TIMEOUT on timeout, or PYR_ERR_FAILED if they
+ * never will be. Thread-safe. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_wait(struct pyr_log *log,
                                                  int64_t offset_end,
                                                  int64_t timeout_ms,
                                                  struct pyr_error *reterr);
 
 /**
- * Put everything appended so far on stable storage, whatever the policy. PYR_ERR_DISK_FULL: the
- * records that the message names are in memory only, for want of space; the log goes on trying to
- * store them. Blocks. Any thread.
+ * Sync all records appended so far to stable storage, regardless of the sync policy. Blocks.
+ * Thread-safe.
+ *
+ * Returns PYR_ERR_DISK_FULL if some records are still only in memory. The message gives their
+ * offsets, and the log keeps trying to write them.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_sync(struct pyr_log *log, struct pyr_error *reterr);
 
-/** Fill @ret_stat with the state of @log; in a forked child with zeros and has_failed. Any thread.
- */
+/** Fill @ret_stat with the statistics of @log. In a forked child, has_failed is set and all other
+ * fields are zero. Thread-safe. */
 PYR_API void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat);
 
-/**
- * Delete whole segments below @offset and make it the log's first offset. Instant, and safe against
- * a crash. PYR_ERR_OUT_OF_RANGE if @offset is past the committed end. Any thread.
- */
+/** Advance the log start offset to @offset, and delete the segments that are entirely below it.
+ * Takes effect immediately and is crash-safe. Returns PYR_ERR_OUT_OF_RANGE if @offset is past the
+ * committed offset. Thread-safe. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_delete_before(struct pyr_log *log,
                                                           int64_t offset,
                                                           struct pyr_error *reterr);
 
-/** Find the first record with a timestamp at or after @timestamp_ms; the log's end if there is
- * none. */
+/** Find the first record with a timestamp at or after @timestamp_ms. If there is none,
+ * @ret_position is the end of the log. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_find_time(struct pyr_log *log,
                                                       int64_t timestamp_ms,
                                                       struct pyr_position *ret_position,
                                                       struct pyr_error *reterr);
 
 /**
- * Open a reader that starts at @offset, or at PYR_READ_FIRST or PYR_READ_END. Gives:
- * pyr_reader_close. A reader belongs to one thread at a time. PYR_ERR_OUT_OF_RANGE if @offset lies
- * below the log's start or past its end, or as for pyr_reader_next.
+ * Open a reader at @offset, which may also be PYR_READ_FIRST or PYR_READ_END. The caller must close
+ * it with pyr_reader_close. A reader is not thread-safe.
+ *
+ * Returns PYR_ERR_OUT_OF_RANGE if @offset is before the log start or past the log end, or in the
+ * cases described at pyr_reader_next.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_reader_open(struct pyr_log *log,
                                                     int64_t offset,
                                                     struct pyr_reader **ret_reader,
                                                     struct pyr_error *reterr);
 
-/** Close @reader (NULL does nothing); what it handed out is gone. */
+/** Close @reader, which invalidates all records that it returned. Does nothing if @reader is
+ * NULL. */
 PYR_API void pyr_reader_close(struct pyr_reader *reader);
 
 /**
- * Return the next record, waiting at most @timeout_ms at the end of the log (negative: without
- * limit).
+ * Return the next record. At the end of the log, wait up to @timeout_ms for one (forever if
+ * negative). @ret_record points into the reader's memory, and is valid until the next call on this
+ * reader.
  *
- * @ret_record's memory is not copied: it is valid until the next call with this reader.
- * PYR_ERR_TIMEOUT at the end of the log. PYR_ERR_CORRUPT names file, position and offset, and the
- * reader stays before the damage: a wrong record is never returned. PYR_ERR_OUT_OF_RANGE if the
- * records were deleted meanwhile; in the log of a table also if it has forgotten deletions of keys
- * that the reader may have read: seek to PYR_READ_FIRST, and begin with nothing.
+ * Errors:
+ *   PYR_ERR_TIMEOUT       No record arrived in time.
+ *   PYR_ERR_CORRUPT       The message names the file, position and offset. The reader stays before
+ *                         the corrupt data and never returns it.
+ *   PYR_ERR_OUT_OF_RANGE  The next records have been deleted. In a table's log, this also occurs if
+ *                         compaction removed tombstones for keys that the reader may have seen:
+ *                         discard the derived state and seek to PYR_READ_FIRST.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_reader_next(struct pyr_reader *reader,
                                                     int64_t timeout_ms,
                                                     struct pyr_record *ret_record,
                                                     struct pyr_error *reterr);
 
-/**
- * Return the next run of whole record batches, in Kafka's format, for programs that walk or forward
- * them.
- * *@ret_data is valid until the next call with this reader. Errors as pyr_reader_next.
- */
+/** Return the next one or more complete record batches in Kafka's format, for applications that
+ * parse or forward batches themselves. *@ret_data is valid until the next call on this reader.
+ * Errors: those of pyr_reader_next. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_reader_next_bytes(struct pyr_reader *reader,
                                                           int64_t timeout_ms,
                                                           const void **ret_data,
                                                           size_t *ret_bytes,
                                                           struct pyr_error *reterr);
 
-/** Move @reader to @offset, as pyr_reader_open. */
+/** Move @reader to @offset. Accepts the same offsets and returns the same errors as
+ * pyr_reader_open. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_reader_seek(struct pyr_reader *reader,
                                                     int64_t offset,
                                                     struct pyr_error *reterr);
 
-/** Return where the next record will be read. */
+/** Return the position of the next record that @reader will read. */
 PYR_API struct pyr_position pyr_reader_position(const struct pyr_reader *reader);
 
 #ifdef __cplusplus

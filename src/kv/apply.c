@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/apply - a table out of its log: as kv_map_replay, but with versions, times to live and readers.
+ * Rebuilds a table from its log. Like kv_map_replay, but with version chains, TTLs and readers.
  */
 #include "kv/internal.h"
 #include "kv/replay.h"
 
-/* Records that are folded before they are shown: what stands behind them is freed then. */
+/* Records applied between two prunes, which free the versions that they replaced. */
 enum { FOLD_ROUND = 256 };
 
 static enum pyr_err fold_one(struct kv_table *table,
@@ -18,12 +18,12 @@ static enum pyr_err fold_one(struct kv_table *table,
                                .is_deletion = record_is_null(record->value)};
     bool is_vain = change.is_deletion && !kv_table_newest(table, change.key);
     if (record_is_null(record->key) || is_vain) {
-        return PYR_OK; /* It says nothing of any key that is there. */
+        return PYR_OK; /* An event, or a tombstone for a key that does not exist. */
     }
     int64_t ttl_ms = 0;
     if (record_ttl_ms(record, &ttl_ms)) {
         bool is_beyond = __builtin_add_overflow(record->timestamp, ttl_ms, &change.end_ms);
-        change.end_ms = is_beyond ? 0 : change.end_ms; /* It never ends. */
+        change.end_ms = is_beyond ? 0 : change.end_ms; /* On overflow, never expire. */
     }
     struct kv_entry *entry = NULL;
     enum pyr_err err = kv_table_stage(table, &change, &entry, reterr);
@@ -33,7 +33,6 @@ static enum pyr_err fold_one(struct kv_table *table,
     return err;
 }
 
-/* Show all below @offset_end, and let go what that replaces. */
 static void settle_below(struct kv_table *table, int64_t offset_end)
 {
     ASSERT(offset_end >= 0);
@@ -67,7 +66,7 @@ enum pyr_err kv_table_replay_below(struct kv_table *table,
             break;
         }
         err = fold_one(table, &record, NULL);
-        if (err != PYR_OK) { /* It may be full of what was replaced since the last round. */
+        if (err != PYR_OK) { /* The table may be full of old versions. Free them and retry. */
             settle_below(table, record.offset);
             (void)kv_table_pack(table);
             err = fold_one(table, &record, reterr);

@@ -1,24 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/bucket - how the point index lies in memory, and the way through it.
+ * Memory layout and lookup path of the hash index (see kv/hash_index.h).
  *
- * Part of the path:  table -> index -> [bucket] -> entry
+ * The lookup is inline because a CPU executes about 250 instructions ahead: while one lookup waits
+ * for memory, the next can start if it is within that window. One or two extra function calls halve
+ * the throughput.
  *
- * Here and not in kv/hash_index since it is compiled into its callers: a processor looks some 250
- * instructions ahead, and while one search waits for memory it goes on with the next if that is
- * within sight. A call or two more on the way cost nothing by themselves, and half of the speed.
+ * A lookup uses these bits of the key's 64-bit hash:
  *
- * A search goes by its key's hash of 64 bits:
+ *     | subtable: top 1 to 16 bits | ... | tag: 7 bits | bucket: 10 bits |
  *
- *     | part: the first 1 to 16 | ... | tag: 7 | bucket: 10 |
+ * A slot is one 64-bit word. Besides the entry's address, it stores the top 16 bits of the hash, so
+ * that a subtable can be split without reading its entries, and the probe distance from the key's
+ * home bucket:
  *
- * A place is a word. It holds the 16 bits that the directory goes by, so that a part can be divided
- * without a look at its entries, and how far behind its own bucket the entry stands:
+ *     | top 16 bits of the hash | entry address (16-byte aligned) | probe distance |
+ *       16                        44                                4
  *
- *     | first 16 bits of the hash | address of the entry, a multiple of 16 | how far |
- *       16                          44                                       4
- *
- * Threads: written by one; all reads are of atomic words.
+ * There is a single writer, and readers use only atomic loads.
  */
 #ifndef KV_BUCKET_H
 #define KV_BUCKET_H
@@ -29,10 +28,10 @@
 #define KV_PLACES       7
 #define KV_BUCKETS      1024
 #define KV_BUCKET_BITS  10
-#define KV_PASSED_SHIFT 56 /* The last byte of the tags counts who passed by. */
-#define KV_HASH_SHIFT   48 /* Addresses of programs have no more bits. */
+#define KV_PASSED_SHIFT 56 /* The top byte of the tag word is the overflow count. */
+#define KV_HASH_SHIFT   48 /* User-space addresses fit in 48 bits. */
 
-/* An entry stands at most so many buckets behind its own. */
+/* Maximum number of buckets between an entry and its home bucket. */
 #define KV_WAY_MAX 15
 
 #define KV_EACH_BYTE    UINT64_C(0x0101010101010101)
@@ -44,28 +43,28 @@
 #define KV_ADDRESS_MASK (~KV_HASH_MASK & ~KV_WAY_MASK)
 
 struct kv_bucket {
-    _Atomic uint64_t tags; /* A byte for each place, 0: it is empty; and the count. */
+    _Atomic uint64_t tags; /* One tag byte per slot (0 if empty), then the overflow count. */
     _Atomic uint64_t places[KV_PLACES];
 };
 
-/* The parts by the first `depth` bits of the hash. One that is less deep stands there repeatedly.
- */
+/* Maps the top `depth` bits of a hash to a subtable. A subtable with a smaller local depth appears
+ * several times. */
 struct kv_directory {
-    uint32_t shift; /* 64 - depth: from 63 on downwards. */
+    uint32_t shift; /* 64 - depth; at most 63. */
     uint32_t count; /* 1 << depth. */
     _Atomic(struct kv_bucket *) parts[];
-    /* Behind them a byte for each: how many bits its keys have in common. The writer's. */
+    /* The array is followed by one byte per element: that subtable's local depth. Writer only. */
 };
 
-/* Kept by kv/hash_index; fields are private but for count. */
+/* Managed by kv/hash_index.c. All fields except count are private. */
 struct kv_index {
     _Atomic(struct kv_directory *) directory;
     struct kv_pool *pool;
     struct kv_epochs *epochs;
-    uint64_t count; /* Keys. The writer's. */
+    uint64_t count; /* Number of keys. Writer only. */
 };
 
-/** Return the entry that @place, which is not empty, holds. */
+/** Return the entry stored in the occupied slot @place. */
 static inline struct kv_entry *kv_place_entry(uint64_t place)
 {
     union {
@@ -76,9 +75,9 @@ static inline struct kv_entry *kv_place_entry(uint64_t place)
     return both.out;
 }
 
-/** Begin to fetch where the value of @entry begins if it is of @key. Half of all entries have that
- * in the line behind their head, and who reads it would wait for the head first, to learn where it
- * is. */
+/** Prefetch the value of @entry, assuming that its key is @key. In half of all entries the value
+ * starts in the cache line after the header, and a reader would otherwise have to load the header
+ * first to find it. */
 static inline void kv_prefetch_value(const struct kv_entry *entry, struct bytes key)
 {
     __builtin_prefetch(entry->data + key.count);
@@ -90,21 +89,21 @@ static inline uint64_t kv_tag_of(uint64_t hash)
     return KV_TAG_IS_THERE | ((hash >> KV_BUCKET_BITS) & KV_TAG_BITS);
 }
 
-/** Return a word with the highest bit of each byte set whose tag in @tags is that of @hash. Behind
- * one that is, one may be set whose tag differs in its last bit. */
+/** Return a mask with the high bit set in each byte of @tags that equals the tag of @hash. A byte
+ * that follows a match and differs only in its lowest bit can be a false positive. */
 static inline uint64_t kv_tags_match(uint64_t tags, uint64_t hash)
 {
     uint64_t differs = tags ^ (kv_tag_of(hash) * KV_EACH_BYTE);
     return (differs - KV_EACH_BYTE) & ~differs & KV_TAGS_HIGH;
 }
 
-/** Return the number of the first place in @matches, which is not 0. */
+/** Return the index of the first slot in @matches, which must not be 0. */
 static inline uint32_t kv_first_match(uint64_t matches)
 {
     return (uint32_t)__builtin_ctzll(matches) / 8;
 }
 
-/** Return the part that @hash belongs to. */
+/** Return the subtable that @hash belongs to. */
 static inline struct kv_bucket *kv_part_of(const struct kv_index *index, uint64_t hash)
 {
     const struct kv_directory *directory =
@@ -112,12 +111,12 @@ static inline struct kv_bucket *kv_part_of(const struct kv_index *index, uint64_
     return atomic_load_explicit(&directory->parts[hash >> directory->shift], memory_order_acquire);
 }
 
-/** Return the newest entry of @key, whose hash is @hash, or NULL. Any thread, in a look of its
- * seat. */
+/** Return the newest entry for @key, whose hash is @hash, or NULL. Any thread may call this inside
+ * a read section. */
 struct kv_entry *kv_index_search(const struct kv_index *index, uint64_t hash, struct bytes key);
 
-/** Return the entry of @key, which is short, if it stands in the first place that its hash fits, as
- * most do. Else as kv_index_search, which has to be asked then. */
+/** Return the entry for the short key @key if it is in the first slot whose tag matches, which is
+ * the common case. Otherwise return NULL; the caller must then fall back to kv_index_search. */
 static inline struct kv_entry *kv_index_glance(const struct kv_index *index,
                                                uint64_t hash,
                                                struct bytes key)
@@ -135,7 +134,7 @@ static inline struct kv_entry *kv_index_glance(const struct kv_index *index,
     return (place ^ hash) >> KV_HASH_SHIFT == 0 && kv_entry_is_short(entry, key) ? entry : NULL;
 }
 
-/** Return what kv_index_search does, by the shorter way where that leads there. */
+/** Return the same as kv_index_search, trying the fast path first. */
 static inline struct kv_entry *kv_index_find(const struct kv_index *index,
                                              uint64_t hash,
                                              struct bytes key)
@@ -144,14 +143,13 @@ static inline struct kv_entry *kv_index_find(const struct kv_index *index,
     return entry ? entry : kv_index_search(index, hash, key);
 }
 
-/** Begin to fetch what kv_index_find reads first for @hash. */
+/** Prefetch the home bucket of @hash. */
 static inline void kv_index_prefetch(const struct kv_index *index, uint64_t hash)
 {
     __builtin_prefetch(&kv_part_of(index, hash)[hash % KV_BUCKETS]);
 }
 
-/** Begin to fetch the entry that kv_index_find will look at for @key, whose hash is @hash, if there
- * may be one. */
+/** Prefetch the first candidate entry for @key, whose hash is @hash. */
 static inline void kv_index_prefetch_entry(const struct kv_index *index,
                                            uint64_t hash,
                                            struct bytes key)

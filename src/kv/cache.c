@@ -1,23 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/cache - what a table lets go of by itself: values whose time is over, and what a cache has no
- * room for. And memory that is made ready.
+ * Key expiry, cache eviction and memory prefaulting.
  *
- * The entries of a cache lie in pages, in the order in which they came (kv/cache_pages). The oldest page
- * is gone through, and what somebody has asked for since it came, or was met here last, is moved to
- * the newest page and has to be asked for again; of the rest the keys are to be deleted. That is
- * done by who has the log, with records like any other: so whoever folds the log comes to the same.
+ * A cache stores its entries in pages, in insertion order (kv/cache_pages.h), and evicts by FIFO
+ * with reinsertion. It scans the oldest page: an entry with a nonzero use count is moved to the
+ * newest page and its count is decremented, and the other keys are returned as victims. The owner
+ * of the log deletes the victims with ordinary tombstones, so replaying the log gives the same
+ * contents.
  *
- * A key that is put and never asked for is gone after one round. One that is asked for often stays
- * for up to KV_USES_MAX rounds of silence. In a test with a million keys, asked for by zipf 0.99,
- * that found more than letting go of the least recently used: 59.3 % against 57.3 % with room for a
- * hundredth of them, 82.7 % against 81.4 % with room for a sixth.
+ * A key that is never read is evicted in the first pass. A frequently read key survives up to
+ * KV_USES_MAX passes without a read. With a million keys and Zipf 0.99 reads, the hit rate is
+ * better than LRU: 59.3% against 57.3% when 1/100 of the keys fit, and 82.7% against 81.4% when 1/6
+ * fit.
  *
- * A cache with an aim decides about its size while it is short of room, whenever readers have asked
- * often enough to tell: a step more if they found less than the aim, a step less if they missed no
- * more than half of what it allows.
+ * A cache with a target hit rate resizes itself while it is evicting, each time it has seen enough
+ * lookups. It grows one step if the hit rate is below the target, and shrinks one step if there
+ * were at most half as many misses as the target allows.
  *
- * Threads: the writer's; kv_table_count_use is for readers.
+ * Only the writer calls these functions, except for kv_table_count_use, which readers call.
  */
 #include "base/mutant.h"
 #include "kv/hash.h"
@@ -25,28 +25,29 @@
 
 enum {
     AIM_LEAST_SHARE = 4,
-    AIM_LOOKS = 64,  /* Between two sums over the seats, which their readers write. */
-    AIM_ASKS = 4096, /* Tell a share to within a hundredth. */
+    AIM_LOOKS = 64,  /* Eviction decisions between two reads of the readers' counters. */
+    AIM_ASKS = 4096, /* Enough lookups to estimate the hit rate to within 1%. */
     PERCENT = 100,
 };
 
 void kv_table_count_use(struct kv_seat *seat, const struct kv_entry *entry)
 {
     ASSERT(seat);
-    _Atomic uint64_t *count = entry ? &seat->hits : &seat->misses; /* Nobody else writes there. */
+    /* Only this reader writes the counter. */
+    _Atomic uint64_t *count = entry ? &seat->hits : &seat->misses;
     uint64_t before = atomic_load_explicit(count, memory_order_relaxed);
     atomic_store_explicit(count, before + 1, memory_order_relaxed);
     if (entry) {
         _Atomic uint8_t *uses = kv_entry_uses(entry);
         uint8_t known = atomic_load_explicit(uses, memory_order_relaxed);
-        if (known < KV_USES_MAX) { /* One of two at the same time may go uncounted. */
+        if (known < KV_USES_MAX) { /* A race may lose an increment, which is harmless. */
             atomic_store_explicit(uses, known + 1, memory_order_relaxed);
         }
     }
 }
 
-/* Return whether @entry is what its key is now, and nothing is still to be done about it: no reader
- * can ask for what was before, and the table keeps no note of it. */
+/* Return whether @entry has no older version and is not referenced by the prune queue, so that it
+ * can be moved. */
 static bool is_settled(const struct kv_table *table, const struct kv_entry *entry)
 {
     ASSERT(table->staged == 0);
@@ -54,8 +55,7 @@ static bool is_settled(const struct kv_table *table, const struct kv_entry *entr
     return !kv_entry_before(entry) && (!row || kv_entry_version(entry) < row->number);
 }
 
-/* Copy @entry, whose key has @hash, to the newest page, where it has @uses left. False: there is no
- * memory. */
+/* Move @entry to the newest page and set its use count to @uses. Returns false if out of memory. */
 static bool move(struct kv_table *table, uint64_t hash, struct kv_entry *entry, uint8_t uses)
 {
     ASSERT(is_settled(table, entry));
@@ -67,25 +67,26 @@ static bool move(struct kv_table *table, uint64_t hash, struct kv_entry *entry, 
     if (!copy) {
         return false;
     }
-    size_t at = sizeof *entry + entry->key_bytes + entry->value_bytes; /* Readers write there. */
+    /* Skip the use count, which readers update concurrently. */
+    size_t at = sizeof *entry + entry->key_bytes + entry->value_bytes;
     memcpy(copy, entry, at);
     atomic_init(kv_entry_uses(copy), uses);
     memcpy((uint8_t *)copy + at + 1, (const uint8_t *)entry + at + 1, bytes - at - 1);
-    table->ending += copy->has_end; /* As much as the old one takes away. */
+    table->ending += copy->has_end; /* Offsets the decrement in kv_table_retire. */
     kv_table_replace(table, hash, entry, copy);
     kv_table_retire(table, entry);
     return true;
 }
 
-/* Look at the next entry of the oldest page, and return it if its key is to go. @keeps_all: none
- * is. *@ret_is_over: there is none on that page. */
+/* Examine the next entry of the oldest page, and return it if it should be evicted. With
+ * @keeps_all, entries are only moved. Sets *@ret_is_over at the end of the page. */
 static const struct kv_entry *look(struct kv_table *table, bool keeps_all, bool *ret_is_over)
 {
     struct kv_entry *entry = kv_pages_step(&table->pages);
     *ret_is_over = !entry;
     uint64_t hash = entry ? kv_hash(table->seed, kv_entry_key(entry)) : 0;
     if (!entry || kv_index_find(&table->index, hash, kv_entry_key(entry)) != entry) {
-        return NULL; /* It was replaced or deleted before. */
+        return NULL; /* The entry has already been overwritten or deleted. */
     }
     uint8_t uses = atomic_load_explicit(kv_entry_uses(entry), memory_order_relaxed);
     if (!keeps_all && (uses == 0 || MUTANT(kv_forgets_what_is_used))) {
@@ -94,10 +95,10 @@ static const struct kv_entry *look(struct kv_table *table, bool keeps_all, bool 
     if (is_settled(table, entry) && move(table, hash, entry, uses - !keeps_all)) {
         table->spared += !keeps_all;
     }
-    return NULL; /* What could not be moved is met again. */
+    return NULL; /* An entry that could not be moved is retried in the next pass. */
 }
 
-/* Let @table want @bytes, as far as it may. */
+/* Set the memory target to @bytes, clamped to the allowed range. */
 static void want(struct kv_table *table, uint64_t bytes)
 {
     uint64_t most = table->pool.bytes_max;
@@ -114,7 +115,7 @@ void kv_table_aim(struct kv_table *table, uint32_t percent)
     want(table, table->pool.bytes + table->pool.bytes_max / AIM_LEAST_SHARE);
 }
 
-/* Take a step toward the size that the aim of @table needs, if it is time to. */
+/* Once enough lookups have been counted, resize the cache one step toward its target hit rate. */
 static void adapt(struct kv_table *table)
 {
     struct kv_aim *aim = &table->aim;
@@ -148,7 +149,7 @@ size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_en
 {
     ASSERT(table->staged == 0);
     size_t found = 0;
-    /* While a reader is pinned, what it was given stays where it is, and nothing would be free. */
+    /* While a reader is pinned, entries cannot move and eviction would free nothing. */
     bool is_due = table->pages.pool && table->pinned == 0 && kv_pages_are_short(&table->pages);
     for (int looks = 0; is_due && looks < KV_CACHE_LOOKS_MAX && found < KV_SWEEP_MAX; looks++) {
         bool is_over = false;
@@ -202,7 +203,7 @@ bool kv_table_pack(struct kv_table *table)
     if (!table->pages.pool) {
         return false;
     }
-    uint64_t pages = table->pages.count; /* Each of them once at the most. */
+    uint64_t pages = table->pages.count; /* Visit each page at most once. */
     for (; pages > 0 && kv_pages_are_short(&table->pages); pages--) {
         bool is_over = false;
         while (!is_over) {

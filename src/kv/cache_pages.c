@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * kv/cache_pages - filling, giving back, going through.
- */
 #include "kv/cache_pages.h"
 
 #include "base/assert.h"
@@ -9,14 +6,15 @@
 enum { PAGE_HEAD_BYTES = 64, PLACE_ALIGNMENT = 16 };
 
 struct kv_page {
-    struct kv_page *next; /* The one that came after it. */
+    struct kv_page *next; /* Next newer page. */
     struct kv_page *before;
-    size_t bytes;  /* With this. */
-    size_t end;    /* Where the next place begins. */
-    uint64_t live; /* Places that were not given back. */
+    size_t bytes;  /* Page size, including this header. */
+    size_t end;    /* Position of the next allocation. */
+    uint64_t live; /* Entries that have not been freed. */
 };
 
-ASSERT_STATIC(sizeof(struct kv_page) <= PAGE_HEAD_BYTES, "the head fits in front of places");
+ASSERT_STATIC(sizeof(struct kv_page) <= PAGE_HEAD_BYTES,
+              "the page header must fit before the first entry");
 
 void kv_pages_init(struct kv_pages *pages, struct kv_pool *pool)
 {
@@ -65,7 +63,7 @@ void kv_pages_deinit(struct kv_pages *pages)
     *pages = (struct kv_pages){.pool = NULL};
 }
 
-/* -- The list of full pages -- */
+/* -- List of full pages -- */
 
 static void append(struct kv_pages *pages, struct kv_page *page)
 {
@@ -99,7 +97,8 @@ static void take_out(struct kv_pages *pages, struct kv_page *page)
     pages->count--;
 }
 
-/* Keep @page, which nothing is in, for later; one for a single large entry goes at once. */
+/* Keep the empty @page as a spare. An oversized page, made for one large entry, is freed
+ * instead. */
 static void release(struct kv_pages *pages, struct kv_page *page)
 {
     ASSERT(page->live == 0);
@@ -112,9 +111,8 @@ static void release(struct kv_pages *pages, struct kv_page *page)
     pages->spare_bytes += page->bytes;
 }
 
-/* -- Places -- */
+/* -- Allocation -- */
 
-/* Take a page of @bytes from io, or return NULL. */
 static struct kv_page *take_page(struct kv_pages *pages, size_t bytes, bool is_urgent)
 {
     ASSERT(bytes >= pages->page_bytes);
@@ -140,7 +138,7 @@ void kv_pages_warm(struct kv_pages *pages, uint64_t bytes)
     }
 }
 
-/* Return an empty page with room for @bytes, or NULL. */
+/* Return an empty page with space for @bytes, reusing a spare if possible, or NULL. */
 static struct kv_page *make_page(struct kv_pages *pages, size_t bytes, bool is_urgent)
 {
     size_t whole = bytes + PAGE_HEAD_BYTES;
@@ -155,7 +153,7 @@ static struct kv_page *make_page(struct kv_pages *pages, size_t bytes, bool is_u
     return page;
 }
 
-/* Return a page that has room for @bytes, or NULL. */
+/* Return a page with at least @bytes of free space, or NULL. */
 static struct kv_page *page_for(struct kv_pages *pages, size_t bytes, bool is_urgent)
 {
     ASSERT(bytes % PLACE_ALIGNMENT == 0);
@@ -165,7 +163,7 @@ static struct kv_page *page_for(struct kv_pages *pages, size_t bytes, bool is_ur
     }
     struct kv_page *page = make_page(pages, bytes, is_urgent);
     if (page && page->bytes != pages->page_bytes) {
-        append(pages, page); /* It is full with this one, and never filled any further. */
+        append(pages, page); /* An oversized page holds only this entry. */
         return page;
     }
     if (page && filling && filling->live > 0) {
@@ -204,7 +202,7 @@ void kv_pages_give(struct kv_pages *pages, struct kv_entry *entry)
     }
 }
 
-/* -- Making room -- */
+/* -- Eviction -- */
 
 bool kv_pages_are_short(const struct kv_pages *pages)
 {

@@ -1,28 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/cache_pages - the memory of a cache's entries: pages that are filled one after the other, and
- * emptied in the same order.
+ * Log-structured allocator for the entries of a cache: pages are filled and reclaimed in FIFO
+ * order.
  *
- * Part of the path:  pool -> [pages] -> entries of a table that is a cache
+ * A full cache constantly frees memory for values of any size. Size classes (kv/slab.h) would
+ * fragment, because a slab can change its class only when it is empty, and evicted entries are
+ * scattered. Here, entries of all sizes are appended to the newest page. To free memory, the cache
+ * scans the oldest page, copies recently read entries to the newest page and evicts the rest, which
+ * frees the whole page.
  *
- * A cache that is full makes room all the time, for values of any size. Places by size, as in
- * kv/slab, would not do: a slab is free for another size only when all of its entries are gone, and
- * those which are let go of lie anywhere. So entries of all sizes stand here side by side as they
- * come, and room is made by going through the oldest page: what is worth it is copied to the
- * newest, the rest is deleted, and the page is free as a whole.
- *
- *     being emptied                                     being filled
+ *     oldest page                                        newest page
  *     | - | entry | - | - |  | entry | entry | - |  ...  | entry | entry |          |
  *           |                                                            ^
- *           +------------ somebody has asked for it since ---------------+
+ *           +---------------- read since the last pass ------------------+
  *
- * Places that were given back keep what stood there until their page is free: so a page can be gone
- * through by the sizes of its entries, and who does looks up which of them are still there.
+ * A freed entry keeps its contents until its page is reclaimed. A scan can therefore step through a
+ * page by entry size; it checks the hash index to see which entries are still live.
  *
- * Threads: one owner.   Memory: counted and limited by the pool (KV-5). Pages that became free are
- * kept for the next ones until kv_pages_trim.
- * Reference: J. Yang et al., "FIFO queues are all you need for cache eviction", 2023, for why the
- * order of coming is as good as that of use, if what was asked for may come again.
+ * Not thread-safe. Pages count against the pool's limit (KV-5). Empty pages are kept for reuse
+ * until kv_pages_trim.
+ *
+ * Reference: J. Yang et al., "FIFO queues are all you need for cache eviction", 2023.
  */
 #ifndef KV_CACHE_PAGES_H
 #define KV_CACHE_PAGES_H
@@ -32,43 +30,43 @@
 
 struct kv_page;
 
-/* Fields are private. Without a pool it is one of a table that is no cache. */
+/* Fields are private. `pool` is NULL if the table is not a cache. */
 struct kv_pages {
     struct kv_pool *pool;
     size_t page_bytes;       /* A power of two. */
-    struct kv_page *filling; /* In no list. */
-    struct kv_page *oldest;  /* Full ones, */
-    struct kv_page *newest;  /* up to here. */
+    struct kv_page *filling; /* The page being filled; not in any list. */
+    struct kv_page *oldest;  /* Head of the list of full pages. */
+    struct kv_page *newest;  /* Tail of the list of full pages. */
     struct kv_page *spare;
     uint64_t spare_bytes;
-    uint64_t bytes_wanted; /* Room is made to stay below: the limit of the pool, or less. */
-    uint64_t count;        /* Of full ones. */
-    size_t cleared;        /* How far the oldest was gone through; 0: not yet. */
+    uint64_t bytes_wanted; /* Eviction keeps memory below this; at most the pool's limit. */
+    uint64_t count;        /* Number of full pages. */
+    size_t cleared;        /* Scan position in the oldest page; 0 before the scan starts. */
 };
 
-/** Set up @pages, empty, with memory that @pool, which they keep, counts. Allocates nothing. */
+/** Initialize @pages. Its memory is charged to @pool, which must outlive it. Allocates nothing. */
 void kv_pages_init(struct kv_pages *pages, struct kv_pool *pool);
 
-/** Give all memory back. */
+/** Free all pages. */
 void kv_pages_deinit(struct kv_pages *pages);
 
-/** As kv_pool_take, for an entry. Gives: kv_pages_give. */
+/** Allocate an entry, like kv_pool_take. The caller must free it with kv_pages_give. */
 void *kv_pages_take(struct kv_pages *pages, size_t bytes, bool is_urgent);
 
-/** Give back the place of @entry, which stays readable until its page is free. */
+/** Free @entry. It stays readable until its page is reclaimed. */
 void kv_pages_give(struct kv_pages *pages, struct kv_entry *entry);
 
-/** Return whether it is time to make room. */
+/** Return whether memory is low enough that the cache should evict. */
 bool kv_pages_are_short(const struct kv_pages *pages);
 
-/** Return the next entry of the oldest full page, which may have been given back. NULL: it was gone
- * through, and the next one is the oldest; or there is none. */
+/** Return the next entry of the oldest full page; it may already have been freed. Returns NULL if
+ * there is no full page, or at the end of the page, which then moves to the tail of the list. */
 struct kv_entry *kv_pages_step(struct kv_pages *pages);
 
-/** As kv_pool_warm. */
+/** Allocate and prefault @bytes of spare pages, like kv_pool_warm. */
 void kv_pages_warm(struct kv_pages *pages, uint64_t bytes);
 
-/** Free the pages that are kept for later. */
+/** Free the spare pages. */
 void kv_pages_trim(struct kv_pages *pages);
 
 #endif /* KV_CACHE_PAGES_H */

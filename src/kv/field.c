@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * kv/field - finding a field in JSON, and writing it in order.
- */
 #include "kv/field.h"
 
 #include "base/assert.h"
 
 enum {
-    DIGITS_MAX = 64, /* Of a number: what is behind them does not count. */
+    DIGITS_MAX = 64, /* Further significant digits are ignored. */
     NUMBER_BYTES = 3 + DIGITS_MAX + 1,
     EXPONENT_MAX = 30000,
     SIGN_BELOW = 0x7e,
@@ -16,11 +13,11 @@ enum {
     ESCAPE_BYTES = 6, /* \uXXXX */
 };
 
-ASSERT_STATIC(NUMBER_BYTES <= KV_FIELD_BYTES_MAX, "a number fits where a text does");
+ASSERT_STATIC(NUMBER_BYTES <= KV_FIELD_BYTES_MAX, "an encoded number must fit in a field buffer");
 
 /* -- JSON -- */
 
-/* What is left of a text. */
+/* The unparsed remainder of the input. */
 struct rest {
     const uint8_t *at;
     const uint8_t *end;
@@ -35,7 +32,7 @@ static void skip_space(struct rest *rest)
     }
 }
 
-/* Step past @sign, with what space is around it, and return whether it was there. */
+/* Consume the character @sign and the whitespace around it. Returns whether it was present. */
 static bool skip_sign(struct rest *rest, uint8_t sign)
 {
     skip_space(rest);
@@ -45,8 +42,8 @@ static bool skip_sign(struct rest *rest, uint8_t sign)
     return is_there;
 }
 
-/* Step past the string that begins here, and return what is between its quotes; no data: it is
- * none, or does not end. */
+/* Consume a string and return the text between its quotes. The result's data is NULL if there is no
+ * string here, or if it is unterminated. */
 static struct bytes skip_string(struct rest *rest)
 {
     ASSERT(rest->at <= rest->end);
@@ -64,7 +61,6 @@ static struct bytes skip_string(struct rest *rest)
     return (struct bytes){first, (size_t)(rest->at++ - first)};
 }
 
-/* Step past the value that begins here, whatever it is. */
 static void skip_value(struct rest *rest)
 {
     ASSERT(rest->at <= rest->end);
@@ -93,7 +89,7 @@ static uint32_t hex_of(uint8_t sign)
                                           : 0;
 }
 
-/* Return the number of the \uXXXX that begins here and step past it; 0: it is none. */
+/* Consume a \uXXXX escape and return its UTF-16 code unit, or 0 if there is no such escape here. */
 static uint32_t take_unit(struct rest *rest)
 {
     ASSERT(rest->at <= rest->end);
@@ -108,7 +104,7 @@ static uint32_t take_unit(struct rest *rest)
     return unit;
 }
 
-/* Write the character @code in UTF-8 to @out and return how many bytes it takes. */
+/* Encode the code point @code as UTF-8 and return its length. */
 static size_t utf8_put(uint32_t code, uint8_t out[4])
 {
     ASSERT(code < 0x110000);
@@ -126,7 +122,7 @@ static size_t utf8_put(uint32_t code, uint8_t out[4])
     return count;
 }
 
-/* Write the character that the \uXXXX here says, with its other half if it is one, to @out. */
+/* Decode a \uXXXX escape, or a surrogate pair of them, to UTF-8 in @out. */
 static size_t take_character(struct rest *rest, uint8_t out[4])
 {
     ASSERT(rest->end - rest->at >= ESCAPE_BYTES);
@@ -141,8 +137,7 @@ static size_t take_character(struct rest *rest, uint8_t out[4])
     return utf8_put(code >= 0xd800 && code < 0xe000 ? 0xfffd : code, out);
 }
 
-/* Write the next sign of a string, what is between the quotes, to @out as it is meant; return how
- * many bytes it takes. */
+/* Decode the next byte or escape sequence of a string into @out, and return the decoded length. */
 static size_t take_sign(struct rest *rest, uint8_t out[4])
 {
     ASSERT(rest->at < rest->end);
@@ -161,7 +156,7 @@ static size_t take_sign(struct rest *rest, uint8_t out[4])
     return 1;
 }
 
-/* Return whether the string @source, as it stands in JSON, is @name. */
+/* Return whether the JSON string @source equals @name once it is unescaped. */
 static bool is_name(struct bytes source, struct bytes name)
 {
     ASSERT(source.data);
@@ -178,7 +173,8 @@ static bool is_name(struct bytes source, struct bytes name)
     return at == name.count;
 }
 
-/* Step into the object here, to the value called @name; return whether there is one. */
+/* Enter the object at the cursor and advance to the value of its member @name. Returns whether that
+ * member exists. */
 static bool enter(struct rest *rest, struct bytes name)
 {
     ASSERT(name.data);
@@ -197,7 +193,6 @@ static bool enter(struct rest *rest, struct bytes name)
     return false;
 }
 
-/* Find the value at @path in the JSON @value. */
 static bool find(struct bytes value, struct bytes path, struct rest *ret_rest)
 {
     ASSERT(path.data);
@@ -215,9 +210,9 @@ static bool find(struct bytes value, struct bytes path, struct rest *ret_rest)
     return is_there;
 }
 
-/* -- Texts -- */
+/* -- Text -- */
 
-/* Write @count bytes of a text to @out. */
+/* Copy @count bytes to @out, escaping zero bytes. */
 static size_t text_put(const uint8_t *data, size_t count, uint8_t *out)
 {
     ASSERT(count <= KV_TEXT_BYTES_MAX);
@@ -238,7 +233,7 @@ static size_t text_end(uint8_t *out)
     return 2;
 }
 
-/* Write what the string @source, as it stands in JSON, means. */
+/* Unescape the JSON string @source and encode it as a text field. */
 static size_t text_of(struct bytes source, uint8_t *out)
 {
     ASSERT(source.data);
@@ -270,8 +265,8 @@ static bool is_digit(const struct rest *rest)
     return rest->at < rest->end && *rest->at >= '0' && *rest->at <= '9';
 }
 
-/* Take the digits here into @number, those behind the point if @is_behind; return whether there
- * were any. */
+/* Append the digits at the cursor to @number, and return whether there were any. @is_behind is set
+ * for digits after the decimal point. */
 static bool take_digits(struct rest *rest, struct number *number, bool is_behind)
 {
     ASSERT(number->count <= DIGITS_MAX);
@@ -286,7 +281,7 @@ static bool take_digits(struct rest *rest, struct number *number, bool is_behind
     return has_any;
 }
 
-/* Take the exponent here, if there is one, and return whether it is sound. */
+/* Parse the optional exponent. Returns false if it is malformed. */
 static bool take_exponent(struct rest *rest, int64_t *exponent)
 {
     if (rest->at == rest->end || (*rest->at != 'e' && *rest->at != 'E')) {
@@ -304,7 +299,7 @@ static bool take_exponent(struct rest *rest, int64_t *exponent)
     return has_any;
 }
 
-/* Write the number here to @out; 0: it is none. KV-16 */
+/* Parse a number and encode it into @out (KV-16). Returns 0 if there is no valid number. */
 static size_t number_of(struct rest *rest, uint8_t *out)
 {
     struct number number = {.count = 0};
@@ -396,8 +391,8 @@ enum pyr_err kv_field_given(const struct kv_field *field,
     *ret_bytes = is_prefix || count == 0 ? 0 : number_of(&rest, out);
     if (*ret_bytes == 0 || rest.at != rest.end) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "an index of numbers goes by numbers such as -17.5%s",
-                       is_prefix ? ", not by what they begin with" : "");
+                       "a bound for a numeric index must be a number such as -17.5%s",
+                       is_prefix ? "; prefix scans are not supported" : "");
     }
     return PYR_OK;
 }

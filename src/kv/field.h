@@ -1,29 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/field - what an index goes by: a field of a value, as bytes that keep its order.
+ * Extracts the indexed field from a value, and encodes it so that byte order matches field order.
  *
- * Part of the path:  value -> [field] -> key of an index: | field | key of the table |
+ * The key of a secondary index is the encoded field followed by the primary key. The encoding is
+ * therefore self-delimiting, with a terminator that sorts before any continuation:
  *
- * Bytes are compared from the front, so a field must say where it ends, and what ends it must come
- * before whatever may go on:
- *
- *     text    its bytes in UTF-8, a zero as 00 ff; then 00 01
- *     number  | sign | exponent | digits | 00 |, exactly as it is written in decimal; of one below
- *             zero all bytes are turned round, so that the larger comes first
- *     bytes   as they are, always as many
+ *     text    UTF-8 bytes, with 00 escaped as 00 ff, followed by 00 01
+ *     number  | sign | exponent | decimal digits | 00 |; for a negative number the bytes after
+ *             the sign are inverted, so that a larger magnitude sorts first
+ *     bytes   unchanged (the length is fixed)
  *
  *     "ab" + key x        61 62 00 01 78
  *     "ab\0" + key x      61 62 00 ff 00 01 78
  *     0.5 + key x         82 80 00 35 00 78        0.5 is 0.5 * 10^0
  *
- * JSON is read as far as it must be to find the field, and never built as a tree. A value in which
- * the field is not there, or is of another kind, has none: it is not in the index.
+ * JSON is parsed only as far as needed to find the field, without building a tree. A value in which
+ * the field is missing or has another type is not indexed. All functions are pure.
  *
  * Invariants:
- *   KV-16  Of two fields of one kind the one that is smaller gives smaller bytes, whatever is put
- *          behind them.
- *
- * Threads: any.   Memory: the caller's.
+ *   KV-16  Of two fields of the same type, the smaller has the smaller encoding, whatever bytes are
+ *          appended to either.
  */
 #ifndef KV_FIELD_H
 #define KV_FIELD_H
@@ -33,28 +29,28 @@
 #include "base/limits.h"
 
 enum kv_field_kind {
-    KV_FIELD_TEXT,   /* A string in JSON; of a long one the first KV_TEXT_BYTES_MAX bytes. */
-    KV_FIELD_NUMBER, /* A number in JSON. */
-    KV_FIELD_BYTES,  /* Bytes of the value, at a fixed place. */
+    KV_FIELD_TEXT,   /* A JSON string, truncated to KV_TEXT_BYTES_MAX bytes. */
+    KV_FIELD_NUMBER, /* A JSON number. */
+    KV_FIELD_BYTES,  /* A fixed byte range of the value. */
 };
 
 struct kv_field {
     enum kv_field_kind kind;
-    struct bytes path; /* Names, with dots between them: "address.city". */
-    size_t first;      /* Where the bytes begin; */
-    size_t bytes;      /* 1 to KV_TEXT_BYTES_MAX. */
+    struct bytes path; /* Dot-separated JSON path, such as "address.city". */
+    size_t first;      /* Start of the byte range. */
+    size_t bytes;      /* Length of the byte range, 1 to KV_TEXT_BYTES_MAX. */
 };
 
-/** Write the field that @value has to @out, which has room for KV_FIELD_BYTES_MAX bytes, and return
- * how many it takes; 0: it has none. */
+/** Extract @field from @value and encode it into @out, which must hold KV_FIELD_BYTES_MAX bytes.
+ * Returns the encoded length, or 0 if @value has no such field. */
 size_t kv_field_of(const struct kv_field *field, struct bytes value, uint8_t *out);
 
 /**
- * Write the field that a program gave as @given to @out, as kv_field_of: a text as it is, a number
- * as in JSON, bytes as they are.
+ * Encode the scan bound @given into @out, as kv_field_of would encode the same field. @given is
+ * plain text, a JSON number or raw bytes, depending on the field's type.
  *
- * @is_prefix: what all fields begin with that begin with it. PYR_ERR_INVALID: it is no number; or a
- * prefix of one.
+ * With @is_prefix, the result is the common prefix of all fields that start with @given. For a
+ * numeric field, returns PYR_ERR_INVALID if @given is not a number or @is_prefix is set.
  */
 MUST_CHECK enum pyr_err kv_field_given(const struct kv_field *field,
                                        struct bytes given,

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/hash - the hash of a key under a table's seed.
+ * The seeded hash function for table keys.
  *
- * Most keys have 8 to 16 bytes: they are two words that overlap, mixed by two multiplications of
- * 64 by 64 bits, as wyhash has it. Others go through XXH3 (base/checksum). Both depend on a seed
- * that is drawn for each table and never shown, so that nobody can choose keys that collide.
+ * Most keys have 8 to 16 bytes. They are loaded as two overlapping words and mixed with two 64 x
+ * 64-bit multiplications, as in wyhash. Other keys use XXH3 (base/checksum.h). Each table has a
+ * random, secret seed, so that an attacker cannot choose colliding keys.
  *
  * Reference: W. Yi, "wyhash", final version 4.
  */
@@ -19,18 +19,18 @@
 
 __extension__ typedef unsigned __int128 kv_u128;
 
-/** Return the hash of @key, which has 8 to 16 bytes, under @seed. */
+/** Return the hash of @key, which must have 8 to 16 bytes. */
 static inline uint64_t kv_hash_short(uint64_t seed, struct bytes key)
 {
     uint64_t first = kv_load64(key.data);
     uint64_t last = kv_load64(key.data + key.count - sizeof(uint64_t));
-    /* Each factor has the seed: one that could be made zero would wipe out the other. */
+    /* Mix the seed into both factors: if a key could force one to zero, the other would be lost. */
     kv_u128 mixed = (kv_u128)(first ^ seed) * (last ^ (seed << 32 | seed >> 32) ^ KV_HASH_ONE);
     mixed = (kv_u128)((uint64_t)mixed ^ seed ^ key.count) * ((uint64_t)(mixed >> 64) ^ KV_HASH_TWO);
     return (uint64_t)mixed ^ (uint64_t)(mixed >> 64);
 }
 
-/** Return the hash of @key under @seed. */
+/** Return the hash of @key with the given @seed. */
 static inline uint64_t kv_hash(uint64_t seed, struct bytes key)
 {
     return kv_is_short(key) ? kv_hash_short(seed, key) : checksum_hash64(seed, key);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/hash_index - adding, taking out, and the division of parts. The way to an entry is in kv/bucket.h.
+ * Inserts, removals, subtable splits and iteration. The lookup fast path is in kv/bucket.h.
  */
 #include "kv/hash_index.h"
 
@@ -8,19 +8,21 @@
 #include "base/mutant.h"
 
 enum {
-    /* A new key may stand so many buckets behind its own. A longer way fills parts better and makes
-     * searches longer. Keys that are there already may go on to KV_WAY_MAX while their part is
-     * divided, which leaves its halves half full. */
+    /* Maximum probe distance for a new key. A higher limit gives a higher load factor but slower
+     * lookups. During a split, which leaves both halves about half full, existing keys may probe up
+     * to KV_WAY_MAX. */
     WAY_NEW_MAX = 8,
     PASSED_BY_MAX = 255,
 };
 
 #define PASSED_ONE (UINT64_C(1) << KV_PASSED_SHIFT)
 
-ASSERT_STATIC(sizeof(struct kv_bucket) == KV_CACHE_LINE, "a bucket is a line of the cache");
-ASSERT_STATIC(sizeof(struct kv_bucket) * KV_BUCKETS == KV_UNIT_BYTES, "a part is a unit");
-ASSERT_STATIC(KV_WAY_MAX *KV_PLACES < PASSED_BY_MAX, "the count of who passed by fits in a byte");
-ASSERT_STATIC(KV_INDEX_DEPTH_MAX <= 64 - KV_HASH_SHIFT, "places hold the bits that divide parts");
+ASSERT_STATIC(sizeof(struct kv_bucket) == KV_CACHE_LINE, "a bucket must be one cache line");
+ASSERT_STATIC(sizeof(struct kv_bucket) * KV_BUCKETS == KV_UNIT_BYTES,
+              "a subtable must be one pool unit");
+ASSERT_STATIC(KV_WAY_MAX *KV_PLACES < PASSED_BY_MAX, "the overflow count must fit in a byte");
+ASSERT_STATIC(KV_INDEX_DEPTH_MAX <= 64 - KV_HASH_SHIFT,
+              "a slot must store all hash bits that select a subtable");
 
 static uint32_t depth_of(const struct kv_directory *directory)
 {
@@ -41,8 +43,7 @@ static uint64_t place_of(uint64_t hash, const struct kv_entry *entry, uint64_t w
     return (hash & KV_HASH_MASK) | address | way;
 }
 
-/* Put @entry into the first bucket with room on the way of @hash, at most @way_max behind its own.
- */
+/* Insert @entry into the first bucket with a free slot, at most @way_max buckets past its home. */
 static bool part_add(struct kv_bucket *part,
                      uint64_t hash,
                      const struct kv_entry *entry,
@@ -74,15 +75,15 @@ static bool part_add(struct kv_bucket *part,
     return true;
 }
 
-/* Where an entry stands. */
+/* The location of an entry in a subtable. */
 struct found {
     struct kv_bucket *bucket;
     uint32_t at;
     uint64_t way;
 };
 
-/* Return the number of the place in @bucket that is @wanted, or KV_PLACES. What was taken out may
- * still stand in an empty one. */
+/* Return the index of the slot in @bucket that equals @wanted, or KV_PLACES. The tags must be
+ * checked because an empty slot can still hold a stale value. */
 static uint32_t bucket_find(const struct kv_bucket *bucket, uint64_t hash, uint64_t wanted)
 {
     uint64_t tags = atomic_load_explicit(&bucket->tags, memory_order_relaxed);
@@ -96,7 +97,7 @@ static uint32_t bucket_find(const struct kv_bucket *bucket, uint64_t hash, uint6
     return KV_PLACES;
 }
 
-/* Return where @entry is, which is there. */
+/* Return the location of @entry, which must be in the subtable. */
 static struct found part_find(struct kv_bucket *part, uint64_t hash, const struct kv_entry *entry)
 {
     struct found found = {.at = KV_PLACES};
@@ -109,7 +110,6 @@ static struct found part_find(struct kv_bucket *part, uint64_t hash, const struc
     return found;
 }
 
-/* Return the entry of @key in @bucket, whose tags are @tags, or NULL. */
 static struct kv_entry *bucket_search(const struct kv_bucket *bucket,
                                       uint64_t tags,
                                       uint64_t hash,
@@ -165,8 +165,7 @@ static struct kv_directory *make_directory(struct kv_pool *pool, uint32_t depth)
     return directory;
 }
 
-/* Replace the directory by one twice as large. False: there is no memory, or it is large enough for
- * any. */
+/* Double the directory. Returns false if out of memory or already at the maximum depth. */
 static bool grow_directory(struct kv_index *index)
 {
     struct kv_directory *old = atomic_load_explicit(&index->directory, memory_order_relaxed);
@@ -188,8 +187,8 @@ static bool grow_directory(struct kv_index *index)
     return true;
 }
 
-/* Copy the entry in place @slot of bucket @at of @part into one of @halves, by the bit of its hash
- * behind the first @depth. False: there is no room within reach. */
+/* Copy one slot of @part into one of @halves, chosen by the hash bit after the first @depth.
+ * Returns false if there is no free slot within the probe limit. */
 static bool copy_place(const struct kv_bucket *part,
                        uint64_t at,
                        uint32_t slot,
@@ -206,8 +205,8 @@ static bool copy_place(const struct kv_bucket *part,
     return part_add(halves[(hash >> (63 - depth)) & 1], hash, kv_place_entry(place), KV_WAY_MAX);
 }
 
-/* Copy each entry of @part, whose keys have @depth bits in common, into one of @halves. False: one
- * of them found no room within reach, which takes keys that were made to collide. */
+/* Distribute the entries of @part, whose local depth is @depth, over @halves. Returns false if an
+ * entry exceeds the probe limit, which only happens with deliberately colliding keys. */
 static bool divide_into(const struct kv_bucket *part, uint32_t depth, struct kv_bucket *halves[2])
 {
     bool is_done = true;
@@ -220,13 +219,14 @@ static bool divide_into(const struct kv_bucket *part, uint32_t depth, struct kv_
     return is_done;
 }
 
-/* Put @halves in the place of the part of @hash, all of whose keys have @depth bits in common. */
+/* Replace the subtable of @hash with @halves in the directory, and retire it. */
 static void install(struct kv_index *index, uint64_t hash, struct kv_bucket *halves[2])
 {
     struct kv_directory *directory = atomic_load_explicit(&index->directory, memory_order_relaxed);
     uint32_t number = (uint32_t)(hash >> directory->shift);
     uint32_t depth = depths_of(directory)[number];
-    uint32_t span = UINT32_C(1) << (depth_of(directory) - depth); /* How often it stands there. */
+    /* Number of directory elements that point to the subtable. */
+    uint32_t span = UINT32_C(1) << (depth_of(directory) - depth);
     ASSERT(span > 1);
     number -= number % span;
     struct kv_bucket *part = atomic_load_explicit(&directory->parts[number], memory_order_relaxed);
@@ -238,7 +238,7 @@ static void install(struct kv_index *index, uint64_t hash, struct kv_bucket *hal
     kv_epochs_retire(index->epochs, part, KV_UNIT_BYTES);
 }
 
-/* Divide the part of @hash into two. False: there is no memory. */
+/* Split the subtable of @hash in two. Returns false if out of memory. */
 static bool divide(struct kv_index *index, uint64_t hash)
 {
     ASSERT(index->epochs);
@@ -322,10 +322,10 @@ void kv_index_remove(struct kv_index *index, uint64_t hash, const struct kv_entr
     index->count--;
 }
 
-/* -- Walking -- */
+/* -- Iteration -- */
 
-/* Return the part for hashes that begin with @first, and in *@end, if that is further, up to where
- * it is theirs. What the writer does meanwhile makes the stretch shorter, and never too long. */
+/* Return the subtable for the hash prefix @first, and lower *@end to the end of that subtable's
+ * prefix range. A concurrent split can make the range too short, but never too long. */
 static const struct kv_bucket *part_from(const struct kv_index *index,
                                          uint32_t first,
                                          uint32_t *end)
@@ -345,8 +345,9 @@ static const struct kv_bucket *part_from(const struct kv_index *index,
     return part;
 }
 
-/* Put the entries of @bucket that stand @way behind their own, and whose hashes begin with the bits
- * from @walk->at to @end, into @ret_entries. A part that was divided meanwhile has others, too. */
+/* Collect the entries of @bucket that have probe distance @way and a hash prefix from @walk->at up
+ * to @end. The prefix check is needed because a subtable that has just been split also contains
+ * other prefixes. */
 static size_t entries_in(const struct kv_bucket *bucket,
                          uint64_t way,
                          const struct kv_walk *walk,
@@ -366,7 +367,7 @@ static size_t entries_in(const struct kv_bucket *bucket,
     return count;
 }
 
-/* Put the entries whose own bucket in @part is that of @walk into @ret_entries. */
+/* Collect the entries of @part whose home bucket is the iterator's current one. */
 static size_t entries_of(const struct kv_bucket *part,
                          const struct kv_walk *walk,
                          uint32_t end,
@@ -389,7 +390,7 @@ size_t kv_index_walk(const struct kv_index *index,
                      struct kv_entry **ret_entries)
 {
     ASSERT(!walk->is_over);
-    if (walk->end == 0 || walk->home == KV_BUCKETS) { /* The next part. */
+    if (walk->end == 0 || walk->home == KV_BUCKETS) { /* Move on to the next subtable. */
         *walk = (struct kv_walk){.first = walk->end, .end = KV_WALK_END, .at = walk->end};
         (void)part_from(index, walk->first, &walk->end);
     }

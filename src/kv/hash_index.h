@@ -1,38 +1,35 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/hash_index - the point index: from a key to its newest entry, in two waits for memory.
+ * Lock-free-read hash index that maps a key to its newest entry in two cache misses.
  *
- * Part of the path:  table -> [index] -> entry
+ * The index uses extendible hashing. The top bits of the hash select a subtable, and the low bits
+ * select the key's home bucket in it. A bucket is one cache line: seven slots, and a word with one
+ * tag byte per slot, so that all tags are compared at once. A slot holds the entry's address and
+ * the top 16 bits of the hash, so a lookup rarely reads an entry that does not match.
  *
- * A key's hash chooses a part of the index by its first bits and a bucket there by its last. A
- * bucket is a line of the processor's cache: seven places for entries, and a word with a tag byte
- * of each, all compared at once. A place holds the entry's address and, in the 16 bits that
- * addresses leave, the hash's first bits, so that hardly any entry is touched in vain.
+ *     directory   | subtable | subtable | ...                 indexed by the top bits
+ *     subtable    | bucket | bucket | ... (1024)              indexed by the low bits
+ *     bucket      | 7 tags, overflow count | slot 0 | ... | slot 6 |
  *
- *     directory   | part | part | part | part | ...        by the first bits of the hash
- *     part        | bucket | bucket | ... 1024             by its last bits
- *     bucket      | tags 0 to 6, passed by | place 0 | ... | place 6 |
+ * If the home bucket is full, an insert probes linearly and increments the overflow count of each
+ * bucket that it skips. A lookup stops at the first bucket whose overflow count is zero. When a
+ * probe gets too long, that one subtable is split in two by the next hash bit. A split copies about
+ * 5,000 slots regardless of the table's size, and reads no entries.
  *
- * A key that finds its bucket full goes into the next one with room, and each bucket on its way
- * counts it as passed by: a search ends at the first bucket that nobody passed. If it would have to
- * go too far, its part alone is divided into two, of which each key takes one by its next bit.
- * That moves some 5,000 places, whatever the size of the table, and looks at no entry.
+ * There is one writer, and any number of readers that hold a reader slot (kv/reclaim.h). An entry
+ * stays in its slot until it is removed or its subtable is split, and a split leaves the old
+ * subtable intact for readers that are still in it.
  *
- * Readers take no lock. An entry stays in its place until it is gone or its part is divided, and a
- * part that was divided stays as it was for who is in it. So a key that is there is always found.
- *
- * A walk over all keys goes by what never changes while a key is there: the first bits of its hash
- * and its own bucket. Where its entry stands may change between two steps, since parts divide.
+ * Iteration is ordered by the top hash bits and the home bucket, which never change for a key, so
+ * it tolerates splits between steps.
  *
  * Invariants:
- *   KV-7  A key that is there throughout a search is found by it, whatever the writer does
- *         meanwhile.
- *   KV-8  A key stands in one place of the current parts at most.
- *   KV-13  A walk meets each key that is there from its first step to its last, and meets it once.
+ *   KV-7  A lookup finds any key that exists for the whole lookup, regardless of concurrent writes.
+ *   KV-8  A key occupies at most one slot in the current subtables.
+ *   KV-13  An iteration returns exactly once each key that exists for the whole iteration.
  *
- * Threads: one writer; any reader with a seat (kv/reclaim).   Memory: parts are units of the pool.
- * Reference: R. Fagin et al., "Extendible hashing", 1979; N. Bronson, X. Shi, "Open-sourcing F14",
- * 2019, for the counts of keys that passed by.
+ * References: R. Fagin et al., "Extendible hashing", 1979; N. Bronson and X. Shi, "Open-sourcing
+ * F14", 2019 (overflow counts).
  */
 #ifndef KV_HASH_INDEX_H
 #define KV_HASH_INDEX_H
@@ -40,45 +37,45 @@
 #include "kv/bucket.h"
 #include "kv/reclaim.h"
 
-/* The most entries that one step of a walk gives. */
+/* Maximum number of entries returned by one iterator step. */
 #define KV_WALK_MAX ((size_t)(KV_WAY_MAX + 1) * KV_PLACES)
 
-/* The end of the hashes' first bits, which divide parts. */
+/* Exclusive upper bound of the hash prefixes that select a subtable. */
 #define KV_WALK_END (UINT32_C(1) << KV_INDEX_DEPTH_MAX)
 
-/* A place in a walk over all keys; zeroed it is at the beginning. All but `is_over` is private. */
+/* An iterator over all keys. Zero it to start. All fields except `is_over` are private. */
 struct kv_walk {
-    uint32_t first; /* The hashes that begin with these bits, */
-    uint32_t end;   /* up to these, are gone through together: mostly those of one part. */
-    uint32_t at;    /* Those before it have been asked for `home`. */
-    uint32_t home;  /* The bucket whose own keys come next. */
+    uint32_t first; /* Start of the current range of hash prefixes, usually one subtable. */
+    uint32_t end;   /* End of that range, exclusive. */
+    uint32_t at;    /* Prefixes below this one have been visited for bucket `home`. */
+    uint32_t home;  /* The home bucket whose keys are returned next. */
     bool is_over;
 };
 
-/** Set up @index, empty. Keeps @pool, whose end is the index's too, and @epochs. False: there is no
- * memory. */
+/** Initialize an empty @index. Its memory comes from @pool and is freed with it. @pool and @epochs
+ * must outlive the index. Returns false if out of memory. */
 bool kv_index_init(struct kv_index *index, struct kv_pool *pool, struct kv_epochs *epochs);
 
-/** Add @entry, whose key is not there. False: there is no memory for it, and nothing has changed.
- * The writer's. */
+/** Insert @entry, whose key must not be in the index. Returns false, with no change, if out of
+ * memory. Writer only. */
 bool kv_index_add(struct kv_index *index, uint64_t hash, struct kv_entry *entry);
 
-/** Put @to in the place of @from, of the same key. The writer's. */
+/** Replace the entry @from with @to, which has the same key. Writer only. */
 void kv_index_replace(struct kv_index *index,
                       uint64_t hash,
                       const struct kv_entry *from,
                       struct kv_entry *to);
 
-/** Take @entry out. The writer's. */
+/** Remove @entry. Writer only. */
 void kv_index_remove(struct kv_index *index, uint64_t hash, const struct kv_entry *entry);
 
 /**
- * Put the newest entries of the next few keys into @ret_entries, which has KV_WALK_MAX places, and
- * return how many there are, perhaps none; @walk says when it is over.
+ * Store the newest entries of the next few keys in @ret_entries (capacity KV_WALK_MAX), and return
+ * how many there are, which may be 0. Sets `is_over` in @walk after the last step.
  *
- * By the writer, or within a look. A key that is there all the while comes once, whatever the
- * writer does between two steps and during them (KV-13). Keys come in the order of their hashes'
- * first bits, so that who puts them into another index with the same seed finds its memory at hand.
+ * Call this from the writer or inside a read section. Concurrent writes are allowed (KV-13). Keys
+ * are returned in order of their hash prefix, so inserting them into another index with the same
+ * seed has good locality.
  */
 size_t kv_index_walk(const struct kv_index *index,
                      struct kv_walk *walk,

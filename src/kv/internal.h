@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/internal - what a table is made of, for the files that are the table.
+ * The definition of struct kv_table, shared by the files that implement it.
  */
 #ifndef KV_INTERNAL_H
 #define KV_INTERNAL_H
@@ -8,20 +8,20 @@
 #include "kv/hash_index.h"
 #include "kv/table.h"
 
-/* The limit of a seat that sees all that is shown. */
+/* The version limit of a reader that is not pinned. */
 #define KV_NOT_PINNED INT64_MAX
 
-/* What a cache whose size follows its hits has seen: see cache.c. */
+/* State for resizing a cache toward a target hit rate; see cache.c. */
 struct kv_aim {
-    uint32_t percent; /* 0: it takes all that it may. */
-    uint64_t looked;  /* Entries that were evicted or spared, when it counted last, */
-    uint64_t hits;    /* and what readers had found and missed when it decided last. */
+    uint32_t percent; /* Target hit rate; 0 disables resizing. */
+    uint64_t looked;  /* Value of evicted + spared when the counters were last read. */
+    uint64_t hits;    /* Hit and miss counters at the last resize decision. */
     uint64_t misses;
 };
 
 struct kv_table {
-    /* Read by all readers, written by the writer for each change. */
-    _Alignas(KV_CACHE_LINE) _Atomic int64_t shown; /* Versions below it are seen. */
+    /* On its own cache line: every reader loads it, and every write updates it. */
+    _Alignas(KV_CACHE_LINE) _Atomic int64_t shown; /* Versions below this are visible to readers. */
 
     _Alignas(KV_CACHE_LINE) struct io *io;
     uint64_t seed;
@@ -30,57 +30,61 @@ struct kv_table {
     bool is_ordered;
     struct kv_table *leader;
 
-    _Alignas(KV_CACHE_LINE) struct kv_pool pool; /* From here on the writer's. */
-    struct kv_pages pages;     /* Entries of a cache; without a pool: it is none. */
-    struct kv_queue unsettled; /* Entries by version. */
-    int64_t noted_from;   /* From this version on every change stands there, while one is pinned. */
+    /* This and the following fields are writer only. */
+    _Alignas(KV_CACHE_LINE) struct kv_pool pool;
+    struct kv_pages pages;     /* Entry storage of a cache; unused in other tables. */
+    struct kv_queue unsettled; /* Entries waiting to be pruned, in version order. */
+    /* While a reader is pinned, the prune queue holds every change from this version on. */
+    int64_t noted_from;
     uint32_t staged;      /* Entries that are neither confirmed nor revoked. */
-    uint32_t pinned;      /* Seats. */
-    uint64_t ending;      /* Entries that are over at some time. */
-    struct kv_walk sweep; /* Where they are looked for. */
-    uint64_t evicted;     /* Of a cache: keys that were found cold, */
-    uint64_t spared;      /* and that stayed since somebody had asked for them. */
+    uint32_t pinned;      /* Number of pinned readers. */
+    uint64_t ending;      /* Number of entries with an expiry time. */
+    struct kv_walk sweep; /* Position of the scan for expired entries. */
+    uint64_t evicted;     /* Keys chosen for eviction. */
+    uint64_t spared;      /* Times that a key escaped eviction because it had been read. */
     struct kv_aim aim;
 
     struct kv_epochs epochs;
 };
 
-/** Return below which version @seat sees all. To be asked before a search: what it finds then has
- * all of those versions. Asked later, it may let a version be seen that was replaced before it was
- * shown. */
+/** Return the version below which the reader may see entries. Call this before the index lookup, so
+ * that the lookup sees all of those versions. Otherwise the reader could see a version that was
+ * overwritten before it became visible. */
 static inline int64_t kv_table_limit(const struct kv_table *table, const struct kv_seat *seat)
 {
     int64_t shown = atomic_load_explicit(&table->shown, memory_order_acquire);
     return seat->limit < shown ? seat->limit : shown;
 }
 
-/** Return the newest version below @limit, which was asked before, of the key of @entry (NULL
- * does), or NULL. */
+/** Return the newest version below @limit in the chain that starts at @entry (which may be NULL).
+ * Returns NULL if there is none, or if it is a tombstone or has expired. @limit must have been
+ * loaded before @entry. */
 const struct kv_entry *kv_table_pick(const struct kv_table *table,
                                      const struct kv_entry *entry,
                                      int64_t limit);
 
-/* What a change that is revoked retires: its entry, and its place in the order. */
+/* Maximum allocations retired by rolling back one change: the entry and ordered index nodes. */
 #define KV_RETIRED_A_CHANGE (1 + KV_ORDER_RETIRED_MAX)
 
-/** Count that @seat has asked for a key of a cache, and was given @entry or, if that is NULL,
- * nothing. */
+/** Count a cache lookup: a hit on @entry, or a miss if @entry is NULL. */
 void kv_table_count_use(struct kv_seat *seat, const struct kv_entry *entry);
 
-/** Put @to in the place of @from, of the same key, whose hash is @hash. */
+/** Replace the entry @from with @to in both indexes. They have the same key, whose hash is
+ * @hash. */
 void kv_table_replace(struct kv_table *table,
                       uint64_t hash,
                       struct kv_entry *from,
                       struct kv_entry *to);
 
-/** Retire @entry, which is out of sight. It was reserved for. */
+/** Retire @entry, which must already be unlinked. Space in the retire queue must have been
+ * reserved. */
 void kv_table_retire(struct kv_table *table, struct kv_entry *entry);
 
 /**
- * Add the value that @change gives a key, whose hash is @hash, as what record @version has written.
+ * Insert a key and value from a snapshot, with the given @version. @hash is the key's hash.
  *
- * For a table that is filled from what was saved: no reader is there, and nothing is staged.
- * PYR_ERR_CORRUPT: the key is there already; PYR_ERR_NO_MEMORY.
+ * The table must have no readers and no staged entries. Returns PYR_ERR_CORRUPT if the key already
+ * exists, or PYR_ERR_NO_MEMORY.
  */
 MUST_CHECK enum pyr_err kv_table_restore(struct kv_table *table,
                                          uint64_t hash,

@@ -1,12 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * kv/local_table - a change in one call, and searches that pass over the marks of deletions.
- */
 #include "kv/local_table.h"
 
 #include "kv/internal.h"
 
-/* What a row is reckoned to take beside key and value: its head, and its places in both indexes. */
+/* Estimated overhead per row: the entry header and its share of both indexes. */
 enum { ROW_BYTES = 40 };
 
 static uint64_t row_bytes(const struct kv_entry *entry)
@@ -45,7 +42,8 @@ enum pyr_err kv_rows_apply(struct kv_rows *rows,
     if (err != PYR_OK) {
         return err;
     }
-    /* A record may make several changes: it is over when a later one comes. */
+    /* One record can make several changes, so a version is complete only when a later one
+     * arrives. */
     kv_table_show(rows->table, version);
     kv_table_settle(rows->table);
 

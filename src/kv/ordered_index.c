@@ -1,19 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * kv/ordered_index - the way down the tree, growth by copies, and steps along its leaves.
- */
 #include "kv/ordered_index.h"
 
 #include "base/assert.h"
 #include "base/mutant.h"
 
 enum {
-    ROWS = 62, /* So that a leaf is 512 bytes. */
+    ROWS = 62, /* Makes a leaf 512 bytes. */
     LEVELS_MAX = KV_ORDER_LEVELS_MAX,
-    AHEAD = 8, /* Rows whose entries are fetched ahead of a scan. */
+    AHEAD = 8, /* Number of entries that a scan prefetches. */
 };
 
-/* A key that parts a child from the one before it. */
+/* The key that separates a child from the previous child. */
 struct parting {
     uint32_t bytes;
     uint8_t data[];
@@ -21,16 +18,16 @@ struct parting {
 
 struct kv_order_node {
     uint32_t count;
-    uint16_t level;     /* 0: a leaf. */
-    atomic_bool is_old; /* Another one stands in its place. */
-    uint32_t live;      /* Rows that are no holes. The writer's. */
+    uint16_t level;     /* 0 for a leaf. */
+    atomic_bool is_old; /* The node has been replaced by a copy. */
+    uint32_t live;      /* Rows that are not holes. Writer only. */
     _Atomic(void *) rows[ROWS];
-    struct parting *partings[]; /* Above leaves: one for each row but the first. */
+    struct parting *partings[]; /* Inner nodes only: one for each row except the first. */
 };
 
-ASSERT_STATIC(offsetof(struct kv_order_node, partings) == 512, "a leaf fills its place");
+ASSERT_STATIC(offsetof(struct kv_order_node, partings) == 512, "a leaf must be exactly 512 bytes");
 
-/* From the root to a leaf: nodes, and the row taken in each. */
+/* The nodes from the root to a leaf, and the row taken in each. */
 struct path {
     struct kv_order_node *nodes[LEVELS_MAX];
     uint32_t rows[LEVELS_MAX];
@@ -43,9 +40,8 @@ static void *row_of(const struct kv_order_node *node, uint32_t row)
     return atomic_load_explicit(&node->rows[row], memory_order_acquire);
 }
 
-/* -- The way down -- */
+/* -- Search -- */
 
-/* Return the child of @node that @key belongs to. */
 static uint32_t child_of(const struct kv_order_node *node, struct bytes key)
 {
     ASSERT(node->level > 0);
@@ -61,8 +57,8 @@ static uint32_t child_of(const struct kv_order_node *node, struct bytes key)
     return first;
 }
 
-/* Return the first row of @leaf whose key is @key or above, or above only if @is_after; the count
- * if there is none. Holes are looked past. */
+/* Return the first row of @leaf whose key is >= @key (> @key if @is_after), or the row count if
+ * there is none. The binary search skips holes. */
 static uint32_t row_from(const struct kv_order_node *leaf, struct bytes key, bool is_after)
 {
     ASSERT(leaf->level == 0);
@@ -98,7 +94,7 @@ static void descend(const struct kv_order *order, struct bytes key, struct path 
     ret_path->rows[ret_path->depth++] = 0;
 }
 
-/* Move @path to the leaf beside its own. False: there is none. */
+/* Move @path to the adjacent leaf. Returns false if there is none. */
 static bool move(struct path *path, bool is_back)
 {
     ASSERT(path->depth > 0);
@@ -120,14 +116,16 @@ static bool move(struct path *path, bool is_back)
     return true;
 }
 
-/* Put the first entry of @leaf from @row on into @cursor. False: only holes are left. */
+/* Position @cursor at the first entry of @leaf, starting at @row. Returns false if only holes
+ * remain. */
 static bool take(const struct kv_order_node *leaf,
                  uint32_t row,
                  bool is_back,
                  struct kv_cursor *cursor)
 {
     ASSERT(leaf->level == 0);
-    for (; row < leaf->count; row = is_back ? row - 1 : row + 1) { /* Below 0 is past the end. */
+    /* Going backward, row wraps around below 0 and ends the loop. */
+    for (; row < leaf->count; row = is_back ? row - 1 : row + 1) {
         const struct kv_entry *entry = row_of(leaf, row);
         if (entry) {
             *cursor = (struct kv_cursor){.leaf = leaf, .row = row, .entry = entry};
@@ -137,7 +135,6 @@ static bool take(const struct kv_order_node *leaf,
     return false;
 }
 
-/* Begin to fetch the entries from @row of @leaf on. */
 static void fetch_ahead(const struct kv_order_node *leaf, uint32_t row, bool is_back)
 {
     ASSERT(leaf->level == 0);
@@ -147,7 +144,8 @@ static void fetch_ahead(const struct kv_order_node *leaf, uint32_t row, bool is_
     }
 }
 
-/* Put the first entry from @row of @path's leaf on, in that leaf or beyond, into @ret_cursor. */
+/* Position @ret_cursor at the first entry starting at @row of the path's leaf, continuing into
+ * adjacent leaves if needed. */
 static void take_from(struct path *path, uint32_t row, bool is_back, struct kv_cursor *ret_cursor)
 {
     const struct kv_order_node *leaf = path->nodes[path->depth - 1];
@@ -204,10 +202,10 @@ void kv_order_step(const struct kv_order *order, struct kv_cursor *cursor, bool 
                   cursor);
 }
 
-/* -- Growth -- */
+/* -- Insertion -- */
 
-/* What a change has made, so that it can be undone; and what takes the place of a node: itself anew
- * and, if it was full, a second one behind it. */
+/* State of a copy-on-write update: its allocations, to free on failure, and the replacement for the
+ * current node (a copy, plus a right sibling if the node was split). */
 struct growth {
     struct kv_order *order;
     void *made[3 * LEVELS_MAX];
@@ -215,11 +213,11 @@ struct growth {
     bool is_urgent;
     bool has_failed;
     struct kv_order_node *first;
-    struct kv_order_node *second; /* Or NULL. */
-    struct parting *parting;      /* Between them. */
+    struct kv_order_node *second; /* NULL unless the node was split. */
+    struct parting *parting;      /* Separator between first and second. */
 };
 
-/* What a node is to hold: one row more than there may be. */
+/* The rows for a new node. Can hold one row too many, before a split. */
 struct content {
     uint32_t count;
     uint16_t level;
@@ -238,7 +236,6 @@ static void *make(struct growth *growth, size_t bytes)
     return made;
 }
 
-/* Make a node of the rows of @content from @first to @end. */
 static struct kv_order_node *make_node(struct growth *growth,
                                        const struct content *content,
                                        uint32_t first,
@@ -264,7 +261,7 @@ static struct kv_order_node *make_node(struct growth *growth,
     return node;
 }
 
-/* Make the shortest key that is above @left and not above @right. */
+/* Allocate the shortest key that is > @left and <= @right. */
 static struct parting *make_parting(struct growth *growth, struct bytes left, struct bytes right)
 {
     ASSERT(kv_compare(left, right) < 0); /* KV-11 */
@@ -281,8 +278,8 @@ static struct parting *make_parting(struct growth *growth, struct bytes left, st
     return parting;
 }
 
-/* Make one or two nodes of @content. If what is new, at @row, came last, the first one stays full:
- * keys that ascend fill all leaves. */
+/* Build a node from @content, or two if it overflows. If the new @row is the last one, the first
+ * node stays full, so that ascending inserts produce full leaves. */
 static void grow(struct growth *growth, const struct content *content, uint32_t row)
 {
     ASSERT(content->count > 0);
@@ -302,8 +299,8 @@ static void grow(struct growth *growth, const struct content *content, uint32_t 
     growth->second = make_node(growth, content, half, content->count);
 }
 
-/* Fill @content with the rows of @leaf that are no holes, and @entry in front of @row. Return where
- * that stands. */
+/* Fill @content with the live rows of @leaf, inserting @entry before @row. Returns the entry's
+ * index. */
 static uint32_t leaf_content(const struct kv_order_node *leaf,
                              uint32_t row,
                              struct kv_entry *entry,
@@ -326,7 +323,7 @@ static uint32_t leaf_content(const struct kv_order_node *leaf,
     return at;
 }
 
-/* Fill @content with the rows of @node, what @growth has made in the place of child @row. */
+/* Fill @content with the rows of @node, replacing child @row with the two halves of its split. */
 static void node_content(const struct kv_order_node *node,
                          uint32_t row,
                          const struct growth *growth,
@@ -345,8 +342,7 @@ static void node_content(const struct kv_order_node *node,
     }
 }
 
-/* Put @node into sight where that of @path at @depth was, and retire what it replaces from there on
- * down. */
+/* Publish @node in place of the path's node at @depth, and retire the path from there down. */
 static void install(struct kv_order *order,
                     const struct path *path,
                     uint32_t depth,
@@ -399,7 +395,7 @@ bool kv_order_add(struct kv_order *order, struct kv_entry *entry)
     return true;
 }
 
-/* -- Changes in place -- */
+/* -- In-place updates -- */
 
 bool kv_order_init(struct kv_order *order, struct kv_pool *pool, struct kv_epochs *epochs)
 {
@@ -412,7 +408,7 @@ bool kv_order_init(struct kv_order *order, struct kv_pool *pool, struct kv_epoch
     return !growth.has_failed;
 }
 
-/* Point the row of @entry, which is there, to @to, and return the way there. */
+/* Overwrite the row of @entry with @to, and return the path to its leaf. */
 static struct path point(struct kv_order *order, const struct kv_entry *entry, struct kv_entry *to)
 {
     struct path path;
@@ -431,13 +427,13 @@ void kv_order_replace(struct kv_order *order, const struct kv_entry *from, struc
     (void)point(order, from, to);
 }
 
-/* Take the leaf of @path, which has only holes, out of the tree. Without memory it stays. */
+/* Remove the path's leaf, which has only holes. If out of memory, the leaf stays in the tree. */
 static void drop_leaf(struct kv_order *order, const struct path *path)
 {
     ASSERT(path->nodes[path->depth - 1]->live == 0);
     uint32_t depth = path->depth - 1;
     while (depth > 0 && path->nodes[depth - 1]->count == 1) {
-        depth--; /* Its parent has nothing else. */
+        depth--; /* The parent has no other child, so remove it too. */
     }
     if (depth == 0) {
         return; /* The tree is empty. */
@@ -455,7 +451,7 @@ static void drop_leaf(struct kv_order *order, const struct path *path)
     struct kv_order_node *copy = make_node(&growth, &content, 0, content.count);
     if (copy) {
         install(order, path, depth, copy);
-        struct parting *parting = node->partings[row > 0 ? row : 1]; /* The first has none. */
+        struct parting *parting = node->partings[row > 0 ? row : 1]; /* Row 0 has no separator. */
         kv_epochs_retire(order->epochs, parting, parting->bytes);
     }
 }

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * kv/queue - blocks of rows, linked.
- */
 #include "kv/queue.h"
 
 #include "base/assert.h"
@@ -10,7 +7,7 @@ enum { BLOCK_ROWS = 250 };
 
 struct kv_queue_block {
     struct kv_queue_block *next;
-    struct kv_queue_block *before; /* Until that is given back. */
+    struct kv_queue_block *before; /* NULL once the previous block has been freed. */
     uint32_t first;
     uint32_t end;
     struct kv_queued rows[BLOCK_ROWS];
@@ -52,7 +49,7 @@ bool kv_queue_reserve(struct kv_queue *queue, uint32_t count)
 
 void kv_queue_push(struct kv_queue *queue, void *what, int64_t number)
 {
-    ASSERT(queue->room > 0); /* It was reserved. */
+    ASSERT(queue->room > 0); /* The caller must have reserved capacity. */
     if (queue->last->end == BLOCK_ROWS) {
         ASSERT(queue->last->next);
         queue->last = queue->last->next;

@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/queue - first in, first out: pointers with a number each, ascending.
+ * FIFO queue of pointers, each tagged with a non-decreasing number. Used for the prune queue
+ * (tagged by version) and the retire queue (tagged by epoch).
  *
- * Part of the path:  table, epochs -> [queue]: what is to be looked at again later
- *
- * Room is made before it is needed, so that adding cannot fail in the middle of a change: a call
- * that cannot be undone begins with kv_queue_reserve. Rows stand in blocks, which go back to the
- * pool as they empty; the last one is kept.
- *
- * Threads: one owner.   Memory: blocks of 4 KiB from the pool.
+ * Callers reserve capacity with kv_queue_reserve before starting a change that cannot be undone, so
+ * that a push never fails. Items are stored in 4 KiB blocks from the pool. Empty blocks are freed,
+ * except for the last one. Not thread-safe.
  */
 #ifndef KV_QUEUE_H
 #define KV_QUEUE_H
@@ -22,39 +19,41 @@ struct kv_queued {
     int64_t number;
 };
 
-/* Where a row stands. */
+/* A position in the queue. */
 struct kv_queue_place {
     const struct kv_queue_block *block;
     uint32_t row;
 };
 
-/* Zeroed but for pool it is empty. Fields are private but for count. */
+/* To initialize, zero the struct and set `pool`. All other fields except count are private. */
 struct kv_queue {
     struct kv_pool *pool;
     struct kv_queue_block *first;
-    struct kv_queue_block *last; /* Where the next row goes; spare blocks are linked behind it. */
-    struct kv_queue_block *end;  /* The last of these. */
+    struct kv_queue_block *last; /* Block for the next push. Spare blocks are linked after it. */
+    struct kv_queue_block *end;  /* Last block, including spares. */
     uint64_t count;
-    uint64_t room; /* Rows that can be added. */
+    uint64_t room; /* Number of items that can be pushed without allocating. */
 };
 
-/** Make sure that @count rows can be added. False: there is no memory. */
+/** Reserve capacity for @count more items. Returns false if out of memory. */
 bool kv_queue_reserve(struct kv_queue *queue, uint32_t count);
 
-/** Add @what with @number, not below the last one's. There is room for it. */
+/** Append an item. @number must not be less than the last item's, and capacity must have been
+ * reserved. */
 void kv_queue_push(struct kv_queue *queue, void *what, int64_t number);
 
-/** Return the first row, or NULL. It lives until the next pop. */
+/** Return the first item, or NULL. It is valid until the next pop. */
 const struct kv_queued *kv_queue_first(const struct kv_queue *queue);
 
-/** Take the first row off. There is one. */
+/** Remove the first item. The queue must not be empty. */
 void kv_queue_pop(struct kv_queue *queue);
 
-/** Return the last row and note its place in @ret_place, or NULL. It lives until the next pop. */
+/** Return the last item and store its position in @ret_place, or return NULL. The item is valid
+ * until the next pop. */
 const struct kv_queued *kv_queue_last(const struct kv_queue *queue,
                                       struct kv_queue_place *ret_place);
 
-/** Move @place to the row before and return that, or NULL if it was the first. */
+/** Move @place to the previous item and return it, or return NULL at the front of the queue. */
 const struct kv_queued *kv_queue_back(struct kv_queue_place *place);
 
 #endif /* KV_QUEUE_H */

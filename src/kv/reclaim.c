@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * kv/reclaim - seats, and what waits for them.
- */
 #include "kv/reclaim.h"
 
 #include "base/assert.h"
 #include "base/mutant.h"
 
-/* Places lie at multiples of 16. One more says that it is of the pages. */
+/* Allocations are 16-byte aligned, so the low bit of a retired pointer marks cache page entries. */
 enum { OF_PAGES = 1 };
 
 void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pages *pages)
@@ -47,7 +44,7 @@ uint64_t kv_epochs_wake(const struct kv_epochs *epochs, struct kv_seat *seat)
         ASSERT(epoch < KV_EPOCH_RESTS);
         atomic_store_explicit(&seat->epoch, epoch, memory_order_seq_cst);
         uint64_t now = atomic_load_explicit(&epochs->now, memory_order_seq_cst);
-        if (now == epoch) { /* KV-6: the writer sees the seat before it ends this epoch. */
+        if (now == epoch) { /* KV-6: the writer will see the slot before it collects this epoch. */
             return epoch;
         }
         epoch = now;
@@ -84,7 +81,7 @@ static void give(struct kv_epochs *epochs, uint8_t *place)
     }
 }
 
-/* Return the first epoch in which a reader may hold something. */
+/* Return the oldest epoch that any reader may still reference. */
 static uint64_t epoch_held(const struct kv_epochs *epochs)
 {
     uint64_t held = atomic_load_explicit(&epochs->now, memory_order_relaxed);

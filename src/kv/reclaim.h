@@ -1,36 +1,35 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/reclaim - when may memory that readers without locks could still see be used again?
+ * Epoch-based memory reclamation for a table's lock-free readers. These epochs are unrelated to
+ * leader epochs.
  *
- * Part of the path:  reader -> [epoch] <- the writer of a table -> pool
+ * When the single writer unlinks an entry or index node, it cannot reuse the memory while a reader
+ * may still reference it. The writer therefore retires the memory, tagged with the current epoch,
+ * and advances the epoch from time to time. Each reader publishes the epoch of its latest read
+ * section in its own slot. Memory retired in epoch E is freed once every active reader has
+ * published an epoch later than E.
  *
- * One writer takes things out of sight (it replaces an entry, a part of the index) and may not
- * reuse their memory while a reader is still looking at them. Time is cut into epochs, which the
- * writer counts. Each reader has a seat with the epoch of its last look; what was retired in an
- * epoch is free once every reader has looked later than that.
+ *     writer   unlinks X, retires it in epoch 7 | epoch 8 ...
+ *     reader   reads X in epoch 7 ..............| reads again in 8, which releases X
+ *                                                 slot = 8, so X can be freed
  *
- *     writer   take X out of sight, retire it in 7 | 8 | 9 ...
- *     reader   ... looks in 7, holds X ............| looks again, in 8: X is out of its hands
- *                                                    seat = 8: nobody can hold X any more
+ * A reader keeps references only to what its last call returned. Each call is one read section:
+ * load the epoch (kv_epochs_look), do the lookup, and only then publish the epoch (kv_epochs_hold),
+ * which releases the previous result. While the epoch is unchanged, this loads one shared word and
+ * stores nothing. Only a reader that was idle needs a seq_cst store, because the writer must see
+ * that it is active before it reads anything.
  *
- * A reader holds what its last call gave it, and nothing longer. So a call is: read the epoch
- * (kv_epochs_look), look for the new thing, and only then say that the old is let go
- * (kv_epochs_hold). While the epoch stands still, which is most of the time, that reads one shared
- * word and writes nothing. Only who comes from a rest pays for an ordered store: the writer must
- * see that it is there before it sees anything itself.
+ * Why this is safe: a reader that loaded epoch E sees everything the writer did before E began
+ * (release/acquire), so it cannot reach memory retired before E. Memory retired in E or later is
+ * kept while the reader's slot holds E or less. A slot that is updated late only delays freeing.
+ * When an idle reader becomes active, both sides store and then load with seq_cst, so either the
+ * writer sees the slot, or the reader sees the new epoch and retries.
  *
- * Why it holds: a reader that has read epoch E sees all that the writer did before E began
- * (release, acquire), so nothing that was retired before E can come into its hands. What is retired
- * in E or later is kept as long as its seat says E or less. A seat that changes late says less than
- * it could, never more. For a reader that comes from a rest, both sides store first and then read
- * what the other stored, in one order for all (seq_cst): either the writer sees the seat taken, or
- * the reader sees the next epoch and takes the seat anew.
+ * A slot is used by one thread at a time, and has its own cache line.
  *
  * Invariants:
- *   KV-6  What is retired goes back to the pool only when no reader holds it or can come to it.
+ *   KV-6  Retired memory is freed only when no reader references it or can reach it.
  *
- * Threads: one writer; a seat belongs to one thread at a time. Readers write nothing but their own
- * seat, each in a line of the processor's cache of its own.   Memory: the seats, by the owner.
  * Reference: K. Fraser, "Practical lock-freedom", 2004, section 5.2.3.
  */
 #ifndef KV_RECLAIM_H
@@ -43,43 +42,46 @@
 
 #define KV_CACHE_LINE 64
 
-/* What a seat says. */
-#define KV_EPOCH_NOBODY UINT64_MAX /* It is free. */
+/* Special values of a reader slot's epoch. */
+#define KV_EPOCH_NOBODY UINT64_MAX /* The slot is unused. */
 #define KV_EPOCH_RESTS  (UINT64_MAX - 1)
 
 struct kv_seat {
-    _Alignas(KV_CACHE_LINE) _Atomic uint64_t epoch; /* Of the last look, or one of the above. */
-    int64_t limit; /* The table's: what it is pinned to, see kv/table. */
-    /* In a cache: how often a key was asked for that was there, or was not; of all who sat here. */
+    /* Epoch of the last read section, or a special value. */
+    _Alignas(KV_CACHE_LINE) _Atomic uint64_t epoch;
+    int64_t limit; /* The version that the reader is pinned to; see kv/table.h. */
+    /* Cache hits and misses, summed over all readers that have used this slot. */
     _Atomic uint64_t hits;
     _Atomic uint64_t misses;
 };
 
 /* Fields are private. */
 struct kv_epochs {
-    _Alignas(KV_CACHE_LINE) _Atomic uint64_t now; /* From 1. Read by all, seldom written. */
+    _Alignas(KV_CACHE_LINE) _Atomic uint64_t now; /* The current epoch, starting at 1. */
     _Alignas(KV_CACHE_LINE) struct kv_queue retired;
-    struct kv_pages *pages;  /* Where entries of a cache lie. */
-    uint64_t retired_before; /* How many pieces were there at the last look through. */
-    uint64_t retired_bytes;  /* What came since then. */
-    uint32_t seats_used;     /* Seats from here on were never taken. */
+    struct kv_pages *pages;  /* Allocator that retired cache entries are returned to. */
+    uint64_t retired_before; /* Length of the retire queue after the last collection. */
+    uint64_t retired_bytes;  /* Bytes retired since the last collection. */
+    uint32_t seats_used;     /* Slots from this index on have never been used. */
     struct kv_seat seats[KV_READERS_MAX];
 };
 
-/** Set up @epochs, whose memory is zeroed, with no reader. Keeps @pool and @pages. */
+/** Initialize @epochs, which must be zeroed. @pool and @pages must outlive it. */
 void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pages *pages);
 
-/** Take a seat for a reader, at rest, or return NULL: all are taken. Gives: kv_epochs_leave. The
- * writer's lock is held. */
+/** Allocate an idle reader slot, or return NULL if all are in use. Free it with kv_epochs_leave.
+ * The caller must hold the writer's lock. */
 struct kv_seat *kv_epochs_join(struct kv_epochs *epochs);
 
-/** Give @seat back. Its reader holds nothing any more. The writer's lock is held. */
+/** Free a reader slot, releasing everything that it protects. The caller must hold the writer's
+ * lock. */
 void kv_epochs_leave(struct kv_epochs *epochs, struct kv_seat *seat);
 
-/** Take @seat, which rests, into the current epoch, and return that. */
+/** Activate an idle reader slot in the current epoch, and return that epoch. */
 uint64_t kv_epochs_wake(const struct kv_epochs *epochs, struct kv_seat *seat);
 
-/** Begin a look: return the epoch for kv_epochs_hold. What @seat holds stays until then. */
+/** Begin a read section, and return the epoch to pass to kv_epochs_hold. The reader's previous
+ * results stay protected until then. */
 static inline uint64_t kv_epochs_look(const struct kv_epochs *epochs, struct kv_seat *seat)
 {
     if (atomic_load_explicit(&seat->epoch, memory_order_relaxed) == KV_EPOCH_RESTS) {
@@ -88,14 +90,16 @@ static inline uint64_t kv_epochs_look(const struct kv_epochs *epochs, struct kv_
     return atomic_load_explicit(&epochs->now, memory_order_acquire);
 }
 
-/** Return whether @seat looked last in the current epoch: then the next look changes nothing. */
+/** Return whether the slot already holds the current epoch, in which case a read section needs no
+ * bookkeeping. */
 static inline bool kv_epochs_is_held(const struct kv_epochs *epochs, const struct kv_seat *seat)
 {
     return atomic_load_explicit(&epochs->now, memory_order_acquire) ==
            atomic_load_explicit(&seat->epoch, memory_order_relaxed);
 }
 
-/** End a look that began in @epoch: from now on @seat holds only what was found in it. */
+/** End a read section that began in @epoch. From now on, only the results of that section are
+ * protected. */
 static inline void kv_epochs_hold(struct kv_seat *seat, uint64_t epoch)
 {
     if (atomic_load_explicit(&seat->epoch, memory_order_relaxed) != epoch) {
@@ -103,24 +107,24 @@ static inline void kv_epochs_hold(struct kv_seat *seat, uint64_t epoch)
     }
 }
 
-/** Let @seat rest: it holds nothing, and keeps nothing from being freed. */
+/** Mark the slot as idle, so that it protects nothing and does not delay reclamation. */
 static inline void kv_epochs_rest(struct kv_seat *seat)
 {
     atomic_store_explicit(&seat->epoch, KV_EPOCH_RESTS, memory_order_release);
 }
 
-/** Make sure that @count things can be retired. False: there is no memory. The writer's. */
+/** Reserve capacity to retire @count allocations. Returns false if out of memory. Writer only. */
 bool kv_epochs_reserve(struct kv_epochs *epochs, uint32_t count);
 
-/** Free @place, of some @bytes, which is out of sight, once no reader holds it. Takes it; it was
- * reserved for. The writer's. */
+/** Free the unlinked pool allocation @place once no reader references it. @bytes is its approximate
+ * size. Capacity must have been reserved. Writer only. */
 void kv_epochs_retire(struct kv_epochs *epochs, void *place, size_t bytes);
 
-/** As kv_epochs_retire, for an entry that lies in the pages of a cache. */
+/** Retire an entry that was allocated from the cache pages. Otherwise like kv_epochs_retire. */
 void kv_epochs_retire_paged(struct kv_epochs *epochs, struct kv_entry *entry, size_t bytes);
 
-/** Begin an epoch and free what can be, if enough was retired since the last time, or if
- * @is_urgent. The writer's. */
+/** Advance the epoch and free retired memory that no reader references. Does nothing unless enough
+ * has been retired since the last collection, or @is_urgent is set. Writer only. */
 void kv_epochs_turn(struct kv_epochs *epochs, bool is_urgent);
 
 #endif /* KV_RECLAIM_H */

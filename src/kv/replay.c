@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * kv/replay - one batch after the other, each record once.
- */
 #include "kv/replay.h"
 
 #include <inttypes.h>
@@ -29,7 +26,7 @@ static void free_unpacked(struct kv_replay *replay)
     replay->unpacked = NULL;
 }
 
-/* Unpack @packed and put the records, which lie in memory of @replay, into @ret_records. */
+/* Decompress @packed into a buffer owned by @replay. */
 static enum pyr_err unpack(struct kv_replay *replay,
                            enum batch_codec codec,
                            struct bytes packed,
@@ -49,7 +46,8 @@ static enum pyr_err unpack(struct kv_replay *replay,
         workspace.data = io_alloc_raw(replay->io, workspace.count, COMPRESS_WORKSPACE_ALIGNMENT);
     }
     if (!out || (workspace.count > 0 && !workspace.data)) {
-        err = err_set(&replay->error, PYR_ERR_NO_MEMORY, "no memory to unpack a batch");
+        err =
+            err_set(&replay->error, PYR_ERR_NO_MEMORY, "out of memory while decompressing a batch");
         goto fail_free;
     }
     err = compress_unpack(codec, packed, workspace, (struct bytes_mut){out, bytes_max}, &bytes,
@@ -68,8 +66,7 @@ fail_free:
     return err;
 }
 
-/* Take the next batch, whose header is @header; begin the walk over it if it has something for us.
- */
+/* Consume the next batch, and start iterating over it if it has data records not yet seen. */
 static enum pyr_err take_batch(struct kv_replay *replay, const struct batch_header *header)
 {
     ASSERT(!replay->is_walking);
@@ -95,7 +92,7 @@ static enum pyr_err take_batch(struct kv_replay *replay, const struct batch_head
     return PYR_OK;
 }
 
-/* Begin the walk over the next batch that has something for us; false: there is none. */
+/* Advance to the next batch with records to return. Returns false at the end or on error. */
 static bool begin_batch(struct kv_replay *replay)
 {
     ASSERT(!replay->is_walking);
@@ -110,7 +107,7 @@ static bool begin_batch(struct kv_replay *replay)
     return replay->is_walking;
 }
 
-/* Step to the next record of the batch that is being walked; at its end it counts as seen. */
+/* Return the next record of the current batch. After the last one, advance the end offset. */
 static bool next_in_batch(struct kv_replay *replay, struct record_view *ret_record)
 {
     ASSERT(replay->is_walking);
@@ -150,7 +147,7 @@ enum pyr_err kv_replay_end(struct kv_replay *replay,
     free_unpacked(replay);
     *ret_offset_end = replay->offset_end;
     if (replay->error.code != PYR_OK) {
-        return err_set(reterr, replay->error.code, "replay from offset %" PRId64 ": %s",
+        return err_set(reterr, replay->error.code, "replay failed at offset %" PRId64 ": %s",
                        replay->offset_end, replay->error.message);
     }
     return PYR_OK;
@@ -172,7 +169,7 @@ enum pyr_err kv_map_replay(struct kv_map *map,
             continue;
         }
         if (record_is_null(record.value)) {
-            (void)kv_map_delete(map, record.key); /* It may never have been there. */
+            (void)kv_map_delete(map, record.key); /* The key may not exist. */
         } else {
             err = kv_map_put(map, record.key, record.value, record.offset, reterr);
         }

@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/replay - go through the records of committed batches; fold them into a map.
+ * Iterates over the records of committed batches, and optionally applies them to a map.
  *
- * Part of the path:  committed log -> [replay] -> map, and what others fold
- *
- * The log is the truth: a record sets its key, a record with a null value deletes it, and the map
- * is what that comes to. Control batches are passed over; they only move the end. Batches that are
- * packed are unpacked into memory that is freed when the walk goes on.
+ * A record sets its key, and a record with a null value deletes it. Control batches are skipped,
+ * but advance the end offset. A compressed batch is decompressed into a buffer that is freed when
+ * the iterator leaves the batch.
  *
  *     struct kv_replay replay;
  *     kv_replay_begin(&replay, io, batches, offset_end);
@@ -16,14 +14,12 @@
  *     }
  *     err = kv_replay_end(&replay, &offset_end, reterr);
  *
- * What failed half-way can be done again from the same offset: each record says what its key is
- * from then on, whatever was there.
+ * Applying records is idempotent, so a replay that fails partway can be retried from the same
+ * offset.
  *
  * Invariants:
- *   KV-4  After a replay the map is what a plain fold over the same records gives, however they
- *         were cut into calls.
- *
- * Threads: one owner.   Memory: what unpacking needs, from begin to end.
+ *   KV-4  A replay gives the same map as applying the records one by one, however the batches are
+ *         divided among calls.
  */
 #ifndef KV_REPLAY_H
 #define KV_REPLAY_H
@@ -31,44 +27,47 @@
 #include "kv/skiplist.h"
 #include "record/iterator.h"
 
-/* A place in batches. Fields are private. */
+/* An iterator over the records of consecutive batches. Fields are private. */
 struct kv_replay {
     struct io *io;
-    struct bytes batches; /* Those that were not begun. */
-    int64_t offset_first; /* Records below it were seen before. */
-    int64_t offset_end;   /* Of what was seen whole. */
-    int64_t batch_end;    /* Of the batch that is being walked. */
+    struct bytes batches; /* Batches not yet started. */
+    int64_t offset_first; /* Records below this offset are skipped. */
+    int64_t offset_end;   /* End offset of the last fully consumed batch. */
+    int64_t batch_end;    /* End offset of the current batch. */
     struct walk walk;
     bool is_walking;
-    uint8_t *unpacked; /* NULL: the batch is not packed. */
+    uint8_t *unpacked; /* Decompressed records; NULL if the batch is not compressed. */
     struct pyr_error error;
 };
 
-/** Begin to go through @batches, whole ones as they stand in the log, from @offset_first on. Keeps
- * @batches until kv_replay_end. */
+/** Start iterating over @batches, which are complete batches in log format, at @offset_first.
+ * @batches must stay valid until kv_replay_end. */
 void kv_replay_begin(struct kv_replay *replay,
                      struct io *io,
                      struct bytes batches,
                      int64_t offset_first);
 
-/** Step to the next record and return whether there was one. It lives until the next call. */
+/** Advance to the next record and return whether there is one. The record is valid until the next
+ * call. */
 bool kv_replay_next(struct kv_replay *replay, struct record_view *ret_record);
 
 /**
- * End @replay, at any time, and tell in @ret_offset_end up to where it went, in whole batches.
+ * Finish @replay, possibly early. Sets @ret_offset_end to the end of the last fully consumed batch,
+ * even on failure.
  *
- * The end is told on failure, too. PYR_ERR_CORRUPT, PYR_ERR_INVALID, PYR_ERR_UNSUPPORTED: as
- * batch_verify and compress_unpack; PYR_ERR_NO_MEMORY.
+ * Errors: PYR_ERR_CORRUPT, PYR_ERR_INVALID or PYR_ERR_UNSUPPORTED from batch_verify and
+ * compress_unpack; PYR_ERR_NO_MEMORY.
  */
 MUST_CHECK enum pyr_err kv_replay_end(struct kv_replay *replay,
                                       int64_t *ret_offset_end,
                                       struct pyr_error *reterr);
 
 /**
- * Fold @batches into @map from *@offset_end on, and move that to where they end.
+ * Apply @batches to @map, starting at *@offset_end, and advance *@offset_end past them. Records
+ * without a key are ignored.
  *
- * A record without a key says nothing of any. Errors as kv_map_put and kv_replay_end: the map then
- * holds a part of what is behind *@offset_end, and the same call can be made again.
+ * Returns the errors of kv_map_put and kv_replay_end. After an error the map may include some
+ * records past *@offset_end, and the call can be retried.
  */
 MUST_CHECK enum pyr_err kv_map_replay(struct kv_map *map,
                                       struct bytes batches,

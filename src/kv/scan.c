@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/scan - going through a table in the order of its keys.
+ * Scans a table in key order.
  *
- * The order holds the newest entry of each key. One that the reader does not see yet, or whose key
- * is gone, is stepped past within the same look.
+ * The ordered index holds the newest entry of each key. Keys that are deleted, or not yet visible
+ * to the reader, are skipped within the same read section.
  */
 #include "kv/internal.h"
 
-/* Return the version below @limit of the first key from @cursor on that has one. */
+/* Advance @cursor to the first key with a live version below @limit, and return that version. */
 static const struct kv_entry *see(const struct kv_table *table,
                                   int64_t limit,
                                   struct kv_cursor *cursor,

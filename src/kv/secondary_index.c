@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * kv/secondary_index - filling a second index, and keeping it in step.
- */
 #include "kv/secondary_index.h"
 
 #include "base/endian.h"
@@ -10,8 +7,8 @@
 
 #define SECOND_KEY_BYTES_MAX (KV_FIELD_BYTES_MAX + KV_KEY_BYTES_MAX)
 
-/* Write the key that @key with @value has in @second to @out, and the bytes that its field takes to
- * @head; return the key, or no data: it is not in the index. */
+/* Build the index key for @key and @value in @out, and store the length of its field part in @head.
+ * The result's data is NULL if the value is not indexed. */
 static struct bytes make_key(const struct kv_second *second,
                              struct bytes key,
                              struct bytes value,
@@ -95,7 +92,6 @@ void kv_second_revoke(struct kv_second *second, const struct kv_second_marks *ma
     }
 }
 
-/* Put in what @entry of the table says. */
 static enum pyr_err fill_one(struct kv_second *second,
                              const struct kv_entry *entry,
                              struct pyr_error *reterr)
@@ -112,7 +108,6 @@ static enum pyr_err fill_one(struct kv_second *second,
     return err;
 }
 
-/* Put all keys of @table in. */
 static enum pyr_err fill(struct kv_second *second,
                          const struct kv_table *table,
                          struct pyr_error *reterr)
@@ -146,7 +141,7 @@ enum pyr_err kv_second_init(struct kv_second *second,
                                              .leader = table};
     second->scratch = io_alloc_raw(io, 2 * SECOND_KEY_BYTES_MAX, 1);
     if (!second->scratch) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for an index");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a secondary index");
     }
     enum pyr_err err = kv_table_create(&options, &second->table, reterr);
     return err == PYR_OK ? fill(second, table, reterr) : err;

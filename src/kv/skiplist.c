@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * kv/skiplist - the skip list: one search, and what is done at the place that it found.
- */
 #include "kv/skiplist.h"
 
 #include <inttypes.h>
@@ -9,16 +6,16 @@
 #include "base/assert.h"
 #include "base/checksum.h"
 
-/* One entry: its links, then its key, then its value. */
+/* One entry. The links are followed by the key and then the value. */
 struct kv_node {
     int64_t version;
     uint32_t key_bytes;
     uint32_t value_bytes;
-    uint32_t levels; /* Chains that it is in. */
+    uint32_t levels; /* Number of links. */
     struct kv_node *next[];
 };
 
-/* The places in front of a key, one for each chain; NULL is the chain's beginning. */
+/* The predecessor of a key on each level; NULL stands for the list head. */
 struct kv_place {
     struct kv_node *before[KV_LEVELS_MAX];
 };
@@ -52,7 +49,6 @@ static struct kv_view node_view(const struct kv_node *node)
     };
 }
 
-/* Return below 0, 0 or above 0 as @left stands before, at or behind @right. */
 static int compare(struct bytes left, struct bytes right)
 {
     size_t shared = left.count < right.count ? left.count : right.count;
@@ -63,7 +59,7 @@ static int compare(struct bytes left, struct bytes right)
     return left.count == right.count ? 0 : left.count < right.count ? -1 : 1;
 }
 
-/* Return how many chains the entry of @key is in: a quarter of those in one are in the next. */
+/* Return the node height for @key. Each level has a quarter of the nodes of the level below. */
 static uint32_t levels_of(const struct kv_map *map, struct bytes key)
 {
     uint64_t hash = checksum_hash64(map->seed, key);
@@ -92,7 +88,7 @@ static void set_next(struct kv_map *map, struct kv_node *node, uint32_t level, s
     }
 }
 
-/* Find the place in front of the first entry at @key or above; return that entry, or NULL. */
+/* Return the first node whose key is >= @key, or NULL, and store its predecessors in @ret_place. */
 static struct kv_node *find(const struct kv_map *map, struct bytes key, struct kv_place *ret_place)
 {
     ASSERT(key.data || key.count == 0);
@@ -111,11 +107,11 @@ static struct kv_node *find(const struct kv_map *map, struct bytes key, struct k
 
 static bool is_at(const struct kv_node *node, struct bytes key)
 {
-    ASSERT(!node || compare(node_key(node), key) >= 0); /* It came from find(). */
+    ASSERT(!node || compare(node_key(node), key) >= 0); /* The node must come from find(). */
     return node && compare(node_key(node), key) == 0;
 }
 
-/* Take @node, which stands at @place, out of its chains and free it. */
+/* Unlink and free @node, whose predecessors are @place. */
 static void unlink_node(struct kv_map *map, const struct kv_place *place, struct kv_node *node)
 {
     for (uint32_t level = 0; level < node->levels; level++) {
@@ -148,7 +144,6 @@ void kv_map_clear(struct kv_map *map)
     kv_map_init(map, map->io, map->seed, map->bytes_max);
 }
 
-/* Make a node for @key and @value, in no chain yet; NULL if there is no memory. */
 static struct kv_node *make_node(const struct kv_map *map,
                                  struct bytes key,
                                  struct bytes value,
@@ -183,12 +178,12 @@ enum pyr_err kv_map_put(struct kv_map *map,
     ASSERT(value.data || value.count == 0);
 
     if (key.count > KV_KEY_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "a key of %zu bytes: at most %zu are possible",
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "key of %zu bytes exceeds the limit of %zu bytes",
                        key.count, KV_KEY_BYTES_MAX);
     }
     if (value.count > (size_t)BATCH_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "a value of %zu bytes is above any record's",
-                       value.count);
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "value of %zu bytes exceeds the maximum record size", value.count);
     }
     struct kv_place place;
     struct kv_node *old = find(map, key, &place);
@@ -204,13 +199,13 @@ enum pyr_err kv_map_put(struct kv_map *map,
     uint64_t bytes = node_bytes(levels_of(map, key), key.count, value.count);
     uint64_t freed = is_there ? node_bytes(old->levels, old->key_bytes, old->value_bytes) : 0;
     if (map->bytes - freed + bytes > map->bytes_max) { /* KV-3 */
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "the map holds its %" PRIu64 " bytes",
-                       map->bytes_max);
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "map is full: its memory limit is %" PRIu64 " bytes", map->bytes_max);
     }
     struct kv_node *node = make_node(map, key, value, version);
     if (!node) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for an entry of %" PRIu64 " bytes",
-                       bytes);
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory while allocating a map entry of %" PRIu64 " bytes", bytes);
     }
     if (is_there) {
         unlink_node(map, &place, old);
@@ -236,7 +231,6 @@ bool kv_map_delete(struct kv_map *map, struct bytes key)
     return true;
 }
 
-/* Fill @ret_view from @node, if there is one, and return whether there is. */
 static bool show(const struct kv_node *node, struct kv_view *ret_view)
 {
     if (!node) {
@@ -270,7 +264,7 @@ bool kv_map_before(const struct kv_map *map, struct bytes key, struct kv_view *r
 {
     ASSERT(map->io);
     struct kv_place place;
-    (void)find(map, key, &place); /* Only the place in front of it is wanted. */
+    (void)find(map, key, &place); /* Only the predecessor is needed. */
     return show(place.before[0], ret_view);
 }
 

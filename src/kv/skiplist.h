@@ -1,27 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/skiplist - an ordered map in memory: bytes to bytes, each with the offset that wrote it.
- *
- * Part of the path:  committed log -> replay -> [map] -> whoever asks for a key or a range
- *
- * A skip list: a sorted chain of entries, and above it ever sparser chains to find a place in it.
+ * A single-threaded ordered map from bytes to bytes, implemented as a skip list. Each entry also
+ * stores the offset of the record that wrote it.
  *
  *     first  ----------------------------> "m" ------------------------->
  *            ---------> "c" -------------> "m" ---------> "t" ---------->
  *            -> "a" --> "c" --> "f" -----> "m" --> "p" -> "t" --> "x" -->
  *
- * It is the simplest map that keeps an order, needs no balancing and takes an entry out without
- * moving another. How high an entry reaches follows from the hash of its key under a seed, so that
- * the same keys give the same map, and nobody who does not know the seed can choose keys that make
- * it slow.
+ * A skip list needs no rebalancing, and removing an entry does not move any other. A node's height
+ * is derived from a seeded hash of its key, so the structure is deterministic, and an attacker who
+ * does not know the seed cannot choose keys that make it slow.
+ *
+ * Each entry is one allocation. A view is valid until its key is overwritten or deleted.
  *
  * Invariants:
- *   KV-1  Entries ascend by their key's bytes, as memcmp has it, the shorter of two first.
- *   KV-2  What a call refuses leaves the map as it was.
- *   KV-3  bytes is what all entries take, and never above bytes_max.
+ *   KV-1  Entries are in ascending memcmp order of their keys, with a prefix before any longer key.
+ *   KV-2  A call that fails leaves the map unchanged.
+ *   KV-3  `bytes` is the total size of all entries, and never exceeds `bytes_max`.
  *
- * Threads: one owner.   Memory: an allocation for each entry; a view lives until its entry is put
- * again or deleted.
  * Reference: W. Pugh, "Skip lists: a probabilistic alternative to balanced trees", 1990.
  */
 #ifndef KV_SKIPLIST_H
@@ -37,36 +33,37 @@
 
 struct kv_node;
 
-/* An entry where it lies. */
+/* A view of an entry. It points into the map. */
 struct kv_view {
     struct bytes key;
     struct bytes value;
-    int64_t version; /* The offset of the record that wrote it. */
+    int64_t version; /* Offset of the record that wrote the entry. */
     const struct kv_node *node;
 };
 
-/* Fields are private but for the counts. */
+/* All fields except the counters are private. */
 struct kv_map {
     struct io *io;
     uint64_t seed;
     uint64_t bytes_max;
-    uint64_t bytes; /* Keys, values, and what it takes to link them. */
-    uint64_t count; /* Entries. */
+    uint64_t bytes; /* Total size of keys, values and node headers. */
+    uint64_t count; /* Number of entries. */
     struct kv_node *first[KV_LEVELS_MAX];
 };
 
-/** Set up @map, empty: it takes at most @bytes_max from @io, which it keeps. Allocates nothing. */
+/** Initialize an empty @map with a memory limit of @bytes_max. @io must outlive it. Allocates
+ * nothing. */
 void kv_map_init(struct kv_map *map, struct io *io, uint64_t seed, uint64_t bytes_max);
 
-/** Free all entries of @map, which is empty then and can be used on. */
+/** Remove and free all entries. @map can then be reused. */
 void kv_map_clear(struct kv_map *map);
 
 /**
- * Set @key to @value, written at @version. Copies both.
+ * Set @key to @value with the given @version. The key and value are copied.
  *
- * Putting a value of as many bytes as there were cannot fail. PYR_ERR_TOO_LARGE: the key is above
- * KV_KEY_BYTES_MAX, or the value above BATCH_BYTES_MAX; PYR_ERR_NO_MEMORY: the map is full, or
- * there is no more.
+ * Overwriting a value with one of the same length cannot fail. Errors: PYR_ERR_TOO_LARGE if the key
+ * exceeds KV_KEY_BYTES_MAX or the value exceeds BATCH_BYTES_MAX; PYR_ERR_NO_MEMORY if the map is
+ * full or allocation fails.
  */
 MUST_CHECK enum pyr_err kv_map_put(struct kv_map *map,
                                    struct bytes key,
@@ -74,29 +71,28 @@ MUST_CHECK enum pyr_err kv_map_put(struct kv_map *map,
                                    int64_t version,
                                    struct pyr_error *reterr);
 
-/** Take @key out of @map and return whether it was there. Borrows @key, which may lie in the map.
- */
+/** Delete @key and return whether it existed. @key may point into the map. */
 bool kv_map_delete(struct kv_map *map, struct bytes key);
 
-/** Find @key and return whether it is there. */
+/** Look up @key and return whether it exists. */
 bool kv_map_get(const struct kv_map *map, struct bytes key, struct kv_view *ret_view);
 
-/** Find the first entry whose key is @key or above and return whether there is one. */
+/** Find the first entry whose key is >= @key, and return whether there is one. */
 bool kv_map_seek(const struct kv_map *map, struct bytes key, struct kv_view *ret_view);
 
-/** Find the first entry whose key is above @key and return whether there is one. */
+/** Find the first entry whose key is > @key, and return whether there is one. */
 bool kv_map_after(const struct kv_map *map, struct bytes key, struct kv_view *ret_view);
 
-/** Find the last entry whose key is below @key and return whether there is one. */
+/** Find the last entry whose key is < @key, and return whether there is one. */
 bool kv_map_before(const struct kv_map *map, struct bytes key, struct kv_view *ret_view);
 
 /** Find the last entry and return whether there is one. */
 bool kv_map_last(const struct kv_map *map, struct kv_view *ret_view);
 
-/** Step @view to the entry behind it and return whether there is one. Its entry is still there. */
+/** Advance @view, which must still be valid, to the next entry. Returns whether there is one. */
 bool kv_map_next(const struct kv_map *map, struct kv_view *view);
 
-/** Return whether @key begins with @prefix: how a range ends. */
+/** Return whether @key starts with @prefix. */
 bool kv_has_prefix(struct bytes key, struct bytes prefix);
 
 #endif /* KV_SKIPLIST_H */

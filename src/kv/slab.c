@@ -1,49 +1,49 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * kv/slab - chunks, units, slabs.
- */
 #include "kv/slab.h"
 
 #include "base/assert.h"
 
 enum {
     SLAB_HEADER_BYTES = 64,
-    PAGE_BYTES = 4096, /* Of the machine: the smallest that there is. */
+    PAGE_BYTES = 4096, /* The smallest page size of any supported CPU. */
     STEP_BYTES = 16,
-    SMALL_CLASSES = 16, /* Steps of 16 bytes. */
+    SMALL_CLASSES = 16, /* Size classes that are 16 bytes apart. */
     STEPS_A_DOUBLING = 8,
-    SMALL_SHIFT = 5, /* The first doubling, from 256 on, has steps of 32 bytes. */
+    SMALL_SHIFT = 5, /* From 256 to 512 bytes, size classes are 32 bytes apart. */
     CLASS_LARGE = KV_POOL_CLASSES,
-    CHUNK_SHARE = 16, /* A chunk is at most this part of what is there. */
+    CHUNK_SHARE = 16, /* A new chunk is about 1/16 of the pool's current size. */
 };
 
 #define CHUNK_BYTES_MAX ((size_t)64 << 20)
 
-/* A stretch of memory from io. */
+/* One allocation from io, divided into units. */
 struct kv_chunk {
     struct kv_chunk *next;
     void *memory;
 };
 
-/* What a free unit or a free place holds. */
+/* Free list link, stored in a free unit or object. */
 struct kv_free {
     struct kv_free *next;
 };
 
-/* The head of a unit with places, or of one large place. */
+/* The header of a slab, or of one large object. */
 struct kv_slab {
-    struct kv_slab *next; /* Among those of its size that have a free place, or that are large. */
+    /* Link in the size class's list of non-full slabs, or in the large list. */
+    struct kv_slab *next;
     struct kv_slab *prev;
-    struct kv_free *free; /* Places that were given back. */
-    uint64_t bytes;       /* Of a place. */
+    struct kv_free *free; /* Free list of objects. */
+    uint64_t bytes;       /* Object size. */
     uint32_t class;
-    uint32_t places; /* That fit. */
-    uint32_t begun;  /* That were ever handed out. */
+    uint32_t places; /* Number of objects that fit. */
+    uint32_t begun;  /* Objects from this index on have never been allocated. */
     uint32_t used;
 };
 
-ASSERT_STATIC(sizeof(struct kv_slab) <= SLAB_HEADER_BYTES, "the header fits in front of places");
-ASSERT_STATIC(KV_UNIT_BYTES * 32 == IO_LARGE_PAGE_BYTES, "a large page is a chunk of whole units");
+ASSERT_STATIC(sizeof(struct kv_slab) <= SLAB_HEADER_BYTES,
+              "the slab header must fit before the first object");
+ASSERT_STATIC(KV_UNIT_BYTES * 32 == IO_LARGE_PAGE_BYTES,
+              "a huge page must be a whole number of units");
 
 void kv_pool_init(struct kv_pool *pool, struct io *io, uint64_t bytes_max)
 {
@@ -58,7 +58,7 @@ void kv_pool_follow(struct kv_pool *pool, struct kv_pool *lead)
     pool->lead = lead;
 }
 
-/* Note that @pool holds @bytes more of io or, if they are negative, less. */
+/* Add @bytes, which may be negative, to the memory usage of @pool and its parent. */
 static void account(struct kv_pool *pool, int64_t bytes)
 {
     pool->bytes += (uint64_t)bytes;
@@ -114,7 +114,7 @@ void kv_pool_return(struct kv_pool *pool, uint64_t bytes)
 
 /* -- Units -- */
 
-/* Take a chunk of @bytes from io. Its pages are touched as they come into use, not now. */
+/* Allocate a chunk of @bytes from io, without faulting in its pages. */
 static bool add_chunk(struct kv_pool *pool, size_t bytes)
 {
     ASSERT(bytes % KV_UNIT_BYTES == 0);
@@ -146,7 +146,7 @@ static void give_unit(struct kv_pool *pool, void *unit)
     pool->units = free;
 }
 
-/* Return how large the next chunk is: a large table takes more at a time, in whole large pages. */
+/* Return the size of the next chunk. It grows with the pool, in whole huge pages. */
 static size_t chunk_bytes(const struct kv_pool *pool)
 {
     uint64_t own = pool->bytes - pool->bytes_borrowed;
@@ -173,7 +173,7 @@ void kv_pool_warm(struct kv_pool *pool, uint64_t bytes)
     size_t whole = (size_t)align_up(bytes < room ? bytes : room, IO_LARGE_PAGE_BYTES);
     whole -= whole > room ? IO_LARGE_PAGE_BYTES : 0;
     for (; pool->fresh_bytes > 0; pool->fresh_bytes -= KV_UNIT_BYTES) {
-        give_unit(pool, pool->fresh); /* There is one fresh chunk at a time. */
+        give_unit(pool, pool->fresh); /* Only one chunk at a time can have never-used units. */
         pool->fresh += KV_UNIT_BYTES;
     }
     if (whole > 0 && add_chunk(pool, whole)) { /* KV-5 */
@@ -209,7 +209,7 @@ void *kv_pool_take_unit(struct kv_pool *pool)
 
 /* -- Slabs -- */
 
-/* Return the class of places that hold @bytes, and how large those are. */
+/* Return the size class for @bytes, and store its object size in @ret_bytes. */
 static uint32_t class_of(size_t bytes, uint64_t *ret_bytes)
 {
     ASSERT(bytes > 0);
@@ -250,7 +250,6 @@ static void remove_slab(struct kv_slab **first, struct kv_slab *slab)
     }
 }
 
-/* A large place is an allocation of its own. */
 static void *take_large(struct kv_pool *pool, size_t bytes, bool is_urgent)
 {
     ASSERT(bytes > KV_PLACE_BYTES_MAX);

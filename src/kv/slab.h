@@ -1,27 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/slab - the memory of a table: places of like size, side by side in large pages.
+ * The slab allocator (pool) that provides all of a table's memory.
  *
- * Part of the path:  io -> [pool] -> entries, index and order of a table
+ * A table holds millions of small objects that are allocated and freed individually, and all freed
+ * when it closes. Using malloc would add a header to each, scatter them over small pages, and make
+ * closing slow. The pool instead allocates chunks, using huge pages once it is large enough, and
+ * divides them into 64 KiB units. A unit is either used whole or becomes a slab of equally sized
+ * objects.
  *
- * A table has millions of small things, which come and go one by one and end all at once. An
- * allocation for each would cost its header, scatter them over small pages, and make closing a
- * table a long walk. So memory is taken by chunks, a large page each once there is use for one, and
- * divided into units; a unit is a slab, places of one size behind a header, or it is used whole.
+ *     chunk    | unit | unit | unit | ...           2 MiB or more (64 KiB in a small pool)
+ *     unit     | slab header | object | object | ...
  *
- *     chunk    | unit | unit | unit | ...                     2 MiB, and 64 KiB before that
- *     unit     | slab header | place | place | place | ...
- *
- * What a place belongs to is found by its address: a unit begins at a multiple of its size. What is
- * too large for a slab is an allocation of its own behind such a header. A slab whose places are
- * all given back is a free unit again, for places of any other size.
+ * Units are aligned to their size, so an object's slab is found from its address. An object too
+ * large for a slab gets its own allocation with the same kind of header. An empty slab becomes a
+ * free unit, available to any size class. Chunks are kept until the pool is destroyed. Not
+ * thread-safe.
  *
  * Invariants:
- *   KV-5  bytes is what the pool holds of io, and with bytes_led never above bytes_max but for what
- *         is urgent, and for that by KV_POOL_URGENT_BYTES at the most.
+ *   KV-5  `bytes` is the memory that the pool has allocated from io. Together with that of the
+ *         pools sharing its limit, it never exceeds `bytes_max`, except that allocations from the
+ *         reserve may add up to KV_POOL_URGENT_BYTES.
  *
- * Threads: one owner.   Memory: chunks, kept until the end.
- * Reference: J. Bonwick, "The slab allocator", 1994; docs/internals/kv.md.
+ * References: J. Bonwick, "The slab allocator", 1994; docs/internals/kv.md.
  */
 #ifndef KV_SLAB_H
 #define KV_SLAB_H
@@ -29,64 +29,67 @@
 #include "base/limits.h"
 #include "io/io.h"
 
-/* Places of up to 256 bytes come in steps of 16, larger ones in eight steps a doubling. */
+/* Size classes are 16 bytes apart up to 256 bytes; above that there are eight per power of two. */
 #define KV_POOL_CLASSES 56
 
 struct kv_chunk;
 struct kv_slab;
 struct kv_free;
 
-/* Fields are private but for the numbers. */
+/* All fields except the counters are private. */
 struct kv_pool {
     struct io *io;
     uint64_t bytes_max;
-    uint64_t bytes;          /* Held of io. */
-    uint64_t bytes_borrowed; /* Of those, by others: the pages of a cache. */
-    uint64_t bytes_led;      /* By the pools that it leads. */
-    struct kv_pool *lead;    /* The one whose limit is for both, or NULL. */
+    uint64_t bytes;          /* Total allocated from io. */
+    uint64_t bytes_borrowed; /* The part of `bytes` allocated by the cache pages. */
+    uint64_t bytes_led;      /* Allocated by child pools, which share this pool's limit. */
+    struct kv_pool *lead;    /* The parent pool whose limit this one shares, or NULL. */
     struct kv_chunk *chunks;
-    struct kv_free *units; /* Units that were given back. */
-    uint8_t *fresh;        /* The newest chunk's units that were never used. */
+    struct kv_free *units; /* Free list of units. */
+    uint8_t *fresh;        /* Start of the never-used units in the newest chunk. */
     uint64_t fresh_bytes;
-    struct kv_slab *slabs[KV_POOL_CLASSES]; /* Those that have a free place, by size. */
-    struct kv_slab *large;                  /* What is too large for a slab. */
+    struct kv_slab *slabs[KV_POOL_CLASSES]; /* Slabs that are not full, by size class. */
+    struct kv_slab *large;                  /* Objects too large for a slab. */
 };
 
-/** Set up @pool, empty: it takes at most @bytes_max from @io, which it keeps. Allocates nothing. */
+/** Initialize an empty @pool with a memory limit of @bytes_max. @io must outlive it. Allocates
+ * nothing. */
 void kv_pool_init(struct kv_pool *pool, struct io *io, uint64_t bytes_max);
 
-/** Let @pool, which is empty, share the limit of @lead, which leads itself and stays longer. */
+/** Make the empty @pool share the limit of @lead, which must outlive it and have no parent
+ * itself. */
 void kv_pool_follow(struct kv_pool *pool, struct kv_pool *lead);
 
-/** Give all memory back, whatever is still in use. */
+/** Free all memory, including objects that are still allocated. */
 void kv_pool_deinit(struct kv_pool *pool);
 
 /**
- * Return a place of @bytes, of any content and aligned to 16, or NULL if @pool is full or there is
- * no memory. Gives: kv_pool_give.
+ * Allocate @bytes of uninitialized, 16-byte aligned memory. Returns NULL if the pool is full or out
+ * of memory. The caller must free it with kv_pool_give.
  *
- * @is_urgent is for what makes room in the end, such as the mark of a deleted key (KV-5).
+ * @is_urgent allows exceeding the limit (KV-5), for allocations that eventually free memory, such
+ * as tombstones.
  */
 void *kv_pool_take(struct kv_pool *pool, size_t bytes, bool is_urgent);
 
-/** Return a whole unit: KV_UNIT_BYTES, aligned to as many. Otherwise as kv_pool_take. */
+/** Allocate a whole unit of KV_UNIT_BYTES, aligned to its size. Otherwise like kv_pool_take. */
 void *kv_pool_take_unit(struct kv_pool *pool);
 
-/** Take @bytes from io ahead, in whole large pages, and touch them, so that nobody has to wait for
- * the machine to clear them later. As much as there is. */
+/** Preallocate up to @bytes in whole huge pages and prefault them, so that later writes do not wait
+ * for the kernel to zero them. Best effort. */
 void kv_pool_warm(struct kv_pool *pool, uint64_t bytes);
 
-/** Touch each page of @bytes at @memory. */
+/** Write to every page of @memory to fault it in. */
 void kv_pool_touch(uint8_t *memory, size_t bytes);
 
-/** Let memory of @bytes that somebody else takes from io count as the pool's, and return whether it
- * may. Gives: kv_pool_return. */
+/** Charge @bytes of memory allocated elsewhere against the pool's limit. Returns false if they do
+ * not fit. Undo with kv_pool_return. */
 bool kv_pool_borrow(struct kv_pool *pool, uint64_t bytes, bool is_urgent);
 
-/** Say that @bytes of what was borrowed are free again. */
+/** Undo a charge of @bytes made with kv_pool_borrow. */
 void kv_pool_return(struct kv_pool *pool, uint64_t bytes);
 
-/** Give back @place, a unit or not (NULL does nothing). */
+/** Free @place, which is an object or a unit. Does nothing if it is NULL. */
 void kv_pool_give(struct kv_pool *pool, void *place);
 
 #endif /* KV_SLAB_H */

@@ -1,37 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/snapshot_format - a table as a file, so that the next start reads that and only the end of the log.
+ * Table snapshots. With a snapshot, opening a table replays only the tail of its log.
  *
- * Part of the path:  table -> [saver] -> file -> [loader] -> table;  then what the log has behind
- * it
+ * A snapshot is fuzzy: writing it neither blocks the table's writer nor keeps old versions alive.
+ * The snapshot writer notes the table's visible offset, iterates over all keys while they change,
+ * and writes out each value older than that offset. A key that was overwritten or deleted in the
+ * meantime has a record at or after the offset, so loading the snapshot and replaying the log from
+ * there gives the correct state.
  *
- * The writer of the table is not asked to wait, and nothing is kept for the file's sake. The saver
- * notes up to which offset the table is shown, goes through all keys while they change, and writes
- * down every value that is older than that offset. A key that it finds rewritten, or does not find
- * any more, has a record behind the offset: who loads the file folds the log from there on, and
- * comes to the same.
+ *     log   0 ............ offset ............ offset_end ............ end
+ *           in the snapshot | replayed after loading the snapshot ------->
+ *                                              ^ log end when the iteration finished
  *
- *      log     0 ........ | offset ....... | offset_end ....... end
- *      file    values     |                |
- *              from here: | folded anew, to the log's end
- *                                          | the log had come so far when the last key was looked
- * at
+ * A snapshot is therefore valid only with a log that has the same ID, whose start offset has not
+ * advanced, and whose last batch below offset_end still has the same epoch and checksum. It is
+ * written to a temporary file, synced and renamed. If it is missing, corrupt or from another log,
+ * the table is rebuilt from the start of the log.
  *
- * So the file is of use only beside a log that has all of that: the same log, by its id; which has
- * not lost its beginning since; and whose last batch below offset_end is still that batch, by epoch
- * and checksum. It is written whole under another name, synced, and renamed. One that is missing,
- * damaged or of another log costs time and nothing else: the log is read from its start.
+ * Keys are stored in the order that loads fastest: key order for an ordered table, and otherwise
+ * hash order (the seed is stored in the file).
  *
- * Keys stand in the order that makes a table quick to fill: that of their hashes, under the seed
- * that the file has, too; or that of the keys, for a table that keeps an order.
+ * A snapshot writer or reader is used by one thread, which need not be the table's writer, and
+ * buffers one block. The file format is described in docs/reference/formats/table.md.
  *
  * Invariants:
- *   KV-14  What is loaded, and the log from its offset on folded over it, is what a fold over the
- *          whole log gives.
- *   KV-15  No file is loaded that is older than a deletion which the log has let go of.
- *
- * Threads: a saver or loader belongs to one; a saver's may be another than the writer's.
- * Memory: a block each.   Reference: docs/reference/formats/table.md.
+ *   KV-14  Loading a snapshot and replaying the log from its offset gives the same table as
+ *          replaying the whole log.
+ *   KV-15  A snapshot is never loaded if it is older than a tombstone that compaction has removed.
  */
 #ifndef KV_SNAPSHOT_FORMAT_H
 #define KV_SNAPSHOT_FORMAT_H
@@ -40,26 +35,26 @@
 #include "kv/hash_index.h"
 #include "kv/table.h"
 
-/* Where in which log a saved table is. */
+/* Identifies the log, and the position in it, that a snapshot belongs to. */
 struct kv_saved_place {
     struct log_id log;
-    int64_t offset_start; /* The log's first offset. */
-    int64_t offset;       /* What is older is in the file, if nothing newer is in the log. */
-    int64_t offset_end;   /* The log was durable up to here. */
-    int32_t epoch;        /* Of the batch that holds the offset before that, */
-    uint32_t crc;         /* and its checksum. 0 both: there is none. */
+    int64_t offset_start; /* Log start offset. */
+    int64_t offset;       /* Replay starts at this offset after loading. */
+    int64_t offset_end;   /* The log was durable up to this offset. */
+    int32_t epoch;        /* Leader epoch of the batch that contains offset_end - 1. */
+    uint32_t crc;         /* Checksum of that batch. Both are 0 if there is no such batch. */
 };
 
-/* The file's head. */
+/* The snapshot file header. */
 struct kv_saved_head {
     struct kv_saved_place place;
-    uint64_t seed;     /* Of the hashes by whose order the keys stand. */
-    uint64_t entries;  /* In all blocks. */
-    int64_t bytes;     /* Of the whole file. */
-    uint64_t checksum; /* Of the last block, and so of all. */
+    uint64_t seed;     /* Hash seed that determines the order of the keys. */
+    uint64_t entries;  /* Total number of entries. */
+    int64_t bytes;     /* File size. */
+    uint64_t checksum; /* Checksum of the last block, which is chained over all blocks. */
 };
 
-/* A table on its way into a file. Fields are private but for offset and bytes. */
+/* Writes a snapshot. All fields except offset and bytes are private. */
 struct kv_saver {
     struct io *io;
     const struct kv_table *table;
@@ -67,8 +62,8 @@ struct kv_saver {
     char path[PATH_BYTES_MAX];
     char path_new[PATH_BYTES_MAX];
     struct io_file *file;
-    struct kv_walk walk;     /* Through a table without an order, */
-    struct kv_cursor cursor; /* and with one. */
+    struct kv_walk walk;     /* Position in an unordered table. */
+    struct kv_cursor cursor; /* Position in an ordered table. */
     bool has_begun;
     struct bytes_mut block;
     size_t block_used;
@@ -76,11 +71,11 @@ struct kv_saver {
     int64_t bytes_synced;
     uint64_t entries;
     uint64_t checksum;
-    int64_t offset; /* For the place. */
-    int64_t bytes;  /* Written so far. */
+    int64_t offset; /* The table's visible offset when the snapshot was started. */
+    int64_t bytes;  /* Bytes written so far. */
 };
 
-/* A file on its way into a table. Only `head` is for others. */
+/* Loads a snapshot. All fields except `head` are private. */
 struct kv_loader {
     struct io *io;
     struct io_file *file;
@@ -88,9 +83,11 @@ struct kv_loader {
 };
 
 /**
- * Begin to save @table to the file @path, through @seat, which nobody else uses meanwhile.
+ * Start writing a snapshot of @table to @path. The reader slot @seat must not be used for anything
+ * else until the writer is closed.
  *
- * Gives: kv_saver_close, after an error too. PYR_ERR_NO_MEMORY, PYR_ERR_IO and its like.
+ * The caller must call kv_saver_close, even after an error. Can fail with PYR_ERR_NO_MEMORY or an
+ * I/O error.
  */
 MUST_CHECK enum pyr_err kv_saver_open(struct kv_saver *saver,
                                       const struct kv_table *table,
@@ -98,32 +95,35 @@ MUST_CHECK enum pyr_err kv_saver_open(struct kv_saver *saver,
                                       const char *path,
                                       struct pyr_error *reterr);
 
-/** Write the next block; @ret_is_over: it was the last. Blocks for a write. */
+/** Write the next block, and set @ret_is_over if it was the last. Blocks on I/O. */
 MUST_CHECK enum pyr_err kv_saver_step(struct kv_saver *saver,
                                       bool *ret_is_over,
                                       struct pyr_error *reterr);
 
-/** Say that the file is of @place, whose offset is the saver's, and put it in the place of the
- * older one, all on stable storage. What the table has shown up to now is durable in the log. */
+/** Write the header with @place, sync the file, and rename it over the previous snapshot. The
+ * offset in @place must be the writer's offset, and everything visible in the table must already be
+ * durable in the log. */
 MUST_CHECK enum pyr_err kv_saver_end(struct kv_saver *saver,
                                      const struct kv_saved_place *place,
                                      struct pyr_error *reterr);
 
-/** Let go of @saver; what is half written is removed. */
+/** Free @saver, and delete the temporary file if the snapshot was not finished. */
 void kv_saver_close(struct kv_saver *saver);
 
 /**
- * Open the file @path, whatever is in it, and read its head. Gives: kv_loader_close.
+ * Open the snapshot at @path and validate its header. The caller must close it with
+ * kv_loader_close.
  *
- * PYR_ERR_NOT_FOUND; PYR_ERR_CORRUPT; PYR_ERR_VERSION: it is of a newer format.
+ * Errors: PYR_ERR_NOT_FOUND; PYR_ERR_CORRUPT; PYR_ERR_VERSION if the format is too new.
  */
 MUST_CHECK enum pyr_err kv_loader_open(struct kv_loader *loader,
                                        struct io *io,
                                        const char *path,
                                        struct pyr_error *reterr);
 
-/** Put all that @loader has into the empty @table, best made with its seed, and show it.
- * PYR_ERR_CORRUPT, PYR_ERR_NO_MEMORY: the table is of no use then. */
+/** Load the snapshot into the empty @table and make it visible. This is fastest if the table uses
+ * the snapshot's seed. After an error (PYR_ERR_CORRUPT or PYR_ERR_NO_MEMORY), the table must be
+ * discarded. */
 MUST_CHECK enum pyr_err kv_loader_fill(struct kv_loader *loader,
                                        struct kv_table *table,
                                        struct pyr_error *reterr);
@@ -131,24 +131,26 @@ MUST_CHECK enum pyr_err kv_loader_fill(struct kv_loader *loader,
 /** Close @loader. */
 void kv_loader_close(struct kv_loader *loader);
 
-/* -- The bytes -- */
+/* -- Encoding -- */
 
-#define KV_SAVED_HAS_END (UINT32_C(1) << 31) /* Beside the bytes of an entry's key. */
+#define KV_SAVED_HAS_END (UINT32_C(1) << 31) /* Flag in an entry's key length field. */
 
 enum {
     KV_SAVED_HEAD_BYTES = 96,
     KV_SAVED_BLOCK_HEAD_BYTES = 16,
-    KV_SAVED_ENTRY_BYTES = 16, /* And 8 if it has an end, key and value. */
+    KV_SAVED_ENTRY_BYTES = 16, /* Followed by an optional 8-byte expiry, the key and the value. */
 };
 
-/** Write @head to @data, which has KV_SAVED_HEAD_BYTES. */
+/** Encode @head into the KV_SAVED_HEAD_BYTES bytes at @data. */
 void kv_saved_head_put(uint8_t *data, const struct kv_saved_head *head);
 
-/** Read @data, which has KV_SAVED_HEAD_BYTES. PYR_ERR_CORRUPT, PYR_ERR_VERSION. */
+/** Decode the KV_SAVED_HEAD_BYTES bytes at @data. Can fail with PYR_ERR_CORRUPT or
+ * PYR_ERR_VERSION. */
 MUST_CHECK enum pyr_err kv_saved_head_get(const uint8_t *data, struct kv_saved_head *ret_head);
 
-/** Put the @count entries that stand in @data into @table; each is older than @offset.
- * PYR_ERR_CORRUPT: it is anything else, or has a key twice; PYR_ERR_NO_MEMORY. */
+/** Decode @count entries from @data and insert them into @table. Returns PYR_ERR_CORRUPT if the
+ * data is malformed, repeats a key or has a version >= @offset. Can also fail with
+ * PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err kv_saved_take(struct kv_table *table,
                                       struct bytes data,
                                       uint32_t count,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/snapshot_read - from a file back to a table; nothing in the file is believed before it is checked.
+ * Loads a table snapshot. The file is treated as untrusted input.
  */
 #include <inttypes.h>
 
@@ -13,7 +13,7 @@
 
 static const uint8_t magic[4] = {'P', 'T', 'A', 'B'};
 
-/* -- The bytes -- */
+/* -- Decoding -- */
 
 enum pyr_err kv_saved_head_get(const uint8_t *data, struct kv_saved_head *ret_head)
 {
@@ -46,14 +46,14 @@ enum pyr_err kv_saved_head_get(const uint8_t *data, struct kv_saved_head *ret_he
     return PYR_OK;
 }
 
-/* An entry that was read, and its key's hash. */
+/* A decoded entry and the hash of its key. */
 struct row {
     struct kv_change change;
     int64_t version;
     uint64_t hash;
 };
 
-/* Cut the first entry from the front of *@data. */
+/* Decode one entry and advance *@data past it. */
 static bool row_get(struct bytes *data, int64_t offset, struct row *ret_row)
 {
     if (data->count < KV_SAVED_ENTRY_BYTES) {
@@ -79,7 +79,7 @@ static bool row_get(struct bytes *data, int64_t offset, struct row *ret_row)
     return true;
 }
 
-/* Read the next @count entries of *@data, and have the index fetch where they will stand. */
+/* Decode the next @count entries, and prefetch their hash buckets. */
 static bool group_get(const struct kv_table *table,
                       struct bytes *data,
                       uint32_t count,
@@ -116,7 +116,7 @@ enum pyr_err kv_saved_take(struct kv_table *table,
     return err == PYR_OK && data.count > 0 ? PYR_ERR_CORRUPT : err;
 }
 
-/* -- The file -- */
+/* -- File I/O -- */
 
 enum pyr_err kv_loader_open(struct kv_loader *loader,
                             struct io *io,
@@ -144,14 +144,18 @@ enum pyr_err kv_loader_open(struct kv_loader *loader,
     }
     if (err != PYR_OK) {
         kv_loader_close(loader);
-        return error == 0 ? err_set(reterr, err, "'%s' is no saved table of this version", path)
-                          : err;
+        return error == 0
+                   ? err_set(
+                         reterr, err,
+                         "'%s' is not a valid table snapshot, or has an unsupported format version",
+                         path)
+                   : err;
     }
     return PYR_OK;
 }
 
-/* Read the block at @position into *@buffer, which grows as it must, check that it is the one
- * behind *@checksum, and set that to its own. */
+/* Read the block at @position into *@buffer, growing the buffer if needed. Verifies that its
+ * checksum chains from *@checksum, and then updates *@checksum. */
 static enum pyr_err block_read(const struct kv_loader *loader,
                                int64_t position,
                                uint64_t *checksum,
@@ -167,7 +171,7 @@ static enum pyr_err block_read(const struct kv_loader *loader,
     }
     size_t bytes = (size_t)get_le32(head + 8) + 8;
     if ((int64_t)bytes > loader->head.bytes - position - 8) {
-        return PYR_ERR_CORRUPT; /* So no more is asked for than the file has. */
+        return PYR_ERR_CORRUPT; /* Never allocate more than the file's size. */
     }
     if (buffer->count < bytes) {
         size_t wanted = bytes > KV_SAVED_BLOCK_BYTES ? bytes : KV_SAVED_BLOCK_BYTES;
@@ -215,7 +219,8 @@ enum pyr_err kv_loader_fill(struct kv_loader *loader,
     bool is_whole = checksum == loader->head.checksum && table->index.count == loader->head.entries;
     err = err == PYR_OK && !is_whole ? PYR_ERR_CORRUPT : err;
     if (err != PYR_OK) {
-        return err_set(reterr, err, "the saved table cannot be used from position %" PRId64 " on",
+        return err_set(reterr, err,
+                       "cannot load the table snapshot: failed near byte %" PRId64 " of the file",
                        position);
     }
     kv_table_show(table, loader->head.place.offset);

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * kv/snapshot_write - going through a table that changes, and writing down what will not.
- */
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "base/mutant.h"
@@ -46,26 +43,26 @@ enum pyr_err kv_saver_open(struct kv_saver *saver,
                                .bytes = KV_SAVED_HEAD_BYTES,
                                .offset = kv_table_shown(table)};
     if (bytes + SUFFIX_BYTES > sizeof saver->path_new) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "the path '%s' is too long", path);
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "snapshot path '%s' is too long", path);
     }
     memcpy(saver->path, path, bytes + 1);
     memcpy(saver->path_new, path, bytes);
     memcpy(saver->path_new + bytes, ".new", SUFFIX_BYTES);
     saver->block.data = io_alloc_raw(table->io, KV_SAVED_BLOCK_BYTES, BLOCK_BYTES);
     if (!saver->block.data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to save a table");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while writing a table snapshot");
     }
     saver->block.count = KV_SAVED_BLOCK_BYTES;
     saver->block_used = KV_SAVED_BLOCK_HEAD_BYTES;
-    /* What a crash has left there may be longer. */
+    /* A temporary file left by a crash could be longer than the new one. */
     (void)!io_remove(table->io, saver->path_new);
     int error = io_open(table->io, saver->path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &saver->file);
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "make '%s'", saver->path_new);
+    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "create '%s'", saver->path_new);
 }
 
 /* -- Blocks -- */
 
-/* Write the block that was filled, if anything is in it. */
+/* Write the current block, unless it is empty. */
 static enum pyr_err block_write(struct kv_saver *saver, struct pyr_error *reterr)
 {
     ASSERT(saver->block_used >= KV_SAVED_BLOCK_HEAD_BYTES);
@@ -85,13 +82,15 @@ static enum pyr_err block_write(struct kv_saver *saver, struct pyr_error *reterr
     saver->block_used = KV_SAVED_BLOCK_HEAD_BYTES;
     saver->block_entries = 0;
     if (error == 0 && saver->bytes - saver->bytes_synced >= KV_SAVED_SYNC_BYTES) {
-        saver->bytes_synced = saver->bytes; /* By pieces, so that others need not wait for all. */
+        /* Sync incrementally, so that one large fsync does not stall other I/O. */
+        saver->bytes_synced = saver->bytes;
         error = io_sync(saver->io, saver->file);
     }
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "write '%s'", saver->path_new);
 }
 
-/* Make room for @bytes in the block: by writing it, or, for one entry alone, by a larger one. */
+/* Make space for @bytes by writing the current block, and enlarge the buffer if the entry still
+ * does not fit. */
 static enum pyr_err block_reserve(struct kv_saver *saver, size_t bytes, struct pyr_error *reterr)
 {
     ASSERT(bytes >= KV_SAVED_ENTRY_BYTES);
@@ -105,14 +104,13 @@ static enum pyr_err block_reserve(struct kv_saver *saver, size_t bytes, struct p
     size_t wanted = (size_t)align_up(saver->block_used + bytes, BLOCK_BYTES);
     uint8_t *data = io_alloc_raw(saver->io, wanted, BLOCK_BYTES);
     if (!data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to save a table");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while writing a table snapshot");
     }
     io_free(saver->io, saver->block.data);
     saver->block = (struct bytes_mut){.data = data, .count = wanted};
     return PYR_OK;
 }
 
-/* Write down @entry. */
 static enum pyr_err entry_put(struct kv_saver *saver,
                               const struct kv_entry *entry,
                               struct pyr_error *reterr)
@@ -137,9 +135,9 @@ static enum pyr_err entry_put(struct kv_saver *saver,
     return PYR_OK;
 }
 
-/* -- The walk -- */
+/* -- Iteration -- */
 
-/* Step on in the order of the keys, and fill @ret_entries as kv_index_walk. */
+/* Return the next entries in key order; the counterpart of kv_index_walk for ordered tables. */
 static size_t walk_in_order(struct kv_saver *saver, struct kv_entry **ret_entries)
 {
     ASSERT(saver->table->is_ordered);
@@ -160,8 +158,8 @@ static size_t walk_in_order(struct kv_saver *saver, struct kv_entry **ret_entrie
     return count;
 }
 
-/* Return what is to be written down of the key whose newest entry is @entry, or NULL: it has a
- * record from the saver's offset on, or none will ever ask for it. KV-14 */
+/* Return the version of @entry's key that belongs in the snapshot. Returns NULL if the key is
+ * deleted, or has only versions that the log replay will supply (KV-14). */
 static const struct kv_entry *older_than(const struct kv_saver *saver, const struct kv_entry *entry)
 {
     ASSERT(entry);
@@ -199,9 +197,9 @@ enum pyr_err kv_saver_step(struct kv_saver *saver, bool *ret_is_over, struct pyr
     return err;
 }
 
-/* -- The end -- */
+/* -- Finishing -- */
 
-/* Put the entry of the file's new name on stable storage. */
+/* Sync the directory that contains @path, to make the rename durable. */
 static int sync_folder_of(struct io *io, const char *path)
 {
     char folder[PATH_BYTES_MAX];
@@ -238,10 +236,11 @@ enum pyr_err kv_saver_end(struct kv_saver *saver,
         error = io_rename(saver->io, saver->path_new, saver->path);
     }
     if (error == 0) {
-        saver->path_new[0] = '\0'; /* Nothing is there any more. */
+        saver->path_new[0] = '\0'; /* The temporary file no longer exists. */
         error = sync_folder_of(saver->io, saver->path);
     }
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "save '%s'", saver->path);
+    return error == 0 ? PYR_OK
+                      : err_set_errno(reterr, error, "write table snapshot '%s'", saver->path);
 }
 
 void kv_saver_close(struct kv_saver *saver)
@@ -251,7 +250,8 @@ void kv_saver_close(struct kv_saver *saver)
     io_free(saver->io, saver->block.data);
     io_close(saver->io, saver->file);
     if (saver->path_new[0] != '\0') {
-        (void)!io_remove(saver->io, saver->path_new); /* A start removes it otherwise. */
+        /* If this fails, the next open removes the file. */
+        (void)!io_remove(saver->io, saver->path_new);
     }
     *saver = (struct kv_saver){0};
 }

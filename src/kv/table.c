@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * kv/table - staging, confirming, showing, settling; and finding a key.
- */
 #include "kv/table.h"
 
 #include <inttypes.h>
@@ -11,11 +8,12 @@
 #include "kv/internal.h"
 
 enum {
-    /* What staging one may: parts of the index that are divided, directories, nodes. */
+    /* Maximum allocations retired by staging one entry: split subtables, directories and tree
+     * nodes. */
     RETIRED_A_STAGING = 2 * KV_INDEX_DEPTH_MAX + KV_ORDER_RETIRED_MAX,
 };
 
-/* -- Creating -- */
+/* -- Lifecycle -- */
 
 enum pyr_err kv_table_create(const struct kv_table_options *options,
                              struct kv_table **ret_table,
@@ -25,7 +23,7 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
 
     struct kv_table *table = io_alloc(options->io, sizeof *table, _Alignof(struct kv_table));
     if (!table) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a table");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a table");
     }
     table->io = options->io;
     table->seed = options->seed;
@@ -46,9 +44,11 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
     if (!is_there ||
         (options->is_ordered && !kv_order_init(&table->order, &table->pool, &table->epochs))) {
         kv_table_destroy(table);
-        return err_set(reterr, PYR_ERR_NO_MEMORY,
-                       "no memory for an empty table: it may have %" PRIu64 " bytes",
-                       options->bytes_max);
+        return err_set(
+            reterr, PYR_ERR_NO_MEMORY,
+            "cannot allocate an empty table: out of memory, or the limit is too low at %" PRIu64
+            " bytes",
+            options->bytes_max);
     }
     *ret_table = table;
     return PYR_OK;
@@ -64,7 +64,7 @@ void kv_table_destroy(struct kv_table *table)
     }
 }
 
-/* -- The writer -- */
+/* -- Writer -- */
 
 const struct kv_entry *kv_table_newest(const struct kv_table *table, struct bytes key)
 {
@@ -72,8 +72,8 @@ const struct kv_entry *kv_table_newest(const struct kv_table *table, struct byte
     return kv_index_find(&table->index, kv_hash(table->seed, key), key);
 }
 
-/* Return a place for an entry, or NULL. Marks of deletions never lie in pages: they are gone soon,
- * and a page keeps their room. */
+/* Allocate memory for an entry. Tombstones never go in cache pages: they are short-lived, and a
+ * page cannot reuse their space. */
 static void *take_place(struct kv_table *table, size_t bytes, bool is_mark)
 {
     ASSERT(bytes >= sizeof(struct kv_entry));
@@ -87,8 +87,8 @@ void kv_table_expect(const struct kv_table *table, struct bytes key)
     kv_index_prefetch(&table->index, kv_hash(table->seed, key));
 }
 
-/* Make an entry for @change, whose key has @older or NULL; NULL: there is no memory. A mark of a
- * deletion makes room in the end, so it may take more than the table has. */
+/* Create the entry for @change, linked to the previous version @older (or NULL). Returns NULL if
+ * out of memory. A tombstone eventually frees memory, so it may exceed the table's limit. */
 static struct kv_entry *make_entry(struct kv_table *table,
                                    const struct kv_change *change,
                                    struct kv_entry *older)
@@ -136,17 +136,17 @@ static enum pyr_err change_check(const struct kv_table *table,
 
     size_t key_bytes_max = KV_KEY_BYTES_MAX + (table->leader ? KV_FIELD_BYTES_MAX : 0);
     if (change->key.count > key_bytes_max) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "a key of %zu bytes: at most %zu are possible",
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "key of %zu bytes exceeds the limit of %zu bytes",
                        change->key.count, key_bytes_max);
     }
     if (change->value.count > (size_t)BATCH_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "a value of %zu bytes is above any record's",
-                       change->value.count);
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "value of %zu bytes exceeds the maximum record size", change->value.count);
     }
     return PYR_OK;
 }
 
-/* Make sure that neither confirming nor revoking one more entry needs memory. */
+/* Reserve queue capacity, so that confirming or rolling back one more entry cannot fail. */
 static bool reserve(struct kv_table *table)
 {
     ASSERT(table->staged < UINT32_MAX / KV_RETIRED_A_CHANGE / 2);
@@ -179,8 +179,7 @@ void kv_table_retire(struct kv_table *table, struct kv_entry *entry)
     }
 }
 
-/* Add @entry, of a new key. False: there is no memory, and nothing has changed; the entry is taken.
- */
+/* Insert @entry for a new key. If out of memory, disposes of the entry and returns false. */
 static bool add(struct kv_table *table, uint64_t hash, struct kv_entry *entry)
 {
     ASSERT(!entry->has_older);
@@ -195,13 +194,12 @@ static bool add(struct kv_table *table, uint64_t hash, struct kv_entry *entry)
     }
     if (table->is_ordered && !kv_order_add(&table->order, entry)) {
         kv_index_remove(&table->index, hash, entry);
-        kv_table_retire(table, entry); /* It was in sight for a moment. KV-6 */
+        kv_table_retire(table, entry); /* A reader may have seen it in the hash index (KV-6). */
         return false;
     }
     return true;
 }
 
-/* Take out @entry, and with it its key. */
 static void take_out(struct kv_table *table, struct kv_entry *entry)
 {
     ASSERT(table->index.count > 0);
@@ -211,8 +209,8 @@ static void take_out(struct kv_table *table, struct kv_entry *entry)
     }
 }
 
-/* Make an entry for @change and put it in front of what its key has. NULL: there is no memory, and
- * nothing has changed. */
+/* Create the entry for @change and make it the newest version of its key. Returns NULL, with no
+ * change, if out of memory. */
 static struct kv_entry *stage(struct kv_table *table, const struct kv_change *change)
 {
     ASSERT(change);
@@ -239,14 +237,14 @@ enum pyr_err kv_table_stage(struct kv_table *table,
     kv_epochs_turn(&table->epochs, false);
     struct kv_entry *entry = stage(table, change);
     if (!entry) {
-        kv_epochs_turn(&table->epochs, true); /* What waits for readers may be free by now. */
+        kv_epochs_turn(&table->epochs, true); /* Readers may have released retired memory by now. */
         kv_pages_trim(&table->pages);
         entry = stage(table, change);
     }
     if (!entry) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
-                       "the table is full: it holds %" PRIu64 " of %" PRIu64
-                       " bytes, or the machine has no more",
+                       "the table is full, or the system is out of memory: the table uses %" PRIu64
+                       " of %" PRIu64 " bytes",
                        table->pool.bytes, table->pool.bytes_max);
     }
     table->staged++;
@@ -284,7 +282,7 @@ void kv_table_confirm(struct kv_table *table, struct kv_entry *entry, int64_t ve
     if (MUTANT(kv_shows_confirmed)) {
         kv_table_show(table, version + 1);
     }
-    bool is_read = table->is_ordered && table->pinned > 0; /* kv_table_news */
+    bool is_read = table->is_ordered && table->pinned > 0; /* Keep all changes for kv_table_news. */
     if (entry->is_deleted || entry->has_older || is_read) {
         kv_queue_push(&table->unsettled, entry, version);
     } else {
@@ -330,8 +328,9 @@ void kv_table_show(struct kv_table *table, int64_t offset_end)
     }
 }
 
-/* Return the offset from which on some reader may ask for what is older. Who reads a table that is
- * led has a seat of the leader's, too, and sees as much of both. */
+/* Return the offset below which entries can be pruned: the lowest that any reader is pinned to, or
+ * else the visible offset. A secondary index uses its primary's, because its readers are pinned
+ * there too. */
 static int64_t offset_settled(const struct kv_table *follower)
 {
     ASSERT(!follower->leader || !follower->leader->leader);
@@ -346,14 +345,14 @@ static int64_t offset_settled(const struct kv_table *follower)
     return offset;
 }
 
-/* Let go what is older than @entry, which all readers see; and the entry itself if it only says
- * that its key is gone, and nothing newer stands on it. */
+/* Retire the version before @entry, which every reader can now see. Also remove @entry itself if it
+ * is a tombstone and the newest version of its key. */
 static void settle(struct kv_table *table, struct kv_entry *entry)
 {
     ASSERT(kv_entry_version(entry) < KV_VERSION_NONE);
     struct kv_entry *older = kv_entry_before(entry);
     if (older) {
-        ASSERT(!kv_entry_before(older)); /* It was settled before. */
+        ASSERT(!kv_entry_before(older)); /* Entries are pruned in version order. */
         atomic_store_explicit(kv_entry_older(entry), NULL, memory_order_release);
         kv_table_retire(table, older);
     }
@@ -366,7 +365,7 @@ static void settle(struct kv_table *table, struct kv_entry *entry)
 
 void kv_table_settle(struct kv_table *table)
 {
-    ASSERT(table->staged == 0); /* One that is revoked brings back what is older. */
+    ASSERT(table->staged == 0); /* A rollback would need the older version. */
 
     int64_t offset = offset_settled(table);
     const struct kv_queued *row = kv_queue_first(&table->unsettled);
@@ -431,8 +430,9 @@ const struct kv_entry *kv_table_pick(const struct kv_table *table,
     while (entry && kv_entry_version(entry) >= limit) { /* KV-9 */
         const struct kv_entry *older = kv_entry_before(entry);
         if (!older && entry->has_older) {
-            /* It was shown meanwhile, and the older one let go; so no reader is pinned below it. It
-             * may have been replaced before it was shown: begin anew. */
+            /* The entry was published and pruned concurrently, so this reader is not pinned below
+             * it. But the entry may have been overwritten in the same batch, so restart with the
+             * new limit. */
             limit = atomic_load_explicit(&table->shown, memory_order_acquire);
             older = kv_table_newest(table, kv_entry_key(entry));
         }
@@ -441,14 +441,14 @@ const struct kv_entry *kv_table_pick(const struct kv_table *table,
     return kv_table_is_there(table, entry) ? entry : NULL;
 }
 
-/* Return whether @entry is a plain value below @limit: nothing else has to be asked or counted. */
+/* Return whether @entry is visible and needs no tombstone, expiry or cache handling. */
 static inline bool is_plain(const struct kv_entry *entry, int64_t limit)
 {
     return kv_entry_version(entry) < limit && !entry->is_deleted && !entry->has_end &&
            !entry->has_uses;
 }
 
-/* Find @key by any way, in whatever state @seat and the entry are. */
+/* The slow path of kv_table_get, which handles all cases. */
 static __attribute__((noinline)) const struct kv_entry *get_any(const struct kv_table *table,
                                                                 struct kv_seat *seat,
                                                                 struct bytes key)
@@ -465,8 +465,9 @@ static __attribute__((noinline)) const struct kv_entry *get_any(const struct kv_
     return entry;
 }
 
-/* The usual case by itself: a seat of this epoch, a short key in the first place that fits, a plain
- * value. It calls nothing, and so fits twice into what a processor sees at once (kv/bucket.h). */
+/* The fast path handles a reader in the current epoch, a short key in the first matching slot, and
+ * a plain value. It makes no calls, so two lookups fit in the CPU's out-of-order window
+ * (kv/bucket.h). */
 const struct kv_entry *kv_table_get(const struct kv_table *table,
                                     struct kv_seat *seat,
                                     struct bytes key)
@@ -482,8 +483,8 @@ const struct kv_entry *kv_table_get(const struct kv_table *table,
     return get_any(table, seat, key);
 }
 
-/* Three loops instead of one, so that the waits for memory of a group overlap: hashes, buckets,
- * entries. */
+/* Uses separate passes for hashes, buckets and entries, so that the group's cache misses
+ * overlap. */
 size_t kv_table_get_group(const struct kv_table *table,
                           struct kv_seat *seat,
                           const struct bytes *keys,
@@ -549,7 +550,7 @@ void kv_table_rest(struct kv_seat *seat)
     kv_epochs_rest(seat);
 }
 
-/* -- Seats, for the writer -- */
+/* -- Reader slots (writer only) -- */
 
 struct kv_seat *kv_table_join(struct kv_table *table)
 {

@@ -1,33 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv/table - keys and values as a log says, for one writer and many readers.
+ * An in-memory, multi-version key-value table that mirrors a log. It has one writer and many
+ * lock-free readers.
  *
- * Part of the path:  log -> its writer -> [table] -> readers, on any thread, without locks
+ * The log is the source of truth, so a write takes three steps:
  *
- * A change is made in three steps, since the log decides what is true and has the last word:
+ *     stage      Link a new entry in front of the key's previous version. Readers do not see it
+ *                yet. Everything that can fail happens in this step.
+ *     confirm    The log accepted the record, and its offset becomes the entry's version. If the
+ *                log rejected it, the entry is rolled back instead.
+ *     publish    The log has committed up to an offset, and versions below it become visible.
  *
- *     stage      the new entry stands on top of the key's older one; no reader sees it. All that
- *                can fail has been done.
- *     confirm    the log has taken it and said at which offset; or revoke, and it never was.
- *     show       the log has kept its promise up to an offset: readers see what is below it.
+ *     key ---> entry, version 90 ---> entry, version 17      published up to 60: readers get 17
  *
- *     key ---> entry, version 90 ---> entry, version 17      shown below 60: a reader gets 17
+ * The visible offset advances by whole batches, so a reader never sees part of a batch. Once an
+ * entry is visible, only pinned readers can need the older versions. When none does, the table
+ * prunes the entry: it retires the older version, and the entry itself if it is a tombstone.
  *
- * What is shown moves by whole batches, so that no reader ever sees a part of one. Once an entry is
- * shown, what is older is of no use but to readers that are pinned to an offset; the table settles
- * it: the older entry is retired, and so is the mark that a deletion has left.
+ * Readers get pointers into the table. A result is valid until the next call with the same reader
+ * slot, or until that slot is released (kv/reclaim.h).
  *
- * A reader gets entries where they lie. What a call has given lives until the next call with the
- * same seat, or until that rests.
+ * Writer functions must be called by one thread at a time. Reader functions can be called from any
+ * thread, each with its own slot. All memory comes from one pool. See docs/internals/kv.md.
  *
  * Invariants:
- *   KV-9   A reader sees of each key the newest version below what is shown, or below what it is
- *          pinned to.
- *   KV-10  What was shown, as a whole, is a fold over the log up to that offset.
- *
- * Threads: the writer's calls by one thread at a time; the readers' by any, each with its seat.
- * Memory: all from one pool, whose limit is the table's.
- * Reference: docs/internals/kv.md.
+ *   KV-9  A reader sees the newest version of each key below the visible offset, or below the
+ *         offset that it is pinned to.
+ *   KV-10  The visible contents equal the result of replaying the log up to the visible offset.
  */
 #ifndef KV_TABLE_H
 #define KV_TABLE_H
@@ -42,205 +41,208 @@ struct kv_table;
 
 struct kv_table_options {
     struct io *io;
-    uint64_t seed;      /* Of the keys' hash: nobody who does not know it can make keys collide. */
-    uint64_t bytes_max; /* Of all that the table holds. */
-    bool is_ordered;    /* Keep the keys in order, too. */
-    bool is_cache;      /* It may let go of keys: kv_table_find_cold. */
-    /* NULL, or the table that this one says something about, such as an index by a field. They
-     * share bytes_max; and this one keeps what readers of that one may ask for, and is destroyed
-     * before. */
+    uint64_t seed;      /* Hash seed. Keep it secret to prevent collision attacks. */
+    uint64_t bytes_max; /* Memory limit for the whole table. */
+    bool is_ordered;    /* Also maintain an ordered index. */
+    bool is_cache;      /* Allow eviction; see kv_table_find_cold. */
+    /* For a secondary index, its primary table; otherwise NULL. The index shares the primary's
+     * memory limit, keeps the versions that the primary's pinned readers need, and must be
+     * destroyed first. */
     struct kv_table *leader;
 };
 
-/* What happens to a key. */
+/* A put or delete of one key. */
 struct kv_change {
     struct bytes key;
     struct bytes value;
     bool is_deletion;
-    int64_t end_ms; /* When the value is over, by the wall clock; 0: never. */
+    int64_t end_ms; /* Wall-clock expiry time; 0 for never. */
 };
 
 struct kv_table_stat {
-    uint64_t keys; /* With those whose deletion is not settled. */
+    uint64_t keys; /* Includes tombstones that have not been pruned. */
     uint64_t bytes;
     uint64_t bytes_max;
-    uint64_t unsettled; /* Changes whose older version is still there. */
-    uint64_t retired;   /* Pieces that a reader may still hold. */
-    int64_t shown;      /* Readers see all versions below it. */
-    /* Of a cache: how often a key was asked for and there, or not; how many were given to who
-     * deletes them, and how often one stayed instead. */
+    uint64_t unsettled; /* Changes that have not been pruned. */
+    uint64_t retired;   /* Retired allocations that have not been freed. */
+    int64_t shown;      /* Versions below this are visible to readers. */
+    /* Cache counters: lookups that hit or missed, keys chosen for eviction, and times that a key
+     * escaped eviction because it had been read. */
     uint64_t hits;
     uint64_t misses;
     uint64_t evicted;
     uint64_t spared;
-    uint64_t bytes_wanted; /* What it makes room to stay below. */
+    uint64_t bytes_wanted; /* Eviction keeps the cache's memory below this. */
 };
 
-/** Create an empty table. Gives: kv_table_destroy. PYR_ERR_NO_MEMORY. */
+/** Create an empty table. The caller must free it with kv_table_destroy. Can fail with
+ * PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err kv_table_create(const struct kv_table_options *options,
                                         struct kv_table **ret_table,
                                         struct pyr_error *reterr);
 
-/** Free @table (NULL does nothing), and with it all that readers were given. */
+/** Free @table, which invalidates all entries held by readers. Does nothing if @table is NULL. */
 void kv_table_destroy(struct kv_table *table);
 
-/* -- The writer -- */
+/* -- Writer -- */
 
-/**
- * Return the newest entry of @key, shown or not, or NULL. It may be the mark of a deletion, or over
- * its time: kv_table_is_there.
- */
+/** Return the newest entry for @key, even if it is not visible yet, or NULL. The entry may be a
+ * tombstone or expired; see kv_table_is_there. */
 const struct kv_entry *kv_table_newest(const struct kv_table *table, struct bytes key);
 
-/** Have @bytes of memory ready for what will be put into @table, or as many as it may still take.
- */
+/** Preallocate and prefault @bytes of memory, or as much as the table's limit allows. */
 void kv_table_warm(struct kv_table *table, uint64_t bytes);
 
-/** Let @table, a cache, take only so much of its limit that readers find @percent of what they ask
- * for; a quarter at least. */
+/** Make the cache @table use only as much memory as it needs for a hit rate of @percent, but at
+ * least a quarter of its limit. */
 void kv_table_aim(struct kv_table *table, uint32_t percent);
 
-/** Begin to fetch from memory what a change of @key looks at first. */
+/** Prefetch the hash bucket that a write to @key will access. */
 void kv_table_expect(const struct kv_table *table, struct bytes key);
 
-/** Return whether @entry, which may be NULL, is a value of today. Any thread. */
+/** Return whether @entry is a live value: not NULL, not a tombstone and not expired.
+ * Thread-safe. */
 bool kv_table_is_there(const struct kv_table *table, const struct kv_entry *entry);
 
 /**
- * Put an entry for @change on top of its key's older one, unseen. Copies what it borrows.
+ * Stage @change as the newest version of its key, invisible to readers. The key and value are
+ * copied.
  *
- * PYR_ERR_TOO_LARGE: the key is above KV_KEY_BYTES_MAX, or the value above BATCH_BYTES_MAX;
- * PYR_ERR_NO_MEMORY: the table is full, or there is no more. Nothing has changed then.
+ * Errors, which leave the table unchanged: PYR_ERR_TOO_LARGE if the key exceeds KV_KEY_BYTES_MAX or
+ * the value exceeds BATCH_BYTES_MAX; PYR_ERR_NO_MEMORY if the table is full or allocation fails.
  */
 MUST_CHECK enum pyr_err kv_table_stage(struct kv_table *table,
                                        const struct kv_change *change,
                                        struct kv_entry **ret_entry,
                                        struct pyr_error *reterr);
 
-/** Say that the log has taken the staged @entry as its record @version. In the order of staging. */
+/** Set the @version of the staged @entry to the offset that the log assigned. Entries must be
+ * confirmed in the order they were staged. */
 void kv_table_confirm(struct kv_table *table, struct kv_entry *entry, int64_t version);
 
-/** Undo the staging of @entry, the last of those that are staged. */
+/** Roll back @entry, which must be the most recently staged entry. */
 void kv_table_revoke(struct kv_table *table, struct kv_entry *entry);
 
-/** Return below which version readers see all. Any thread. */
+/** Return the offset below which versions are visible. Thread-safe. */
 int64_t kv_table_shown(const struct kv_table *table);
 
-/** Return whether @table keeps its keys in order. Any thread. */
+/** Return whether @table has an ordered index. Thread-safe. */
 bool kv_table_is_ordered(const struct kv_table *table);
 
 /**
- * Fold @batches, whole ones from the table's log, into @table from *@offset_end on, show them, and
- * move that to where they end.
+ * Apply @batches from the table's log, starting at *@offset_end, make them visible, and advance
+ * *@offset_end past them. Used when opening a table.
  *
- * For opening a table. Errors as kv_table_stage and kv_replay_end: the table is of no use then.
+ * Returns the errors of kv_table_stage and kv_replay_end, after which the table must be discarded.
  */
 MUST_CHECK enum pyr_err kv_table_replay(struct kv_table *table,
                                         struct bytes batches,
                                         int64_t *offset_end,
                                         struct pyr_error *reterr);
 
-/** As kv_table_replay, but only what is below the version @limit, which may lie within a batch. */
+/** Replay like kv_table_replay, but stop at the version @limit, which may be inside a batch. */
 MUST_CHECK enum pyr_err kv_table_replay_below(struct kv_table *table,
                                               struct bytes batches,
                                               int64_t limit,
                                               int64_t *offset_end,
                                               struct pyr_error *reterr);
 
-/** Let readers see all versions below @offset_end. Any thread; what was shown stays shown. */
+/** Make all versions below @offset_end visible. The visible offset never decreases. Thread-safe. */
 void kv_table_show(struct kv_table *table, int64_t offset_end);
 
-/** Return the newest entry of the first key of the ordered @table from @first on, and before @end
- * unless that has no bytes, that has changed since @version was shown to a seat which is still
- * pinned there; or NULL. */
+/** Find the first key in [@first, @end) that was written at or after @version, and return its
+ * newest entry, or NULL. An empty @end is unbounded. The table must be ordered, and a reader must
+ * still be pinned at @version. */
 const struct kv_entry *kv_table_find_newer(const struct kv_table *table,
                                            struct bytes first,
                                            struct bytes end,
                                            int64_t version);
 
-/** Return whether kv_table_news knows all changes of the ordered @table from @version on, which was
- * shown to a seat that is still pinned there. */
+/** Return whether kv_table_news can list all changes at or after @version. The table must be
+ * ordered, and a reader must still be pinned at @version. */
 bool kv_table_has_news(const struct kv_table *table, int64_t version);
 
-/** Return the entry that was confirmed before that at @place or, if that is zeroed, the last one;
- * NULL: no older one is known. The writer's, who changes nothing in between. */
+/** Return the next of the recent changes, newest first, or NULL when there are no more. Zero @place
+ * before the first call. Writer only; the table must not be modified between calls. */
 const struct kv_entry *kv_table_news(const struct kv_table *table, struct kv_queue_place *place);
 
-/** Look at the next few keys for values that are over by the wall clock, and put their entries, at
- * most KV_SWEEP_MAX, into @ret_entries; return how many there are. Call by call all keys are looked
- * at, again and again. They live until the next change. */
+/** Check the next few keys for expiry. Stores up to KV_SWEEP_MAX expired entries in @ret_entries
+ * and returns their number. Repeated calls cycle through all keys. The entries are valid until the
+ * next write. */
 size_t kv_table_find_over(struct kv_table *table, const struct kv_entry **ret_entries);
 
 /**
- * Make room in @table, a cache, if there is little: put the entries of keys that are to be deleted
- * for it, at most KV_SWEEP_MAX, into @ret_entries, and return how many there are.
+ * Choose keys to evict if the cache @table is low on memory. Stores up to KV_SWEEP_MAX entries in
+ * @ret_entries and returns their number. The caller deletes the keys.
  *
- * They are the oldest of which nobody has asked for since they came or were looked at last. Nothing
- * is staged; they live until the next change.
+ * The victims are the oldest entries whose use count is zero. No entries may be staged. The results
+ * are valid until the next write.
  */
 size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_entries);
 
-/** Move what is in the oldest pages of @table, a cache that is being opened, closer together, and
- * return whether it has room again. Nothing is staged, and there is no reader. */
+/** Defragment the oldest pages of a cache that is being opened, and return whether it now has
+ * enough free memory. The table must have no readers and no staged entries. */
 bool kv_table_pack(struct kv_table *table);
 
-/** Free what no reader can ask for any more. Nothing is staged. */
+/** Retire the old versions and tombstones that no reader can need. No entries may be staged. */
 void kv_table_settle(struct kv_table *table);
 
-/** Take a seat for a reader, or return NULL: KV_READERS_MAX are taken. Gives: kv_table_leave. */
+/** Allocate a reader slot, or return NULL if KV_READERS_MAX are in use. Free it with
+ * kv_table_leave. */
 struct kv_seat *kv_table_join(struct kv_table *table);
 
-/** Give @seat back. */
+/** Free a reader slot. */
 void kv_table_leave(struct kv_table *table, struct kv_seat *seat);
 
-/** Let @seat see the table as it is shown now, until kv_table_unpin, and return up to which offset
- * that is. All versions from then on are kept meanwhile. */
+/** Pin the reader to the current visible offset until kv_table_unpin, and return that offset. Later
+ * changes are not pruned while it is pinned. */
 int64_t kv_table_pin(struct kv_table *table, struct kv_seat *seat);
 
-/** Let @seat see the table as @like does, which is pinned: a seat of this table, or of its leader.
- */
+/** Pin the reader to the same offset as @like, a pinned reader of this table or of its primary. */
 void kv_table_pin_alike(struct kv_table *table, struct kv_seat *seat, const struct kv_seat *like);
 
-/** Let @seat see what is new again, if it is pinned. */
+/** Unpin the reader, if it is pinned. */
 void kv_table_unpin(struct kv_table *table, struct kv_seat *seat);
 
-/** Fill @ret_stat. */
+/** Fill @ret_stat with the table's statistics. */
 void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat);
 
 /* -- Readers -- */
 
-/** Return the entry of @key, or NULL. It lives until the next call with @seat; @key may lie in what
- * the last one gave. A cache counts that it was asked for, here and in kv_table_get_group. */
+/** Return the visible entry for @key, or NULL. It is valid until the next call with this reader
+ * slot. @key may point into the previous result. In a cache, this function and kv_table_get_group
+ * count hits and misses. */
 const struct kv_entry *kv_table_get(const struct kv_table *table,
                                     struct kv_seat *seat,
                                     struct bytes key);
 
-/** Put the entries of @count @keys, or NULL, into @ret_entries, and return how many are there. All
- * live until the next call with @seat. */
+/** Look up @count @keys, store each entry or NULL in @ret_entries, and return the number found. The
+ * entries are valid until the next call with this reader slot. */
 size_t kv_table_get_many(const struct kv_table *table,
                          struct kv_seat *seat,
                          const struct bytes *keys,
                          size_t count,
                          const struct kv_entry **ret_entries);
 
-/** Begin a look for kv_table_get_group, and return what ends it. */
+/** Begin a read section for kv_table_get_group, and return the epoch to pass to kv_table_hold. */
 uint64_t kv_table_look(const struct kv_table *table, struct kv_seat *seat);
 
-/** As kv_table_get_many for at most KV_GROUP keys, within a look. */
+/** Look up at most KV_GROUP keys like kv_table_get_many, inside the caller's read section. */
 size_t kv_table_get_group(const struct kv_table *table,
                           struct kv_seat *seat,
                           const struct bytes *keys,
                           size_t count,
                           const struct kv_entry **ret_entries);
 
-/** End the @look of @seat: it holds what it was given since then, and nothing else. */
+/** End a read section. Only the entries returned during that section remain valid. */
 void kv_table_hold(struct kv_seat *seat, uint64_t look);
 
 /**
- * Return the entry on @side of @key, or NULL, and note the place in @ret_cursor. As kv_table_get.
+ * Return the nearest visible entry on the given @side of @key, or NULL, and store its position in
+ * @ret_cursor. The table must be ordered.
  *
- * Only of an ordered table. A cursor is good as long as its seat holds its entry: no other call
- * with the seat comes between.
+ * The entry and the cursor are valid until the next call with this reader slot, which may be
+ * kv_table_step.
  */
 const struct kv_entry *kv_table_seek(const struct kv_table *table,
                                      struct kv_seat *seat,
@@ -248,19 +250,19 @@ const struct kv_entry *kv_table_seek(const struct kv_table *table,
                                      enum kv_side side,
                                      struct kv_cursor *ret_cursor);
 
-/** Return the last entry, or NULL. As kv_table_seek. */
+/** Return the last visible entry, or NULL. Otherwise like kv_table_seek. */
 const struct kv_entry *kv_table_last(const struct kv_table *table,
                                      struct kv_seat *seat,
                                      struct kv_cursor *ret_cursor);
 
-/** Return the entry behind that of @cursor or, if @is_back, the one before it; NULL: there is none,
- * and the cursor is over. */
+/** Move @cursor to the next visible entry (the previous one if @is_back) and return it. Returns
+ * NULL at the end, after which the cursor is invalid. */
 const struct kv_entry *kv_table_step(const struct kv_table *table,
                                      struct kv_seat *seat,
                                      struct kv_cursor *cursor,
                                      bool is_back);
 
-/** Let @seat rest: what it was given is gone, and keeps nothing from being freed. */
+/** Release all entries returned through this reader slot, so that their memory can be reclaimed. */
 void kv_table_rest(struct kv_seat *seat);
 
 #endif /* KV_TABLE_H */
