@@ -90,15 +90,15 @@ static void take(struct replica *replica, const struct replica_batches *batches)
     ASSERT(batches->before.end <= replica->epochs.offset_end);
     ASSERT(epochs_has_room(&replica->epochs));
 
-    int64_t held = held_end(replica, batches);
+    int64_t present = held_end(replica, batches);
     if (MUTANT(cut_by_short_append) && batches->offset_end < replica->epochs.offset_end) {
         (void)cut(replica, batches->offset_end);
     }
-    if (held < batches->offset_end) {
-        if (held < replica->epochs.offset_end && !cut(replica, held)) {
+    if (present < batches->offset_end) {
+        if (present < replica->epochs.offset_end && !cut(replica, present)) {
             return;
         }
-        effect_add(replica, REPLICA_EFFECT_APPEND)->offset = held;
+        effect_add(replica, REPLICA_EFFECT_APPEND)->offset = present;
         epochs_append(&replica->epochs, batches->epoch, batches->offset_end);
     }
     replica->alike = replica->alike > batches->offset_end ? replica->alike : batches->offset_end;

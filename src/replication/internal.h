@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/internal - what the files of a replica say to each other.
+ * Functions shared between the source files of the consensus core.
  *
- * Threads: as consensus.h.
+ * Threads: see consensus.h.
  */
 #ifndef REPLICATION_INTERNAL_H
 #define REPLICATION_INTERNAL_H
@@ -13,33 +13,38 @@
 #include "quorum/lease.h"
 #include "replication/consensus.h"
 
-/* How far apart the voters stand, as a part of the minimum timeout. */
+/* Voters campaign in staggered slots, each 1/STAGGER_TIMES of the minimum election timeout. */
 enum { STAGGER_TIMES = 8 };
 
-/* How often a leader looks around, likewise. */
+/* The leader runs its periodic checks this many times per minimum election timeout. */
 enum { LEADER_TIMES = 4 };
 
 /* -- peers.c -- */
 
-/** Return whether @number is of a peer or of a stranger. */
+/** Return whether @number is a valid peer index, including the two reserved for non-members. */
 static inline bool peers_know(const struct replica *replica, int32_t number)
 {
     bool is_stranger = number == REPLICA_STRANGER_FOLLOWED || number == REPLICA_STRANGER_ASKING;
     return number >= 0 && (number < replica->peer_count || is_stranger);
 }
 
-/** Return whether nobody else has ever voted: there is no lease but the own. Under a configuration
- * of the log somebody who is struck off may still be leading, and rely on this voter. */
+/** Return whether this replica has always been the only voter, so that no other leader can hold a
+ * lease. After a membership change, a removed leader may still be relying on this voter. */
 static inline bool peers_are_none(const struct replica *replica)
 {
     return replica->set.member_count == 1 && replica->number == 0 && replica->config_end == 0;
 }
 
-/** Return whether this replica stands when it hears no leader: if it votes; and if it does not, but
- * may have until a final configuration that it does not know to be committed. Its log may be the
- * only one that has that, so that nobody else can win: then it leads, without counting itself. Not
- * if it was told that it is removed; nor a disk in the wrong machine, which looks as if it were
- * struck off, and would use up epochs of a node that does not know. */
+/**
+ * Return whether this replica campaigns on an election timeout.
+ *
+ * Voters do. So does a replica that was removed by a configuration not yet known to be committed:
+ * it may be the only one that has that batch, so that no other can win. It then leads without
+ * counting itself.
+ *
+ * A replica does not campaign once it has been told that its removal is committed. Nor does a disk
+ * in the wrong machine, which looks like a removed voter and would use up another node's epochs.
+ */
 static inline bool peers_may_stand(const struct replica *replica)
 {
     bool is_struck_off = replica->set.half_count == 1 && replica->committed < replica->config_end &&
@@ -47,37 +52,39 @@ static inline bool peers_may_stand(const struct replica *replica)
     return !replica->is_removed && (replica->number != QUORUM_NO_MEMBER || is_struck_off);
 }
 
-/** Begin with @config, and @next during a change to it, else NULL: who decides, who learns, and
- * which of them this replica is. Borrows. */
+/** Assign the initial peer indexes from @config. During a membership change @next is the target
+ * configuration; otherwise it is NULL. */
 void peers_init(struct replica *replica,
                 const struct quorum_config *config,
                 const struct quorum_config *next);
 
-/** Return the number of the sender of a message, who may be a stranger; QUORUM_NO_MEMBER: it is
- * nobody to listen to. */
+/** Return the peer index of a message's sender, which may be a non-member, or QUORUM_NO_MEMBER if
+ * the message must be ignored. */
 int32_t peers_sender(struct replica *replica, const struct replica_event *event);
 
-/** Return whether @member, who asks in @event, is removed: a final configuration without it is
- * committed, and it knows of no newer one. */
+/** Return whether @member, the sender of the pre-vote in @event, has been removed: a final
+ * configuration without it is committed, and the sender has no newer one. */
 bool peers_have_removed(const struct replica *replica,
                         const struct replica_event *event,
                         int32_t member);
 
-/** Return the number of @member from now on, when it is followed or was granted a vote. */
+/** Return a peer index for @member that stays valid after this step. Call it when following @member
+ * or voting for it. */
 int32_t peers_follow(struct replica *replica, int32_t member);
 
-/** Return a bit for each voter of @node: during a change there may be two disks of it. */
+/** Return a bitmask of the voters on @node. During a membership change there may be two, with
+ * different storage ids. */
 uint32_t peers_voters_of(const struct replica *replica, struct node_id node);
 
-/** Return whether those vote, and by those rules, who vote now. */
+/** Return whether @config has the same voters and quorum sizes as the current configuration. */
 bool peers_vote_alike(const struct replica *replica, const struct quorum_config *config);
 
-/** Go by the configuration of @event from now on. */
+/** Switch to the configuration in @event. */
 void peers_change(struct replica *replica, const struct replica_event *event);
 
 /* -- Effects -- */
 
-/** Add an effect to this step. Its message is not set. */
+/** Add an effect to the current step. Its message is left uninitialized. */
 static inline struct replica_effect *effect_add(struct replica *replica,
                                                 enum replica_effect_kind kind)
 {
@@ -92,7 +99,8 @@ static inline struct replica_effect *effect_add(struct replica *replica,
     return effect;
 }
 
-/** Add a message of @kind about @epoch to @member, its body zeroed. */
+/** Add an effect that sends @member a message of @kind for @epoch, and return the message with a
+ * zeroed body. */
 static inline struct replica_message *effect_send(struct replica *replica,
                                                   int32_t member,
                                                   enum replica_message_kind kind,
@@ -112,17 +120,17 @@ static inline struct replica_message *effect_send(struct replica *replica,
 
 /* -- consensus.c -- */
 
-/** Raise the promise to @epoch, above it: whatever was led, stood for or owed under a lower one is
- * over. */
+/** Raise the promised epoch to @epoch and become a follower, discarding all state and pending
+ * responses of the previous epoch. */
 void replica_promise(struct replica *replica, int32_t epoch, uint64_t now_ns);
 
-/** Forget the elections that came to nothing, and the long patience they left: one has not. */
+/** Reset the election backoff, now that there is a leader. */
 void replica_calm(struct replica *replica);
 
-/** Be @role from now on. */
+/** Change to @role and restart the election timer. */
 void replica_become(struct replica *replica, enum replica_role role, uint64_t now_ns);
 
-/** Move the commit end up to @offset, if that is further. */
+/** Advance the commit offset to @offset, if that is higher. */
 static inline void replica_commit(struct replica *replica, int64_t offset)
 {
     ASSERT(offset <= replica->epochs.offset_end);
@@ -133,7 +141,7 @@ static inline void replica_commit(struct replica *replica, int64_t offset)
     }
 }
 
-/** Note how far the log and the promise are durable. */
+/** Record the durable offset and the durable promised epoch from @event. */
 static inline void replica_durable(struct replica *replica, const struct replica_event *event)
 {
     ASSERT(event->offset_end <= replica->epochs.offset_end);
@@ -147,8 +155,8 @@ static inline void replica_durable(struct replica *replica, const struct replica
     }
 }
 
-/** Return whether anything may be told from memory in the epoch of the promise: a start would find
- * a batch of it, and so know which epoch it is suspect of. */
+/** Return whether the last durable batch belongs to the promised epoch. Relaxed acknowledgements
+ * require this, so that a restart can determine from which epoch records may be missing. */
 static inline bool replica_is_rooted(const struct replica *replica)
 {
     ASSERT(replica->durable <= replica->epochs.offset_end);
@@ -157,172 +165,183 @@ static inline bool replica_is_rooted(const struct replica *replica)
            MUTANT(held_unrooted);
 }
 
-/** Take @event, whatever it is, the long way: see step.c. */
+/** Process any @event on the general path; step.c has the fast path. */
 void replica_take(struct replica *replica, const struct replica_event *event);
 
-/** Do nothing any more: a leader of @epoch wants a cut at @offset, below the commit end. */
+/** Stop the replica permanently, because the leader of @epoch asked to truncate at @offset, below
+ * the commit offset. */
 void replica_stop(struct replica *replica, int32_t epoch, int64_t offset);
 
 /* -- rollback_check.c -- */
 
-/** Begin to ask the others whether the disk has forgotten something, if there are any. */
+/** Start the rollback check. */
 void recall_begin(struct replica *replica, uint64_t now_ns);
 
-/** Ask all of them anew: the configuration has changed. */
+/** Restart the rollback check after a configuration change. */
 void recall_again(struct replica *replica);
 
-/** Ask peer @member what it was told, and how far its log reaches. */
+/** Ask peer @member for its log end and for the durable state that this replica had reported to
+ * it. */
 void recall_ask(struct replica *replica, int32_t member);
 
-/** Ask who has not answered, or take part. */
+/** Finish the check if enough peers have responded; otherwise query the remaining ones again. */
 void recall_time(struct replica *replica, uint64_t now_ns);
 
-/** Take a message while others are asked. */
+/** Handle a message that arrives during the rollback check. */
 void recall_take(struct replica *replica, const struct replica_event *event, int32_t member);
 
-/** Remember what @member says of its disk in @message. */
+/** Record the durable state that @member reports in @message. */
 void recall_note(struct replica *replica, const struct replica_message *message, int32_t member);
 
-/** Return the epoch of the last batch of a log that was alike with that of the leader of
- * @seen.epoch up to @seen.end, or EPOCH_NONE: this replica does not know. */
+/** Return the epoch of the batch before @seen.end in the log of the leader of @seen.epoch, or
+ * EPOCH_NONE if this replica cannot determine it. */
 int32_t recall_batch(const struct replica *replica, struct quorum_position seen);
 
-/** Note that the log of @member reaches @log, as it says while it or this replica starts. */
+/** Record the log end @log that @member reported during its own or this replica's rollback
+ * check. */
 void recall_heed(struct replica *replica, int32_t member, struct quorum_position log);
 
-/** Return the log for which others should wait that have less: this one, if it may lead with it;
- * else what it knows to be committed, which somebody else has. */
+/** Return the log position to report to a rollback check, which delays electing any replica that is
+ * behind it. This is the log end if this replica can become leader, and otherwise its commit
+ * offset, which some voter also has. */
 struct quorum_position recall_offer(const struct replica *replica);
 
-/** Return how far this log reaches for a quorum read: as far as others' did when it started, if it
- * has less. What is missing may have been committed. */
+/** Return the log position to report to a quorum read: the highest of the log end, the peers' log
+ * ends at startup, and the log end before a tail was lost. The missing records may have been
+ * committed. */
 struct quorum_position recall_reach(const struct replica *replica);
 
-/** Return whether nobody should be elected yet whose log only reaches @log: another has more, and
- * this replica has started a short while ago. */
+/** Return whether a candidate whose log ends at @log must not be elected yet. That is the case if a
+ * peer reported a longer log shortly after startup, or if this replica had, or may have had, more
+ * before it restarted. */
 bool recall_wants_more(const struct replica *replica, struct quorum_position log, uint64_t now_ns);
 
 /* -- recovering.c -- */
 
-/* The end of an epoch of which nobody has said yet where it is. */
+/* Placeholder for the end offset of an epoch that no peer has reported yet. */
 #define SUSPECT_END INT64_MAX
 
-/* How often a suspect replica asks, in a minimum timeout. */
+/* A recovering replica queries its peers this many times per minimum election timeout. */
 enum { SUSPECT_TIMES = 4 };
 
-/** Take the log for one that may have reached to the end of its last epoch. */
+/** Start recovery by assuming that the log may have held all of its last epoch. */
 void suspect_begin(struct replica *replica);
 
-/** Forget who has answered, and who is gone: the voters have other numbers. */
+/** Clear the bitmasks of responding and excluded voters after the voter indexes have changed. */
 void suspect_again(struct replica *replica);
 
-/** Wait no longer for the voters of @gone, a bit each. Return whether any of them was needed. */
+/** Stop waiting for the voters in the bitmask @gone. Returns whether recovery depended on any of
+ * them. */
 bool suspect_without(struct replica *replica, uint32_t gone);
 
-/** Ask whom it waits for. */
+/** Query the voters that recovery is waiting for. */
 void suspect_time(struct replica *replica, uint64_t now_ns);
 
-/** Take the answer of @member, if it was waited for. */
+/** Handle a response from @member, if recovery is waiting for it. */
 void suspect_take(struct replica *replica, const struct replica_message *message, int32_t member);
 
-/** Return whether nobody may be elected whose log only reaches @log. */
+/** Return whether a log that ends at @log may lack records that this replica acknowledged before
+ * its crash. */
 bool suspect_wants_more(const struct replica *replica, struct quorum_position log);
 
-/** Return the furthest that this log may ever have reached, of what can still be anywhere. */
+/** Return an upper bound on the position that this log ever reached, not counting records known to
+ * be lost everywhere. */
 struct quorum_position suspect_reach(const struct replica *replica);
 
 /* -- force_reconfigure.c -- */
 
-/** Leave out of @set, a new one, whom @replica has buried. */
+/** Apply the forced exclusions of @replica to the newly built @set. */
 void bury_again(const struct replica *replica, struct quorum_set *set);
 
-/** Note that @member would lead with a log that reaches to @log. */
+/** Record that @member is campaigning with a log that ends at @log. */
 void bury_heed(struct replica *replica, int32_t member, struct quorum_position log);
 
 /* -- voter.c -- */
 
-/** Tell @member whether it would be elected. */
+/** Respond to a pre-vote from @member. */
 void voter_prevote(struct replica *replica, const struct replica_event *event, int32_t member);
 
-/** Grant @member its vote, or refuse it. */
+/** Grant or reject a vote request from @member. */
 void voter_vote(struct replica *replica, const struct replica_event *event, int32_t member);
 
-/** Answer the vote that waited for the promise to be durable. */
+/** Send the granted vote that was waiting for the promised epoch to become durable. */
 void voter_durable(struct replica *replica);
 
 /* -- candidate.c -- */
 
-/** Ask all voters whether they would elect this replica. */
+/** Start a pre-vote. */
 void candidate_begin(struct replica *replica, uint64_t now_ns);
 
-/** Ask for votes once more, if that was done and nobody has refused. False: it is to begin anew. */
+/** Resend the vote requests if an election is in progress and no voter has rejected it. Returns
+ * false if a new pre-vote is needed instead. */
 bool candidate_asks_again(struct replica *replica, uint64_t now_ns);
 
-/** Stand at once, as the leader of @epoch asked, which may be this replica. If it cannot, it is a
- * follower. */
+/** Start an election without a pre-vote, as requested by the leader of @epoch, which may be this
+ * replica. If it cannot campaign, the replica ends up as a follower. */
 void candidate_succeed(struct replica *replica, int32_t epoch, uint64_t now_ns);
 
-/** Count the answer of @member to a vote or pre-vote. */
+/** Count the response of @member to a vote or pre-vote. */
 void candidate_answer(struct replica *replica, const struct replica_event *event, int32_t member);
 
-/** Ask for votes, once the own promise is durable. */
+/** Send the vote requests once the candidate's promised epoch is durable. */
 void candidate_durable(struct replica *replica, uint64_t now_ns);
 
 /* -- leader.c -- */
 
-/** Lead the epoch of the promise, for which enough was granted. */
+/** Become leader of the promised epoch after winning its election. */
 void leader_begin(struct replica *replica, uint64_t now_ns);
 
-/** Note that the log goes on, and send it. */
+/** Record a local append and replicate it. */
 void leader_appended(struct replica *replica, const struct replica_event *event);
 
-/** Note what the own journal has. */
+/** Count the leader's own durable offset toward the commit offset. */
 void leader_durable(struct replica *replica);
 
-/** Look around: who is in reach, who has been silent, whether the own disk is slow. */
+/** Run the leader's periodic checks: check-quorum, membership change, leadership transfer, slow
+ * disk and unresponsive followers. */
 void leader_time(struct replica *replica, const struct replica_event *event);
 
-/** Go on under the configuration that has just changed. */
+/** Recompute the commit offset and resume replication after a configuration change. */
 void leader_changed(struct replica *replica, uint64_t now_ns);
 
-/** Begin to hand over. */
+/** Start a leadership transfer. */
 void leader_hand_over(struct replica *replica, const struct replica_event *event);
 
-/** Commit what W voters have, now that @peer has more than before, and hand over if it is the
- * successor and level. Only who has more than is committed can move the commit end. */
+/** Handle an increase in the matched offset of @peer: advance the commit offset, and continue a
+ * leadership transfer or membership change that was waiting for it. */
 void leader_matched(struct replica *replica, int32_t peer);
 
 /* -- progress.c -- */
 
-/** Begin anew with all followers. */
+/** Reset the progress of all followers for a new epoch. */
 void progress_begin(struct replica *replica, uint64_t now_ns);
 
-/** Send every follower what it may be sent. */
+/** Send each follower as much as its window allows. */
 void progress_send(struct replica *replica);
 
-/** Begin with follower @peer, of whom nothing is known. */
+/** Initialize the progress of follower @peer and start probing it. */
 void progress_meet(struct replica *replica, int32_t peer, uint64_t now_ns);
 
-/** Begin anew with follower @peer, which has started with less than it had acknowledged. What it
- * told of its disk is kept. */
+/** Reset the progress of follower @peer, which has restarted with less than it had acknowledged.
+ * Its reported durable state is kept. */
 void progress_lost(struct replica *replica, int32_t peer, uint64_t now_ns);
 
-/** Note what was sent to a follower, and send it more. */
+/** Record the batches that were sent to followers, and send more. */
 void progress_sent(struct replica *replica, const struct replica_event *event);
 
-/** Note what @member has, or where to try next. */
+/** Handle the response of @member to an APPEND. */
 void progress_answer(struct replica *replica, const struct replica_event *event, int32_t member);
 
-/** Ask followers again that have been silent for too long. */
+/** Probe the followers that have not responded in time. */
 void progress_time(struct replica *replica, uint64_t now_ns);
 
 /* -- follower.c -- */
 
-/** Take what @member sent, if it leads: see the opening comment of follower.c. */
+/** Handle an APPEND from @member; see the opening comment of follower.c. */
 void follower_append(struct replica *replica, const struct replica_event *event, int32_t member);
 
-/** Note that the leader says that everything below @committed is. A beat may say so before the
- * batches come. */
+/** Record the leader's commit offset, and commit as far as the log is known to match. A heartbeat
+ * may deliver the offset before the batches arrive. */
 static inline void follower_committed(struct replica *replica, int64_t committed)
 {
     ASSERT(replica->role == REPLICA_FOLLOWER);
@@ -336,36 +355,36 @@ static inline void follower_committed(struct replica *replica, int64_t committed
     replica_commit(replica, replica->told < known ? replica->told : known);
 }
 
-/** Begin anew where the log of @member does, if it leads and this log ends below, or has something
- * else there. */
+/** Handle an INSTALL_SNAPSHOT from @member: reset the log to the leader's log start, unless it
+ * already contains that position. */
 void follower_head(struct replica *replica, const struct replica_event *event, int32_t member);
 
-/** Note that a leader is alive. */
+/** Handle a heartbeat from a leader. */
 void follower_live(struct replica *replica, const struct replica_event *event);
 
-/** Acknowledge what has become durable. */
+/** Send the leader any pending responses and acknowledgements. */
 void follower_durable(struct replica *replica);
 
 /* -- slow_disk.c -- */
 
-/** Note that batches up to @offset_end went to a follower. */
+/** Start a latency measurement for the batches sent up to @offset_end, unless one is running. */
 void slow_sent(struct replica_progress *progress, int64_t offset_end, uint64_t now_ns);
 
-/** Note that a follower has the log durable up to @durable. */
+/** Complete the latency measurement if the follower's @durable offset covers it. */
 void slow_answered(struct replica_progress *progress, int64_t durable, uint64_t now_ns);
 
-/** Return the voter that should lead instead, since the own disk, whose oldest flush has been under
- * way for @waiting_ns, is far slower than others; QUORUM_NO_MEMBER: none. */
+/** Return the voter that should take over because the leader's disk is full or much slower than the
+ * followers', or QUORUM_NO_MEMBER. */
 int32_t slow_successor(struct replica *replica, const struct replica_event *event);
 
 /* -- quorum_read.c -- */
 
-/** Return whether @answer is to a question that @replica has asked since it was opened. One run of
- * a process may open a log several times, also as another member; but an older program repeats no
- * mark, and names the run. */
+/** Return whether @answer belongs to a request that @replica has sent since it was opened. A
+ * process may open the same log several times, so requests carry a nonce. Older versions do not
+ * echo the nonce and return the boot id instead. */
 bool reads_is_ours(const struct replica *replica, const struct replica_tail *answer);
 
-/** Tell @member how far the log reaches. */
+/** Respond to a GET_LOG_END request from @member. */
 void reads_tail(struct replica *replica, const struct replica_event *event, int32_t member);
 
 #endif /* REPLICATION_INTERNAL_H */

@@ -1,36 +1,33 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/leader - opening an epoch, committing, and letting go.
+ * The leader role: starting an epoch, committing, changing membership and stepping down.
  *
- *     elected -> OPEN: a control batch of its own epoch -> sent, like all that follows
- *             -> durable on W voters: committed, and with it everything below
+ * A new leader first appends an epoch-start control batch (Raft's no-op entry). Entries of older
+ * epochs are never committed by counting replicas (RPL-6, see quorum/commit.h); they commit
+ * together with this batch, so the leader need not wait for a client's write.
  *
- * The opening batch is why a new leader need not wait for a proposal to learn what of its
- * inheritance is committed: entries of older epochs never commit by counting (RPL-6, see
- * quorum/commit.h), they commit below an own one.
+ * The leader counts itself like any other voter, by its durable offset, and may commit before its
+ * own fsync if W followers have the data. It steps down when it sees a higher epoch, when too few
+ * voters have confirmed its heartbeats for one election timeout (check-quorum), or after
+ * transferring leadership.
  *
- * The leader counts itself like any other voter, by what its own journal has durable, and may
- * commit before that: two followers' disks of W = 2 are enough. It lets go when it hears of a
- * higher epoch, when its round reached too few for a minimum timeout (it could commit nothing, or
- * another leads), or when it has handed over.
+ * Leadership transfer:
  *
- * Handing over is: take no more proposals, wait until the successor is level, tell it to stand at
- * once, and again until it does. From the first time on no lease is believed in this epoch, since
- * that vote may pass the voters' patience, and nobody knows when a message that was delayed comes.
- * So if nothing has come of it after a timeout, this leader cannot go on as before: it hands over
- * to itself, in a new epoch, for which the voters' patience is passed in the same way.
+ *     1. Stop accepting proposals and wait for the successor to catch up.
+ *        If that takes more than an election timeout, accept proposals again.
+ *     2. Send TIMEOUT_NOW, and repeat it on every tick until the successor campaigns.
+ *     3. If it has not campaigned within the timeout, campaign for a new epoch.
  *
- *     hand over ---> successor level ---> HAND_OVER, once a look ---> its vote: FOLLOWER
- *                         |                        |
- *                         | a timeout              | a timeout
- *                         v                        v
- *                   proposals again          VOTE for an own new epoch, in its own name
+ * Voters grant a transfer vote without waiting for their election timeout, and a delayed
+ * TIMEOUT_NOW can arrive at any time. So the leader cannot trust its lease for the rest of the
+ * epoch once it has sent one. That is why step 3 needs a new epoch; its election is also treated as
+ * a transfer.
  *
- * A change of members is two batches of the log: the joint configuration, and when that is
- * committed the final one, which a later leader writes if this one cannot. Each counts from the
- * moment that it is in the log, so the leader may find itself struck off by a batch that it has
- * appended. It leads on, without counting itself, until that is committed, and then tells the voter
- * that has most to stand.
+ * A membership change is two batches: the joint configuration and, once that is committed, the
+ * final one. A later leader appends the final one if this leader does not get to it. Each takes
+ * effect as soon as it is in the log, so a leader can remove itself. It then keeps leading without
+ * counting itself until the final configuration is committed, and sends TIMEOUT_NOW to the most
+ * up-to-date voter.
  */
 #include "replication/internal.h"
 
@@ -61,7 +58,7 @@ void leader_begin(struct replica *replica, uint64_t now_ns)
     effect_add(replica, REPLICA_EFFECT_OPEN)->epoch = replica->promise;
 }
 
-/* Tell the successor to stand, once, if it is level. */
+/* Send the first TIMEOUT_NOW if the successor has caught up. */
 static void successor_tell(struct replica *replica)
 {
     ASSERT(replica->role == REPLICA_LEADER);
@@ -74,7 +71,7 @@ static void successor_tell(struct replica *replica)
     }
 }
 
-/* Ask for the final configuration once the joint one is committed. */
+/* Have the driver append the final configuration once the joint one is committed. */
 static void change_go_on(struct replica *replica)
 {
     ASSERT(replica->role == REPLICA_LEADER);
@@ -151,7 +148,8 @@ int64_t replica_held_end(const struct replica *replica)
     ASSERT(replica->held <= replica->epochs.offset_end);
     ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
 
-    /* After a crash it has to know whom to ask, and others that they can ask it (recovering.c). */
+    /* Relaxed acknowledgement needs a stable, durable configuration: after a crash, the leader and
+     * its followers must know whom to query (recovering.c). */
     bool is_settled = replica->role == REPLICA_LEADER && replica->held > replica->committed &&
                       replica->number != QUORUM_NO_MEMBER && replica->set.half_count == 1 &&
                       replica->committed >= replica->config_end &&
@@ -190,7 +188,7 @@ void leader_changed(struct replica *replica, uint64_t now_ns)
         replica->matches[replica->number] = replica->durable;
     }
     replica_commit(replica, quorum_commit_end(&replica->set, replica->matches, replica->opening,
-                                              replica->committed)); /* W may be less now. */
+                                              replica->committed)); /* W may be lower now. */
     change_go_on(replica);
     progress_send(replica);
     ASSERT(now_ns >= replica->leading_ns);
@@ -207,7 +205,7 @@ static bool is_struck_off(const struct replica *replica)
            replica->committed >= replica->config_end; /* RPL-9 */
 }
 
-/* Leave the lead to the voter that has most, and lead no more. */
+/* Transfer leadership to the most up-to-date voter and step down. */
 static void leave(struct replica *replica, uint64_t now_ns)
 {
     ASSERT(replica->number == QUORUM_NO_MEMBER);
@@ -221,7 +219,7 @@ static void leave(struct replica *replica, uint64_t now_ns)
     replica_become(replica, REPLICA_FOLLOWER, now_ns);
 }
 
-/* Tell the successor once more, or give it up if its time is over. */
+/* Resend TIMEOUT_NOW, or abort the transfer if it has timed out. */
 static void hand_over_again(struct replica *replica, uint64_t now_ns)
 {
     ASSERT(replica->role == REPLICA_LEADER);
@@ -242,7 +240,6 @@ static void hand_over_again(struct replica *replica, uint64_t now_ns)
     }
 }
 
-/* Begin to hand over to @member. */
 static void hand_over_begin(struct replica *replica, int32_t member, uint64_t now_ns)
 {
     ASSERT(member >= 0 && member < replica->set.member_count);
@@ -267,7 +264,7 @@ void leader_time(struct replica *replica, const struct replica_event *event)
         leave(replica, now_ns);
         return;
     }
-    replica->owes_final = false; /* It may not have been possible. */
+    replica->owes_final = false; /* Retry: the driver may have been unable to append it. */
     change_go_on(replica);
     int32_t better = slow_successor(replica, event);
     if (replica->successor != QUORUM_NO_MEMBER) {

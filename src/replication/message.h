@@ -1,24 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/message - what the replicas of one log say to each other.
+ * The messages that the replicas of a log exchange.
  *
- * Part of the path:  replica_step -> [message] -> transport, simulator -> replica_step elsewhere
+ *     PREVOTE           asks whether the receiver would grant a vote; changes no state
+ *     VOTE              requests a vote; a grant is sent once the promised epoch is durable
+ *     APPEND            carries batches; the response reports the matched durable offset,
+ *                       or where the logs may diverge
+ *     INSTALL_SNAPSHOT  resets a follower to the leader's log start
+ *     TIMEOUT_NOW       tells a caught-up follower to campaign at once (leadership transfer)
+ *     GET_LOG_END       asks for the receiver's log end, for quorum reads (quorum_read.h)
+ *                       and the rollback check (rollback_check.c)
+ *     REPAIR            asks for committed batches to replace damaged ones
  *
- *     PREVOTE     would you elect me?         PREVOTE_ANSWER  promises nothing
- *     VOTE        elect me for this epoch     VOTE_ANSWER     the promise is durable by now
- *     APPEND      batches behind this place   APPEND_ANSWER   durable and alike up to here, or
- *                                                             where our logs may part
- *     HEAD        what you lack is gone: begin anew where my log does
- *     HAND_OVER   stand at once, you are level
- *     TAIL        how far is your log?        TAIL_ANSWER     for quorum reads (quorum_read.h), and what
- *                                                             the asker has told (rollback_check.c)
- *     MEND        what stands there?          MEND_ANSWER     for a disk that is damaged there
- *
- * Every message says whose it is down to the storage and the run of the process, and which log it
- * is about, so that nothing of a node's former disk or of a deleted namesake is ever taken. And
- * every message carries an epoch, answers and refusals too: all of them are fenced (RPL-1). The
- * batches of an APPEND travel beside it, and what a log says up to its begin beside a HEAD; the
- * core never sees those bytes.
+ * Every message identifies its log and its sender, including the storage id and boot id, so that
+ * messages from a node's previous disk or from a deleted log of the same name are never accepted.
+ * Every message, including responses and rejections, carries an epoch for fencing (RPL-1). The
+ * batches of an APPEND and the state snapshot of an INSTALL_SNAPSHOT travel as a separate payload
+ * that the consensus core never sees.
  *
  * Threads: plain values.
  */
@@ -48,79 +46,92 @@ enum replica_message_kind {
 
 /* PREVOTE and VOTE. */
 struct replica_candidacy {
-    struct quorum_position log; /* How far the candidate's log reaches. */
-    int32_t handed_over;        /* The epoch whose leader asked for it, else EPOCH_NONE. */
+    struct quorum_position log; /* The end of the candidate's log. */
+    /* In a leadership transfer, the epoch of the leader that requested it; otherwise EPOCH_NONE. */
+    int32_t handed_over;
 };
 
 /* PREVOTE_ANSWER and VOTE_ANSWER. */
 struct replica_ballot {
     bool is_granted;
-    bool is_removed; /* A committed configuration does not have the candidate any more. */
+    bool is_removed; /* A committed configuration has removed the candidate. */
 };
 
-/* APPEND: batches of one epoch that follow on a place. Without batches it only asks whether that
- * place is there. */
+/* APPEND: describes consecutive batches of one epoch. Without batches it is a probe that asks
+ * whether the follower has the position `before`. */
 struct replica_batches {
-    struct quorum_position before; /* Where they follow, and the epoch of the batch before. */
-    int32_t epoch;                 /* Of all of them. */
-    int64_t offset_end;            /* Where they end; before.end: there are none. */
-    int64_t committed;             /* The leader's commit end, */
-    int64_t durable;               /* and how far its own disk has the log. */
+    /* The offset of the first batch, and the epoch of the batch before it. */
+    struct quorum_position before;
+    int32_t epoch;      /* The epoch of all the batches. */
+    int64_t offset_end; /* Their end offset; equals before.end in a probe. */
+    int64_t committed;  /* The leader's commit offset. */
+    int64_t durable;    /* The leader's own durable offset. */
 };
 
-/* HEAD: where the leader's log begins. All below is committed, and no longer there. */
+/* INSTALL_SNAPSHOT: the leader's log start. Everything below it was committed and has been
+ * deleted. */
 struct replica_head {
-    struct quorum_position place; /* With the epoch of the batch before. */
-    uint64_t digest;              /* Of all that was appended up to there. */
-    int64_t committed;            /* The leader's commit end. */
+    struct quorum_position place; /* The log start offset and the epoch of the batch before it. */
+    uint64_t digest;              /* Digest of all batches up to that offset. */
+    int64_t committed;            /* The leader's commit offset. */
 };
 
 enum replica_outcome {
-    REPLICA_OUTCOME_REFUSED, /* The epoch is overtaken. */
-    REPLICA_OUTCOME_ALIKE,   /* The place before the batches was there. */
-    REPLICA_OUTCOME_FORK,    /* It was not. */
-    REPLICA_OUTCOME_UNKNOWN, /* Less than is committed was compared: ask. */
+    REPLICA_OUTCOME_REFUSED, /* The sender's epoch is stale. */
+    REPLICA_OUTCOME_ALIKE,   /* The follower has the position that precedes the batches. */
+    REPLICA_OUTCOME_FORK,    /* The follower does not have that position. */
+    /* The follower has not matched its log up to the commit offset and needs a probe. */
+    REPLICA_OUTCOME_UNKNOWN,
 };
 
 /* APPEND_ANSWER. */
 struct replica_answer {
     enum replica_outcome outcome;
-    int64_t place;   /* Where the batches begin. */
-    int64_t durable; /* Alike: with the leader's log, and on stable storage. */
-    int64_t held;    /* Alike: and in memory, if that is more and may be told; else 0. */
-    struct quorum_position fork; /* Fork: epochs_end_of(the epoch that was missing). */
+    int64_t place;   /* The start offset of the APPEND being responded to. */
+    int64_t durable; /* If matched: the offset up to which the log matches and is durable. */
+    /* If matched: a higher offset that is only in memory (relaxed acknowledgement), or 0. */
+    int64_t held;
+    /* If diverged: the follower's epochs_end_of for the epoch that it lacked. */
+    struct quorum_position fork;
 };
 
-/* The number of a question that is no quorum read's: it asks for `seen`. */
+/* The request number used by the rollback check, as opposed to a quorum read. */
 #define RECALL_NUMBER 0
 
 /* TAIL and TAIL_ANSWER. */
 struct replica_tail {
-    uint64_t run;                 /* The asker's mark, see reads_is_ours. */
-    uint64_t number;              /* Of the question. */
-    struct quorum_position log;   /* How far the sender's reaches, if it answers or has started, */
-    struct quorum_position seen;  /* and the furthest that the asker ever told it of its disk: what
-                                     it promised, and how far the log was durable under that. */
-    int32_t seen_batch;           /* The epoch of the last batch of that; EPOCH_NONE: not known. */
-    struct quorum_position reach; /* No further reached what the sender acknowledged from memory. */
+    uint64_t run;    /* The requester's nonce; see reads_is_ours. */
+    uint64_t number; /* The request number. */
+    /* The sender's log end. Set in responses and in rollback check requests. */
+    struct quorum_position log;
+    /* The highest durable state that the requester ever reported to the responder: a promised
+     * epoch, and the durable offset in that epoch. */
+    struct quorum_position seen;
+    int32_t seen_batch; /* The epoch of the last batch of `seen`, or EPOCH_NONE if unknown. */
+    /* Upper bound on what the responder has acknowledged before fsync. */
+    struct quorum_position reach;
 };
 
-/* MEND and MEND_ANSWER: committed batches, for a replica whose disk is damaged there. Its segment
- * knows which bytes it had, so that anybody may answer and nothing is fenced
- * (partition/replica/repair). An answer with nothing between its offsets has what the log says by now,
- * as a HEAD: for who does not know its members, and asks for what is gone (partition/replica/repair_config).
+/*
+ * REPAIR and its response: a range of committed batches for a replica whose disk is damaged there.
+ *
+ * The requester verifies the batches against its own digests, so any replica may respond and no
+ * fencing is needed (partition/replica/repair.c). A response with an empty range carries a state
+ * snapshot instead. It is sent when the range has been deleted and the requester cannot read its
+ * configuration (partition/replica/repair_config.c).
  */
 struct replica_mend {
-    int64_t offset;     /* From the batch that begins here on, */
-    int64_t offset_end; /* up to here. */
+    int64_t offset;     /* Offset of the first batch. */
+    int64_t offset_end; /* End offset, exclusive. */
 };
 
 struct replica_message {
     enum replica_message_kind kind;
-    int32_t epoch;      /* The one it stands for, leads, follows or answers to. */
-    int32_t promise;    /* The sender's, durable. */
-    int64_t config_end; /* Where the newest configuration in its log ends; QUORUM_END_UNKNOWN: it
-                           cannot read that. */
+    int32_t epoch;   /* The epoch that the sender campaigns for, leads, follows or responds to. */
+    int32_t promise; /* The sender's durable promised epoch. */
+    /* End offset of the sender's newest configuration batch, or QUORUM_END_UNKNOWN if it cannot
+     * read it. */
+    int64_t config_end;
 
     union {
         struct replica_candidacy candidacy;
@@ -133,7 +144,7 @@ struct replica_message {
     } as;
 };
 
-/** Return whether what travels beside @message is what a log says, and no batches. */
+/** Return whether the payload of @message is a state snapshot rather than batches. */
 static inline bool replica_message_has_fold(const struct replica_message *message)
 {
     const struct replica_mend *mend = &message->as.mend;
@@ -141,12 +152,13 @@ static inline bool replica_message_has_fold(const struct replica_message *messag
            (message->kind == REPLICA_MEND_ANSWER && mend->offset_end == mend->offset);
 }
 
-/* Whose it is, and about what: the same for all messages of one replica and one run. */
+/* Identifies the sender and the log. It is the same for all messages of a replica until its process
+ * restarts. */
 struct replica_envelope {
     struct log_id log;
     struct quorum_member from;
-    uint64_t incarnation; /* Of the sender's node: counts its starts, */
-    uint64_t run;         /* and was drawn at random at this one. */
+    uint64_t incarnation; /* Number of times that the sender's node has started. */
+    uint64_t run;         /* Random id chosen at the node's latest start. */
 };
 
 #endif /* REPLICATION_MESSAGE_H */

@@ -1,32 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/peers - numbering those whom a replica speaks with, and what changes with them.
+ * Assigns an index to each peer, and moves per-peer state when the configuration changes.
  *
- *      0 .. voters                 as in the set: of one configuration, or of two
- *      voters .. peer_count        learners of the newest configuration
- *      REPLICA_STRANGER_FOLLOWED   a leader, or a candidate that was granted a vote, of whom no
- *                                  configuration in this log knows
- *      REPLICA_STRANGER_ASKING     somebody else of that kind, for the answer of this very step
+ *     0 .. voters - 1            the voters, by their index in the quorum set
+ *     voters .. peer_count - 1   the learners of the newest configuration
+ *     REPLICA_STRANGER_FOLLOWED  a non-member that this replica follows or has voted for
+ *     REPLICA_STRANGER_ASKING    any other non-member; valid for the current step only
  *
- * The numbers of voters are those of the set, so that whoever is counted is found in the tables of
- * src/quorum, and a learner never is: its number is past their end.
+ * Learner indexes lie past the end of the arrays in src/quorum, so a learner is never counted.
  *
- * Strangers. Configurations are batches of the log, so a replica that was away may be asked by a
- * candidate, or sent batches by a leader, that was admitted meanwhile; and one that holds a final
- * configuration which will be cut, by a leader that it has struck off. Were they ignored, it would
- * never learn better, and its vote may be the one that is missing. Nothing is lost by answering: it
- * is the asker who counts, by its own configuration, and an answer from somebody whom the asker
- * does not know is not counted. Refused is only who has the number of a known node and another
- * storage, without knowing a newer configuration that explains it: a disk that was put in its
- * place.
+ * Requests from non-members are served. Configurations are stored in the log, so a replica that was
+ * offline may hear from a candidate or leader that joined in the meantime. It may also hold an
+ * uncommitted configuration that removes the current leader. If it ignored such senders it would
+ * never catch up, and its vote might be the missing one. Responding is safe, because the requester
+ * counts responses by its own configuration. The only sender that is ignored is a known node with a
+ * different storage id and no newer configuration to explain it, which indicates a replaced disk.
  *
- * A new configuration renumbers. What a leader knows of a peer goes with the peer; of a new one it
- * knows nothing, and asks. So does what anybody was told of the peer's disk (rollback_check.c): who is no
- * peer any more may delete what it had, and be one again later.
+ * A new configuration reassigns the indexes, and each peer's progress and reported durable state
+ * (rollback_check.c) move with it. New peers are probed. The state of a removed peer is dropped,
+ * because it may delete its data and rejoin later.
  */
 #include "replication/internal.h"
 
-/* Set the numbers by @config and @next. */
 static void number_all(struct replica *replica,
                        const struct quorum_config *config,
                        const struct quorum_config *next)
@@ -68,7 +63,8 @@ int32_t replica_find(const struct replica *replica, const struct quorum_member *
     ASSERT(replica->peer_count <= REPLICA_PEERS_MAX);
 
     if (!epoch_node_is_valid(member->node)) {
-        return QUORUM_NO_MEMBER; /* Anything may come, and a stranger's place may be empty. */
+        /* The id is untrusted input, and must not match an empty non-member slot. */
+        return QUORUM_NO_MEMBER;
     }
     int32_t voters = replica->set.member_count;
     int32_t number = quorum_set_find(&replica->set, member);
@@ -106,9 +102,9 @@ uint32_t peers_voters_of(const struct replica *replica, struct node_id node)
     return voters;
 }
 
-/* -- Strangers -- */
+/* -- Non-members -- */
 
-/* Return whether @from has the number of a node that is known with another storage. */
+/* Return whether the node of @from, a non-member, is known under a different storage id. */
 static bool is_other_disk(const struct replica *replica, const struct quorum_member *from)
 {
     ASSERT(replica->peer_count <= REPLICA_PEERS_MAX);
@@ -121,7 +117,8 @@ static bool is_other_disk(const struct replica *replica, const struct quorum_mem
     return is_known;
 }
 
-/* Return the number of the sender of a message, whom no configuration here knows. */
+/* Assign a temporary index to a sender that is in no known configuration. Returns QUORUM_NO_MEMBER
+ * if its message must be ignored. */
 static int32_t stranger_take(struct replica *replica, const struct replica_event *event)
 {
     const struct quorum_member *from = &event->from->from;
@@ -188,9 +185,9 @@ int32_t peers_follow(struct replica *replica, int32_t member)
     return REPLICA_STRANGER_FOLLOWED;
 }
 
-/* -- Another configuration -- */
+/* -- Configuration changes -- */
 
-/* Who each row of the leader's tables is about. */
+/* The peer that each row of the leader's per-peer arrays belongs to. */
 struct row_owners {
     struct quorum_member members[REPLICA_PEERS_MAX];
 };
@@ -214,7 +211,6 @@ static void rows_swap(struct replica *replica, struct row_owners *owners, int32_
     replica->confirmed_ns[b] = confirmed_ns;
 }
 
-/* Return whether @owner, of a row, is a peer under the new configuration as well. */
 static bool stays(const struct replica *replica, const struct quorum_member *owner)
 {
     int32_t number = replica_find(replica, owner);
@@ -223,8 +219,8 @@ static bool stays(const struct replica *replica, const struct quorum_member *own
     return number != QUORUM_NO_MEMBER && number < replica->peer_count;
 }
 
-/* Give @peer a row of nothing. Whoever has it and stays changes places with somebody who goes:
- * there is one, since there are as many rows as peers at least. */
+/* Give the new @peer an empty row. If the row's owner remains a peer, its state first moves to an
+ * unused row; there are at least as many rows as peers. */
 static void row_begin(struct replica *replica, struct row_owners *owners, int32_t peer)
 {
     int32_t free = peer;
@@ -240,7 +236,7 @@ static void row_begin(struct replica *replica, struct row_owners *owners, int32_
     ASSERT(free >= peer);
 }
 
-/* Put the rows of the leader's tables into the order of the new numbers. */
+/* Reorder the leader's per-peer arrays to match the new indexes. */
 static void rows_renumber(struct replica *replica, struct row_owners *owners, uint64_t now_ns)
 {
     ASSERT(replica->role == REPLICA_LEADER);
@@ -261,7 +257,7 @@ static void rows_renumber(struct replica *replica, struct row_owners *owners, ui
     }
 }
 
-/* Return who peer @number is, nobody if it is none. */
+/* Return the identity of peer @number, or a zeroed one for QUORUM_NO_MEMBER. */
 static struct quorum_member who_is(const struct replica *replica, int32_t number)
 {
     struct quorum_member nobody = {0};
@@ -289,7 +285,8 @@ bool peers_vote_alike(const struct replica *replica, const struct quorum_config 
     return is_alike;
 }
 
-/* Return what was told of the disk of @member before, when the rows had these @owners. */
+/* Return the durable state that @member had reported, from the array @seen, which is indexed like
+ * @owners. */
 static struct quorum_position seen_of(const struct row_owners *owners,
                                       const struct quorum_position *seen,
                                       const struct quorum_member *member)
@@ -306,7 +303,7 @@ static struct quorum_position seen_of(const struct row_owners *owners,
 void peers_change(struct replica *replica, const struct replica_event *event)
 {
     ASSERT(event->config);
-    /* A log that was emptied may have to get there yet. */
+    /* After a reset, a follower's log may not have reached the configuration's offset yet. */
     ASSERT(event->offset_end <= replica->epochs.offset_end || replica->role != REPLICA_LEADER);
     ASSERT(replica->role != REPLICA_CANDIDATE);
     ASSERT(!event->is_ending || (replica->is_asking && event->config_next));
@@ -338,7 +335,7 @@ void peers_change(struct replica *replica, const struct replica_event *event)
         recall_again(replica);
     }
     if (replica->leader !=
-        QUORUM_NO_MEMBER) { /* Struck off, it leads on until that is committed. */
+        QUORUM_NO_MEMBER) { /* A removed leader keeps leading until its removal is committed. */
         replica->strangers[0] = leader;
         replica->leader = replica_find(replica, &leader);
     }

@@ -1,26 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/progress - what the leader sends each follower, and how it finds where to begin.
+ * The leader's replication state for each follower, similar to Progress in etcd's raft.
  *
- *              new leader, or silence for too long
- *                            |
- *                            v        alike at `next`
- *        not there: --->  PROBING  --------------------> STREAMING --+
- *        try below the       ^                             |         | batches, up to a window,
- *        fork (epoch_cache.h)     +-------- not there ----------+ <-------+ without waiting
+ * A follower is either being probed or being streamed to. Probing starts with a new leader, when
+ * the follower reports that the logs diverge, and when it stops responding. A probe is an APPEND
+ * without batches that asks whether the follower has the batch before `next`. If not, the leader
+ * probes a lower offset (epoch_cache.h). Nothing else is sent meanwhile, so each attempt costs one
+ * small message.
  *
- * A probe is an APPEND without batches: is the batch before `next` in your log? While it is out,
- * nothing else goes, so that a follower that is far off costs one small message a try. A stream
- * does not wait: up to REPLICA_FLIGHTS_MAX messages and REPLICA_WINDOW_BYTES of batches are on
- * their way, each of one epoch, so that the follower can keep its own table of epochs. An
- * acknowledgement names a length and stands for everything below, so that a lost one is mended by
- * the next, and a lost batch by asking again after a while.
+ * Once a probe succeeds, the leader streams batches, with up to REPLICA_FLIGHTS_MAX messages and
+ * REPLICA_WINDOW_BYTES in flight. Each message holds batches of a single epoch, so that the
+ * follower can maintain its epoch cache. Acknowledgements are cumulative, so the next one makes up
+ * for a lost one. Lost batches are detected by probing again after a timeout.
  *
- * What is believed of a follower only ever grows within an epoch: an answer that was delayed, or
- * comes twice, changes nothing.
+ * Within an epoch, a follower's matched offset only increases, so delayed and duplicate responses
+ * are harmless.
  *
- * Nothing is sent from below the log's floor. Who does not have even that place is told to begin
- * there (HEAD), and is asked again like anybody else until it has.
+ * A follower that does not have the leader's log start is sent INSTALL_SNAPSHOT, and is probed as
+ * usual until it has applied it.
  */
 #include "replication/internal.h"
 
@@ -65,8 +62,8 @@ void progress_begin(struct replica *replica, uint64_t now_ns)
     }
 }
 
-/* Put what follows on `next` into @message: the place, and batches of one epoch up to @offset_end.
- */
+/* Fill in @message for the batches from @next up to @offset_end or the end of their epoch,
+ * whichever comes first. */
 static void batches_put(const struct replica *replica,
                         int64_t next,
                         int64_t offset_end,
@@ -89,8 +86,8 @@ static void batches_put(const struct replica *replica,
     }
 }
 
-/* Have @member sent batches from @next on: with who was just sent the same, as all are that keep
- * up. */
+/* Request that @member be sent the batches from @next on. Followers at the same offset share one
+ * effect, which is the usual case. */
 static void batches_send(struct replica *replica, int32_t member, int64_t next)
 {
     ASSERT(member != replica->peer);
@@ -113,17 +110,18 @@ static void batches_send(struct replica *replica, int32_t member, int64_t next)
     batches_put(replica, next, replica->epochs.offset_end, &effect->message);
 }
 
-/* Return whether a follower was sent all there is: as it is after nearly every answer. */
+/* Return whether the follower has been sent the whole log. */
 static inline bool has_all(const struct replica *replica, const struct replica_progress *progress)
 {
     return progress->next == replica->epochs.offset_end && !progress->is_probing;
 }
 
-/* Send @member what it may be sent. */
+/* Send @member a probe or more batches, if its window allows. */
 static void member_send(struct replica *replica, int32_t member)
 {
     struct replica_progress *progress = &replica->progress[member];
-    if (progress->next < replica->floor.end) { /* The log has lost its begin since. */
+    /* The log start has moved past the follower's position. */
+    if (progress->next < replica->floor.end) {
         probe_from(progress, replica->floor.end, progress->moved_ns);
     }
     if (has_all(replica, progress)) {
@@ -171,7 +169,6 @@ void progress_send(struct replica *replica)
     }
 }
 
-/* Note that what @event says went to @member. */
 static void member_sent(struct replica *replica, int32_t member, const struct replica_event *event)
 {
     struct replica_progress *progress = &replica->progress[member];
@@ -181,7 +178,7 @@ static void member_sent(struct replica *replica, int32_t member, const struct re
     }
     progress->is_reading = false;
     if (progress->is_probing || event->offset_end <= progress->next) {
-        return; /* Nothing could be read; or the follower turned out to be elsewhere meanwhile. */
+        return; /* Nothing could be read, or the follower's position changed during the read. */
     }
     ASSERT(progress->flight_count < REPLICA_FLIGHTS_MAX);
     if (progress->flight_count == 0) {
@@ -211,7 +208,8 @@ void progress_sent(struct replica *replica, const struct replica_event *event)
     }
 }
 
-/* @member has the log up to answer->durable, and perhaps more in memory. */
+/* Handle a successful APPEND response: @member has the log up to answer->durable, and possibly more
+ * in memory. */
 static void answer_alike(struct replica *replica,
                          const struct replica_answer *answer,
                          int32_t member,
@@ -243,12 +241,13 @@ static void answer_alike(struct replica *replica,
         progress->moved_ns = now_ns;
     }
     if (answer->durable > progress->next) {
-        progress->next = answer->durable; /* Of messages that were taken for lost. */
+        /* Messages that were presumed lost have arrived after all. */
+        progress->next = answer->durable;
         flights_clear(progress);
     }
 }
 
-/* Tell @member, whose log ends, or differs from this one, below the floor, to begin there. */
+/* Send INSTALL_SNAPSHOT to @member, whose log ends or diverges below the leader's log start. */
 static void head_send(struct replica *replica, int32_t member, uint64_t now_ns)
 {
     ASSERT(replica->floor.end > 0);
@@ -256,13 +255,13 @@ static void head_send(struct replica *replica, int32_t member, uint64_t now_ns)
 
     struct replica_progress *progress = &replica->progress[member];
     probe_from(progress, replica->floor.end, now_ns);
-    progress->has_asked = true; /* Its answer will be that of a probe. */
+    progress->has_asked = true; /* Its response is handled like the response to a probe. */
     struct replica_message *message = effect_send(replica, member, REPLICA_HEAD, replica->promise);
     message->as.head =
         (struct replica_head){.place = replica->floor, .committed = replica->committed};
 }
 
-/* @member does not hold the batch before answer->place. */
+/* Handle a response saying that @member lacks the batch before answer->place. */
 static void answer_fork(struct replica *replica,
                         const struct replica_answer *answer,
                         int32_t member,
@@ -287,9 +286,9 @@ static void answer_fork(struct replica *replica,
     probe_from(progress, next > matched ? next : matched, now_ns);
 }
 
-/* @member has started anew, and holds for alike nothing, or only what a late message brought: it
- * believes no commit end before it is asked, and in an epoch in which nobody appends nothing else
- * would ask it. Where something is under way to it, that will. */
+/* Probe a restarted follower that has not matched its log yet. It cannot advance its commit offset
+ * until it has, and on an idle partition no APPEND would otherwise be sent. A message that is
+ * already in flight serves the same purpose. */
 static void answer_unknown(struct replica *replica, int32_t member, uint64_t now_ns)
 {
     struct replica_progress *progress = &replica->progress[member];

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * replication/quorum_read - asking voters how far their logs reach, and waiting for it.
- */
 #include "replication/quorum_read.h"
 
 #include "replication/internal.h"
@@ -74,7 +71,7 @@ void reads_answer(struct quorum_read *read,
     }
 }
 
-/* Find the furthest of the answers. False: there are too few. */
+/* Find the highest reported position. Returns false if too few voters have responded. */
 static bool target_find(const struct quorum_read *read,
                         const struct replica *replica,
                         struct quorum_position *ret_target)
@@ -118,7 +115,8 @@ void reads_tail(struct replica *replica, const struct replica_event *event, int3
     ASSERT(replica->role != REPLICA_STOPPED);
 
     struct quorum_position log = recall_reach(replica);
-    if (event->message->as.tail.number == RECALL_NUMBER) { /* It wants to know who really has it. */
+    /* The rollback check needs a position that some replica can actually supply. */
+    if (event->message->as.tail.number == RECALL_NUMBER) {
         log = recall_offer(replica);
         recall_heed(replica, member, event->message->as.tail.log);
     } else if (replica_is_suspect(replica) && !MUTANT(suspect_answers_reads)) {

@@ -1,37 +1,35 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/recovering - who acknowledged from memory, and fell, has perhaps had anything.
+ * Recovery of a replica that acknowledged unsynced writes and then crashed. It cannot know how long
+ * its log was.
  *
- *     A leads 5.1   |==========|....|      on stable storage up to 870, in memory up to 900
- *     B             |==========|....|      says "held: 900", and the producer is answered
+ *     A leads 5.1   |==========|....|      durable up to 870, in memory up to 900
+ *     B             |==========|....|      acknowledges 900; the producer gets its response
  *     C             |==========|
- *     B falls       |==========|           B and C could elect each other, and A's 30 would be cut
+ *     B crashes     |==========|           B and C could now elect a leader without the last 30
  *
- * So B, which knows only that it may have said such a thing, takes its log for one that perhaps
- * reached to the end of its last epoch, wherever that is: (5.1, SUSPECT_END). It follows and
- * acknowledges as ever, but does not stand, helps nobody into the lead who has less, and answers no
- * quorum read. That is over when it has a batch of a later epoch, whose leader was elected without
- * it; or as much as the one says who can know:
+ * B therefore assumes that its log may have held all of its last epoch: (5.1, SUSPECT_END). It
+ * replicates and acknowledges as usual, but it does not campaign, vote for a log below that bound,
+ * or respond to quorum reads. Recovery ends when it has a batch of a later epoch, or when its log
+ * reaches a lower bound reported by the leader of that epoch.
  *
- *     who led that epoch     had every batch of it before anybody else: how far its log reaches
- *     if that fell, too      it asks all voters, and says how far the furthest of their logs does
+ * That leader had every batch of its epoch first, so it normally reports its own log end. If it
+ * crashed too, it queries all voters and reports the highest log end among them. Only it can do so,
+ * because its restart proves that no further writes are acknowledged in its epoch. A record that no
+ * voter has is lost, as the sync policy permits; it was never committed, so no consumer has read
+ * it. The voter with the longest log may crash again, so a recovering replica keeps querying until
+ * it has caught up, and uses the lowest bound ever reported.
  *
- * Only that one asks all, because its start proves that nothing more is acknowledged in its epoch.
- * Whoever still has such a batch had it when it was asked. What none of them has is lost, as the
- * policy allows: all who held it fell before their journals had it. Nobody has read it, since it
- * was not committed. The furthest may fall again and lose more, so all goes on asking until it has
- * what it was told, and believes the least that it ever was.
+ * A single unreachable voter can thus leave the partition without a leader, because it may be the
+ * only one with an acknowledged record. An operator can declare it lost (force_reconfigure.c). It
+ * is then no longer queried, and if it was the leader, each replica queries all the others itself.
  *
- * One voter that stays away is enough to keep a log without a leader then. It may be the only one
- * with what was acknowledged, so nothing here goes on without it. An operator may say that it is
- * gone for ever (force_reconfigure.c): then it is not asked, and if it had led, each asks all the others itself.
- *
- * Nothing is said from memory of an epoch before a batch of it is on stable storage: that is how
- * the start knows which epoch it is about.
+ * A replica sends no relaxed acknowledgement in an epoch until a batch of that epoch is durable, so
+ * that it can determine the epoch after a restart.
  */
 #include "replication/internal.h"
 
-/* What a replica says that does not know yet whether its own disk is to be believed. */
+/* The bound reported by a replica whose rollback check is still running. */
 static const struct quorum_position anything = {INT32_MAX, SUSPECT_END};
 
 void suspect_begin(struct replica *replica)
@@ -47,8 +45,9 @@ void suspect_begin(struct replica *replica)
     }
 }
 
-/* Return those of the node that led the epoch in question. None: it has left, by batches that stand
- * here behind all that it acknowledged from memory. */
+/* Return a bitmask of the voters on the node that led the epoch being recovered. It is 0 if that
+ * node has been removed, in which case the configuration batches in this log follow everything it
+ * acknowledged before fsync. */
 static uint32_t witnesses_of(const struct replica *replica)
 {
     ASSERT(epoch_is_valid(replica->suspect_epoch));
@@ -83,7 +82,8 @@ struct quorum_position suspect_reach(const struct replica *replica)
     if (replica->is_asking) {
         return anything;
     }
-    /* Who has left leads nobody to the end of its log, and has committed all that it answered. */
+    /* A removed replica reports only its commit offset. That suffices, because everything it
+     * acknowledged is committed. */
     struct quorum_position log = recall_offer(replica);
     if (replica_is_suspect(replica) && !MUTANT(suspect_vouches)) {
         log = replica->perhaps;
@@ -91,8 +91,8 @@ struct quorum_position suspect_reach(const struct replica *replica)
     return quorum_position_compare(replica->had, log) > 0 ? replica->had : log;
 }
 
-/* Return a bit for each voter that is not to be asked: this one, a former disk of its node, and who
- * is gone by an operator's word. */
+/* Return a bitmask of the voters that are not queried: this replica, a former disk of its node, and
+ * voters declared lost by an operator. */
 static uint32_t absent_of(const struct replica *replica)
 {
     ASSERT(replica->suspect_gone >> replica->set.member_count == 0);
@@ -101,7 +101,8 @@ static uint32_t absent_of(const struct replica *replica)
     return peers_voters_of(replica, replica->self.from.node) | replica->suspect_gone;
 }
 
-/* Return whether nobody else can say how far the epoch in question reached. */
+/* Return whether all voters must be queried, because the epoch's leader is this node or was
+ * declared lost. */
 static bool asks_all(const struct replica *replica)
 {
     uint32_t witnesses = witnesses_of(replica);
@@ -111,7 +112,7 @@ static bool asks_all(const struct replica *replica)
     return (witnesses & ~absent_of(replica)) == 0;
 }
 
-/* Return a bit for each voter whose word it needs. */
+/* Return a bitmask of the voters whose response is needed. */
 static uint32_t needed_of(const struct replica *replica)
 {
     uint32_t all = (UINT32_C(1) << replica->set.member_count) - 1;
@@ -140,7 +141,7 @@ uint32_t replica_unheard(const struct replica *replica)
     return replica_awaited(replica) & ~replica->suspect_alive;
 }
 
-/* Believe that the log reached no further than @reach. */
+/* Lower the upper bound on the log's former end to @reach. */
 static void lower(struct replica *replica, struct quorum_position reach)
 {
     ASSERT(replica->perhaps.end > 0);
@@ -160,7 +161,7 @@ static void round_begin(struct replica *replica)
     replica->suspect_furthest = (struct quorum_position){0};
 }
 
-/* End the round of who asks all, if all have answered. */
+/* Complete a round of querying all voters if all of them have responded. */
 static void round_look(struct replica *replica)
 {
     ASSERT(asks_all(replica));
@@ -206,7 +207,7 @@ void suspect_time(struct replica *replica, uint64_t now_ns)
     ASSERT(!replica->is_asking);
 
     if (asks_all(replica)) {
-        round_look(replica); /* It may be the only voter. */
+        round_look(replica); /* This replica may be the only voter. */
     }
     uint32_t awaited = replica_awaited(replica);
     for (int32_t voter = 0; voter < replica->set.member_count; voter++) {

@@ -1,80 +1,72 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/rollback_check - a replica that starts asks the others whether its disk has forgotten
- * something.
+ * The rollback check: at startup, a replica asks its peers whether its disk has lost data that it
+ * had reported as durable.
  *
- *     before   (5.3, 900) acknowledged ------------------------------> kept by whoever heard it
- *     crash, and an older copy of the disk is put back, or it has lost writes that it confirmed
- *     start    (5.3, 870)  TAIL: what did I tell you? --------------->
- *                          <------- TAIL_ANSWER: (5.3, 900) ----------  so 30 records are missing:
- *                                                                       STOPPED, FORGOTTEN
+ *     before   acknowledges (5.3, 900) ------------------------>  the peer records it
+ *     crash    the disk is restored from an old backup, or drops synced writes
+ *     restart  has (5.3, 870)   GET_LOG_END ------------------->
+ *                               <---------- you reported (5.3, 900)
+ *              30 records are missing: the replica stops
  *
- * Others counted on what it told them. Were it to vote as if it had never had those records, two
- * voters could elect a leader without them, and what was acknowledged would be gone. So it says
- * nothing that counts before it was told enough, and nothing ever again if it has forgotten: its
- * node comes back as a new one (docs/guides/operations.md, "A disk that has forgotten").
+ * If such a replica voted, a leader could be elected without acknowledged records. So it neither
+ * votes nor acknowledges until enough peers have responded, and never again if it has lost data.
+ * The operator must then replace the disk (docs/guides/operations.md).
  *
- * What is compared is a pair: the promise, and how far the log was durable under it and alike with
- * its leader's. It never falls while a disk keeps its word: under one promise such a log only
- * grows, and what a later leader cuts is cut under a higher one. Everybody remembers the highest
- * pair that came from each peer: the leader has each acknowledgement, in its table of matches, the
- * followers what the leader says of its own disk. A start is reminded of it (replica_remember), but
- * of the last second perhaps not.
+ * The check compares the pair (promised epoch, durable matched offset). On a healthy disk this pair
+ * never decreases: within an epoch the matched log only grows, and truncation happens only under a
+ * higher epoch. Every replica records the highest pair from each peer. The leader learns it from
+ * acknowledgements, and followers from the leader's APPENDs. The pairs are restored after a restart
+ * (replica_remember), except possibly those of the last second.
  *
- * A disk that was put back between a promise and the cut that followed holds a tail of a lower
- * epoch, which may well be longer than what stands there now. The pair does not show that, but the
- * epoch of the last batch does, of which the other side had heard: whoever has a batch of the
- * promise's epoch itself has what its leader had below, and can tell it.
+ * A disk that was rolled back to between a new promised epoch and the following truncation has a
+ * tail of an older epoch, which may be longer than the current log. The pair does not reveal this,
+ * so the response also carries the epoch of the last reported batch. Any peer that has a batch of
+ * the promised epoch can supply it.
  *
- * So where all lose power at once, and one disk its last writes, nobody may know. But who counted
- * on that disk has those records itself. Therefore who starts also hears how far the others' logs
- * reach, and for a while helps nobody into the lead who has less than the furthest of them: that
- * one leads, and gives back what is missing. After RECALL_HEEDS timeouts it may be gone for good.
- * To quorum reads it says that it had as much: they wait until that, or a later epoch, is there.
- * Who will not stand itself, since it has left or only learns, says no more than it knows to be
- * committed: nobody should wait for a log that comes from nowhere.
+ * If all nodes lose power at once and one disk drops its last writes, no peer may remember the
+ * pair. But the replicas that counted on that disk have the records themselves. So responses also
+ * carry the peer's log end, and for RECALL_HEEDS timeouts after startup the replica votes for no
+ * log that is behind the highest one. That replica then becomes leader and restores the records;
+ * after that time it is presumed lost. The same position is reported to quorum reads. Learners and
+ * removed replicas cannot become leader, so they report only their commit offset.
  *
- * Until it goes on, the replica takes nothing and journals nothing. If it fell meanwhile, it would
- * come back with a promise of today and records of yesterday, and be believed.
+ * During the check, the replica accepts no batches and writes nothing to the WAL. Otherwise another
+ * crash could leave a current promised epoch with an old log, which would pass the check. The check
+ * ends when:
  *
- *     all voters have answered                               at once, as a rule
- *     max(E, W) have, itself included, and RECALL_LATE       somebody is away, and not only slow to
- *     timeouts have passed                                   find this node again
- *     somebody has, and RECALL_VERY_LATE have passed         more are away than may be; who is left
- *                                                            may still be needed for W
+ *     all voters have responded (the usual case), or
+ *     RECALL_LATE timeouts have passed and max(E, W) have responded, including itself, or
+ *     RECALL_VERY_LATE timeouts have passed and any peer has responded (it may be needed for W).
  *
- * All voters that it knows of may have left the log while it was away, and be gone for good. So it
- * also asks whoever sends it batches without being one of them: that is a leader by members that
- * stand in batches which it lacks. An older copy of a disk has older members, too: where an answer
- * shows that there are newer ones, all of the old are not enough, and it waits for who leads now.
- * If nobody does, the newer members may need its vote for that: so it asks who wants to lead by
- * them, too, and goes by that answer alone if it has none other for long.
+ * The replica's configuration may be stale, and all voters in it may be gone. So it also queries
+ * any non-voter that sends it batches, or that campaigns with a newer configuration. If a response
+ * reveals a newer configuration, responses from all the old voters do not end the check early; the
+ * current leader must respond too.
  *
- * And a leader that is struck off leads on until the final configuration is committed, and a little
- * longer: it alone hears what the others' disks have then. So who starts also asks those who leave,
- * as long as its disk does not know that change to be over. They may be gone for good, so that
- * after RECALL_LATE timeouts only those who stay have to have answered.
+ * A removed leader keeps leading until shortly after the final configuration is committed, and only
+ * it receives the acknowledgements of that period. So removed voters are queried as well, until the
+ * change is known to be over (`is_ending` in the CONFIG event). After RECALL_LATE timeouts, only
+ * the remaining voters are needed.
  *
- *     disk        ... A, B, C -> B, C ... B, C | not known to be committed, or known from A
- *     B asks      A and C; only C decides       `is_ending` of the event that tells who they are
+ * A sole voter has no peers to query, but its disk may predate a membership change. If it has ever
+ * promised an epoch and the cluster has other nodes, it waits RECALL_LATE timeouts for a current
+ * leader to contact it.
  *
- * The only voter of a log has nobody to ask, but its disk may be from before others came. If it has
- * ever promised anything, and there are other nodes, it listens for RECALL_LATE timeouts: a leader
- * of today sends it batches meanwhile, and is asked.
+ * A replica that dropped a damaged segment at startup is not stopped. It knows its previous log end
+ * (`had`), and uses that in votes and quorum reads until it has caught up again. It reports its
+ * actual log end to the leader, which resends the rest.
  *
- * Who knows what it lacks, since a start had to leave a damaged segment out, is not stopped: it had
- * that much (`had`), and goes by it in votes and reads until it is there again, however long that
- * takes. A leader that has lived on is told how far its log is now, and sends the rest again.
- *
- * A limit that no protocol lifts: what nobody who answers has heard of cannot be missed.
+ * No protocol can detect the loss of data that none of the responding peers knew about.
  */
 #include "replication/internal.h"
 
 enum {
-    RECALL_TIMES = 8,      /* A timeout: so often who is silent is asked again. */
-    RECALL_LATE = 4,       /* Timeouts, */
-    RECALL_VERY_LATE = 12, /* likewise. */
-    RECALL_HEEDS = 16,     /* Timeouts from the start on in which the furthest log is waited for. */
+    RECALL_TIMES = 8,      /* Queries are resent this many times per election timeout. */
+    RECALL_LATE = 4,       /* Election timeouts after which a quorum of responses is enough. */
+    RECALL_VERY_LATE = 12, /* Election timeouts after which a single response is enough. */
+    /* Election timeouts after startup during which votes are reserved for the longest log. */
+    RECALL_HEEDS = 16,
 };
 
 void recall_begin(struct replica *replica, uint64_t now_ns)
@@ -82,11 +74,12 @@ void recall_begin(struct replica *replica, uint64_t now_ns)
     ASSERT(replica->role == REPLICA_FOLLOWER);
     ASSERT(replica->promise == replica->promise_durable);
 
-    /* Also who has nothing: it may have forgotten all. And who is alone, until time passes: its log
-     * may have other members by now, of whom it is told before. */
+    /* Check even an empty log, which may have lost everything, and even a sole voter, whose
+     * configuration may be stale. */
     replica->is_asking = true;
     int64_t end = replica->epochs.offset_end;
-    end = replica->had.end > end ? replica->had.end : end; /* It knows that it had that. */
+    /* A tail dropped as damaged is a known loss, not a rollback. */
+    end = replica->had.end > end ? replica->had.end : end;
     replica->remembered = (struct quorum_position){.epoch = replica->promise, .end = end};
     recall_again(replica);
     replica->deadline_ns = now_ns;
@@ -104,27 +97,27 @@ void recall_again(struct replica *replica)
         replica->answers[replica->number] = QUORUM_ANSWER_GRANTED;
     }
     replica->started_ns = 0;
-    replica->deadline_ns = replica->live_ns; /* At once. */
+    replica->deadline_ns = replica->live_ns; /* Query immediately. */
     replica->is_behind = false;
     replica->has_heard_leader = false;
     replica->teller = QUORUM_NO_MEMBER;
 }
 
-/* Return whether as many have answered as W and E want. */
+/* Return whether max(E, W) voters have responded. */
 static bool has_quorum(const struct replica *replica)
 {
     struct quorum_set set = replica->set;
     ASSERT(set.half_count >= 1);
     ASSERT(!replica->asks_leavers || set.half_count == 2);
 
-    if (replica->asks_leavers) { /* Who has left may be gone for good. */
+    if (replica->asks_leavers) { /* Removed voters may never respond. */
         set.halves[0] = set.halves[1];
         set.half_count = 1;
     }
     return quorum_enough_heard(&set, replica->answers);
 }
 
-/* Return whether enough have answered for as long as it has waited. */
+/* Return whether the check can end, given the responses and the time waited so far. */
 static bool is_enough(const struct replica *replica, uint64_t now_ns)
 {
     uint64_t waited_ns = replica->started_ns > 0 ? now_ns - replica->started_ns : 0;
@@ -142,7 +135,6 @@ static bool is_enough(const struct replica *replica, uint64_t now_ns)
            (is_late && has_quorum(replica)) || (is_very_late && replica->has_heard);
 }
 
-/* Take part, if enough have answered. */
 static void go_on(struct replica *replica, uint64_t now_ns)
 {
     if (is_enough(replica, now_ns)) {
@@ -186,8 +178,8 @@ bool recall_wants_more(const struct replica *replica, struct quorum_position log
     return is_behind || is_missing || suspect_wants_more(replica, log);
 }
 
-/* Return whether this replica stands once it has stopped asking. Until then it also goes by the
- * members that leave, and may be one of them. */
+/* Return whether this replica will be able to campaign after the check. During the check its set
+ * includes removed voters, and it may be one of them. */
 static bool will_stand(const struct replica *replica)
 {
     const struct quorum_half *last = &replica->set.halves[replica->set.half_count - 1];
@@ -245,7 +237,7 @@ void recall_note(struct replica *replica, const struct replica_message *message,
     bool is_matched =
         message->kind == REPLICA_APPEND_ANSWER && message->promise == replica->promise;
     if (member >= replica->peer_count || is_matched) {
-        return; /* A stranger has no row; and what is acknowledged stands in the leader's. */
+        return; /* Non-members are not tracked, and acknowledgements are recorded in `matches`. */
     }
     ASSERT(member >= 0);
     ASSERT(member < replica->progress_max);
@@ -255,7 +247,7 @@ void recall_note(struct replica *replica, const struct replica_message *message,
         *seen = (struct quorum_position){.epoch = message->promise};
     }
     if (message->epoch != seen->epoch || message->promise != seen->epoch) {
-        return; /* It speaks of another epoch than its own. */
+        return; /* The message is not about the sender's promised epoch. */
     }
     int64_t durable = message->kind == REPLICA_APPEND ? message->as.batches.durable : 0;
     seen->end = durable > seen->end ? durable : seen->end;
@@ -301,14 +293,14 @@ int32_t recall_batch(const struct replica *replica, struct quorum_position seen)
         row--;
     }
     if (row == 0 || epochs->rows[row - 1].epoch != seen.epoch) {
-        return EPOCH_NONE; /* Its log may be another than that leader's. */
+        return EPOCH_NONE; /* This log may differ from that leader's. */
     }
     bool is_own = seen.end > epochs->rows[row - 1].offset_start;
     return is_own ? seen.epoch : epochs_before(epochs, seen.end);
 }
 
-/* Return whether the disk has less than what a peer had @seen of it, whose last batch was of the
- * epoch @batch. */
+/* Return whether the disk holds less than the state @seen that it once reported, whose last batch
+ * had the epoch @batch. */
 static bool has_less(const struct replica *replica, struct quorum_position seen, int32_t batch)
 {
     ASSERT(replica->is_asking);
@@ -322,7 +314,7 @@ static bool has_less(const struct replica *replica, struct quorum_position seen,
            here != batch && !MUTANT(recall_by_length);
 }
 
-/* Do nothing any more: peer @member knows that this replica had more. */
+/* Stop the replica permanently, because peer @member knows that it once had more. */
 static void forgotten(struct replica *replica, int32_t member, struct quorum_position seen)
 {
     ASSERT(replica->is_asking);
@@ -345,7 +337,7 @@ void recall_take(struct replica *replica, const struct replica_event *event, int
     ASSERT(replica->is_asking);
     ASSERT(member != replica->peer);
 
-    if (!is_recall) { /* It will come again. */
+    if (!is_recall) { /* Drop the message; the sender will retry. */
         bool leads = message->kind == REPLICA_APPEND;
         bool would_lead =
             message->kind == REPLICA_PREVOTE && message->config_end > replica->config_end;
@@ -366,7 +358,7 @@ void recall_take(struct replica *replica, const struct replica_event *event, int
         return;
     }
     if (!reads_is_ours(replica, tail) || tail->seen.end < 0) {
-        return; /* Of another start, or no place at all. */
+        return; /* A response to an earlier startup, or an invalid position. */
     }
     bool has_forgotten = has_less(replica, tail->seen, tail->seen_batch);
     if (has_forgotten && !MUTANT(rolled_back_votes)) {
@@ -377,7 +369,8 @@ void recall_take(struct replica *replica, const struct replica_event *event, int
     replica->has_heard = true;
     replica->is_behind |= message->config_end > replica->config_end;
     replica->has_heard_leader |= member == replica->teller;
-    if (member < replica->set.member_count) { /* Else it was made a voter since. */
+    /* Otherwise the sender is not a voter in the local configuration. */
+    if (member < replica->set.member_count) {
         replica->answers[member] = QUORUM_ANSWER_GRANTED;
     }
     go_on(replica, event->now_ns);

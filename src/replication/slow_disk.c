@@ -1,29 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/slow_disk - a leader whose own disk has become slow, and who should lead instead.
+ * Detects that the leader's own disk is slow, and chooses a successor.
  *
- * A disk that fails seldom stops: it takes a hundred times as long. A leader with such a disk goes
- * on committing, since W voters are enough, and yet everything it does waits sooner or later for
- * it: the promise, the batches it sends that are no longer in memory, its readers. Nobody else can
- * see it, so it is for the leader to say.
+ * A failing disk often becomes a hundred times slower instead of stopping. The leader keeps
+ * committing on its followers' disks, but sooner or later its epoch writes, its catch-up reads and
+ * its consumers all wait for the local disk. Only the leader can observe this.
  *
- *     commit end    |------------>|------>|---->      W others have it
- *     own durable   |-->|                             not within a timeout of its commit: slow
- *                       mark: the commit end at a look; it must be durable here a timeout later
+ * The leader periodically records its commit offset as a mark. Its disk is slow if the mark is not
+ * durable locally one election timeout later, or if a single flush has taken that long. The current
+ * commit offset would not work as a mark, because under load it is always ahead. If commits need
+ * the leader's disk, the commit offset never runs ahead of it, and no transfer happens; none would
+ * help.
  *
- * Against a mark and not against the commit end of now, which is always ahead under load. The same
- * follows at once if the driver says that one flush alone has been under way for a timeout. Where
- * this disk is one of the W that a commit needs, the commit end waits for it and it is not slower
- * than anybody: then nothing would be won by handing over.
- *
- * The successor is the voter that answers fastest among those that have all that is committed and
- * were heard within a timeout. How fast is a running mean of the time from sending a batch to the
- * answer that it is durable, one batch at a time.
+ * The successor is the voter with the lowest acknowledgement latency among those that have all
+ * committed data and have responded within an election timeout. The latency is a moving average of
+ * the time from sending a batch to its durable acknowledgement, sampled one batch at a time.
  */
 #include "replication/internal.h"
 
 enum {
-    /* Of the mean: the share of the past, against one part of what is new. */
+    /* Weight of the old average, against a weight of 1 for the new sample. */
     PAST_TIMES = 7,
 };
 
@@ -55,7 +51,7 @@ void slow_answered(struct replica_progress *progress, int64_t durable, uint64_t 
     progress->timed_end = 0;
 }
 
-/* Return the voter that should lead, QUORUM_NO_MEMBER if nobody would do better. */
+/* Return the best successor, or QUORUM_NO_MEMBER if no voter qualifies. */
 static int32_t successor_of(const struct replica *replica, uint64_t now_ns)
 {
     ASSERT(replica->role == REPLICA_LEADER);

@@ -1,25 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/step - the step, with a short way for what nearly all steps are.
+ * The entry point of the consensus core, with a fast path for steady-state replication.
  *
- * While a leader leads and its followers keep up, from an append to its commit these events come,
- * millions of times for each other one:
+ * With a stable leader, nearly all events belong to this cycle:
  *
- *     leader     APPENDED --> batches             ANSWER --> commit     ANSWER
- *                      SENT                         ^                     ^
- *     follower               APPEND --> append      |                     |
- *                                       DURABLE ----+       (another) ----+
+ *     leader     APPENDED, SENT                        APPEND response --> commit
+ *     follower                   APPEND, DURABLE ------^
  *
- * None of them changes a role, a promise or who is followed, so there is nothing to ask about
- * these, and nobody's patience begins anew but that of a follower that was sent something. Whatever
- * is not surely one of them goes the long way (consensus.c), which does the same with them: the tests
- * take both and compare.
+ * None of them changes the role, the promised epoch or the leader, so the fast path skips those
+ * checks. Any other event takes the general path in consensus.c, which can also handle these. The
+ * tests run both paths and compare the results.
  */
 #include "replication/internal.h"
 
-/* Take what the leader sent, if that goes on right behind all that is here. Everything else that
- * follower_append asks is answered by: this leader was followed before, all that is here is like
- * its log, and what it sends is of the epoch in which that ends. */
+/* Accept an APPEND that continues exactly at the log end, or return false. The other checks of
+ * follower_append are unnecessary here: the leader is unchanged, the whole log matches, and the
+ * batches continue its last epoch. */
 static bool take_next(struct replica *replica, const struct replica_event *event)
 {
     const struct replica_batches *batches = &event->message->as.batches;
@@ -46,7 +42,7 @@ static bool take_next(struct replica *replica, const struct replica_event *event
     replica->epochs.offset_end = batches->offset_end;
     replica->alike = batches->offset_end;
     struct quorum_position *seen = &replica->progress[replica->leader].seen;
-    if (seen->epoch == replica->promise) { /* As recall_note has it. */
+    if (seen->epoch == replica->promise) { /* Inlined from recall_note. */
         seen->end = batches->durable > seen->end ? batches->durable : seen->end;
     } else {
         recall_note(replica, event->message, replica->leader);
@@ -55,8 +51,8 @@ static bool take_next(struct replica *replica, const struct replica_event *event
     return true;
 }
 
-/* Take a message of the epoch that both sides have promised, and that the receiver leads or
- * follows: nothing about it is news, or could be forged, but what it says. */
+/* Handle an APPEND or APPEND response from a voter in the epoch that both sides have promised,
+ * which needs no fencing checks. Returns false if the message needs the general path. */
 static bool take_message(struct replica *replica, const struct replica_event *event)
 {
     const struct replica_message *message = event->message;
@@ -79,7 +75,7 @@ static bool take_message(struct replica *replica, const struct replica_event *ev
            take_next(replica, event);
 }
 
-/* Return whether news of what is durable can do no more than move ends: no vote waits for it. */
+/* Return whether a DURABLE event can only advance offsets, because no vote is waiting for it. */
 static bool is_plain(const struct replica *replica)
 {
     ASSERT(replica->promise_durable <= replica->promise);

@@ -1,26 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/voter - what is granted, and when the answer may leave.
+ * Granting votes and pre-votes.
  *
- *     asked       epoch above   log not     nobody    answered
- *                 the promise   behind      leads
- *     PREVOTE     yes           yes         yes       at once
- *     VOTE        yes           yes         yes       when its promise is durable
- *     VOTE, as    yes           yes         who leads       likewise
- *     successor                             asked
+ * A request is granted if its epoch is above the promised epoch, the candidate's log is at least as
+ * up to date, and no live leader is known. The last condition is waived for a vote that the current
+ * leader initiated by transferring leadership.
  *
- * A voter that grants has promised never to take anything of a lower epoch again. If that promise
- * could be forgotten in a crash, a lower leader might still find its W voters here while the higher
- * one leads: so it is durable before the answer leaves (RPL-2). A vote that is refused promises
- * nothing: who cannot win shall not end the leadership that stands.
+ * A pre-vote gets an immediate response. Granting a real vote promises to reject all lower epochs,
+ * and that promise must be durable before the response is sent (RPL-2). Otherwise, after a crash,
+ * this voter could join a write quorum of the old leader. A rejected vote does not raise the
+ * promised epoch, so a candidate that cannot win does not depose the leader.
  *
- * Why "nobody leads" counts: a leader that serves reads under a lease relies on its voters to grant
- * nobody for a minimum timeout after they heard it; and a replica that has just started may have
- * confirmed such a lease before it fell (RPL-7).
+ * The live-leader condition protects leases: a leader that serves local reads relies on its voters
+ * to grant no vote for one minimum election timeout after hearing from it. A replica that has just
+ * started may have confirmed such a lease before it crashed (RPL-7).
  */
 #include "replication/internal.h"
 
-/* Return whether a live leader may be relying on this voter's silence. */
+/* Return whether a live leader's lease may depend on this voter granting no vote. */
 static bool is_bound(const struct replica *replica, uint64_t now_ns)
 {
     ASSERT(replica->set.member_count > 0);
@@ -42,7 +39,7 @@ static bool would_grant(const struct replica *replica,
                      candidacy->handed_over == replica->promise && message->kind == REPLICA_VOTE;
     bool is_free = is_handed || !is_bound(replica, now_ns);
     if (candidacy->log.end < 0) {
-        return false; /* Anything may come. */
+        return false; /* Untrusted input. */
     }
     bool is_level = quorum_candidate_is_level(candidacy->log, epochs_position(&replica->epochs)) ||
                     MUTANT(vote_without_log);
@@ -84,7 +81,7 @@ void voter_vote(struct replica *replica, const struct replica_event *event, int3
     ASSERT(member != replica->peer);
 
     if (message->epoch == replica->promise && replica->candidate == member) {
-        replica->owes_ballot = true; /* Asked again: the answer may have been lost. */
+        replica->owes_ballot = true; /* A repeated request: the response may have been lost. */
         voter_durable(replica);
         return;
     }
