@@ -124,36 +124,6 @@ uint32_t checksum_crc32c(uint32_t seed_crc, struct bytes data)
     return checksum_crc32c_fold(seed_crc, data);
 }
 
-/* Return the product of two polynomials modulo POLYNOMIAL, both with their bits reflected: the
- * highest bit is the coefficient of x^0. */
-static uint32_t multiply(uint32_t left, uint32_t right)
-{
-    uint32_t product = 0;
-    for (unsigned bit = 0; bit < CRC_BITS; bit++) {
-        /* Branch-free: the bits of a checksum are noise to a branch predictor. */
-        product ^= right & (0U - (left >> (CRC_BITS - 1)));
-        left <<= 1;
-        right = (right >> 1) ^ (POLYNOMIAL & (0U - (right & 1U)));
-    }
-    return product;
-}
-
-uint32_t checksum_crc32c_combine(uint32_t crc_first, uint32_t crc_second, uint64_t bytes_second)
-{
-    ASSERT(bytes_second > 0 || crc_second == 0);
-
-    /* Multiply by x^(8 * bytes_second), squaring the power once per bit of the count. */
-    uint32_t power = UINT32_C(1) << (CRC_BITS - 1 - 8);
-    uint32_t shifted = crc_first;
-    for (uint64_t rest = bytes_second; rest > 0; rest >>= 1) {
-        if (rest & 1U) {
-            shifted = multiply(shifted, power);
-        }
-        power = multiply(power, power);
-    }
-    return shifted ^ crc_second;
-}
-
 uint64_t checksum_hash64(uint64_t seed, struct bytes data)
 {
     ASSERT(data.data || data.count == 0);

@@ -47,15 +47,6 @@
  */
 uint32_t checksum_crc32c(uint32_t seed_crc, struct bytes data);
 
-/**
- * Return the CRC32C of two pieces from that of each: @crc_first, and @crc_second over
- * @bytes_second bytes.
- *
- * With it a checksum that is known already (a batch's) becomes part of a larger one (its frame's)
- * without reading the bytes again. Takes a step per bit of @bytes_second.
- */
-uint32_t checksum_crc32c_combine(uint32_t crc_first, uint32_t crc_second, uint64_t bytes_second);
-
 /** Return the 64-bit hash of @data under @seed. Borrows @data. */
 uint64_t checksum_hash64(uint64_t seed, struct bytes data);
 

@@ -43,12 +43,6 @@ struct prng prng_of(uint64_t seed, uint64_t stream)
     return prng;
 }
 
-struct prng prng_split(struct prng *prng)
-{
-    uint64_t seed = prng_next(prng);
-    return prng_of(seed, prng_next(prng));
-}
-
 uint64_t prng_next(struct prng *prng)
 {
     ASSERT(prng->state[0] | prng->state[1] | prng->state[2] | prng->state[3]);

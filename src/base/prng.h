@@ -10,8 +10,7 @@
  *
  *   seed --+-- prng_of(seed, 1): disk faults
  *          +-- prng_of(seed, 2): network delays
- *          +-- prng_of(seed, 3): the workload --+-- prng_split(): first client
- *                                               +-- prng_split(): second client
+ *          +-- prng_of(seed, 3): the workload
  *
  * Invariants:
  *   RND-1  The same seed and the same calls give the same numbers, on every machine and for ever.
@@ -37,9 +36,6 @@ struct prng {
 
 /** Return the generator of @stream under @seed. Streams of one seed are independent. */
 struct prng prng_of(uint64_t seed, uint64_t stream);
-
-/** Return a new generator, independent of @prng, from one draw of it. */
-struct prng prng_split(struct prng *prng);
 
 /** Return the next 64 random bits. */
 uint64_t prng_next(struct prng *prng);

@@ -80,29 +80,3 @@ enum pyr_err cluster_topics_sweep(const struct cluster_desk *desk,
     }
     return err;
 }
-
-enum pyr_err cluster_partitions_opened(const struct cluster_desk *desk,
-                                       const struct log_id *logs,
-                                       size_t log_count,
-                                       struct cluster_decision *ret_decision,
-                                       struct pyr_error *reterr)
-{
-    ASSERT(logs || log_count == 0);
-
-    struct cluster_decision decision;
-    cluster_decision_begin(&decision, desk->meta, desk->now_ms, desk->memory);
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < log_count && err == PYR_OK; index++) {
-        struct cluster_fact fact = {.kind = CLUSTER_KIND_PARTITION};
-        if (cluster_meta_log(desk->meta, &logs[index], &fact.as.partition) &&
-            !fact.as.partition.is_opened) {
-            fact.as.partition.is_opened = true;
-            err = cluster_decision_add(&decision, &fact, reterr);
-        }
-    }
-    if (err == PYR_OK) {
-        cluster_decision_end(&decision);
-        *ret_decision = decision;
-    }
-    return err;
-}

@@ -130,16 +130,4 @@ MUST_CHECK enum pyr_err cluster_requests_forget(const struct cluster_desk *desk,
                                                 struct cluster_decision *decision,
                                                 struct pyr_error *reterr);
 
-/**
- * Decide on marking the partitions of the @log_count @logs opened: each has committed, so that no
- * replica of it may begin blank as a voter any more.
- *
- * Their leaders report it. What is marked already, or gone, is passed over.
- */
-MUST_CHECK enum pyr_err cluster_partitions_opened(const struct cluster_desk *desk,
-                                                  const struct log_id *logs,
-                                                  size_t log_count,
-                                                  struct cluster_decision *ret_decision,
-                                                  struct pyr_error *reterr);
-
 #endif /* METADATA_TOPICS_H */

@@ -55,12 +55,6 @@ bool epoch_is_credible(int32_t epoch, int32_t own)
     return is_credible;
 }
 
-bool epoch_is_alarming(int32_t epoch)
-{
-    ASSERT(epoch == EPOCH_NONE || epoch_is_valid(epoch));
-    return epoch_round(epoch) > EPOCH_ROUND_ALARM;
-}
-
 void epoch_put_text(struct text *text, int32_t epoch)
 {
     ASSERT(text);

@@ -81,9 +81,6 @@ MUST_CHECK enum pyr_err epoch_next(int32_t above, struct node_id node, int32_t *
  * the receiver's highest epoch. It may be lower than @own. */
 bool epoch_is_credible(int32_t epoch, int32_t own);
 
-/** Return whether @epoch has used so much of the range that an operator should be warned. */
-bool epoch_is_alarming(int32_t epoch);
-
 /** Append @epoch to @text as `round.node`, or `none`. An invalid epoch is printed as a plain
  * number. */
 void epoch_put_text(struct text *text, int32_t epoch);

@@ -171,9 +171,3 @@ int32_t quorum_reach(const struct quorum_rules *rules)
     ASSERT(reach + quorum_election(rules) > rules->voter_count); /* QUO-5 */
     return reach;
 }
-
-bool quorum_can_spare_one(const struct quorum_rules *rules)
-{
-    assert_valid(rules);
-    return rules->voter_count - 1 >= quorum_prevote(rules);
-}

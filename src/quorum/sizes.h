@@ -93,8 +93,4 @@ int32_t quorum_lease(const struct quorum_rules *rules);
  * (check-quorum). */
 int32_t quorum_reach(const struct quorum_rules *rules);
 
-/** Return whether the partition can still elect and commit with one voter down. Rolling restarts
- * and replacing a dead voter depend on this. */
-bool quorum_can_spare_one(const struct quorum_rules *rules);
-
 #endif /* QUORUM_SIZES_H */

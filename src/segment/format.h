@@ -244,11 +244,4 @@ size_t segment_epochs_put(char *text,
                           const struct segment_epoch *rows,
                           size_t count);
 
-/** Read the text of leader-epoch-checkpoint into at most @count_max @rows. Returns false if it is
- * malformed, not ascending, or longer. */
-MUST_CHECK bool segment_epochs_get(struct bytes text,
-                                   struct segment_epoch *rows,
-                                   size_t count_max,
-                                   size_t *ret_count);
-
 #endif /* SEGMENT_FORMAT_H */

@@ -7,12 +7,6 @@
 #include "base/assert.h"
 #include "segment/file_cache.h"
 
-static const char *const state_names[SEGMENT_STATE_COUNT] = {
-    [SEGMENT_STATE_OPEN] = "OPEN",       [SEGMENT_STATE_FULL] = "FULL",
-    [SEGMENT_STATE_SEALED] = "SEALED",   [SEGMENT_STATE_CLEANED] = "CLEANED",
-    [SEGMENT_STATE_DELETED] = "DELETED",
-};
-
 /* Row: from; bit: to. */
 static const uint8_t state_edges[SEGMENT_STATE_COUNT] = {
     [SEGMENT_STATE_OPEN] = 1 << SEGMENT_STATE_FULL | 1 << SEGMENT_STATE_DELETED,
@@ -22,12 +16,6 @@ static const uint8_t state_edges[SEGMENT_STATE_COUNT] = {
     [SEGMENT_STATE_CLEANED] = 1 << SEGMENT_STATE_DELETED,
     [SEGMENT_STATE_DELETED] = 0,
 };
-
-const char *segment_state_name(enum segment_state state)
-{
-    ASSERT(state < SEGMENT_STATE_COUNT);
-    return state_names[state];
-}
 
 bool segment_state_can(enum segment_state from, enum segment_state to)
 {

@@ -80,9 +80,6 @@ struct segment {
     struct segment *lru_next;
 };
 
-/** Return the name of @state, such as "SEALED". */
-const char *segment_state_name(enum segment_state state);
-
 /** Return whether a segment may go from @from to @to (SEG-2). */
 bool segment_state_can(enum segment_state from, enum segment_state to);
 

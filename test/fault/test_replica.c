@@ -273,31 +273,28 @@ TEST(member, knows_the_fate_of_what_lay_behind_the_end_of_a_quiet_log)
     members_end();
 }
 
-/* Each of many who wait is told once, in the order of their appends, and what became of it. */
-TEST(member, tells_those_who_wait_in_order)
+TEST(member, reports_committed_and_lost_appends_after_a_leader_change)
 {
     members_begin(2, 0);
-    struct member_waiter waiters[8] = {0};
+    struct member_proposal proposals[8] = {0};
     int old = members_lead_wait();
+    struct member *member = members.nodes[old].member;
     for (uint64_t index = 0; index < 8; index++) {
         members.nodes[old].is_cut = index >= 5;
-        assert_int_equal(members_append(old, index, &waiters[index].proposal), PYR_OK);
-        member_wait(members.nodes[old].member, &waiters[index]);
-        while (index == 4 && member_settled(members.nodes[old].member) != &waiters[4]) {
+        assert_int_equal(members_append(old, index, &proposals[index]), PYR_OK);
+        while (index == 4 && member_fate(member, &proposals[4]) == MEMBER_FATE_OPEN) {
             members_turn();
         }
     }
-    CHECK(!member_settled(members.nodes[old].member));
+    CHECK_INT(member_fate(member, &proposals[5]), MEMBER_FATE_OPEN);
     (void)members_lead_wait();
     members.nodes[old].is_cut = false;
     members_level_wait();
 
-    for (int index = 5; index < 8; index++) {
-        CHECK(member_settled(members.nodes[old].member) == &waiters[index]);
-        CHECK_INT(waiters[index].fate, MEMBER_FATE_LOST);
-        CHECK_INT(waiters[index - 5].fate, MEMBER_FATE_COMMITTED);
+    for (int index = 0; index < 8; index++) {
+        CHECK_INT(member_fate(member, &proposals[index]),
+                  index < 5 ? MEMBER_FATE_COMMITTED : MEMBER_FATE_LOST);
     }
-    CHECK(!member_settled(members.nodes[old].member));
     members_end();
 }
 

@@ -12,19 +12,6 @@
 #include "fuzz/fuzz.h"
 #include "segment/format.h"
 
-enum { ROWS_MAX = 64, TEXT_MAX = 4096 };
-
-static void try_epochs(struct bytes text)
-{
-    struct segment_epoch rows[ROWS_MAX];
-    char again[TEXT_MAX];
-    size_t count = 0;
-    if (segment_epochs_get(text, rows, ROWS_MAX, &count)) {
-        ASSERT(count <= ROWS_MAX);
-        ASSERT(segment_epochs_put(again, sizeof again, rows, count) > 0);
-    }
-}
-
 static void try_metadata(struct bytes text)
 {
     struct segment_metadata metadata;
@@ -67,7 +54,7 @@ static void try_point(struct bytes data)
 /* NOLINTNEXTLINE(readability-identifier-naming): libFuzzer's name. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
 {
-    static void (*const tries[])(struct bytes) = {try_epochs, try_metadata, try_name, try_point};
+    static void (*const tries[])(struct bytes) = {try_metadata, try_metadata, try_name, try_point};
     if (count > 1) {
         tries[data[0] % 4]((struct bytes){.data = data + 1, .count = count - 1});
     }

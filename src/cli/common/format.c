@@ -50,20 +50,6 @@ struct show show_bytes(uint64_t bytes)
     return show;
 }
 
-struct show show_bytes_typed(uint64_t bytes)
-{
-    static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB"};
-    struct show show;
-    size_t unit = 0;
-    while (bytes > 0 && bytes % 1024 == 0 && unit + 1 < sizeof units / sizeof *units) {
-        bytes /= 1024;
-        unit++;
-    }
-    ASSERT(unit < sizeof units / sizeof *units);
-    (void)snprintf(show.text, sizeof show.text, "%" PRIu64 "%s", bytes, units[unit]);
-    return show;
-}
-
 struct show show_duration(uint64_t ns)
 {
     static const char *const units[] = {"ns", "us", "ms", "s"};

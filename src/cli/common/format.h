@@ -26,9 +26,6 @@ struct show show_count(uint64_t count);
 /** Return @bytes in the unit that suits: "512 B", "11.8 MiB". */
 struct show show_bytes(uint64_t bytes);
 
-/** Return @bytes as a person would type it: "64MiB", "100B". */
-struct show show_bytes_typed(uint64_t bytes);
-
 /** Return @ns with three digits or so: "61.2 us", "2.10 ms", "3.4 s". */
 struct show show_duration(uint64_t ns);
 

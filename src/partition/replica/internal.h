@@ -81,8 +81,6 @@ struct member {
     int64_t timed_end;                   /* Leader: the commit up to here is timed, 0: none is, */
     uint64_t timed_ns;                   /* since then. */
     struct member_read *asking;          /* Quorum reads under way. */
-    struct member_waiter *waiters_first; /* In the order of their appends. */
-    struct member_waiter *waiters_last;
     uint64_t questions;                 /* Asked so far. */
     struct fold fold;                   /* What is known by folding the log. */
     struct fold_save *saving;           /* A snapshot of it, under way or done. */

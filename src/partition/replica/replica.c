@@ -543,13 +543,6 @@ const struct replica *member_replica(const struct member *member)
     return &member->replica;
 }
 
-struct partition *member_partition(const struct member *member)
-{
-    ASSERT(member->partition);
-
-    return member->partition;
-}
-
 const struct member_counts *member_counts(const struct member *member)
 {
     ASSERT(member->partition);

@@ -226,17 +226,6 @@ enum member_fate member_fate(const struct member *member, const struct member_pr
 /** Return how far @member, if it leads, may have acknowledged from memory; else 0. */
 int64_t member_held_end(const struct member *member);
 
-/* Somebody who waits for the fate of an append; the caller's, zeroed but for the proposal. */
-struct member_waiter {
-    struct member_proposal proposal;
-    enum member_fate fate; /* When it is given back. */
-    struct member_waiter *next;
-};
-
-/** Wait with @waiter for the fate of its proposal, the newest of @member's so far. Kept until it is
- * given back, or the member is closed and its fate never known. */
-void member_wait(struct member *member, struct member_waiter *waiter);
-
 /**
  * Let the log begin at @offset, as its leader: what is below may be removed everywhere once the
  * batch that says so, @ret_proposal, is committed. Errors as member_raise_token;
@@ -247,10 +236,6 @@ MUST_CHECK enum pyr_err member_delete_before(struct member *member,
                                              int64_t offset,
                                              struct member_proposal *ret_proposal,
                                              struct pyr_error *reterr);
-
-/** Return the next waiter, in the order of their appends, whose fate is known, or NULL: so who
- * appended first is told first. */
-struct member_waiter *member_settled(struct member *member);
 
 /* What an append has reached. */
 struct member_receipt {
@@ -468,9 +453,6 @@ void member_read_end(struct member *member, struct member_read *read);
 
 /** Return the core of @member. Borrows. */
 const struct replica *member_replica(const struct member *member);
-
-/** Return the log of @member. Borrows. */
-struct partition *member_partition(const struct member *member);
 
 /** Return what @member knows by folding its log. Borrows. */
 const struct fold *member_fold(const struct member *member);

@@ -228,13 +228,6 @@ uint32_t shard_partitions_deleted(const struct shard *shard)
     return shard->deleted_count;
 }
 
-struct io_loop *shard_loop(struct shard *shard)
-{
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
-    return shard->loop;
-}
-
 enum pyr_err shard_space(const struct shard *shard, struct pyr_error *reterr)
 {
     if (shard->is_disk_full) {

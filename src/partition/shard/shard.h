@@ -224,9 +224,6 @@ uint32_t shard_partitions(const struct shard *shard);
  * made or deleted. NULL: there is none. */
 const struct partition *shard_partition_first(const struct shard *shard);
 
-/** Return the loop of @shard. */
-struct io_loop *shard_loop(struct shard *shard);
-
 /** Return PYR_OK, or PYR_ERR_DISK_FULL with the reason while writes to segments find no space. */
 enum pyr_err shard_space(const struct shard *shard, struct pyr_error *reterr);
 

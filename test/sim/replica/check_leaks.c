@@ -25,7 +25,7 @@ static const char *member_missing(const struct member *member)
     if (member->reads > 0 || member->feeds_busy > 0) {
         return "batches on their way to a follower";
     }
-    if (member->asking || member->waiters_first || member->has_reserved) {
+    if (member->asking || member->has_reserved) {
         return "somebody who waits";
     }
     if (!fold->is_known || fold->producers.undo_count > 0 || fold->conditions.undo_count > 0) {

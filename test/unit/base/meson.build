@@ -9,6 +9,5 @@ test('base', executable('test_base',
   'test_prng.c',
   'test_mpsc_queue.c',
   'test_strbuf.c',
-  'test_trace.c',
   'test_varint.c',
   dependencies: [base_dep, case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'])

@@ -172,23 +172,6 @@ TEST(checksum_crc32c, extends_across_any_border)
     }
 }
 
-/* SUM-2: a known checksum becomes part of a larger one without reading the bytes again. */
-TEST(checksum_crc32c_combine, equals_reading_both_pieces)
-{
-    uint8_t data[INPUT_BYTES];
-    fill_with_noise(data, sizeof data, 4);
-    uint64_t noise = 11;
-
-    for (int round = 0; round < ROUNDS; round++) {
-        size_t border = noise_next(&noise) % sizeof data;
-        size_t count = border + noise_next(&noise) % (sizeof data - border + 1);
-        uint32_t crc_first = checksum_crc32c(0, (struct bytes){data, border});
-        uint32_t crc_second = checksum_crc32c(0, (struct bytes){data + border, count - border});
-        CHECK_INT(checksum_crc32c_combine(crc_first, crc_second, count - border),
-                  checksum_crc32c(0, (struct bytes){data, count}));
-    }
-}
-
 /* -- Hash and digest -- */
 
 /* The hash stands in files, so that it may never change: these values are XXH3's own. */

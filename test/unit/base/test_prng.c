@@ -135,21 +135,6 @@ TEST(prng_chance, is_exact_at_never_and_always)
     CHECK(hits < 2750);
 }
 
-/* A client that draws once more must not change what the next client does. */
-TEST(prng_split, gives_a_generator_of_its_own)
-{
-    struct prng parent_a = prng_of(9, 9);
-    struct prng parent_b = prng_of(9, 9);
-    struct prng child_a = prng_split(&parent_a);
-    struct prng child_b = prng_split(&parent_b);
-
-    (void)prng_next(&child_a);
-    (void)prng_next(&child_a);
-
-    CHECK(prng_next(&parent_a) == prng_next(&parent_b));
-    CHECK(prng_next(&child_b) != prng_next(&parent_b));
-}
-
 /* A part of a word at the end is filled, and not a byte more. */
 TEST(prng_fill, fills_exactly_the_bytes_given)
 {

@@ -23,8 +23,6 @@ TEST(show_bytes, picks_the_unit_that_suits)
     CHECK_TEXT(show_bytes(1536).text, "1.5 KiB");
     CHECK_TEXT(show_bytes(64 << 20).text, "64.0 MiB");
     CHECK_TEXT(show_bytes(UINT64_MAX).text, "16.0 EiB");
-    CHECK_TEXT(show_bytes_typed(64 << 20).text, "64MiB");
-    CHECK_TEXT(show_bytes_typed(100).text, "100B");
 }
 
 /* Three digits are what a measurement is worth. */

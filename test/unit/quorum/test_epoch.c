@@ -97,14 +97,6 @@ TEST(epoch_is_credible, refuses_a_round_far_above_the_receivers)
     CHECK(epoch_is_credible(epoch_of(1, NODE(1)), epoch_of(last_round, NODE(1))));
 }
 
-/* There is time to act: as many rounds again are left. */
-TEST(epoch_is_alarming, past_half_of_the_range)
-{
-    CHECK(!epoch_is_alarming(EPOCH_NONE));
-    CHECK(!epoch_is_alarming(epoch_of(last_round / 2, NODE(1023))));
-    CHECK(epoch_is_alarming(epoch_of(last_round / 2 + 1, NODE(1))));
-}
-
 TEST(epoch_put_text, shows_round_and_node)
 {
     static const struct {

@@ -55,28 +55,27 @@ TEST(quorum_rules, come_to_the_numbers_that_the_table_says)
         int32_t reach;
         bool may_lose;
         bool reads_allowed;
-        bool can_spare_one;
     } cases[] = {
-        /* N  W  R  unclean       E  pre lease reach loses reads  spare */
-        {{1, 1, 1, false}, 1, 1, 1, 1, false, true, false},
-        {{2, 1, 2, false}, 2, 2, 1, 1, false, true, false},
-        {{2, 2, 1, false}, 1, 2, 2, 2, false, true, false},
-        {{3, 2, 2, false}, 2, 2, 2, 2, false, true, true},
-        {{3, 1, 3, false}, 3, 3, 1, 1, false, true, false},
-        {{3, 3, 1, false}, 1, 3, 3, 3, false, true, false},
-        {{4, 3, 2, false}, 2, 3, 3, 3, false, true, true},
-        {{5, 3, 3, false}, 3, 3, 3, 3, false, true, true},
-        {{5, 4, 2, false}, 2, 4, 4, 4, false, true, true},
-        {{5, 2, 4, false}, 4, 4, 2, 2, false, true, true},
+        /* N  W  R  unclean       E  pre lease reach loses reads */
+        {{1, 1, 1, false}, 1, 1, 1, 1, false, true},
+        {{2, 1, 2, false}, 2, 2, 1, 1, false, true},
+        {{2, 2, 1, false}, 1, 2, 2, 2, false, true},
+        {{3, 2, 2, false}, 2, 2, 2, 2, false, true},
+        {{3, 1, 3, false}, 3, 3, 1, 1, false, true},
+        {{3, 3, 1, false}, 1, 3, 3, 3, false, true},
+        {{4, 3, 2, false}, 2, 3, 3, 3, false, true},
+        {{5, 3, 3, false}, 3, 3, 3, 3, false, true},
+        {{5, 4, 2, false}, 2, 4, 4, 4, false, true},
+        {{5, 2, 4, false}, 4, 4, 2, 2, false, true},
         /* Unclean: E is at most a majority, and a leader under W = 1 reaches one. */
-        {{3, 1, 1, true}, 2, 2, 2, 2, true, false, true},
-        {{4, 1, 1, true}, 3, 3, 2, 3, true, false, true},
-        {{5, 2, 1, true}, 3, 3, 3, 3, true, false, true},
-        {{6, 2, 1, true}, 4, 4, 3, 3, true, false, true},
+        {{3, 1, 1, true}, 2, 2, 2, 2, true, false},
+        {{4, 1, 1, true}, 3, 3, 2, 3, true, false},
+        {{5, 2, 1, true}, 3, 3, 3, 3, true, false},
+        {{6, 2, 1, true}, 4, 4, 3, 3, true, false},
         /* Permitted, and nothing is lost: E is N - W + 1 already. */
-        {{5, 3, 1, true}, 3, 3, 3, 3, false, false, true},
+        {{5, 3, 1, true}, 3, 3, 3, 3, false, false},
         /* Permitted but not used: W + R > N. */
-        {{3, 1, 3, true}, 3, 3, 1, 1, false, true, false},
+        {{3, 1, 3, true}, 3, 3, 1, 1, false, true},
     };
 
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
@@ -87,7 +86,6 @@ TEST(quorum_rules, come_to_the_numbers_that_the_table_says)
         CHECK_INT(quorum_reach(rules), cases[index].reach);
         CHECK_INT(quorum_may_lose(rules), cases[index].may_lose);
         CHECK_INT(quorum_reads_allowed(rules), cases[index].reads_allowed);
-        CHECK_INT(quorum_can_spare_one(rules), cases[index].can_spare_one);
     }
 }
 
