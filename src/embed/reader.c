@@ -21,6 +21,8 @@
  * Threads: one at a time per reader.   Memory: two buffers of the reader's own, made when first
  * needed.
  */
+#include "partition/log/reader.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -28,7 +30,6 @@
 #include "embed/log.h"
 #include "record/compress.h"
 #include "record/public_record.h"
-#include "segment/read.h"
 
 /* Files that are not there are asked for again so many times in a row: a segment may have been
  * removed or swapped meanwhile, but one that somebody took away does not come back. */
@@ -40,8 +41,8 @@ struct pyr_reader {
     uint64_t round; /* Of partition_purge_round, where it began. */
 
     /* The run. */
-    struct partition_view view;    /* Holds the chunk of a run from the cache. */
-    struct segment_handle *handle; /* Holds the mapping of a run from a segment. */
+    struct partition_view view; /* Holds the chunk of a run from the cache. */
+    struct log_reader segments; /* Holds the buffer or mapping of a run from a segment. */
     struct bytes run;
     size_t run_position;
     int64_t run_next; /* Where to go on after the run. */
@@ -55,8 +56,6 @@ struct pyr_reader {
     struct segment_cursor cursor;
     size_t read_bytes; /* What the next run may have: READ_BYTES_FIRST after a seek. */
     uint32_t missing;  /* How often in a row the segment's file was not there. */
-    uint8_t *buffer;   /* Runs read without a mapping. */
-    size_t buffer_bytes;
     uint8_t *unpacked; /* The records of a packed batch. */
     size_t unpacked_bytes;
     uint8_t *workspace; /* For unpacking. */
@@ -83,8 +82,7 @@ static void run_release(struct pyr_reader *reader)
         partition_view_release(reader->log->partition, &reader->view);
         store_unlock(reader->log->store);
     }
-    segment_handle_release(reader->handle);
-    reader->handle = NULL;
+    log_reader_release(&reader->segments);
     reader->run = (struct bytes){NULL, 0};
     reader->run_position = 0;
     reader->is_walking = false;
@@ -114,21 +112,12 @@ static enum pyr_err run_from_segment(struct pyr_reader *reader, struct pyr_error
 {
     ASSERT(reader->run_position <= reader->run.count);
 
-    struct segment_run run = {0};
-    enum pyr_err err =
-        buffer_grow(&reader->buffer, &reader->buffer_bytes, READ_BYTES_DEFAULT, reterr);
-    struct segment_read want = {.offset = reader->offset,
-                                .offset_end = reader->view.offset_end,
-                                .bytes_max = reader->read_bytes,
-                                .cursor = &reader->cursor};
-    while (err == PYR_OK) {
-        want.buffer = (struct bytes_mut){reader->buffer, reader->buffer_bytes};
-        err = segment_view_read(&reader->view.segment, &want, &run, reterr);
-        if (err != PYR_ERR_TOO_LARGE || run.bytes_needed <= reader->buffer_bytes) {
-            break;
-        }
-        err = buffer_grow(&reader->buffer, &reader->buffer_bytes, run.bytes_needed, reterr);
-    }
+    const struct segment_read want = {.offset = reader->offset,
+                                      .offset_end = reader->view.offset_end,
+                                      .bytes_max = reader->read_bytes,
+                                      .cursor = &reader->cursor};
+    reader->segments.buffer_bytes_min = READ_BYTES_DEFAULT;
+    enum pyr_err err = log_reader_read(&reader->segments, &reader->view.segment, want, reterr);
     store_lock(reader->log->store);
     partition_view_release(reader->log->partition, &reader->view);
     store_unlock(reader->log->store);
@@ -137,9 +126,8 @@ static enum pyr_err run_from_segment(struct pyr_reader *reader, struct pyr_error
     }
     size_t grown = reader->read_bytes * READ_BYTES_GROWTH;
     reader->read_bytes = grown < READ_BYTES_DEFAULT ? grown : READ_BYTES_DEFAULT;
-    reader->handle = run.handle;
-    reader->run = run.data;
-    reader->run_next = run.offset_next;
+    reader->run = reader->segments.run.data;
+    reader->run_next = reader->segments.run.offset_next;
     return PYR_OK;
 }
 
@@ -467,7 +455,7 @@ void pyr_reader_close(struct pyr_reader *reader)
         return;
     }
     run_release(reader);
-    free(reader->buffer);
+    log_reader_deinit(&reader->segments);
     free(reader->unpacked);
     free(reader->workspace);
     free(reader);

@@ -4,7 +4,7 @@
  */
 #include "node/applier.h"
 
-#include "node/reading.h"
+#include "node/internal.h"
 
 /* Tell people that @feed cannot be read, for @error, and try again after a while: a disk that fails
  * does not get better by being asked without a pause. */
@@ -18,35 +18,32 @@ static void feed_fail(struct feed *feed, const struct pyr_error *error)
     resident_rest(feed->resident, feed->retry_ns);
 }
 
-static void feed_read(struct reading *reading)
+static void feed_read(struct resident *resident, const struct log_read *read)
 {
-    struct feed *feed = reading->ctx;
+    struct feed *feed = read->ctx;
     ASSERT(feed->is_reading);
 
     feed->is_reading = false;
-    if (reading->err == PYR_OK) {
-        feed->take(feed->ctx, reading->run.data);
-    } else if (reading->err != PYR_ERR_BUSY) {
-        feed_fail(feed, &reading->error);
+    if (read->err == PYR_OK) {
+        feed->take(feed->ctx, read->reader.run.data);
+    } else if (read->err != PYR_ERR_BUSY) {
+        feed_fail(feed, &read->error);
     }
-    resident_wake(feed->resident);
+    resident_wake(resident);
 }
 
 /* Begin to read @view, which is of a segment, from @offset on. */
 static void segment_read(struct feed *feed, const struct partition_view *view, int64_t offset)
 {
     struct pyr_error error;
-    const struct reading reading = {.resident = feed->resident,
-                                    .done = feed_read,
-                                    .ctx = feed,
-                                    .view = view->segment,
-                                    .offset = offset,
-                                    .offset_end = view->offset_end,
-                                    .bytes_max = feed->bytes_max};
+    const struct log_read read = {
+        .ctx = feed,
+        .view = view->segment,
+        .want = {.offset = offset, .offset_end = view->offset_end, .bytes_max = feed->bytes_max}};
     ASSERT(view->kind == PARTITION_VIEW_SEGMENT);
 
     feed->is_reading = true; /* Before, since it may be over when the call returns. */
-    if (reading_start(&reading, &error) != PYR_OK) {
+    if (resident_read(feed->resident, &read, feed_read, &error) != PYR_OK) {
         feed->is_reading = false;
         feed_fail(feed, &error);
     }

@@ -483,3 +483,53 @@ bool resident_look(struct resident *resident)
     bool has_told = leader_tell(resident);
     return has_appends || has_fetches || has_groups || resident->held_first || !has_told;
 }
+
+/* -- Segment reads -- */
+
+struct hosted_read {
+    struct log_read log; /* Must be first. */
+    struct resident *resident;
+    resident_read_fn done;
+};
+
+static void hosted_read_done(struct log_read *log)
+{
+    struct hosted_read *read = (struct hosted_read *)log;
+    struct resident *resident = read->resident;
+    struct io *io = resident->station->io;
+    ASSERT(resident->readings > 0);
+
+    resident->readings--;
+    segment_log_view_release(resident->partition->segments, &log->view);
+    if (log->err == PYR_ERR_NOT_FOUND) {
+        log->err = err_recode(&log->error, PYR_ERR_BUSY);
+    }
+    read->done(resident, log);
+    log_reader_deinit(&log->reader);
+    io_free(io, read);
+}
+
+enum pyr_err resident_read(struct resident *resident,
+                           const struct log_read *wanted,
+                           resident_read_fn done,
+                           struct pyr_error *reterr)
+{
+    struct hosted_read *read =
+        io_alloc(resident->station->io, sizeof *read, _Alignof(struct hosted_read));
+    if (!read) {
+        struct segment_view view = wanted->view;
+        segment_log_view_release(resident->partition->segments, &view);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading log '%s'",
+                       resident->partition->name);
+    }
+    *read = (struct hosted_read){.log = *wanted, .resident = resident, .done = done};
+    read->log.reader.buffer_bytes_min = wanted->want.bytes_max + BLOCK_BYTES;
+    read->log.done = hosted_read_done;
+    resident->readings++;
+    if (log_read_try_inline(&read->log)) {
+        hosted_read_done(&read->log);
+    } else {
+        log_read_start(&read->log, resident->station->loop);
+    }
+    return PYR_OK;
+}

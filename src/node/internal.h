@@ -28,6 +28,7 @@
 #include "base/prng.h"
 #include "group/coordinator.h"
 #include "node/broker_shard.h"
+#include "partition/log/reader.h"
 #include "partition/replica/replica.h"
 #include "wire/messages.h"
 
@@ -327,6 +328,16 @@ MUST_CHECK enum pyr_err resident_close(struct resident *resident);
 
 /** See that @resident is looked at in this turn's step, or the next. */
 void resident_wake(struct resident *resident);
+
+typedef void (*resident_read_fn)(struct resident *resident, const struct log_read *read);
+
+/** Start a copy of @wanted on the segments of @resident, and take over its view, even on failure.
+ * @done may be called before this returns. If the segment was removed or rewritten in the meantime,
+ * the read fails with PYR_ERR_BUSY: look the offset up again. */
+MUST_CHECK enum pyr_err resident_read(struct resident *resident,
+                                      const struct log_read *wanted,
+                                      resident_read_fn done,
+                                      struct pyr_error *reterr);
 
 /** See that @resident is looked at once @due_ns has come, if not before: what costs nothing
  * meanwhile, however many wait. */

@@ -254,3 +254,24 @@ void batch_seal(struct bytes_mut data, const struct batch_header *header)
     put_be32(out + BATCH_RECORD_COUNT_POSITION, (uint32_t)header->record_count);
     put_be32(out + BATCH_CRC_POSITION, crc_compute(out, data.count));
 }
+
+int64_t batches_limit(struct bytes *batches, size_t bytes_max)
+{
+    ASSERT(batches->count > 0);
+
+    size_t bytes = 0;
+    int64_t offset_end = -1;
+    while (bytes < batches->count) {
+        struct batch_header header;
+        struct bytes rest = {batches->data + bytes, batches->count - bytes};
+        enum pyr_err err = batch_header_read(rest, &header, NULL);
+        ASSERT(err == PYR_OK);
+        if (bytes > 0 && bytes + header.bytes > bytes_max) {
+            break;
+        }
+        bytes += header.bytes;
+        offset_end = batch_offset_end(&header);
+    }
+    batches->count = bytes;
+    return offset_end;
+}

@@ -301,15 +301,22 @@ enum pyr_err members_append(int number, uint64_t value, struct member_proposal *
 {
     uint8_t data[VALUE_BYTES];
     memset(data, (int)value & 0xff, sizeof data);
-    struct record record = {.timestamp = (int64_t)value, .value = {data, sizeof data}};
+    const struct record record = {.timestamp = (int64_t)value, .value = {data, sizeof data}};
+    return members_append_record(number, &record, ret_proposal);
+}
+
+enum pyr_err members_append_record(int number,
+                                   const struct record *record,
+                                   struct member_proposal *ret_proposal)
+{
     struct member *member = members.nodes[number].member;
     for (int round = 0; round < MEMBERS_ROUNDS_MAX; round++) {
         struct bytes_mut room;
-        enum pyr_err err = member_reserve(member, VALUE_BYTES + 200, &room, NULL);
+        enum pyr_err err = member_reserve(member, record->value.count + 200, &room, NULL);
         if (err == PYR_OK) {
             struct builder builder;
             builder_init(&builder, room);
-            assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
+            assert_int_equal(builder_add(&builder, record, NULL), PYR_OK);
             const struct batch_stamp stamp = BATCH_STAMP_NONE;
             size_t bytes = builder_seal(&builder, &stamp).count;
             err = member_append(member, bytes, 0, ret_proposal, NULL);

@@ -11,6 +11,7 @@
 
 #include "fault/shard_case.h"
 #include "partition/replica/replica.h"
+#include "record/builder.h"
 
 enum {
     MEMBERS = 3,
@@ -103,6 +104,11 @@ int members_lead_wait(void);
 MUST_CHECK enum pyr_err members_append(int number,
                                        uint64_t value,
                                        struct member_proposal *ret_proposal);
+
+/** As members_append, with a given @record that has no key. */
+enum pyr_err members_append_record(int number,
+                                   const struct record *record,
+                                   struct member_proposal *ret_proposal);
 
 /** Turn until all that are up have everything, committed. */
 void members_level_wait(void);

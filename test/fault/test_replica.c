@@ -16,6 +16,7 @@
 #include "fault/replica_case.h"
 #include "io/testing.h"
 #include "lib/case.h"
+#include "partition/log/reader.h"
 #include "partition/shard/internal.h"
 #include "record/control.h"
 
@@ -338,6 +339,36 @@ TEST(member, feeds_a_late_follower_from_segments)
     CHECK_INT(member_counts(members.nodes[members_lead()].member)->segment_read_errors, 0);
     CHECK(member_counts(members.nodes[late].member)->appends > 0);
     members_check();
+    members_end();
+}
+
+TEST(log_reader, grows_its_buffer_for_a_larger_batch)
+{
+    static const uint8_t data[3 * BLOCK_BYTES];
+    const struct record record = {.value = {data, sizeof data}};
+    members_begin(2, 128 << 10);
+    int lead = members_lead_wait();
+    struct partition *log = members.nodes[lead].log;
+    struct member_proposal first = {0};
+    struct member_proposal other = {0};
+    assert_int_equal(members_append_record(lead, &record, &first), PYR_OK);
+    while (log->offset_written < first.offset_end) {
+        assert_int_equal(members_append(lead, 0, &other), PYR_OK);
+    }
+
+    for (int is_direct = 0; is_direct < 2; is_direct++) {
+        struct log_reader reader = {.buffer_bytes_min = 1, .bypasses_page_cache = is_direct};
+        const struct segment_read want = {.offset = first.offset,
+                                          .offset_end = INT64_MAX,
+                                          .bytes_max = 1};
+        struct segment_view view;
+        assert_int_equal(segment_log_view(log->segments, first.offset, &view, NULL), PYR_OK);
+        CHECK_INT(log_reader_read(&reader, &view, want, NULL), PYR_OK);
+        CHECK(reader.run.data.count > sizeof data);
+        CHECK_INT(reader.run.offset_next, first.offset_end);
+        log_reader_deinit(&reader);
+        segment_log_view_release(log->segments, &view);
+    }
     members_end();
 }
 

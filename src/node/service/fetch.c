@@ -13,7 +13,7 @@
  */
 #include <inttypes.h>
 
-#include "node/reading.h"
+#include "node/internal.h"
 #include "record/batch.h"
 
 /* So long a fetch that met damage waits for other replicas to mend it, looking so often. */
@@ -171,23 +171,6 @@ static enum pyr_err level_check(struct resident *resident,
 
 /* -- Reading -- */
 
-/* Cut @batches, of whole ones, to @bytes_max, but for the first. */
-static struct bytes batches_cut(struct bytes batches, size_t bytes_max)
-{
-    size_t bytes = 0;
-    while (batches.count > bytes_max && bytes < batches.count) {
-        struct batch_header header;
-        struct bytes rest = {batches.data + bytes, batches.count - bytes};
-        enum pyr_err err = batch_header_read(rest, &header, NULL);
-        ASSERT(err == PYR_OK); /* They were checked when they came. */
-        if (bytes > 0 && bytes + header.bytes > bytes_max) {
-            return (struct bytes){batches.data, bytes};
-        }
-        bytes += header.bytes;
-    }
-    return batches;
-}
-
 /* Let @request, which met damage, wait until other replicas have given back what stood there.
  * False: it has waited for long enough. */
 static bool fetch_mended(struct resident *resident, struct request *request)
@@ -207,20 +190,19 @@ static bool fetch_mended(struct resident *resident, struct request *request)
     return true;
 }
 
-static void fetch_read(struct reading *reading)
+static void fetch_read(struct resident *resident, const struct log_read *read)
 {
-    ASSERT(reading->ctx);
-    ASSERT(!reading->is_search);
+    ASSERT(read->ctx);
+    ASSERT(!read->is_search);
 
-    struct request *request = reading->ctx;
-    struct resident *resident = reading->resident;
-    if (reading->err == PYR_ERR_BUSY) { /* It is somewhere else by now. */
+    struct request *request = read->ctx;
+    if (read->err == PYR_ERR_BUSY) { /* It is somewhere else by now. */
         queue_push(&resident->fetching, request);
         resident_wake(resident);
-    } else if (reading->err == PYR_OK) {
-        fetch_answer(resident, request, reading->run.data);
-    } else if (reading->err != PYR_ERR_CORRUPT || !fetch_mended(resident, request)) {
-        fetch_refuse(resident, request, &reading->error);
+    } else if (read->err == PYR_OK) {
+        fetch_answer(resident, request, read->reader.run.data);
+    } else if (read->err != PYR_ERR_CORRUPT || !fetch_mended(resident, request)) {
+        fetch_refuse(resident, request, &read->error);
     }
 }
 
@@ -248,7 +230,11 @@ static bool fetch_cached(struct resident *resident,
     if (is_little && !is_late) {
         return false;
     }
-    fetch_answer(resident, request, batches_cut(view->data, fetch_bytes_max(request)));
+    struct bytes batches = view->data;
+    if (batches.count > fetch_bytes_max(request)) {
+        (void)batches_limit(&batches, fetch_bytes_max(request));
+    }
+    fetch_answer(resident, request, batches);
     return true;
 }
 
@@ -258,16 +244,14 @@ static void fetch_segment(struct resident *resident,
                           const struct partition_view *view)
 {
     struct pyr_error error;
-    const struct reading reading = {.resident = resident,
-                                    .done = fetch_read,
-                                    .ctx = request,
-                                    .view = view->segment,
-                                    .offset = request->as.fetch.asked.offset,
-                                    .offset_end = view->offset_end,
-                                    .bytes_max = fetch_bytes_max(request)};
+    const struct log_read read = {.ctx = request,
+                                  .view = view->segment,
+                                  .want = {.offset = request->as.fetch.asked.offset,
+                                           .offset_end = view->offset_end,
+                                           .bytes_max = fetch_bytes_max(request)}};
     ASSERT(view->kind == PARTITION_VIEW_SEGMENT);
 
-    if (reading_start(&reading, &error) != PYR_OK) {
+    if (resident_read(resident, &read, fetch_read, &error) != PYR_OK) {
         fetch_refuse(resident, request, &error);
     }
 }

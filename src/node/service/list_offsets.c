@@ -8,7 +8,7 @@
  */
 #include <inttypes.h>
 
-#include "node/reading.h"
+#include "node/internal.h"
 #include "record/batch.h"
 
 enum { FIND_START = 0, FIND_END = 1, FIND_TIME = 2 };
@@ -52,22 +52,21 @@ static void find_cached(struct resident *resident, struct request *request, int6
     find_answer(resident, request, found >= 0 ? found : offset);
 }
 
-static void find_read(struct reading *reading)
+static void find_read(struct resident *resident, const struct log_read *read)
 {
-    ASSERT(reading->is_search);
+    ASSERT(read->is_search);
 
-    struct request *request = reading->ctx;
-    struct resident *resident = reading->resident;
-    if (reading->err == PYR_OK) {
-        find_answer(resident, request, reading->offset_found);
+    struct request *request = read->ctx;
+    if (read->err == PYR_OK) {
+        find_answer(resident, request, read->offset_found);
         return;
     }
-    bool has_none = reading->err == PYR_ERR_OUT_OF_RANGE || reading->err == PYR_ERR_BUSY;
+    bool has_none = read->err == PYR_ERR_OUT_OF_RANGE || read->err == PYR_ERR_BUSY;
     if (has_none) {
-        find_cached(resident, request, reading->offset_end);
+        find_cached(resident, request, read->want.offset_end);
         return;
     }
-    request_refuse(resident->station, request, &reading->error, resident_leader(resident));
+    request_refuse(resident->station, request, &read->error, resident_leader(resident));
 }
 
 static void find_time(struct resident *resident, struct request *request)
@@ -76,20 +75,18 @@ static void find_time(struct resident *resident, struct request *request)
 
     struct partition *partition = resident->partition;
     struct pyr_error error;
-    struct reading reading = {.resident = resident,
-                              .done = find_read,
-                              .ctx = request,
-                              .offset_end = partition->offset_written,
-                              .timestamp_ms = request->as.find.timestamp_ms,
-                              .is_search = true};
+    struct log_read read = {.ctx = request,
+                            .want.offset_end = partition->offset_written,
+                            .timestamp_ms = request->as.find.timestamp_ms,
+                            .is_search = true};
     enum pyr_err err =
-        segment_log_view_time(partition->segments, reading.timestamp_ms, &reading.view, &error);
+        segment_log_view_time(partition->segments, read.timestamp_ms, &read.view, &error);
     if (err == PYR_ERR_NOT_FOUND) {
         find_cached(resident, request, partition->offset_written);
         return;
     }
     if (err == PYR_OK) {
-        err = reading_start(&reading, &error);
+        err = resident_read(resident, &read, find_read, &error);
     }
     if (err != PYR_OK) {
         request_refuse(resident->station, request, &error, resident_leader(resident));

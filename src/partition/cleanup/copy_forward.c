@@ -8,10 +8,10 @@
  */
 #include "partition/cleanup/copy_forward.h"
 
+#include "partition/log/reader.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 #include "segment/live_records.h"
-#include "segment/read.h"
 
 enum {
     CARRY_READ_BYTES = 256 * 1024,
@@ -45,59 +45,33 @@ struct carry {
     bool has_view;
     int64_t offset; /* It reads from here on. */
     struct partition_view view;
-    struct bytes_mut buffer;
+    struct log_reader reader;
     enum pyr_err err;
 };
 
 /* -- The job -- */
 
-/* Read what the view has from the offset on. */
-static enum pyr_err read_run(struct carry *carry, struct segment_run *ret_run)
-{
-    struct io *io = carry->member->partition->shard->io;
-    ASSERT(carry->has_view);
-    ASSERT(carry->view.kind != PARTITION_VIEW_NONE);
-
-    if (carry->view.kind == PARTITION_VIEW_CACHE) {
-        *ret_run = (struct segment_run){.data = carry->view.data};
-        return PYR_OK;
-    }
-    size_t wanted = CARRY_READ_BYTES;
-    enum pyr_err err = PYR_ERR_TOO_LARGE;
-    for (int round = 0; round < 2 && err == PYR_ERR_TOO_LARGE; round++) {
-        if (carry->buffer.count < wanted) {
-            io_free(io, carry->buffer.data);
-            carry->buffer = (struct bytes_mut){io_alloc(io, wanted, BLOCK_BYTES), wanted};
-        }
-        if (!carry->buffer.data) {
-            carry->buffer.count = 0;
-            return PYR_ERR_NO_MEMORY;
-        }
-        const struct segment_read want = {.offset = carry->offset,
-                                          .offset_end = carry->view.offset_end,
-                                          .bytes_max = CARRY_READ_BYTES,
-                                          .buffer = carry->buffer};
-        err = segment_view_read(&carry->view.segment, &want, ret_run, NULL);
-        wanted = err == PYR_ERR_TOO_LARGE ? ret_run->bytes_needed : wanted;
-    }
-    return err;
-}
-
 static void job_run(struct io_job *job)
 {
     struct carry *carry = job->ctx;
-    struct segment_run run = {0};
     ASSERT(carry->is_working);
     ASSERT(carry->phase != CARRY_MOVE);
 
-    carry->err = read_run(carry, &run);
+    struct bytes data = carry->view.data;
+    carry->err = PYR_OK;
+    if (carry->view.kind == PARTITION_VIEW_SEGMENT) {
+        const struct segment_read want = {.offset = carry->offset,
+                                          .offset_end = carry->view.offset_end,
+                                          .bytes_max = CARRY_READ_BYTES};
+        carry->reader.buffer_bytes_min = CARRY_READ_BYTES;
+        carry->err = log_reader_read(&carry->reader, &carry->view.segment, want, NULL);
+        data = carry->reader.run.data;
+    }
     if (carry->err == PYR_OK) {
-        carry->err = carry->phase == CARRY_TAKE ? segment_gather_take(&carry->gather, run.data)
-                                                : segment_gather_learn(&carry->gather, run.data);
+        carry->err = carry->phase == CARRY_TAKE ? segment_gather_take(&carry->gather, data)
+                                                : segment_gather_learn(&carry->gather, data);
     }
-    if (run.handle) {
-        segment_handle_release(run.handle);
-    }
+    log_reader_release(&carry->reader);
 }
 
 static void job_done(struct io_job *job)
@@ -390,7 +364,7 @@ void carry_end(struct member *member)
 
     view_release(carry);
     map_free(carry);
-    io_free(partition->shard->io, carry->buffer.data);
+    log_reader_deinit(&carry->reader);
     io_free(partition->shard->io, carry);
     member->carry = NULL;
 }

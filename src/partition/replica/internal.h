@@ -27,7 +27,7 @@ struct member_feed {
     int32_t epoch;              /* with these. */
     int64_t offset_end;
     uint64_t bytes;
-    struct feed_read *read;      /* From a segment, under way or done; else NULL. */
+    struct peer_read *read;      /* From a segment, under way or done; else NULL. */
     struct replica_message next; /* Wanted at the end of the turn, or behind the read; or NONE. */
     uint64_t rests_ns;           /* It is behind, and gets nothing before; 0: it is not. */
     struct pace_debt debt;
@@ -55,7 +55,7 @@ struct member {
     struct replica_progress *progress;
     struct member_feed *feeds; /* By peer, like these. */
     int32_t peers_max;
-    struct feed_read *strays;     /* Reads for followers that are none any more. */
+    struct peer_read *strays;     /* Reads for followers that are none any more. */
     struct quorum_config config;  /* What the log began with, */
     struct membership membership; /* and what it says since. */
     uint64_t configured;          /* membership.changes, as far as the core was told. */
@@ -76,11 +76,11 @@ struct member {
     uint8_t *held; /* Batches of the letter that the rest is of, or NULL. */
     struct bytes held_left;
 
-    uint32_t reads;                      /* Of segments, under way. */
-    uint32_t feeds_busy;                 /* A bit for each feed that has something to do. */
-    int64_t timed_end;                   /* Leader: the commit up to here is timed, 0: none is, */
-    uint64_t timed_ns;                   /* since then. */
-    struct member_read *asking;          /* Quorum reads under way. */
+    uint32_t reads;                     /* Of segments, under way. */
+    uint32_t feeds_busy;                /* A bit for each feed that has something to do. */
+    int64_t timed_end;                  /* Leader: the commit up to here is timed, 0: none is, */
+    uint64_t timed_ns;                  /* since then. */
+    struct member_read *asking;         /* Quorum reads under way. */
     uint64_t questions;                 /* Asked so far. */
     struct fold fold;                   /* What is known by folding the log. */
     struct fold_save *saving;           /* A snapshot of it, under way or done. */
@@ -99,7 +99,7 @@ struct member {
     int64_t damage;   /* An offset that cannot be read from the disk, -1: none is known, */
     uint64_t mend_ns; /* and when to begin to mend it, see repair.c. */
     struct member_mend *mend;
-    struct member_loan *loan;
+    struct peer_read *loan;
     uint64_t start_retry_ns; /* When the log's start is to be moved again; UINT64_MAX: it is not. */
     uint64_t
         start_waits_ns; /* Leader: since when it waits for the slowest voter; 0: it does not. */

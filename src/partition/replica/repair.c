@@ -30,6 +30,7 @@
 #include <inttypes.h>
 
 #include "partition/replica/internal.h"
+#include "partition/replica/peer_read.h"
 #include "partition/shard/internal.h"
 #include "quorum/commit.h"
 #include "segment/read.h"
@@ -63,19 +64,6 @@ struct member_mend {
     uint64_t asked_ns;
     enum pyr_err err;
     struct pyr_error error;
-};
-
-/* Batches that are read for another replica. */
-struct member_loan {
-    struct io_job job;
-    struct member *member;
-    struct quorum_member to;
-    struct replica_message message;
-    struct segment_view view;
-    struct bytes_mut buffer;
-    struct segment_run run;
-    enum pyr_err err;
-    bool is_done;
 };
 
 static uint64_t now_of(const struct member *member)
@@ -421,78 +409,6 @@ void mend_answer(struct member *member, const struct member_letter *letter)
 
 /* -- Who has it whole -- */
 
-static void loan_run(struct io_job *job)
-{
-    struct member_loan *loan = job->ctx;
-    const struct replica_mend *wanted = &loan->message.as.mend;
-    ASSERT(!loan->is_done);
-    ASSERT(loan->buffer.data);
-
-    struct segment_read want = {.offset = wanted->offset,
-                                .offset_end = wanted->offset_end,
-                                .bytes_max = loan->buffer.count,
-                                .buffer = loan->buffer};
-    loan->err = segment_view_read(&loan->view, &want, &loan->run, NULL);
-}
-
-static void loan_done(struct io_job *job)
-{
-    struct member_loan *loan = job->ctx;
-    ASSERT(loan->member->reads > 0);
-    ASSERT(!loan->is_done);
-
-    loan->is_done = true;
-    loan->member->reads--;
-    member_note(loan->member);
-}
-
-static void loan_free(struct member *member)
-{
-    struct member_loan *loan = member->loan;
-    struct io *io = member->partition->shard->io;
-    ASSERT(loan);
-    ASSERT(loan->member == member);
-
-    if (loan->run.handle) {
-        segment_handle_release(loan->run.handle);
-    }
-    segment_log_view_release(member->partition->segments, &loan->view);
-    io_free(io, loan->buffer.data);
-    io_free(io, loan);
-    member->loan = NULL;
-}
-
-/* Begin to read what @message asks for, into a buffer of @bytes. */
-static void loan_begin(struct member *member,
-                       const struct quorum_member *to,
-                       const struct replica_message *message,
-                       size_t bytes)
-{
-    struct partition *partition = member->partition;
-    struct io *io = partition->shard->io;
-    struct member_loan *loan = io_alloc(io, sizeof *loan, _Alignof(struct member_loan));
-    uint8_t *data = io_alloc(io, bytes, BLOCK_BYTES);
-    ASSERT(!member->loan);
-    ASSERT(message->kind == REPLICA_MEND);
-
-    bool is_there = loan && data &&
-                    segment_log_view_kept(partition->segments, message->as.mend.offset, &loan->view,
-                                          NULL) == PYR_OK;
-    if (!is_there) {
-        io_free(io, data);
-        io_free(io, loan);
-        return;
-    }
-    loan->member = member;
-    loan->to = *to;
-    loan->message = *message;
-    loan->buffer = (struct bytes_mut){data, bytes};
-    loan->job = (struct io_job){.run = loan_run, .done = loan_done, .ctx = loan};
-    member->loan = loan;
-    member->reads++;
-    io_job_start(partition->shard->loop, &loan->job);
-}
-
 void mend_question(struct member *member, const struct member_letter *letter)
 {
     const struct replica_mend *wanted = &letter->message.as.mend;
@@ -505,34 +421,34 @@ void mend_question(struct member *member, const struct member_letter *letter)
         return;
     }
     if (makes_sense && !member->loan) { /* Else it asks again, or somebody else. */
-        loan_begin(member, &letter->envelope.from, &letter->message, LOAN_BYTES);
+        member->loan = peer_read_create(member, &letter->message, wanted->offset,
+                                        wanted->offset_end, LOAN_BYTES);
+        if (member->loan) {
+            member->loan->to = letter->envelope.from;
+            peer_read_start(member->loan);
+        }
     }
 }
 
-/* Send what was read, or begin again with a larger buffer. */
+/* Send what was read. */
 static void loan_end(struct member *member)
 {
-    struct member_loan *loan = member->loan;
-    const struct replica_message wanted = loan->message;
-    const struct quorum_member to = loan->to;
-    size_t needed = loan->err == PYR_ERR_TOO_LARGE ? loan->run.bytes_needed : 0;
+    struct peer_read *loan = member->loan;
+    const struct segment_run *run = &loan->log.reader.run;
     ASSERT(loan->is_done);
-    ASSERT(wanted.kind == REPLICA_MEND);
+    ASSERT(loan->message.kind == REPLICA_MEND);
 
     /* To anybody: who cannot read its members knows none that came later, and they may be all. */
-    if (loan->err == PYR_OK && loan->run.data.count > 0) {
-        struct replica_message message = wanted;
+    if (loan->log.err == PYR_OK && run->data.count > 0) {
+        struct replica_message message = loan->message;
         message.kind = REPLICA_MEND_ANSWER;
         message.promise = member->replica.promise_durable;
         message.config_end = member->replica.config_end;
-        message.as.mend.offset_end = loan->run.offset_next;
-        member_send_to(member, &to, &message, loan->run.data);
+        message.as.mend.offset_end = run->offset_next;
+        member_send_to(member, &loan->to, &message, run->data);
     }
-    size_t had = loan->buffer.count;
-    loan_free(member);
-    if (needed > had && needed <= (size_t)BATCH_BYTES_MAX + BLOCK_BYTES && !member->is_stopping) {
-        loan_begin(member, &to, &wanted, (size_t)align_up(needed, BLOCK_BYTES));
-    }
+    peer_read_free(loan);
+    member->loan = NULL;
 }
 
 /* -- The turn -- */
@@ -583,6 +499,7 @@ void mend_end(struct member *member)
         mend_free(member);
     }
     if (member->loan) {
-        loan_free(member);
+        peer_read_free(member->loan);
+        member->loan = NULL;
     }
 }

@@ -23,24 +23,10 @@
  * comes from the cache may be; but it goes out within the call.
  */
 #include "partition/replica/internal.h"
+#include "partition/replica/peer_read.h"
 #include "partition/shard/internal.h"
-#include "segment/direct_reader.h"
 
 enum { FEED_BYTES_MAX = 1 << 20 }; /* Of one letter, but for one batch that is larger. */
-
-/* A read of a segment for one follower. */
-struct feed_read {
-    struct feed_read *next; /* Of the strays. */
-    struct io_job job;
-    struct member *member;
-    struct replica_message message;
-    struct segment_view view;
-    struct bytes_mut buffer;
-    struct bytes_mut stretch; /* Behind the buffer, for a stage; empty: the follower is not far. */
-    struct segment_run run;
-    enum pyr_err err;
-    bool is_done;
-};
 
 /* -- The pace -- */
 
@@ -167,28 +153,6 @@ static void feed_send(struct member *member,
     feed_sent(member, number, &message, offset_end, batches.count);
 }
 
-/* Cut @batches, of whole ones, to @bytes_max; return where they end. */
-static int64_t batches_limit(struct bytes *batches, size_t bytes_max)
-{
-    ASSERT(batches->count > 0);
-
-    size_t bytes = 0;
-    int64_t offset_end = -1;
-    while (bytes < batches->count) {
-        struct batch_header header;
-        struct bytes rest = {batches->data + bytes, batches->count - bytes};
-        enum pyr_err err = batch_header_read(rest, &header, NULL);
-        ASSERT(err == PYR_OK);
-        if (bytes > 0 && bytes + header.bytes > bytes_max) {
-            break;
-        }
-        bytes += header.bytes;
-        offset_end = batch_offset_end(&header);
-    }
-    batches->count = bytes;
-    return offset_end;
-}
-
 /* Send from the cache; false if it does not hold the place. */
 static bool feed_cached(struct member *member,
                         int32_t number,
@@ -220,48 +184,6 @@ static bool feed_cached(struct member *member,
 
 /* -- Reading -- */
 
-static void read_run(struct io_job *job)
-{
-    struct feed_read *read = job->ctx;
-    const struct replica_batches *wanted = &read->message.as.batches;
-    ASSERT(!read->is_done);
-    ASSERT(read->buffer.data);
-
-    const struct segment_read want = {.offset = wanted->before.end,
-                                      .offset_end = wanted->offset_end,
-                                      .bytes_max = read->buffer.count,
-                                      .buffer = read->buffer};
-    read->err = read->stretch.count > 0
-                    ? segment_stage_read_once(&read->view, &want, read->stretch, &read->run, NULL)
-                    : segment_view_read(&read->view, &want, &read->run, NULL);
-}
-
-static void read_done(struct io_job *job)
-{
-    struct feed_read *read = job->ctx;
-    ASSERT(!read->is_done);
-    ASSERT(read->member->reads > 0);
-
-    read->is_done = true;
-    read->member->reads--;
-    member_note(read->member);
-}
-
-static void read_free(struct member *member, struct feed_read *read)
-{
-    struct partition *partition = member->partition;
-    struct io *io = partition->shard->io;
-    ASSERT(read->member == member);
-    ASSERT(read->is_done || member->reads == 0);
-
-    if (read->run.handle) {
-        segment_handle_release(read->run.handle);
-    }
-    segment_log_view_release(partition->segments, &read->view);
-    io_free(io, read->buffer.data);
-    io_free(io, read);
-}
-
 /* Return whether FEED_FAR_BYTES lie behind @offset, if all records are like those of @view. */
 static bool is_far(const struct member *member, const struct segment_view *view, int64_t offset)
 {
@@ -272,44 +194,6 @@ static bool is_far(const struct member *member, const struct segment_view *view,
 
     return view->shape.end.position > 0 &&
            behind > (int64_t)FEED_FAR_BYTES * records / view->shape.end.position;
-}
-
-/* Begin to read, into a buffer of @bytes, what @message wants for peer @number. */
-static enum pyr_err read_begin(struct member *member,
-                               int32_t number,
-                               const struct replica_message *message,
-                               size_t bytes)
-{
-    struct partition *partition = member->partition;
-    struct io *io = partition->shard->io;
-    ASSERT(!member->feeds[number].read);
-    ASSERT(bytes > 0);
-
-    size_t room = (size_t)align_up(bytes, BLOCK_BYTES);
-    struct feed_read *read = io_alloc(io, sizeof *read, _Alignof(struct feed_read));
-    uint8_t *data = io_alloc_raw(io, 2 * room + SEGMENT_STAGE_SLACK_BYTES, BLOCK_BYTES);
-    enum pyr_err err = read && data ? PYR_OK : PYR_ERR_NO_MEMORY;
-    if (err == PYR_OK) {
-        err = segment_log_view_kept(partition->segments, message->as.batches.before.end,
-                                    &read->view, NULL);
-    }
-    if (err != PYR_OK) {
-        io_free(io, data);
-        io_free(io, read);
-        return err;
-    }
-    read->member = member;
-    read->message = *message;
-    read->buffer = (struct bytes_mut){data, bytes};
-    if (is_far(member, &read->view, message->as.batches.before.end)) {
-        read->stretch = (struct bytes_mut){data + room, room + SEGMENT_STAGE_SLACK_BYTES};
-    }
-    read->job = (struct io_job){.run = read_run, .done = read_done, .ctx = read};
-    member->feeds[number].read = read;
-    member->reads++;
-    member->counts.segment_reads++;
-    io_job_start(partition->shard->loop, &read->job);
-    return PYR_OK;
 }
 
 /* Send peer @number what it is to be sent, now or when it is read. */
@@ -332,16 +216,24 @@ static void feed_go(struct member *member, int32_t number)
     if (feed_cached(member, number, &message)) {
         return;
     }
-    if (read_begin(member, number, &message, PACE_PIECE_BYTES) != PYR_OK) {
+    int64_t offset = message.as.batches.before.end;
+    feed->read =
+        peer_read_create(member, &message, offset, message.as.batches.offset_end, PACE_PIECE_BYTES);
+    if (!feed->read) {
         member->counts.segment_read_errors++;
-        feed_sent(member, number, &message, message.as.batches.before.end, 0);
+        feed_sent(member, number, &message, offset, 0);
+        return;
     }
+    struct log_read *read = &feed->read->log;
+    read->reader.bypasses_page_cache = is_far(member, &read->view, offset);
+    member->counts.segment_reads++;
+    peer_read_start(feed->read);
 }
 
-/* Send what was read for peer @number, or begin again with a larger buffer. */
+/* Send what was read for peer @number. */
 static void read_end(struct member *member, int32_t number)
 {
-    struct feed_read *read = member->feeds[number].read;
+    struct peer_read *read = member->feeds[number].read;
     const struct replica_message *message = &read->message;
     const struct replica *replica = &member->replica;
     int64_t place = message->as.batches.before.end;
@@ -350,20 +242,18 @@ static void read_end(struct member *member, int32_t number)
 
     bool is_led = replica->role == REPLICA_LEADER && replica->promise == message->epoch;
     member->feeds[number].read = NULL;
-    bool is_small = read->err == PYR_ERR_TOO_LARGE && read->run.bytes_needed > read->buffer.count &&
-                    read->run.bytes_needed <= (size_t)BATCH_BYTES_MAX;
-    if (read->err == PYR_ERR_CORRUPT) {
+    const struct segment_run *run = &read->log.reader.run;
+    if (read->log.err == PYR_ERR_CORRUPT) {
         partition_damaged(member->partition, place);
     }
     bool is_wanted = is_led && !member->is_stopping; /* Else `next` has what a newer epoch wants. */
-    if (is_wanted && read->err == PYR_OK && read->run.data.count > 0) {
-        feed_send(member, number, message, read->run.data, read->run.offset_next);
-    } else if (is_wanted && (!is_small || read_begin(member, number, message,
-                                                     read->run.bytes_needed) != PYR_OK)) {
+    if (is_wanted && read->log.err == PYR_OK && run->data.count > 0) {
+        feed_send(member, number, message, run->data, run->offset_next);
+    } else if (is_wanted) {
         member->counts.segment_read_errors++;
         feed_sent(member, number, message, place, 0);
     }
-    read_free(member, read);
+    peer_read_free(read);
 }
 
 /* -- Other numbers -- */
@@ -373,7 +263,7 @@ static void feed_reset(struct member *member,
                        struct member_feed *feed,
                        const struct quorum_member *owner)
 {
-    struct feed_read *read = feed->read;
+    struct peer_read *read = feed->read;
     ASSERT(!read || read->member == member);
     ASSERT(!read || !read->next);
 
@@ -440,17 +330,17 @@ void feed_renumber(struct member *member)
 
 void feed_strays_free(struct member *member)
 {
-    struct feed_read **place = &member->strays;
+    struct peer_read **place = &member->strays;
     ASSERT(member->partition);
 
     while (*place) {
-        struct feed_read *read = *place;
+        struct peer_read *read = *place;
         if (!read->is_done) {
             place = &read->next;
             continue;
         }
         *place = read->next;
-        read_free(member, read);
+        peer_read_free(read);
     }
 }
 

@@ -19,9 +19,9 @@
  * for: its place is committed, so the log will have it.
  */
 #include "io/full_io.h"
+#include "partition/log/reader.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
-#include "segment/read.h"
 #include "segment/writer.h"
 
 /* The writing of a snapshot. */
@@ -169,49 +169,8 @@ static enum pyr_err run_fold(struct fold *fold, struct bytes run)
     return fold->is_known ? PYR_OK : PYR_ERR_NO_MEMORY;
 }
 
-/* Have a @buffer of at least @bytes. */
-static enum pyr_err buffer_grow(struct io *io, struct bytes_mut *buffer, size_t bytes)
-{
-    ASSERT(bytes > 0);
-    ASSERT(bytes > buffer->count);
-
-    io_free(io, buffer->data);
-    buffer->data = io_alloc_raw(io, bytes, BLOCK_BYTES);
-    buffer->count = buffer->data ? bytes : 0;
-    return buffer->data ? PYR_OK : PYR_ERR_NO_MEMORY;
-}
-
-/* Fold in one read of the segment that holds *@offset, and move behind it. */
-static enum pyr_err segment_fold(struct member *member,
-                                 struct segment_view *view,
-                                 struct bytes_mut *buffer,
-                                 int64_t *offset)
-{
-    struct partition *partition = member->partition;
-    ASSERT(*offset < partition->offset_written);
-    ASSERT(buffer->count > 0);
-
-    struct segment_run run = {0};
-    struct segment_read want = {.offset = *offset,
-                                .offset_end = partition->offset_written,
-                                .bytes_max = buffer->count,
-                                .buffer = *buffer};
-    enum pyr_err err = segment_view_read(view, &want, &run, NULL);
-    if (err == PYR_ERR_TOO_LARGE && run.bytes_needed > buffer->count) {
-        return buffer_grow(partition->shard->io, buffer, run.bytes_needed);
-    }
-    if (err == PYR_OK && run.data.count > 0) {
-        err = run_fold(&member->fold, run.data);
-    }
-    if (run.handle) {
-        segment_handle_release(run.handle);
-    }
-    *offset = err == PYR_OK ? run.offset_next : *offset;
-    return err;
-}
-
 /* Fold in what segments have that the cache has not. */
-static enum pyr_err segments_fold(struct member *member, struct bytes_mut *buffer, int64_t *offset)
+static enum pyr_err segments_fold(struct member *member, struct log_reader *reader, int64_t *offset)
 {
     struct segment_log *segments = member->partition->segments;
     ASSERT(member->fold.is_known);
@@ -226,7 +185,15 @@ static enum pyr_err segments_fold(struct member *member, struct bytes_mut *buffe
     int64_t base = segment_log_segment_of(segments, *offset);
     ASSERT(base <= *offset);
     while (err == PYR_OK && *offset < end && segment_log_segment_of(segments, *offset) == base) {
-        err = segment_fold(member, &view, buffer, offset);
+        const struct segment_read want = {.offset = *offset,
+                                          .offset_end = member->partition->offset_written,
+                                          .bytes_max = FOLD_READ_BYTES};
+        err = log_reader_read(reader, &view, want, NULL);
+        if (err == PYR_OK && reader->run.data.count > 0) {
+            err = run_fold(&member->fold, reader->run.data);
+        }
+        *offset = err == PYR_OK ? reader->run.offset_next : *offset;
+        log_reader_release(reader);
     }
     segment_log_view_release(segments, &view);
     return err;
@@ -236,7 +203,7 @@ static enum pyr_err segments_fold(struct member *member, struct bytes_mut *buffe
 static enum pyr_err log_fold(struct member *member)
 {
     struct partition *partition = member->partition;
-    struct bytes_mut buffer = {0};
+    struct log_reader reader = {.buffer_bytes_min = FOLD_READ_BYTES};
     ASSERT(member->fold.is_known);
 
     int64_t offset = member->fold.conditions.offset_end;
@@ -250,14 +217,9 @@ static enum pyr_err log_fold(struct member *member)
             cache_chunk_release(chunk);
             continue;
         }
-        if (!buffer.data) {
-            err = buffer_grow(partition->shard->io, &buffer, FOLD_READ_BYTES);
-        }
-        if (err == PYR_OK) {
-            err = segments_fold(member, &buffer, &offset);
-        }
+        err = segments_fold(member, &reader, &offset);
     }
-    io_free(partition->shard->io, buffer.data);
+    log_reader_deinit(&reader);
     if (err == PYR_ERR_CORRUPT && member->damage < 0) {
         member->damage = offset; /* See repair.c. */
     }

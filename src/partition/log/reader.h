@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reads record batches from a log's segments. Every read of log data that misses the cache goes
+ * through here: fetches, follower catch-up, repair, compaction, state rebuilds and the embedded
+ * reader.
+ *
+ * A log_reader owns the read buffer and grows it when a batch does not fit. Its calls block. A
+ * log_read runs one such read on the job pool, so that a shard never waits for the disk.
+ *
+ * The caller takes the segment view, and releases it after the read.
+ *
+ * Threads: one at a time per reader.
+ */
+#ifndef PARTITION_LOG_READER_H
+#define PARTITION_LOG_READER_H
+
+#include "io/io.h"
+#include "io/loop.h"
+#include "segment/read.h"
+
+/* Zero-initialize, then set the first two fields. */
+struct log_reader {
+    size_t buffer_bytes_min;  /* Initial buffer size. The first read allocates the buffer. */
+    bool bypasses_page_cache; /* Data that is not in the page cache is read with direct I/O. */
+    struct segment_run run;   /* The last read's batches. Valid until the next read or release. */
+    struct bytes_mut buffer;
+    struct io *io;
+};
+
+/** Read the batches that @want describes from @view into reader->run. want.buffer is ignored.
+ * Blocks. Fails like segment_view_read, except that an oversized batch is not an error, or with
+ * PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err log_reader_read(struct log_reader *reader,
+                                        struct segment_view *view,
+                                        struct segment_read want,
+                                        struct pyr_error *reterr);
+
+/** Release the batches of the last read, which may pin a mapped segment. Keeps the buffer. */
+void log_reader_release(struct log_reader *reader);
+
+/** Release the last read and free the buffer. @reader can be used again afterward. */
+void log_reader_deinit(struct log_reader *reader);
+
+/* An asynchronous read, or a search by timestamp. It must stay in place until done() is called. */
+struct log_read {
+    struct log_reader reader; /* Holds the result. The caller deinitializes it. */
+    struct segment_view view;
+    struct segment_read want;
+    bool is_search; /* Instead of reading, find the first batch at or after timestamp_ms. */
+    int64_t timestamp_ms;
+    void (*done)(struct log_read *read);
+    void *ctx;
+
+    enum pyr_err err;
+    struct pyr_error error;
+    int64_t offset_found; /* The result of a search. */
+    struct io_job job;
+};
+
+/** Run @read on the job pool, then call read->done() on @loop. */
+void log_read_start(struct log_read *read, struct io_loop *loop);
+
+/** Complete @read on the calling thread if it is small and its data is in the page cache, which is
+ * faster than a round trip to the job pool. Does not call done(). If this returns false, call
+ * log_read_start. */
+bool log_read_try_inline(struct log_read *read);
+
+#endif /* PARTITION_LOG_READER_H */

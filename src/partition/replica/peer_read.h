@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * An asynchronous segment read on behalf of another replica: a follower that is catching up, or a
+ * peer that is repairing a damaged range. Completion schedules the local replica, whose next step
+ * sends the data.
+ */
+#ifndef PARTITION_REPLICA_PEER_READ_H
+#define PARTITION_REPLICA_PEER_READ_H
+
+#include "partition/log/reader.h"
+#include "replication/message.h"
+
+struct member;
+
+struct peer_read {
+    struct log_read log;
+    struct member *member;
+    struct replica_message message; /* The message that the data is for. */
+    struct quorum_member to;        /* The requester. Set for repair only. */
+    struct peer_read *next;         /* In the list of reads whose follower has left. */
+    bool is_done;
+};
+
+/** Prepare a read of about @bytes_max from @offset up to @offset_end. Returns NULL if no segment
+ * holds @offset or memory is short. */
+struct peer_read *peer_read_create(struct member *member,
+                                   const struct replica_message *message,
+                                   int64_t offset,
+                                   int64_t offset_end,
+                                   size_t bytes_max);
+
+/** Start @read. It must not be freed until is_done is set. */
+void peer_read_start(struct peer_read *read);
+
+/** Free @read, with its data and its segment view. */
+void peer_read_free(struct peer_read *read);
+
+#endif /* PARTITION_REPLICA_PEER_READ_H */
