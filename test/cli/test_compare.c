@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog log verify DIR OTHER, on stores that were copied: cli/log/replica.c, cli/log/replica_wal.c,
- * cli/log/replica_read.c and cli/log/compare.c. The nodes of a killed cluster are compared in
+ * pyralog log verify DIR OTHER, on stores that were copied. The nodes of a killed cluster are compared in
  * cluster/test_disk_replace.py.
  */
 #include <fcntl.h>

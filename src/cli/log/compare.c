@@ -23,8 +23,8 @@
 #include "base/assert.h"
 #include "cli/common/format.h"
 #include "cli/common/json.h"
+#include "cli/log/cursor.h"
 #include "cli/log/dump.h"
-#include "cli/log/replica.h"
 #include "record/iterator.h"
 
 enum {
@@ -34,8 +34,8 @@ enum {
 
 /* One of the two replicas of a log. */
 struct side {
-    struct replica_cursor cursor;
-    struct replica_batch batch; /* The one at hand, if it has one. */
+    struct cursor cursor;
+    struct cursor_batch batch; /* The one at hand, if it has one. */
     bool has_batch;
     int64_t offset_first; /* Of its first batch; -1: it has none. */
     uint8_t *unpacked;
@@ -50,7 +50,7 @@ struct verdict {
 };
 
 struct comparison {
-    struct replica replicas[SIDES];
+    struct offline replicas[SIDES];
     struct side sides[SIDES];
     struct verdict verdict; /* Of the log at hand. */
     bool is_json;
@@ -73,14 +73,19 @@ static char *finding_add(struct verdict *verdict)
 
 /* -- Side by side -- */
 
+/* In an unreplicated log, everything is committed. */
+static int64_t committed_end(const struct offline_log *log)
+{
+    return log->is_replicated ? log->offset_committed : log->offset_end;
+}
+
 /* Step to the next batch of @side, and say so if it is damaged. */
 static void side_step(struct comparison *comparison, struct side *side)
 {
-    struct replica_batch *batch = &side->batch;
-    bool had_fault = side->cursor.fault[0] != '\0';
-    side->has_batch = replica_next(&side->cursor, batch);
+    struct cursor_batch *batch = &side->batch;
+    side->has_batch = cursor_next(&side->cursor, batch);
     if (!side->has_batch) {
-        if (!had_fault && side->cursor.fault[0] != '\0') {
+        if (side->cursor.fault[0] != '\0') {
             FINDING(&comparison->verdict, "%s", side->cursor.fault);
         }
         return;
@@ -88,10 +93,10 @@ static void side_step(struct comparison *comparison, struct side *side)
     ASSERT(batch->end > batch->offset);
     side->offset_first = side->offset_first < 0 ? batch->offset : side->offset_first;
     if (batch->is_damaged) {
-        FINDING(
-            &comparison->verdict,
-            "'%s' at position %td: offsets %" PRId64 " to %" PRId64 ": the checksum does not match",
-            batch->file->path, batch->data.data - batch->file->data, batch->offset, batch->end - 1);
+        FINDING(&comparison->verdict,
+                "'%s' at position %zu: offsets %" PRId64 " to %" PRId64
+                ": the checksum does not match",
+                batch->path, batch->position, batch->offset, batch->end - 1);
     }
 }
 
@@ -139,13 +144,12 @@ static int64_t records_compare(struct side *one, struct side *two)
  */
 static bool difference_tell(struct comparison *comparison)
 {
-    const struct replica_batch *one = &comparison->sides[0].batch;
-    const struct replica_batch *two = &comparison->sides[1].batch;
-    const struct replica_log *logs[SIDES] = {comparison->sides[0].cursor.log,
+    const struct cursor_batch *one = &comparison->sides[0].batch;
+    const struct cursor_batch *two = &comparison->sides[1].batch;
+    const struct offline_log *logs[SIDES] = {comparison->sides[0].cursor.log,
                                              comparison->sides[1].cursor.log};
-    int64_t committed = logs[0]->offset_committed < logs[1]->offset_committed
-                            ? logs[0]->offset_committed
-                            : logs[1]->offset_committed;
+    int64_t committed = committed_end(logs[0]) < committed_end(logs[1]) ? committed_end(logs[0])
+                                                                        : committed_end(logs[1]);
     int64_t offset = one->offset > two->offset ? one->offset : two->offset;
     bool is_same_place = one->offset == two->offset && one->end == two->end;
     if (one->epoch != two->epoch && offset >= committed) {
@@ -165,8 +169,8 @@ static bool difference_tell(struct comparison *comparison)
             "at offset %" PRId64 " the first has offsets %" PRId64 " to %" PRId64
             " of epoch %" PRId32 " ('%s'), the second %" PRId64 " to %" PRId64 " of epoch %" PRId32
             " ('%s'); they differ from byte %zu on",
-            offset, one->offset, one->end - 1, one->epoch, one->file->path, two->offset,
-            two->end - 1, two->epoch, two->file->path, at);
+            offset, one->offset, one->end - 1, one->epoch, one->path, two->offset, two->end - 1,
+            two->epoch, two->path, at);
     return is_same_place;
 }
 
@@ -240,7 +244,7 @@ static void range_json(const char *name, const struct side *side)
     ASSERT(side->cursor.log != NULL);
     (void)printf(",\"%s\":{\"start\":%" PRId64 ",\"end\":%" PRId64 ",\"committed\":%" PRId64 "}",
                  name, side->offset_first < 0 ? side->cursor.log->offset_start : side->offset_first,
-                 side->cursor.offset, side->cursor.log->offset_committed);
+                 side->cursor.offset, committed_end(side->cursor.log));
 }
 
 static void verdict_json(const struct comparison *comparison, const char *name)
@@ -318,11 +322,11 @@ static void summary_print(const struct comparison *comparison)
 
 /* Compare @one and @two, which have one name. */
 static enum pyr_err log_compare(struct comparison *comparison,
-                                const struct replica_log *one,
-                                const struct replica_log *two,
+                                const struct offline_log *one,
+                                const struct offline_log *two,
                                 struct pyr_error *reterr)
 {
-    const struct replica_log *logs[SIDES] = {one, two};
+    const struct offline_log *logs[SIDES] = {one, two};
     enum pyr_err err = PYR_OK;
     ASSERT(strcmp(one->name, two->name) == 0);
     comparison->verdict = (struct verdict){.undecided = -1};
@@ -331,8 +335,7 @@ static enum pyr_err log_compare(struct comparison *comparison,
         struct side *side = &comparison->sides[index];
         *side = (struct side){.offset_first = -1};
         if (err == PYR_OK) {
-            err = replica_cursor_open(&comparison->replicas[index], logs[index], &side->cursor,
-                                      reterr);
+            err = cursor_open(&comparison->replicas[index], logs[index], &side->cursor, reterr);
         }
     }
     if (err == PYR_OK && !log_id_equal(&one->id, &two->id)) {
@@ -349,37 +352,44 @@ static enum pyr_err log_compare(struct comparison *comparison,
         verdict_print(comparison, one->name);
     }
     for (size_t index = 0; index < SIDES; index++) {
-        replica_cursor_close(&comparison->sides[index].cursor);
+        cursor_close(&comparison->sides[index].cursor);
         free(comparison->sides[index].unpacked);
     }
     return err;
 }
 
-/* Go through the logs of both, in the order of their names. */
+/* Return the log called @name, unless it is deleted. */
+static const struct offline_log *live_log_find(const struct offline *offline, const char *name)
+{
+    const struct offline_log *log = offline_log_find(offline, name, NULL);
+    return log && !log->is_deleted ? log : NULL;
+}
+
+/* Compare the logs that both directories have, in name order, and count the others. */
 static enum pyr_err logs_compare(struct comparison *comparison, struct pyr_error *reterr)
 {
-    const struct replica *one = &comparison->replicas[0];
-    const struct replica *two = &comparison->replicas[1];
     enum pyr_err err = PYR_OK;
-    size_t first = 0;
-    size_t second = 0;
-    while (err == PYR_OK && first < one->log_count && second < two->log_count) {
-        int order = strcmp(one->logs[first].name, two->logs[second].name);
-        if (order == 0) {
-            err = log_compare(comparison, &one->logs[first], &two->logs[second], reterr);
+    for (size_t side = 0; side < SIDES; side++) {
+        const struct offline *offline = &comparison->replicas[side];
+        for (size_t index = 0; index < offline->log_count && err == PYR_OK; index++) {
+            const struct offline_log *log = &offline->logs[index];
+            if (log->is_deleted) {
+                continue;
+            }
+            const struct offline_log *other =
+                live_log_find(&comparison->replicas[1 - side], log->name);
+            if (!other) {
+                comparison->alone++;
+            } else if (side == 0) {
+                err = log_compare(comparison, log, other, reterr);
+            }
         }
-        comparison->alone += order != 0 ? 1 : 0;
-        first += order <= 0 ? 1 : 0;
-        second += order >= 0 ? 1 : 0;
     }
-    ASSERT(first <= one->log_count);
-    comparison->alone += one->log_count - first + two->log_count - second;
     return err;
 }
 
 int log_compare_run(const struct args_command *command, const char *const *paths, bool is_json)
 {
-    struct io *io = NULL;
     struct pyr_error error;
     struct comparison *comparison = calloc(1, sizeof *comparison);
     ASSERT(paths[0] != NULL);
@@ -387,14 +397,10 @@ int log_compare_run(const struct args_command *command, const char *const *paths
         (void)err_set(&error, PYR_ERR_NO_MEMORY, "no memory");
         return args_fail(command, &error);
     }
-    enum pyr_err err = io_create(&(struct io_options){.without_jobs = true}, &io, &error);
-    if (err != PYR_OK) {
-        free(comparison);
-        return args_fail(command, &error);
-    }
+    enum pyr_err err = PYR_OK;
     comparison->is_json = is_json;
     for (size_t index = 0; index < SIDES && err == PYR_OK; index++) {
-        err = replica_open(io, paths[index], &comparison->replicas[index], &error);
+        err = offline_open_batches(paths[index], &comparison->replicas[index], &error);
     }
     if (err == PYR_OK && is_json) {
         (void)printf("{\"program\":\"pyralog log verify\",\"format\":1,\"logs\":[");
@@ -407,9 +413,8 @@ int log_compare_run(const struct args_command *command, const char *const *paths
                  : comparison->different > 0 ? err_exit_status(PYR_ERR_CORRUPT)
                                              : args_end(command, 0);
     for (size_t index = 0; index < SIDES; index++) {
-        replica_close(&comparison->replicas[index]);
+        offline_close(&comparison->replicas[index]);
     }
     free(comparison);
-    io_destroy(io);
     return status;
 }

@@ -44,6 +44,13 @@ struct offline_log *offline_log_find(const struct offline *offline,
     return NULL;
 }
 
+static void log_free(struct offline_log *log)
+{
+    free(log->epochs);
+    free(log->batches);
+    free(log->checkpoint_batches.data);
+}
+
 static struct offline_log *log_add(struct offline *offline, const struct offline_log *log)
 {
     ASSERT(offline->log_count <= offline->log_room);
@@ -131,6 +138,7 @@ static enum pyr_err folder_take(struct offline *offline, const char *name, struc
     struct offline_log log = {.id = metadata.log,
                               .has_folder = true,
                               .is_deleted = deleted_name_get(name, name_before, &id),
+                              .keeps_batches = offline->keeps_batches,
                               .epoch = -1};
     if (strlen(name) >= sizeof log.name) {
         return PYR_OK;
@@ -144,7 +152,7 @@ static enum pyr_err folder_take(struct offline *offline, const char *name, struc
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the table of logs");
     }
     if (err != PYR_OK) {
-        free(log.epochs);
+        log_free(&log);
     }
     return err;
 }
@@ -190,7 +198,9 @@ static enum pyr_err row_take(struct offline *offline,
         return PYR_OK; /* DEL-1 */
     }
     if (!log) {
-        struct offline_log fresh = {.id = state->id, .epoch = -1};
+        struct offline_log fresh = {.id = state->id,
+                                    .keeps_batches = offline->keeps_batches,
+                                    .epoch = -1};
         (void)snprintf(fresh.name, sizeof fresh.name, "%s", state->name);
         log = log_add(offline, &fresh);
     }
@@ -271,7 +281,7 @@ static enum pyr_err flush_take(struct offline *offline,
         struct offline_log *log = offline_log_find(offline, NULL, &entry.entry.log);
         if (log && !log->is_deleted && !entry.is_repeat) { /* DEL-1 */
             log->shard = index;
-            err = offline_log_take(log, &entry.entry, reterr);
+            err = offline_log_take(log, &entry, reterr);
         }
     }
     return err;
@@ -345,17 +355,21 @@ static enum pyr_err offline_read(struct offline *offline, struct pyr_error *rete
     return err;
 }
 
-enum pyr_err offline_open_in(struct io *io,
-                             const char *path,
-                             struct offline *ret_offline,
-                             struct pyr_error *reterr)
+/* Open the data directory at @path. @offline has its options set, and is closed on failure. */
+static enum pyr_err open_directory(struct offline *offline,
+                                   const char *path,
+                                   struct pyr_error *reterr)
 {
-    struct offline *offline = ret_offline;
-    *offline = (struct offline){.io = io};
-    ASSERT(path != NULL);
-
-    int error = io_loop_create(io, &(struct io_loop_options){.ops_max = 16}, &offline->loop);
-    enum pyr_err err = error ? err_set_errno(reterr, error, "make a loop") : PYR_OK;
+    enum pyr_err err = PYR_OK;
+    if (!offline->io) {
+        err = io_create(&(struct io_options){.backend = IO_BACKEND_AUTO}, &offline->io, reterr);
+        offline->owns_io = err == PYR_OK;
+    }
+    if (err == PYR_OK) {
+        int error =
+            io_loop_create(offline->io, &(struct io_loop_options){.ops_max = 16}, &offline->loop);
+        err = error ? err_set_errno(reterr, error, "create an event loop") : PYR_OK;
+    }
     if (err == PYR_OK) {
         const struct folder_options options = {.path = path, .must_exist = true, .shards = 1};
         err = folder_open(offline->loop, &options, &offline->folder, reterr);
@@ -369,22 +383,26 @@ enum pyr_err offline_open_in(struct io *io,
     return err;
 }
 
+enum pyr_err offline_open_in(struct io *io,
+                             const char *path,
+                             struct offline *ret_offline,
+                             struct pyr_error *reterr)
+{
+    *ret_offline = (struct offline){.io = io};
+    return open_directory(ret_offline, path, reterr);
+}
+
 enum pyr_err offline_open(const char *path, struct offline *ret_offline, struct pyr_error *reterr)
 {
-    struct io *io = NULL;
-    ASSERT(path != NULL);
+    return offline_open_in(NULL, path, ret_offline, reterr);
+}
 
-    enum pyr_err err = io_create(&(struct io_options){.backend = IO_BACKEND_AUTO}, &io, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = offline_open_in(io, path, ret_offline, reterr);
-    if (err != PYR_OK) {
-        io_destroy(io);
-        return err;
-    }
-    ret_offline->owns_io = true;
-    return PYR_OK;
+enum pyr_err offline_open_batches(const char *path,
+                                  struct offline *ret_offline,
+                                  struct pyr_error *reterr)
+{
+    *ret_offline = (struct offline){.keeps_batches = true};
+    return open_directory(ret_offline, path, reterr);
 }
 
 void offline_close(struct offline *offline)
@@ -394,7 +412,7 @@ void offline_close(struct offline *offline)
         wal_inspect_close(offline->journals[index].inspect);
     }
     for (size_t index = 0; index < offline->log_count; index++) {
-        free(offline->logs[index].epochs);
+        log_free(&offline->logs[index]);
     }
     free(offline->journals);
     free(offline->logs);

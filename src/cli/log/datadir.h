@@ -26,6 +26,14 @@
 #include "record/batch.h"
 #include "wal/inspect.h"
 
+/* The location of a batch that recovery would take from the checkpoint or the WAL. */
+struct offline_batch {
+    int64_t offset;
+    int64_t offset_end;
+    uint64_t position; /* In the WAL, or in the log's checkpoint_batches. */
+    bool is_in_wal;
+};
+
 /* A log of the folder. */
 struct offline_log {
     struct log_id id;
@@ -54,6 +62,15 @@ struct offline_log {
     struct segment_epoch *epochs; /* Of a replica, from the last batch of its row on. */
     size_t epoch_count;
     size_t epoch_room;
+    bool has_digest;
+    uint64_t digest; /* Running digest at offset_segments. */
+
+    /* Filled only if keeps_batches is set. */
+    bool keeps_batches;
+    struct offline_batch *batches; /* In offset order. */
+    size_t batch_count;
+    size_t batch_capacity;
+    struct bytes_mut checkpoint_batches; /* A copy of the batches in the log's checkpoint row. */
 };
 
 /* What a shard's journal came to. */
@@ -71,6 +88,7 @@ struct offline_journal {
 struct offline {
     struct io *io;
     bool owns_io;
+    bool keeps_batches; /* See offline_open_batches. */
     struct io_loop *loop;
     struct folder folder;
     struct offline_journal *journals; /* One a shard; their chains are read to the end. */
@@ -87,6 +105,11 @@ struct offline {
 MUST_CHECK enum pyr_err offline_open(const char *path,
                                      struct offline *ret_offline,
                                      struct pyr_error *reterr);
+
+/** As offline_open, and record where the batches in checkpoints and WALs are, for a cursor. */
+MUST_CHECK enum pyr_err offline_open_batches(const char *path,
+                                             struct offline *ret_offline,
+                                             struct pyr_error *reterr);
 
 /** As offline_open, in the environment @io, which outlives @ret_offline. */
 MUST_CHECK enum pyr_err offline_open_in(struct io *io,
@@ -116,7 +139,7 @@ MUST_CHECK enum pyr_err offline_log_begin(struct offline_log *log,
 
 /** Take the next @entry that the journal has of @log. PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err offline_log_take(struct offline_log *log,
-                                         const struct wal_entry *entry,
+                                         const struct wal_inspect_entry *entry,
                                          struct pyr_error *reterr);
 
 /** Write @count bytes at @data in hexadecimal into @text, which has room for twice as many and a

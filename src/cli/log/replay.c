@@ -13,9 +13,10 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/endian.h"
 #include "cli/log/datadir.h"
 
-enum { EPOCHS_MIN = 8 };
+enum { EPOCHS_MIN = 8, BATCHES_MIN = 64 };
 
 /* Let the replica @log go on from @offset under @epoch. */
 static enum pyr_err epoch_add(struct offline_log *log,
@@ -49,6 +50,54 @@ static void batch_count(struct offline_log *log, const struct batch_header *head
     log->journal_batches++;
     log->journal_records += (uint64_t)header->record_count;
     log->journal_bytes += header->bytes;
+}
+
+/* Forget the locations of the batches that end after @offset. */
+static void batches_truncate(struct offline_log *log, int64_t offset)
+{
+    while (log->batch_count > 0 && log->batches[log->batch_count - 1].offset_end > offset) {
+        log->batch_count--;
+    }
+}
+
+/* Record the location of the batch that was just appended to @log. */
+static enum pyr_err batch_keep(struct offline_log *log,
+                               struct offline_batch batch,
+                               struct pyr_error *reterr)
+{
+    if (!log->keeps_batches) {
+        return PYR_OK;
+    }
+    batches_truncate(log, batch.offset);
+    if (log->batch_count == log->batch_capacity) {
+        size_t capacity = 2 * log->batch_capacity + BATCHES_MIN;
+        struct offline_batch *batches = realloc(log->batches, capacity * sizeof *batches);
+        if (!batches) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory indexing log '%s'", log->name);
+        }
+        log->batches = batches;
+        log->batch_capacity = capacity;
+    }
+    log->batches[log->batch_count++] = batch;
+    return PYR_OK;
+}
+
+/* Copy the @batches of a checkpoint row, which the caller may free. */
+static enum pyr_err checkpoint_batches_keep(struct offline_log *log,
+                                            struct bytes batches,
+                                            struct pyr_error *reterr)
+{
+    log->batch_count = 0;
+    if (!log->keeps_batches || batches.count == 0) {
+        return PYR_OK;
+    }
+    uint8_t *copy = realloc(log->checkpoint_batches.data, batches.count);
+    if (!copy) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory indexing log '%s'", log->name);
+    }
+    memcpy(copy, batches.data, batches.count);
+    log->checkpoint_batches = (struct bytes_mut){copy, batches.count};
+    return PYR_OK;
 }
 
 /* Take a batch of the replica @log, of its row or of the journal. */
@@ -107,8 +156,11 @@ enum pyr_err offline_log_begin(struct offline_log *log,
     log->entry_claimed = state->entry_number;
     log->is_replicated = state->is_replicated;
     log->epoch_count = 0;
-    enum pyr_err err = PYR_OK;
-    if (log->is_replicated && log->offset_end > 0) { /* Nothing below its end is ever cut. */
+    log->has_digest = true;
+    log->digest = state->digest;
+    enum pyr_err err = checkpoint_batches_keep(log, state->cached, reterr);
+    if (err == PYR_OK && log->is_replicated && log->offset_end > 0) {
+        /* Nothing below its end is ever cut. */
         err = epoch_add(log, log->epoch, log->offset_end - 1, reterr);
     }
     struct bytes batches = state->cached;
@@ -122,6 +174,12 @@ enum pyr_err offline_log_begin(struct offline_log *log,
             return PYR_OK;
         }
         err = replica_append(log, &header, reterr);
+        if (err == PYR_OK && log->offset_end > header.base_offset) {
+            const struct offline_batch batch = {.offset = header.base_offset,
+                                                .offset_end = log->offset_end,
+                                                .position = state->cached.count - batches.count};
+            err = batch_keep(log, batch, reterr);
+        }
         batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
     }
     return err;
@@ -142,6 +200,9 @@ static enum pyr_err replica_restart(struct offline_log *log,
     log->offset_committed = entry->offset;
     log->epoch = entry->epoch;
     log->epoch_count = 0;
+    log->has_digest = entry->parts[0].count >= sizeof log->digest;
+    log->digest = log->has_digest ? get_le64(entry->parts[0].data) : 0;
+    log->batch_count = 0;
     log->journal_batches = 0;
     log->journal_records = 0;
     log->journal_bytes = 0;
@@ -178,9 +239,9 @@ static void commit_take(struct offline_log *log, const struct wal_entry *entry)
     }
 }
 
-enum pyr_err offline_log_take(struct offline_log *log,
-                              const struct wal_entry *entry,
-                              struct pyr_error *reterr)
+static enum pyr_err entry_apply(struct offline_log *log,
+                                const struct wal_entry *entry,
+                                struct pyr_error *reterr)
 {
     ASSERT(entry->kind >= WAL_ENTRY_APPEND);
 
@@ -211,4 +272,21 @@ enum pyr_err offline_log_take(struct offline_log *log,
     }
     append_take(log, entry, &header);
     return PYR_OK;
+}
+
+enum pyr_err offline_log_take(struct offline_log *log,
+                              const struct wal_inspect_entry *entry,
+                              struct pyr_error *reterr)
+{
+    uint64_t batches_before = log->journal_batches;
+    enum pyr_err err = entry_apply(log, &entry->entry, reterr);
+    batches_truncate(log, log->offset_end);
+    if (err == PYR_OK && log->journal_batches > batches_before) {
+        const struct offline_batch batch = {.offset = entry->entry.offset,
+                                            .offset_end = log->offset_end,
+                                            .position = entry->position + WAL_ENTRY_HEADER_BYTES,
+                                            .is_in_wal = true};
+        err = batch_keep(log, batch, reterr);
+    }
+    return err;
 }
