@@ -237,10 +237,8 @@
 #define EPOCH_ROUNDS_MAX    ((INT32_MAX / EPOCH_NODES) - 1)
 
 /* A round further above the receiver's than this is refused: failed elections back off, so nobody
- * misses so many, and one wrong number must not use up the range. Past half of the range a node
- * raises an alarm. */
+ * misses so many, and one wrong number must not use up the range. */
 #define EPOCH_ROUNDS_AHEAD_MAX 65536
-#define EPOCH_ROUND_ALARM      (EPOCH_ROUNDS_MAX / 2)
 
 /* Voters of one configuration, the bound of every table by voter: nine survive the loss of four,
  * and each more only makes every commit slower. A joint configuration has two of them. Learners

@@ -7,8 +7,6 @@
 
 ASSERT_STATIC((int64_t)EPOCH_ROUNDS_MAX *EPOCH_NODES + EPOCH_NODES - 1 <= INT32_MAX,
               "the highest epoch must fit in 32 bits");
-ASSERT_STATIC(EPOCH_ROUND_ALARM + EPOCH_ROUNDS_AHEAD_MAX < EPOCH_ROUNDS_MAX,
-              "one message must not jump from below the warning threshold to the end of the range");
 
 int32_t epoch_of(int32_t round, struct node_id node)
 {

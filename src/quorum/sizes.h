@@ -23,7 +23,7 @@
  *
  * W trades write latency against election availability. With N = 5, W = 2 commits with the two
  * fastest voters but needs four to elect; W = 4 waits for four and elects with two. With W = N,
- * writes stop when any voter is down; see quorum_can_spare_one().
+ * writes stop when any voter is down.
  *
  * Unclean elections: with W = 1 of 3 an election needs all three voters, so one dead node prevents
  * it. A topic that values latency over durability can set unclean_election. If also W + R <= N, E
