@@ -18,7 +18,7 @@
  * A candidate advances to the next round rather than the next number, so that a high node id gives
  * no lasting advantage. There are only two million rounds. To conserve them, failed elections back
  * off and a round far above the receiver's is rejected; otherwise one corrupt or forged number
- * could prevent all future elections. An operator is warned when half the range is used.
+ * could prevent all future elections.
  *
  * Invariants:
  *   QUO-1  Two nodes never use the same epoch, and a node's next epoch is above the given one.

@@ -2,6 +2,8 @@
 /*
  * pyralog log verify DIR OTHER, on stores that were copied. The nodes of a killed cluster are compared in
  * cluster/test_disk_replace.py.
+ *
+ * Covers cli/log/compare.c and cli/log/cursor.c.
  */
 #include <fcntl.h>
 #include <stdio.h>

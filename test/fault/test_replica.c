@@ -9,6 +9,8 @@
  * partition/replica/epoch_cache.c: what the core decides is really done to the log, and what becomes of
  * the log is really told. What a network and crashes do to it is the simulator's business
  * (test/sim); here each way is walked once, on purpose.
+ *
+ * Also covers partition/log/reader.c and partition/replica/peer_read.c.
  */
 #include <inttypes.h>
 #include <stdio.h>

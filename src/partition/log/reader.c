@@ -44,7 +44,7 @@ static enum pyr_err buffer_reserve(struct log_reader *reader,
     return PYR_OK;
 }
 
-/* As log_reader_read, but PYR_ERR_TOO_LARGE if the buffer would have to exceed @buffer_bytes_max. */
+/* As log_reader_read, but PYR_ERR_TOO_LARGE if the buffer must exceed @buffer_bytes_max. */
 static enum pyr_err read_bounded(struct log_reader *reader,
                                  struct segment_view *view,
                                  struct segment_read want,
