@@ -149,6 +149,9 @@
 #define WAL_FILE_BYTES_MIN     (64 * KIB)
 #define WAL_FILE_BYTES_MAX     (1 * GIB)
 
+/* The first files of a new WAL start at this length and grow with the load (wal/grow.c). */
+#define WAL_FILE_BYTES_INITIAL (1 * MIB)
+
 /* Journal files for data. The default bounds replay and disk to 1 GiB; the most keeps their table
  * small. The least is one to write and one to free. */
 #define WAL_FILES_DEFAULT 16

@@ -91,7 +91,7 @@ static enum pyr_err identity_check(const struct wal_files *files,
     return PYR_OK;
 }
 
-/* Fill @file from the two headers at @blocks. */
+/* Fill @file from the two headers at @blocks; file->bytes becomes the length that they promise. */
 static enum pyr_err headers_judge(struct wal_files *files,
                                   struct wal_file *file,
                                   const uint8_t *blocks,
@@ -103,6 +103,8 @@ static enum pyr_err headers_judge(struct wal_files *files,
 
     struct wal_file_header headers[WAL_FILE_HEADER_COPIES];
     uint64_t generation_min = UINT64_MAX;
+    uint64_t bytes_min = UINT64_MAX;
+    uint64_t bytes_max = 0;
     for (size_t copy = 0; copy < WAL_FILE_HEADER_COPIES; copy++) {
         enum wal_header_verdict verdict =
             wal_file_header_decode(blocks + copy * BLOCK_BYTES, &headers[copy]);
@@ -127,13 +129,36 @@ static enum pyr_err headers_judge(struct wal_files *files,
         uint64_t generation = headers[copy].generation;
         generation_min = generation < generation_min ? generation : generation_min;
         file->generation = generation > file->generation ? generation : file->generation;
+        bytes_min = headers[copy].bytes < bytes_min ? headers[copy].bytes : bytes_min;
+        bytes_max = headers[copy].bytes > bytes_max ? headers[copy].bytes : bytes_max;
     }
     if (file->headers_bad == WAL_FILE_HEADER_COPIES) {
         file->state = WAL_FILE_DAMAGED;
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s': both headers fail their checksum", path);
     }
     ASSERT(file->generation >= 1);
-    file->is_half = generation_min != file->generation;
+    file->is_half = generation_min != file->generation || bytes_min != bytes_max;
+    file->bytes = bytes_max;
+    return PYR_OK;
+}
+
+/* Compare the actual length @bytes of @file with its headers. A crash during growth can leave the
+ * file longer than they say. The extra space is adopted, so that replay never overlooks a flush. */
+static enum pyr_err length_check(const struct wal_files *files,
+                                 struct wal_file *file,
+                                 uint64_t bytes,
+                                 const char *path,
+                                 struct pyr_error *reterr)
+{
+    uint64_t full = files->identity.file_bytes;
+    if (bytes < file->bytes || bytes > full) {
+        file->state = WAL_FILE_DAMAGED;
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s' has %llu bytes instead of %llu", path,
+                       (unsigned long long)bytes, (unsigned long long)file->bytes);
+    }
+    uint64_t usable = bytes == full ? full : align_down(bytes, WAL_GROWTH_UNIT_BYTES);
+    file->is_half = file->is_half || usable != file->bytes;
+    file->bytes = usable;
     return PYR_OK;
 }
 
@@ -167,12 +192,7 @@ static enum pyr_err file_examine(struct wal_files *files,
         return err_set_errno(reterr, error, "read the headers of '%s'", path);
     }
     enum pyr_err err = headers_judge(files, file, blocks, path, reterr);
-    if (err == PYR_OK && (uint64_t)bytes != files->identity.file_bytes) {
-        file->state = WAL_FILE_DAMAGED;
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s' has %lld bytes instead of %llu", path,
-                       (long long)bytes, (unsigned long long)files->identity.file_bytes);
-    }
-    return err;
+    return err == PYR_OK ? length_check(files, file, (uint64_t)bytes, path, reterr) : err;
 }
 
 static enum pyr_err file_add(struct wal_files *files,
@@ -201,6 +221,7 @@ static enum pyr_err file_add(struct wal_files *files,
     if (err != PYR_OK) {
         return err;
     }
+    files->short_count += file->bytes < files->identity.file_bytes ? 1 : 0;
     bool is_twice = false;
     for (uint32_t index = 0; index + 1 < files->count; index++) {
         is_twice = is_twice || files->rows[index].generation == file->generation;
@@ -383,7 +404,7 @@ static int headers_write(const struct wal_prepare *prepare, bool is_durable)
 
 static int zeros_write(struct wal_prepare *prepare)
 {
-    int64_t bytes = (int64_t)prepare->header.identity.file_bytes;
+    int64_t bytes = (int64_t)prepare->header.bytes;
     ASSERT(prepare->zeros_done < prepare->zeros_end);
     ASSERT(prepare->zeros_end <= bytes);
 
@@ -472,7 +493,7 @@ static void file_make(struct wal_prepare *prepare)
     }
 }
 
-bool wal_prepare_begin(struct wal_files *files, struct wal_prepare *prepare)
+bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_prepare *prepare)
 {
     ASSERT(!files->is_read_only);
     ASSERT(files->identity.file_bytes > 0);
@@ -499,12 +520,13 @@ bool wal_prepare_begin(struct wal_files *files, struct wal_prepare *prepare)
     prepare->is_recycling = chosen != NULL;
     prepare->file = chosen ? chosen->file : NULL;
     prepare->zeros_done = 0;
-    prepare->zeros_end = (int64_t)files->identity.file_bytes;
+    prepare->zeros_end = (int64_t)new_bytes;
     prepare->err = PYR_OK;
     prepare->header = (struct wal_file_header){
         .identity = files->identity,
         .slot = chosen ? chosen->slot : slot_next,
         .generation = files->generation_next++, /* WALX-2 */
+        .bytes = chosen ? chosen->bytes : new_bytes,
     };
     return true;
 }
@@ -548,15 +570,64 @@ void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare)
         ASSERT(files->count < files->rows_max);
         row = &files->rows[files->count++];
         files->is_direct = files->is_direct && prepare->is_direct;
+        files->short_count += prepare->header.bytes < files->identity.file_bytes ? 1 : 0;
     }
     *row = (struct wal_file){
         .state = WAL_FILE_READY,
         .slot = prepare->header.slot,
         .generation = prepare->header.generation,
+        .bytes = prepare->header.bytes,
         .file = prepare->file,
         .buffered = prepare->is_recycling ? row->buffered : NULL,
     };
     prepare->file = NULL;
+}
+
+/* Append zeros up to the new length and make that length durable. Return 0 or an errno value. */
+static int file_extend(struct wal_prepare *prepare)
+{
+    int64_t old_bytes = prepare->zeros_done;
+    int64_t new_bytes = (int64_t)prepare->header.bytes;
+    ASSERT(old_bytes > 0 && old_bytes < new_bytes); /* WAL-2 */
+
+    int error = io_allocate(prepare->io, prepare->file, new_bytes);
+    error = error == EOPNOTSUPP ? 0 : error;
+    prepare->zeros_end = new_bytes;
+    error = error == 0 ? zeros_write(prepare) : error;
+    if (error == 0) {
+        /* A durable write instead of fsync, which would also flush the file's buffered appends. */
+        error =
+            io_write_whole(prepare->io, prepare->file, (struct bytes){prepare->zeros, BLOCK_BYTES},
+                           new_bytes - BLOCK_BYTES, true);
+    }
+    if (error != 0) {
+        int ignored = io_truncate(prepare->io, prepare->file, old_bytes); /* Frees the space. */
+        (void)ignored;
+    }
+    return error;
+}
+
+void wal_prepare_grow(struct wal_prepare *prepare)
+{
+    char path[PATH_BYTES_MAX];
+    prepare_path(prepare, ".wal", path);
+    /* Linux reports a writeback error once per descriptor. With the WAL's own descriptor, this job
+     * could consume the error that a concurrent flush must see. */
+    int error = file_open(prepare->io, path, IO_OPEN_WRITE, &prepare->is_direct, &prepare->file);
+    error = error == 0 ? file_extend(prepare) : error;
+    bool is_extended = error == 0;
+    error = is_extended ? headers_write(prepare, true) : error;
+    io_close(prepare->io, prepare->file);
+    prepare->file = NULL;
+    if (error == 0) {
+        return;
+    }
+    prepare->err = err_set_errno(&prepare->reason, error, "grow '%s' to %llu bytes", path,
+                                 (unsigned long long)prepare->header.bytes);
+    if (is_extended) {
+        /* A header may promise the new length, so a retry must never truncate the file. */
+        prepare->err = prepare->reason.code = PYR_ERR_IO;
+    }
 }
 
 enum pyr_err wal_files_heal(struct wal_files *files,
@@ -574,7 +645,7 @@ enum pyr_err wal_files_heal(struct wal_files *files,
         .io = files->io,
         .file = file->file,
         .block = block,
-        .header = {files->identity, file->slot, file->generation},
+        .header = {files->identity, file->slot, file->generation, file->bytes},
     };
     int error = headers_write(&prepare, true);
     io_free(files->io, block);

@@ -51,6 +51,7 @@ struct wal_file {
     enum wal_file_state state;
     uint32_t slot;
     uint64_t generation; /* 0: not known. */
+    uint64_t bytes;      /* Usable length; less than identity.file_bytes until fully grown. */
     struct io_file *file;
     struct io_file *buffered; /* Through the page cache; opened when it is needed. */
     bool is_unsynced;         /* Has written bytes that no sync or durable write covers. */
@@ -69,6 +70,7 @@ struct wal_files {
     bool is_frugal; /* Files are recycled, but none is made. */
     struct wal_file *rows;
     uint32_t count;
+    uint32_t short_count; /* Files that are not fully grown. */
     uint32_t rows_max;
     uint64_t generation_next;
 };
@@ -110,6 +112,16 @@ MUST_CHECK enum pyr_err wal_files_heal(struct wal_files *files,
                                        struct wal_file *file,
                                        struct pyr_error *reterr);
 
+/** Return how many bytes of @file are left for flushes from the WAL position @position on. */
+static inline uint64_t wal_files_left(const struct wal_files *files,
+                                      const struct wal_file *file,
+                                      uint64_t position)
+{
+    uint64_t left = wal_file_left(&files->identity, position);
+    uint64_t missing = files->identity.file_bytes - file->bytes;
+    return left > missing ? left - missing : 0;
+}
+
 /** Return how many zeros are written at a time. */
 static inline size_t wal_zero_bytes(const struct wal_identity *identity)
 {
@@ -143,20 +155,25 @@ static inline bool wal_prepare_is_halfway(const struct wal_prepare *prepare)
     ASSERT(prepare->zeros_done <= prepare->zeros_end);
 
     return prepare->file && !prepare->is_recycling &&
-           (uint64_t)prepare->zeros_done < prepare->header.identity.file_bytes;
+           (uint64_t)prepare->zeros_done < prepare->header.bytes;
 }
 
 /** Close and remove the file that @prepare has begun. Blocks. */
 void wal_prepare_give_up(struct wal_prepare *prepare);
 
 /** Take a FREE file, or the next slot, for @prepare, and give it the next generation. Return false
- * if there is neither. */
-bool wal_prepare_begin(struct wal_files *files, struct wal_prepare *prepare);
+ * if there is neither. A new file gets the length @new_bytes; a recycled one keeps its length. */
+bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_prepare *prepare);
 
 /** Do the work; touches nothing but @prepare. Blocks; any thread. */
 void wal_prepare_run(struct wal_prepare *prepare);
 
 /** Put the outcome into the table: READY, or as it was before. */
 void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare);
+
+/** Extend the file in prepare->header.slot from prepare->zeros_done to prepare->header.bytes, then
+ * record the new length in both headers. After PYR_ERR_DISK_FULL or PYR_ERR_NO_MEMORY the file is
+ * still usable at its old length. Touches nothing but @prepare. Blocks; any thread. */
+void wal_prepare_grow(struct wal_prepare *prepare);
 
 #endif /* WAL_FILES_H */

@@ -95,18 +95,24 @@ static bool class_may(const struct wal *wal, enum wal_class class, bool is_roll)
     return false;
 }
 
-/* Make the next ready file the active one; the caller has asked class_may(). */
-static void file_roll(struct wal *wal)
+/* Return how many bytes a flush of @class may take in @file from the WAL position @position on. */
+static uint64_t space_left(const struct wal *wal,
+                           const struct wal_file *file,
+                           uint64_t position,
+                           enum wal_class class)
+{
+    uint64_t left = wal_files_left(&wal->files, file, position);
+    if (class != WAL_CLASS_DATA || file->bytes == wal->identity.file_bytes) {
+        return left;
+    }
+    return left > WAL_GROWTH_HEADROOM_BYTES ? left - WAL_GROWTH_HEADROOM_BYTES : 0;
+}
+
+/* Make the ready file @next the active one; the caller has asked class_may(). */
+static void file_roll(struct wal *wal, struct wal_file *next)
 {
     uint32_t ready = wal_files_count(&wal->files, WAL_FILE_READY);
-    struct wal_file *next = NULL;
-    for (uint32_t index = 0; index < wal->files.count; index++) {
-        struct wal_file *file = &wal->files.rows[index];
-        bool is_lower =
-            file->state == WAL_FILE_READY && (!next || file->generation < next->generation);
-        next = is_lower ? file : next;
-    }
-    ASSERT(next);
+    ASSERT(next->state == WAL_FILE_READY);
     ASSERT(next->generation > wal->active->generation);
     ASSERT(next->headers_bad == 0); /* WALX-1 */
     ASSERT(!next->is_half);
@@ -119,7 +125,21 @@ static void file_roll(struct wal *wal)
         next->generation * wal->identity.file_bytes + (uint64_t)WAL_FILE_DATA_POSITION;
 }
 
-/* Find room for a flush of @bytes, in the active file or the next. */
+/* Refuse a flush of @bytes for now, and have the files grow far enough for it. */
+static enum pyr_err wait_for_growth(struct wal *wal, uint64_t bytes, struct pyr_error *reterr)
+{
+    struct wal_growth *growth = &wal->growth;
+    growth->entry_bytes_max = bytes > growth->entry_bytes_max ? bytes : growth->entry_bytes_max;
+    wal->counters.waits_growth++;
+    wal_growth_start(wal);
+    if (growth->is_disk_full) {
+        return err_set(reterr, PYR_ERR_DISK_FULL, "cannot grow the WAL in '%s': the disk is full",
+                       wal->folder);
+    }
+    return err_set(reterr, PYR_ERR_BUSY, "the WAL in '%s' is growing; retry", wal->folder);
+}
+
+/* Find space for a flush of @bytes, in the active file or the next. */
 static enum pyr_err place_find(struct wal *wal,
                                uint64_t bytes,
                                enum wal_class class,
@@ -128,19 +148,30 @@ static enum pyr_err place_find(struct wal *wal,
     ASSERT(!wal->gathering);
     ASSERT(bytes <= wal_file_room(&wal->identity));
 
-    bool is_roll = bytes > wal_file_left(&wal->identity, wal->link.position);
-    if (class_may(wal, class, is_roll)) {
-        if (is_roll) {
-            file_roll(wal);
+    bool is_roll = bytes > space_left(wal, wal->active, wal->link.position, class);
+    /* Data waits for a short file to grow. On a full disk it moves on to the next file instead, so
+     * that a checkpoint can recycle this one. */
+    bool fits_once_grown = is_roll && bytes <= wal_file_left(&wal->identity, wal->link.position);
+    bool can_grow = !wal->growth.is_disk_full && !wal->files.is_frugal;
+    bool is_allowed = class_may(wal, class, is_roll);
+    if (fits_once_grown && (!is_allowed || (class == WAL_CLASS_DATA && can_grow))) {
+        return wait_for_growth(wal, bytes, reterr);
+    }
+    if (!is_allowed) {
+        wal->counters.waits_spare++;
+        return wal->is_disk_full
+                   ? err_set(reterr, PYR_ERR_DISK_FULL, "no journal file can be made in '%s'",
+                             wal->folder)
+                   : err_set(reterr, PYR_ERR_BUSY, "no journal file is ready in '%s'", wal->folder);
+    }
+    if (is_roll) {
+        struct wal_file *next = wal_files_after(&wal->files, wal->active->generation);
+        if (bytes > space_left(wal, next, WAL_FILE_DATA_POSITION, class)) {
+            return wait_for_growth(wal, bytes, reterr);
         }
-        return PYR_OK;
+        file_roll(wal, next);
     }
-    wal->counters.waits_spare++;
-    if (wal->is_disk_full) {
-        return err_set(reterr, PYR_ERR_DISK_FULL, "no journal file can be made in '%s'",
-                       wal->folder);
-    }
-    return err_set(reterr, PYR_ERR_BUSY, "no journal file is ready in '%s'", wal->folder);
+    return PYR_OK;
 }
 
 /* -- Opening and closing a flush -- */
@@ -217,7 +248,7 @@ void wal_flush_close(struct wal *wal)
     flush->header.entry_count = flush->entry_count;
     flush->header.durable_upto = wal->durable_position;
     ASSERT(flush->header.bytes <= flush->capacity);
-    ASSERT(flush->header.bytes <= wal_file_left(&wal->identity, flush->header.position));
+    ASSERT(flush->header.bytes <= wal_files_left(&wal->files, flush->file, flush->header.position));
     memset(flush->data + flush->used, 0, flush->header.bytes - flush->used);
     wal_flush_header_encode(&wal->identity, &flush->header, flush->data);
 
@@ -244,7 +275,7 @@ void wal_flush_close(struct wal *wal)
 /* -- Appending -- */
 
 /* Return whether @bytes more fit into the gathering flush. */
-static bool gathering_takes(const struct wal *wal, uint64_t bytes, bool is_state)
+static bool gathering_takes(const struct wal *wal, uint64_t bytes, enum wal_class class)
 {
     ASSERT(bytes >= WAL_ENTRY_HEADER_BYTES);
     ASSERT(!wal->gathering || wal->gathering == wal->order_last);
@@ -253,9 +284,9 @@ static bool gathering_takes(const struct wal *wal, uint64_t bytes, bool is_state
     if (!flush) {
         return false;
     }
-    uint64_t left = wal_file_left(&wal->identity, flush->header.position);
+    uint64_t left = space_left(wal, flush->file, flush->header.position, class);
     uint64_t room = flush->capacity < left ? flush->capacity : left;
-    bool is_full = is_state && flush->state_count == WAL_STATE_ENTRIES_MAX;
+    bool is_full = class == WAL_CLASS_STATE && flush->state_count == WAL_STATE_ENTRIES_MAX;
     return flush->used + bytes <= room && !is_full;
 }
 
@@ -291,7 +322,7 @@ enum pyr_err wal_flush_begin(struct wal *wal,
         pool_give(wal, flush);
         return err;
     }
-    uint64_t left = wal_file_left(&wal->identity, wal->link.position);
+    uint64_t left = space_left(wal, wal->active, wal->link.position, class);
     uint64_t room = left < flush->capacity ? left : flush->capacity;
     uint64_t bytes = extent_bytes > wanted ? extent_bytes : wanted;
     flush_place(wal, flush);
@@ -342,7 +373,7 @@ enum pyr_err wal_flush_append(struct wal *wal,
 
     uint64_t bytes = wal_entry_bytes(entry);
     bool is_repeated = wal_kind_is_state(entry->kind);
-    if (!gathering_takes(wal, bytes, is_repeated)) {
+    if (!gathering_takes(wal, bytes, class)) {
         enum pyr_err err = gathering_open(wal, bytes, class, reterr);
         if (err != PYR_OK) {
             return err;

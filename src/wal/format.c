@@ -23,6 +23,8 @@ ASSERT_STATIC(FLUSH_CHECKED_BYTES + 8 == WAL_FLUSH_HEADER_BYTES, "the checksum c
 ASSERT_STATIC(WAL_FLUSH_HEADER_BYTES % WAL_ENTRY_ALIGNMENT == 0, "the first entry is aligned");
 ASSERT_STATIC(WAL_ENTRY_HEADER_BYTES % WAL_ENTRY_ALIGNMENT == 0, "a payload is aligned");
 ASSERT_STATIC(WAL_FLUSH_HEADER_BYTES <= SECTOR_BYTES, "no crash tears a flush header");
+ASSERT_STATIC(WAL_FILE_BYTES_MAX / WAL_GROWTH_UNIT_BYTES <= UINT16_MAX,
+              "a short length fits 16 bits");
 ASSERT_STATIC(WAL_FILE_BYTES_MAX <= UINT32_MAX, "a position in a file fits 32 bits");
 
 void wal_file_header_encode(const struct wal_file_header *header, uint8_t block[BLOCK_BYTES])
@@ -33,6 +35,10 @@ void wal_file_header_encode(const struct wal_file_header *header, uint8_t block[
     memset(block, 0, BLOCK_BYTES);
     put_le32(block, WAL_FILE_MAGIC);
     put_le16(block + 4, WAL_FORMAT_VERSION);
+    if (header->bytes < header->identity.file_bytes) {
+        ASSERT(header->bytes % WAL_GROWTH_UNIT_BYTES == 0);
+        put_le16(block + 6, (uint16_t)(header->bytes / WAL_GROWTH_UNIT_BYTES));
+    }
     memcpy(block + 8, header->identity.storage_id, WAL_STORAGE_ID_BYTES);
     put_le32(block + 24, header->identity.shard);
     put_le32(block + 28, header->slot);
@@ -74,7 +80,9 @@ enum wal_header_verdict wal_file_header_decode(const uint8_t block[BLOCK_BYTES],
         .generation = get_le64(block + 32),
     };
     memcpy(header.identity.storage_id, block + 8, WAL_STORAGE_ID_BYTES);
-    bool is_plausible = header.generation >= 1 &&
+    uint64_t short_bytes = get_le16(block + 6) * (uint64_t)WAL_GROWTH_UNIT_BYTES;
+    header.bytes = short_bytes > 0 ? short_bytes : header.identity.file_bytes;
+    bool is_plausible = header.generation >= 1 && short_bytes < header.identity.file_bytes &&
                         header.identity.file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN &&
                         header.identity.file_bytes <= (uint64_t)WAL_FILE_BYTES_MAX &&
                         header.identity.file_bytes % BLOCK_BYTES == 0 &&

@@ -18,7 +18,7 @@
  * file header                          flush header                      entry header
  *   0  u32 magic                         0  u32 magic                      0  u64 checksum
  *   4  u16 version                       4  u16 version                    8  u32 bytes
- *   6  u16 zero                          6  u16 flags                     12  u8  kind
+ *   6  u16 short length                  6  u16 flags                     12  u8  kind
  *   8  16  storage id                    8  u64 position                  13  u8  flags
  *  24  u32 shard                        16  u64 sequence                  14  u16 zero
  *  28  u32 slot                         24  u64 run                       16  16  log id
@@ -31,6 +31,9 @@
  *                                       60  u32 bytes used before         64  payload, zeros to 8
  *                                       64  u64 checksum of 0 to 64
  *                                       72  entries
+ *
+ * "Short length" is 0 for a full-size file. For a file that is still growing it is the length that
+ * the file has at least, in units of WAL_GROWTH_UNIT_BYTES.
  *
  * The payload of an indirect append begins with 32 bytes: i64 segment base, i64 position, u32
  * count, u32 crc, u64 zero. That of a checkpoint's mark is u64 number, u64 resume position.
@@ -68,6 +71,7 @@
 #define WAL_ENTRY_ALIGNMENT    8
 #define WAL_SEGMENT_REF_BYTES  32
 #define WAL_MARK_BYTES         16
+#define WAL_GROWTH_UNIT_BYTES  (64 * KIB)
 
 enum wal_flush_flag {
     WAL_FLUSH_EMPTY = 1 << 0, /* Holds no new entry; it carries durable_upto, and repeats. */
@@ -92,6 +96,7 @@ struct wal_file_header {
     struct wal_identity identity;
     uint32_t slot;
     uint64_t generation; /* At least 1. */
+    uint64_t bytes;      /* Minimum length of the file; identity.file_bytes once fully grown. */
 };
 
 struct wal_flush_header {

@@ -369,7 +369,7 @@ static const struct wal_file *cut_place(const struct wal_inspect *inspect, uint6
     uint64_t position = inspect->replay.link.position;
     uint64_t generation = wal_generation_of(identity, position);
     const struct wal_file *file = wal_files_find(&inspect->files, generation);
-    if (file && wal_file_left(identity, position) >= BLOCK_BYTES) {
+    if (file && wal_files_left(&inspect->files, file, position) >= BLOCK_BYTES) {
         *ret_position = position;
         return file;
     }

@@ -77,6 +77,15 @@ struct wal_sync {
     struct wal_file *file; /* In flight. */
 };
 
+/* Growth of files that are not yet full size (grow.c). Shares the prepare job with prealloc.c. */
+struct wal_growth {
+    struct wal_prepare step;
+    struct wal_file *file;       /* The file that the running step extends. */
+    uint64_t entry_bytes_max;    /* Largest flush that had to wait for growth. */
+    bool is_disk_full;           /* The last step failed for lack of space. */
+    struct io_timer retry_timer; /* No step starts while it runs. */
+};
+
 enum wal_checkpoint_state {
     WAL_CHECKPOINT_NONE,
     WAL_CHECKPOINT_WRITING, /* The job has the image. */
@@ -109,6 +118,7 @@ struct wal {
     struct io_job prepare_job;
     struct wal_prepare prepare;
     uint8_t *zeros; /* wal_zero_bytes() and one block behind. */
+    struct wal_growth growth;
 
     /* Opening. */
     struct wal_twin twin;         /* The checkpoint as it was read, */
@@ -247,5 +257,19 @@ void wal_spares_start(struct wal *wal);
 
 /** Let a rest, or the wait for room, be over: what the retry timer does. */
 void wal_spares_fire(struct io_timer *timer);
+
+/* -- grow.c -- */
+
+/* Data appends leave this much of a short file to state entries, marks and empty flushes. */
+#define WAL_GROWTH_HEADROOM_BYTES (32 * KIB)
+
+/** Return the length for a file that is created now. */
+uint64_t wal_new_file_bytes(const struct wal *wal);
+
+/** Start a growth step if too little space lies ahead of the write position and no job runs. */
+void wal_growth_start(struct wal *wal);
+
+/** Callback of growth.retry_timer. */
+void wal_growth_retry(struct io_timer *timer);
 
 #endif /* WAL_INTERNAL_H */

@@ -75,6 +75,9 @@ static struct wal_options options_default(const struct wal_options *given)
 
     struct wal_options options = *given;
     options.file_bytes = options.file_bytes ? options.file_bytes : WAL_FILE_BYTES_DEFAULT;
+    options.file_bytes_initial =
+        options.file_bytes_initial ? options.file_bytes_initial : WAL_FILE_BYTES_INITIAL;
+    ASSERT(options.file_bytes_initial % WAL_GROWTH_UNIT_BYTES == 0);
     options.files_max = options.files_max ? options.files_max : WAL_FILES_DEFAULT;
     options.depth = options.depth ? options.depth : WAL_DEPTH_DEFAULT;
     options.gather_count = options.gather_count ? options.gather_count : WAL_GATHER_DEFAULT;
@@ -229,7 +232,7 @@ static enum pyr_err create_first_file(struct wal *wal, struct pyr_error *reterr)
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to create '%s'", wal->folder);
     }
     wal->prepare.block = wal->prepare.zeros + wal_zero_bytes(&wal->identity);
-    bool has_place = wal_prepare_begin(&wal->files, &wal->prepare);
+    bool has_place = wal_prepare_begin(&wal->files, wal_new_file_bytes(wal), &wal->prepare);
     ASSERT(has_place);
     wal_prepare_run(&wal->prepare);
     wal_prepare_end(&wal->files, &wal->prepare);

@@ -65,6 +65,7 @@ static void prepare_done(struct io_job *job)
 
     wal->is_preparing = false;
     if (wal_prepare_is_halfway(prepare)) {
+        wal_growth_start(wal); /* Take turns, or a busy spare would starve growth. */
         if (wal->state == WAL_STATE_OPEN) {
             io_timer_start(wal->loop, &wal->retry_timer, io_now_mono_ns(wal->io) + PREPARE_REST_NS);
         }
@@ -105,7 +106,7 @@ static bool prepare_choose(struct wal *wal)
     }
     wal->waits_spare_before = wal->counters.waits_spare;
     return is_due && wal_files_count(&wal->files, WAL_FILE_READY) < FILES_READY_WANTED &&
-           wal_prepare_begin(&wal->files, &wal->prepare);
+           wal_prepare_begin(&wal->files, wal_new_file_bytes(wal), &wal->prepare);
 }
 
 void wal_spares_start(struct wal *wal)
@@ -116,7 +117,7 @@ void wal_spares_start(struct wal *wal)
         return;
     }
     io_timer_stop(wal->loop, &wal->retry_timer);
-    int64_t bytes = (int64_t)wal->identity.file_bytes;
+    int64_t bytes = (int64_t)wal->prepare.header.bytes;
     int64_t owed = zeros_owed(wal);
     int64_t end = wal->prepare.zeros_done + (int64_t)wal_zero_bytes(&wal->identity);
     end = owed > end ? owed : end;

@@ -135,7 +135,8 @@ static enum pyr_err flush_judge(struct wal_replay *replay,
     const struct wal_identity *identity = &replay->options.files->identity;
     uint64_t place = file->generation * identity->file_bytes + (uint64_t)position;
     *ret_verdict = VERDICT_ABSENT;
-    if (wal_file_left(identity, place) < BLOCK_BYTES || file->state == WAL_FILE_DAMAGED) {
+    uint64_t left = wal_files_left(replay->options.files, file, place);
+    if (left < BLOCK_BYTES || file->state == WAL_FILE_DAMAGED) {
         return PYR_OK;
     }
     const uint8_t *data = NULL;
@@ -145,7 +146,7 @@ static enum pyr_err flush_judge(struct wal_replay *replay,
     }
     ASSERT(data);
     struct wal_flush_header header;
-    if (!wal_flush_header_decode(identity, place, data, &header) ||
+    if (!wal_flush_header_decode(identity, place, data, &header) || header.bytes > left ||
         !flush_continues(&replay->link, &header)) {
         return PYR_OK;
     }
@@ -267,10 +268,10 @@ enum pyr_err wal_replay_rest_next(struct wal_replay *replay,
     ASSERT(replay->rest_position % BLOCK_BYTES == 0);
 
     const struct wal_files *files = replay->options.files;
-    int64_t end = (int64_t)files->identity.file_bytes - BLOCK_BYTES;
     *ret_header = NULL;
     replay->end = 0;
     while (replay->rest_file) {
+        int64_t end = (int64_t)replay->rest_file->bytes - BLOCK_BYTES;
         bool is_flush = false;
         enum pyr_err err = PYR_OK;
         if (replay->rest_position < end && replay->rest_file->state != WAL_FILE_DAMAGED) {
@@ -301,6 +302,9 @@ enum pyr_err wal_replay_rest_entries(struct wal_replay *replay, struct pyr_error
     const struct wal_file *file =
         wal_files_find(replay->options.files, wal_generation_of(identity, place));
     ASSERT(file);
+    if (replay->header.bytes > wal_files_left(replay->options.files, file, place)) {
+        return PYR_OK; /* The file was truncated inside this flush; no entries can be read. */
+    }
     enum pyr_err err = look_at(replay, file, wal_file_position_of(identity, place),
                                replay->header.bytes, &replay->flush, reterr);
     if (err != PYR_OK) {

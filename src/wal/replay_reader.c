@@ -35,7 +35,7 @@ static void view_close(struct wal_window *window)
     ASSERT(!window->ahead.is_running); /* WIN-1 */
 
     if (window->map) {
-        io_unmap(window->files->io, window->map, (size_t)window->files->identity.file_bytes);
+        io_unmap(window->files->io, window->map, (size_t)window->view_file->bytes);
     }
     io_close(window->files->io, window->view);
     window->map = NULL;
@@ -60,7 +60,7 @@ static void view_open(struct wal_window *window, const struct wal_file *file)
     if (!files->is_direct || io_open(files->io, path, IO_OPEN_READ, &view) != 0) {
         return;
     }
-    if (io_map(files->io, view, (size_t)files->identity.file_bytes, &window->map) != 0) {
+    if (io_map(files->io, view, (size_t)file->bytes, &window->map) != 0) {
         io_close(files->io, view);
         return;
     }
@@ -122,7 +122,7 @@ static struct wal_piece piece_of(struct wal_window *window,
                                  struct bytes_mut span)
 {
     ASSERT(file->file);
-    ASSERT(position + (int64_t)span.count <= (int64_t)window->files->identity.file_bytes);
+    ASSERT(position + (int64_t)span.count <= (int64_t)file->bytes);
 
     view_open(window, file);
     struct wal_piece piece = {.file = file,
@@ -199,7 +199,7 @@ static void ahead_start(struct wal_window *window)
     ASSERT(window->count > 0);
 
     int64_t position = window->position + (int64_t)window->count;
-    int64_t left = (int64_t)window->files->identity.file_bytes - position;
+    int64_t left = (int64_t)window->file->bytes - position;
     uint32_t turn = 1 - window->turn;
     size_t whole = window->room_bytes + window->piece_bytes;
     if (!window->loop || left <= 0 || buffer_grow(window, turn, whole, NULL) != PYR_OK) {
@@ -313,7 +313,7 @@ static enum pyr_err window_fill(struct wal_window *window,
     if (kept > 0) {
         memmove(buffer, window->data + (position - window->position), kept);
     }
-    int64_t left = (int64_t)window->files->identity.file_bytes - position;
+    int64_t left = (int64_t)file->bytes - position;
     size_t wanted = bytes > window->piece_bytes ? bytes : window->piece_bytes;
     wanted = left < (int64_t)wanted ? (size_t)left : wanted;
     ASSERT(wanted >= bytes);
@@ -347,7 +347,7 @@ enum pyr_err wal_window_need(struct wal_window *window,
 {
     ASSERT(file->file);
     ASSERT(position % BLOCK_BYTES == 0);
-    ASSERT(position + (int64_t)bytes <= (int64_t)window->files->identity.file_bytes);
+    ASSERT(position + (int64_t)bytes <= (int64_t)file->bytes);
 
     bool is_held = window_kept(window, file, position) >= (int64_t)bytes;
     bool is_taken = !is_held && ahead_take(window, file, position);

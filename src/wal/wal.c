@@ -56,6 +56,7 @@ static void timers_stop(struct wal *wal)
     io_timer_stop(wal->loop, &wal->gather_timer);
     io_timer_stop(wal->loop, &wal->idle_timer);
     io_timer_stop(wal->loop, &wal->retry_timer);
+    io_timer_stop(wal->loop, &wal->growth.retry_timer);
     wal->gather_timer_ns = IO_TIME_NEVER;
     wal->is_idle_timed = false;
 }
@@ -201,6 +202,7 @@ void wal_pump(struct wal *wal)
     wal_flush_submit(wal);
     wal_flush_sync(wal);
     wal_spares_start(wal);
+    wal_growth_start(wal);
     if (wal->state == WAL_STATE_STOPPING) {
         stop_advance(wal);
         wal_flush_sync(wal);
@@ -439,6 +441,7 @@ void wal_timers_init(struct wal *wal)
     wal->gather_timer = (struct io_timer){.fire = gather_fire, .ctx = wal};
     wal->idle_timer = (struct io_timer){.fire = idle_fire, .ctx = wal};
     wal->retry_timer = (struct io_timer){.fire = wal_spares_fire, .ctx = wal};
+    wal->growth.retry_timer = (struct io_timer){.fire = wal_growth_retry, .ctx = wal};
     wal->gather_timer_ns = IO_TIME_NEVER;
     ASSERT(wal->loop);
 }

@@ -178,12 +178,15 @@ struct wal_options {
     const char *folder; /* <data>/wal/<journals>.<shard>; its parent exists. */
     uint8_t storage_id[WAL_STORAGE_ID_BYTES]; /* Of the data folder; seeds every checksum. */
     uint32_t shard;
-    bool may_create;       /* Make the journal if there is none; else PYR_ERR_NOT_FOUND. */
-    uint64_t file_bytes;   /* Of one file: a multiple of BLOCK_BYTES; 0: WAL_FILE_BYTES_DEFAULT.
+    bool may_create;     /* Make the journal if there is none; else PYR_ERR_NOT_FOUND. */
+    uint64_t file_bytes; /* Of one file: a multiple of BLOCK_BYTES; 0: WAL_FILE_BYTES_DEFAULT.
                               An existing journal keeps its own. */
-    uint32_t files_max;    /* Files for data, beside the two for state; 0: the default. */
-    uint32_t depth;        /* Flushes in flight; 0: the default. */
-    uint32_t gather_count; /* Buffers of the gather pool; 0: the default. */
+    uint64_t
+        file_bytes_initial; /* Length at which the first files start, and the step by which they
+                                    grow: a multiple of 64 KiB; 0: WAL_FILE_BYTES_INITIAL. */
+    uint32_t files_max;     /* Files for data, beside the two for state; 0: the default. */
+    uint32_t depth;         /* Flushes in flight; 0: the default. */
+    uint32_t gather_count;  /* Buffers of the gather pool; 0: the default. */
     uint32_t flush_bytes_target; /* A flush that reached this is handed over; 0: the default. */
     uint32_t entry_bytes_max;    /* Largest payload; 0: what fits, at most BATCH_BYTES_MAX. */
     uint64_t idle_ns;            /* An idle tail gets its empty flush after this; 0: the default. */
@@ -232,9 +235,11 @@ struct wal_counters {
     uint64_t short_writes;
     uint64_t waits_spare;  /* Appends refused because no spare file was ready. */
     uint64_t waits_gather; /* Appends refused because the gather pool was full. */
+    uint64_t waits_growth; /* Appends refused because a file had not grown far enough. */
     uint64_t disk_full;    /* Times a file could not be made because the disk is full. */
     uint64_t files_made;
     uint64_t files_recycled;
+    uint64_t growth_steps;
     uint64_t checkpoints;
     uint64_t bytes_active; /* Of the file that is written now. */
 };

@@ -346,6 +346,7 @@ TEST(dev, runs_a_cluster_with_nothing_configured)
         CHECK_INT(kill(dev, SIGINT), 0);
         CHECK_INT(program_end(dev), 0);
         (void)close(out);
+        CHECK(case_disk_bytes("pyralog-dev") < 32 << 20);
     }
     free(text);
 }

@@ -102,6 +102,23 @@ static unsigned long percent_wanted(void)
     return text ? strtoul(text, NULL, 10) : 100;
 }
 
+static uint64_t disk_bytes_total;
+
+static int add_disk_bytes(const char *path, const struct stat *info, int kind, struct FTW *walk)
+{
+    (void)path;
+    (void)walk;
+    disk_bytes_total += kind == FTW_NS ? 0 : (uint64_t)info->st_blocks * 512;
+    return 0;
+}
+
+uint64_t case_disk_bytes(const char *path)
+{
+    disk_bytes_total = 0;
+    CHECK_INT(nftw(path, add_disk_bytes, 16, FTW_PHYS), 0);
+    return disk_bytes_total;
+}
+
 uint64_t case_scale(uint64_t count)
 {
     unsigned long percent = percent_wanted();

@@ -48,6 +48,9 @@ bool case_aborts(void (*body)(void *ctx), void *ctx);
  * runner owns the string. */
 const char *case_folder(void);
 
+/** Return the disk space that the directory tree at @path takes, as du(1) counts it. */
+uint64_t case_disk_bytes(const char *path);
+
 /** Return @count times the percentage in $PYRALOG_TEST_PERCENT (100 if unset), at least 1: how many
  * seeds, images or flips a test that could go on for ever tries in this build and length of run. */
 uint64_t case_scale(uint64_t count);

@@ -30,6 +30,23 @@ TEST(open, makes_a_store_that_only_its_owner_can_read)
     pyr_log_close(log);
 }
 
+TEST(open, keeps_a_lightly_used_store_small)
+{
+    const char *path = embed_path(case_folder(), "data");
+    struct pyr_store_options store;
+    pyr_store_options_init(&store);
+    struct pyr_log_options options;
+    embed_log_options(&options, PYR_SYNC_ALWAYS);
+    options.store = &store;
+
+    for (int64_t start = 0; start < 5; start++) {
+        struct pyr_log *log = embed_open(path, &options);
+        embed_append_numbered(log, start * 20, 20);
+        pyr_log_close(log);
+        CHECK(case_disk_bytes(path) < 8 << 20);
+    }
+}
+
 /* What a clean stop left is found whole, and the report says that the stop was clean. */
 TEST(open, finds_everything_after_a_clean_close)
 {

@@ -4,6 +4,7 @@ wal_tests = files(
   'wal_case.c',
   'test_flush.c',
   'test_format.c',
+  'test_grow.c',
   'test_inspect.c',
   'test_replay.c',
   'test_prealloc.c',

@@ -54,6 +54,9 @@ static void payload_fill(uint64_t number, uint8_t *data, size_t count)
     }
 }
 
+/* Files start at FILE_BYTES. The growth tests raise this full size, so that they have to grow. */
+static uint64_t full_file_bytes = FILE_BYTES;
+
 static struct wal_options options(void)
 {
     return (struct wal_options){
@@ -61,7 +64,8 @@ static struct wal_options options(void)
         .storage_id = {5},
         .shard = 1,
         .may_create = true,
-        .file_bytes = FILE_BYTES,
+        .file_bytes = full_file_bytes,
+        .file_bytes_initial = FILE_BYTES,
         .files_max = 4,
         .gather_count = 3,
         .flush_bytes_target = 16 << 10,
@@ -285,6 +289,7 @@ static void crash_everywhere(enum wal_need_kind need, uint64_t entries, uint64_t
     wal_counters(life.wal, &counters);
     CHECK(counters.checkpoints > 3);
     CHECK(counters.files_recycled > 1);
+    CHECK(counters.growth_steps > 4 || full_file_bytes == FILE_BYTES);
     sim_record_stop(disk);
     life_end(&life);
 
@@ -353,7 +358,7 @@ TEST(crash, loses_nothing_of_an_open_flush_that_a_sync_covered)
 
 /* A crash, a short life, and a crash again: flushes of the first life that were cut lie behind what
  * the second one wrote, and must not come back. */
-TEST(crash, loses_and_revives_nothing_when_it_crashes_again)
+static void crash_twice(void)
 {
     static struct life life;
     struct sim_disk *disk = sim_disk_create();
@@ -377,6 +382,11 @@ TEST(crash, loses_and_revives_nothing_when_it_crashes_again)
         sim_disk_destroy(image);
     }
     sim_disk_destroy(disk);
+}
+
+TEST(crash, loses_and_revives_nothing_when_it_crashes_again)
+{
+    crash_twice();
 }
 
 /* -- Faults -- */
@@ -435,7 +445,7 @@ static bool fail_nth(enum sim_kind kind, uint64_t nth)
 
 /* The n-th write of a journal file fails, for every n: the journal fails and says why, and what was
  * acknowledged before is there after a restart (WAL-4). */
-TEST(fault, fails_for_good_when_any_write_or_sync_fails)
+static void fail_everywhere(void)
 {
     static const enum sim_kind kinds[] = {SIM_WRITE, SIM_SYNC, SIM_SYNC_FOLDER, SIM_RENAME};
 
@@ -446,6 +456,11 @@ TEST(fault, fails_for_good_when_any_write_or_sync_fails)
         }
         CHECK(failures > 2);
     }
+}
+
+TEST(fault, fails_for_good_when_any_write_or_sync_fails)
+{
+    fail_everywhere();
 }
 
 /* A failed sync loses what it should have flushed, and the next one succeeds: believing that one
@@ -728,4 +743,74 @@ TEST(fault, reports_a_write_that_the_device_lost)
         }
     }
     CHECK(found > 20);
+}
+
+/* -- Files that grow (wal/grow.c) -- */
+
+/* Not a multiple of the growth step, so the last step is a partial one. */
+#define GROWN_FILE_BYTES (3 * FILE_BYTES + 2 * BLOCK_BYTES)
+
+TEST(growth, loses_nothing_in_a_crash_at_any_point)
+{
+    full_file_bytes = GROWN_FILE_BYTES;
+    crash_everywhere(WAL_NEED_DURABLE_NOW, 400, 3);
+    crash_with_syncs(WAL_NEED_WRITTEN_BY);
+    crash_with_syncs(WAL_NEED_WRITTEN_NOW);
+    full_file_bytes = FILE_BYTES;
+}
+
+TEST(growth, loses_nothing_in_a_second_crash)
+{
+    full_file_bytes = GROWN_FILE_BYTES;
+    crash_twice();
+    full_file_bytes = FILE_BYTES;
+}
+
+TEST(growth, fails_the_wal_when_any_write_or_sync_fails)
+{
+    full_file_bytes = GROWN_FILE_BYTES;
+    fail_everywhere();
+    full_file_bytes = FILE_BYTES;
+}
+
+/* On a full disk the WAL cycles through its short files, and refuses appends only when no
+ * checkpoint frees one. Growth resumes when there is space again. */
+TEST(growth, pauses_on_a_full_disk)
+{
+    static struct life life;
+    struct wal_counters before;
+    struct wal_counters after;
+    struct sim_disk *disk = sim_disk_create();
+    full_file_bytes = 16 * FILE_BYTES;
+    CHECK_INT(life_begin(&life, disk, 2), PYR_OK);
+    while (io_loop_pending(life.loop) > 0) {
+        life_turn(&life);
+    }
+    wal_counters(life.wal, &before);
+    sim_disk_set_space(disk, 0);
+
+    life_work(&life, NULL, 300);
+    CHECK(life.acked >= 300);
+    enum pyr_err err = PYR_OK;
+    for (int count = 0; err != PYR_ERR_DISK_FULL && count < 2000; count++) {
+        err = life_append(&life);
+        life_turn(&life);
+    }
+    CHECK_INT(err, PYR_ERR_DISK_FULL);
+    wal_counters(life.wal, &after);
+    CHECK_INT(after.growth_steps, before.growth_steps);
+
+    sim_disk_set_space(disk, UINT64_MAX);
+    sim_advance(life.sim, 100 * NS_PER_MS); /* The retry interval. */
+    uint64_t end = life.next + 100;
+    life_work(&life, NULL, 100);
+    CHECK_INT(life.acked, end);
+    wal_counters(life.wal, &after);
+    CHECK(after.growth_steps > before.growth_steps);
+    life_end(&life);
+    CHECK_INT(life_begin(&life, disk, 3), PYR_OK);
+    life_check(&life, end, "after a full disk");
+    life_end(&life);
+    sim_disk_destroy(disk);
+    full_file_bytes = FILE_BYTES;
 }

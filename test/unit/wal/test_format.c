@@ -19,7 +19,10 @@ static const struct wal_identity identity = {
 TEST(format, writes_the_file_header_as_documented)
 {
     static uint8_t block[BLOCK_BYTES];
-    struct wal_file_header header = {.identity = identity, .slot = 5, .generation = 0x0807};
+    struct wal_file_header header = {.identity = identity,
+                                     .slot = 5,
+                                     .generation = 0x0807,
+                                     .bytes = identity.file_bytes};
     static const uint8_t expected[WAL_FILE_HEADER_BYTES - 8] = {
         0x50, 0x57, 0x4c, 0x4a, 1,  0,  0,  0,  0,    1,    2,    3,    4, 5, 6, 7,
         8,    9,    10,   11,   12, 13, 14, 15, 0x04, 0x03, 0x02, 0x01, 5, 0, 0, 0,

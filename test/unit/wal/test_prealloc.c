@@ -22,6 +22,7 @@ static void begin(struct journal_case *c)
 {
     journal_case_init(c);
     c->options.file_bytes = FILE_BYTES;
+    c->options.file_bytes_initial = FILE_BYTES;
     journal_case_start(c);
     journal_case_turn(c, 0);
     CHECK(spare_rest(c) < FILE_BYTES / 4);

@@ -212,6 +212,7 @@ static void walk_begin(struct walk *walk)
                                      .identity.file_bytes = FILE_BYTES,
                                      .is_direct = true};
     walk->file.slot = 7;
+    walk->file.bytes = FILE_BYTES;
     char path[PATH_BYTES_MAX];
     wal_files_path(&walk->files, walk->file.slot, path);
     CHECK_INT(io_make_folder(walk->io, "/0"), 0);

@@ -1,0 +1,119 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Grows the first files of a new WAL, so that a lightly used store takes little disk space.
+ *
+ * Files that are created while the WAL is still in its first file start short. A background job
+ * extends them with zeros ahead of the write position, so a flush still never changes a file's
+ * length. The job stays as far ahead as the WAL has been written in total, up to half a file:
+ *
+ *      active file   |########00000000..............|    # written   0 preallocated
+ *      next file     |00............................|    . not allocated yet
+ *
+ * A step makes the new length durable and records it in both file headers before any flush may use
+ * the new space. WAL positions do not depend on how far a file has grown.
+ *
+ * A step that fails for lack of space or memory is retried; any other error fails the WAL.
+ * Reference: docs/internals/decisions/0019-wal-files-start-small.md.
+ */
+#include "base/assert.h"
+#include "wal/internal.h"
+
+#define RETRY_NS UINT64_C(100000000)
+
+/* Bounds how long one step competes with appends for the device. */
+#define STEP_BYTES_MAX (8 * MIB)
+
+static uint64_t smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+uint64_t wal_new_file_bytes(const struct wal *wal)
+{
+    uint64_t full = wal->identity.file_bytes;
+    bool is_in_first_file = !wal->active || wal->active->generation == 1;
+    return is_in_first_file ? smaller(wal->options.file_bytes_initial, full) : full;
+}
+
+/* Return the file to extend now and set the length that it needs, or return NULL. */
+static struct wal_file *choose_file(const struct wal *wal, uint64_t *ret_bytes)
+{
+    uint64_t full = wal->identity.file_bytes;
+    uint64_t ahead = smaller(wal->link.position - full, full / 2); /* Generations start at 1. */
+    /* Twice the waiting flush: it may not fit in the rest of this file and move to the next. */
+    uint64_t needed = 2 * (wal->growth.entry_bytes_max + WAL_GROWTH_HEADROOM_BYTES);
+    uint64_t end = (uint64_t)wal_file_position_of(&wal->identity, wal->link.position) +
+                   (ahead > needed ? ahead : needed);
+
+    struct wal_file *file = wal->active;
+    if (file->bytes == full && end > full) {
+        file = wal_files_after(&wal->files, file->generation);
+        end -= full;
+    }
+    *ret_bytes = smaller(end, full);
+    return file && file->bytes < *ret_bytes ? file : NULL;
+}
+
+static void step_run(struct io_job *job)
+{
+    struct wal *wal = job->ctx;
+    wal_prepare_grow(&wal->growth.step);
+}
+
+static void step_done(struct io_job *job)
+{
+    struct wal *wal = job->ctx;
+    struct wal_growth *growth = &wal->growth;
+    enum pyr_err err = growth->step.err;
+
+    wal->is_preparing = false;
+    growth->is_disk_full = err == PYR_ERR_DISK_FULL;
+    wal->counters.disk_full += growth->is_disk_full ? 1 : 0;
+    if (err == PYR_OK) {
+        growth->file->bytes = growth->step.header.bytes;
+        wal->files.short_count -= growth->file->bytes == wal->identity.file_bytes ? 1 : 0;
+        wal->counters.growth_steps++;
+    } else if (err != PYR_ERR_DISK_FULL && err != PYR_ERR_NO_MEMORY) {
+        wal_fail(wal, &growth->step.reason);
+    } else if (wal->state == WAL_STATE_OPEN) {
+        io_timer_start(wal->loop, &growth->retry_timer, io_now_mono_ns(wal->io) + RETRY_NS);
+    }
+    wal_pump(wal);
+}
+
+void wal_growth_start(struct wal *wal)
+{
+    struct wal_growth *growth = &wal->growth;
+    if (wal->files.short_count == 0 || wal->is_preparing || wal->state != WAL_STATE_OPEN ||
+        wal->files.is_frugal || growth->retry_timer.is_started) {
+        return;
+    }
+    uint64_t bytes = 0;
+    struct wal_file *file = choose_file(wal, &bytes);
+    if (!file) {
+        growth->is_disk_full = false;
+        return;
+    }
+    uint64_t unit = wal->options.file_bytes_initial;
+    uint64_t step = (smaller(bytes - file->bytes, STEP_BYTES_MAX) + unit - 1) / unit * unit;
+    growth->file = file;
+    growth->step = (struct wal_prepare){
+        .io = wal->io,
+        .header = {wal->identity, file->slot, file->generation,
+                   smaller(file->bytes + step, wal->identity.file_bytes)},
+        .is_direct = wal->files.is_direct,
+        .folder = wal->folder,
+        .zeros = wal->zeros,
+        .block = wal->zeros + wal_zero_bytes(&wal->identity),
+        .zeros_done = (int64_t)file->bytes,
+    };
+    /* Sharing the job slot keeps the file from being recycled while its headers are rewritten. */
+    wal->is_preparing = true;
+    wal->prepare_job = (struct io_job){.run = step_run, .done = step_done, .ctx = wal};
+    io_job_start(wal->loop, &wal->prepare_job);
+}
+
+void wal_growth_retry(struct io_timer *timer)
+{
+    wal_pump(timer->ctx);
+}
