@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog log verify DIR OTHER, on stores that were copied. The nodes of a killed cluster are compared in
+ * pyralog log verify DIR OTHER, on stores that were copied. A killed cluster is compared in
  * cluster/test_disk_replace.py.
  *
  * Covers cli/log/compare.c and cli/log/cursor.c.

@@ -11,8 +11,8 @@
  * The cursor recomputes the running digest and checks it against each segment and the checkpoint.
  * This detects a changed offset or epoch, which the batch checksum does not cover.
  */
-#ifndef CLI_LOG_CURSOR_H
-#define CLI_LOG_CURSOR_H
+#ifndef LOG_CURSOR_H
+#define LOG_CURSOR_H
 
 #include "cli/log/datadir.h"
 
@@ -66,4 +66,4 @@ bool cursor_next(struct cursor *cursor, struct cursor_batch *ret_batch);
 /** Close @cursor. A zeroed cursor is accepted. */
 void cursor_close(struct cursor *cursor);
 
-#endif /* CLI_LOG_CURSOR_H */
+#endif /* LOG_CURSOR_H */

@@ -11,8 +11,8 @@
  *
  * Threads: one at a time per reader.
  */
-#ifndef PARTITION_LOG_READER_H
-#define PARTITION_LOG_READER_H
+#ifndef LOG_READER_H
+#define LOG_READER_H
 
 #include "io/io.h"
 #include "io/loop.h"
@@ -65,4 +65,4 @@ void log_read_start(struct log_read *read, struct io_loop *loop);
  * log_read_start. */
 bool log_read_try_inline(struct log_read *read);
 
-#endif /* PARTITION_LOG_READER_H */
+#endif /* LOG_READER_H */

@@ -4,8 +4,8 @@
  * peer that is repairing a damaged range. Completion schedules the local replica, whose next step
  * sends the data.
  */
-#ifndef PARTITION_REPLICA_PEER_READ_H
-#define PARTITION_REPLICA_PEER_READ_H
+#ifndef REPLICA_PEER_READ_H
+#define REPLICA_PEER_READ_H
 
 #include "partition/log/reader.h"
 #include "replication/message.h"
@@ -35,4 +35,4 @@ void peer_read_start(struct peer_read *read);
 /** Free @read, with its data and its segment view. */
 void peer_read_free(struct peer_read *read);
 
-#endif /* PARTITION_REPLICA_PEER_READ_H */
+#endif /* REPLICA_PEER_READ_H */
