@@ -13,7 +13,7 @@
 #include "base/assert.h"
 #include "cli/commands.h"
 #include "cli/common/connect.h"
-#include "cli/common/force_exit.h"
+#include "cli/common/interrupt.h"
 #include "server/dev_cluster.h"
 
 struct dev_options {

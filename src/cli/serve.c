@@ -14,7 +14,7 @@
 #include "base/assert.h"
 #include "cli/commands.h"
 #include "cli/common/config_args.h"
-#include "cli/common/force_exit.h"
+#include "cli/common/interrupt.h"
 #include "config/validate.h"
 #include "server/sd_notify.h"
 #include "server/server.h"

@@ -3,7 +3,7 @@
  * The commands that speak with a cluster, as a user types them, against one real node. What they do
  * while nodes fall is told by cluster/test_failover.py.
  *
- * Covers cli/common/connect.c, cli/cluster/snapshot.c, cli/cluster/status_parse.c, cli/cluster/status.c,
+ * Covers cli/common/connect.c, cli/cluster/snapshot.c, cli/cluster/status.c,
  * cli/data/topic.c, cli/data/topic_trim.c, cli/data/topic_list.c, cli/common/topic_print.c, cli/data/produce.c,
  * cli/data/produce_input.c, cli/data/produce_receipt.c, cli/common/interrupt.c, cli/data/consume.c, cli/data/consume_group.c,
  * cli/data/consume_print.c, cli/data/group.c, load/target_cluster.c and load/target_embedded.c; and with cluster/test_diagnostics.py

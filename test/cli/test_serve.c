@@ -3,7 +3,7 @@
  * pyralog serve as an operator runs it: it starts, tells where it is, obeys signals, comes back
  * after a kill, says what is wrong, and is one of several.
  *
- * Covers cli/serve.c, cli/dev.c, cli/common/force_exit.c, server/server.c, server/shard_thread.c, server/dispatch.c,
+ * Covers cli/serve.c, cli/dev.c, cli/common/interrupt.c, server/server.c, server/shard_thread.c, server/dispatch.c,
  * server/dev_cluster.c and node/collect_stats.c.
  */
 #include <arpa/inet.h>

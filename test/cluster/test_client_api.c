@@ -3,7 +3,7 @@
  * What programs do with each other through a cluster, of three nodes in this process: they share
  * work in a group, and append on conditions.
  *
- * Covers client/consumer/consumer_group.c, client/consumer/poll.c, client/admin/groups.c, client/admin/group_describe.c and
+ * Covers client/consumer/consumer_group.c, client/consumer/poll.c, client/admin/groups.c and
  * client/admin/replicas.c.
  */
 #include <stdio.h>

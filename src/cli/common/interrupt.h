@@ -10,7 +10,28 @@
 #ifndef COMMON_INTERRUPT_H
 #define COMMON_INTERRUPT_H
 
-#include "cli/common/force_exit.h"
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+
+#include "server/signals.h"
+
+/* While nodes shut down cleanly, a second signal ends the process at once. This loses no data,
+ * because the next start recovers from disk. */
+struct second {
+    struct signals *signals;
+    const char *words; /* Said at the end: "pyralog: serve: stopped at once\n". */
+    _Atomic bool is_over;
+    pthread_t thread;
+    bool is_heard; /* There is such a thread. */
+};
+
+/** Listen for a second signal by @signals, whose first has come. Keeps @second and @words until
+ * second_end. */
+void second_begin(struct second *second, struct signals *signals, const char *words);
+
+/** Listen no more: all has stopped. */
+void second_end(struct second *second);
 
 /* How a process ends whom SIGINT has ended, as shells have it. */
 #define INTERRUPT_STATUS 130

@@ -50,25 +50,4 @@ MUST_CHECK enum pyr_err client_group_delete(struct client *client,
 
 /* -- For the files of this contract -- */
 
-/** Find who keeps the group @name. Gives: client_topic_close for ret_home->topic.
- * PYR_ERR_NOT_FOUND: the cluster has no groups yet. */
-MUST_CHECK enum pyr_err group_home_find(struct client *client,
-                                        const char *name,
-                                        struct client_group_home *ret_home,
-                                        struct pyr_error *reterr);
-
-/**
- * Ask who keeps the group @name, at @home, for @message. Release @ret_call afterwards, whatever is
- * returned.
- *
- * PYR_ERR_NOT_FOUND: there is no such group. PYR_ERR_CONDITION: it has members. Else as a call that
- * ends.
- */
-MUST_CHECK enum pyr_err group_home_ask(struct client *client,
-                                       const struct client_group_home *home,
-                                       const char *name,
-                                       struct wire_message *message,
-                                       struct client_call *ret_call,
-                                       struct pyr_error *reterr);
-
 #endif /* ADMIN_GROUPS_H */

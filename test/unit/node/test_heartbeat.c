@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Heartbeats between two shards: the lists become alike, and nothing is confirmed that was not.
- * Covers node/peer/heartbeat_send.c and node/peer/heartbeat_recv.c.
+ * Covers node/peer/heartbeat_list.c.
  */
 #include "base/endian.h"
 #include "base/prng.h"

@@ -3,7 +3,7 @@
  * transport/test_transport - whole transports that talk to each other, over the loopback and inside
  * the process: transport/transport.c, transport/connection.c, transport/listener.c,
  * transport/stream.c with both of its carriers (transport/nng_stream.c; transport/socket_stream.c,
- * transport/socket_dial.c and transport/socket_address.c), transport/peers.c, transport/idle_timeout.c
+ * transport/socket_dial.c and transport/socket_address.c), transport/peers.c
  * and transport/housekeeper.c.
  */
 #include <poll.h>
