@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * metadata/check - the metadata's fold held against itself: what must be true of every one.
+ * Consistency checks on the metadata image, used by tests.
  */
 #include <inttypes.h>
 
@@ -8,7 +8,7 @@
 #include "metadata/image_internal.h"
 #include "metadata/index.h"
 
-/* Check that @topic has the partitions that it says, and alone its name if it is alive. */
+/* Check that @topic has the expected partitions and, if it is active, that its name is unique. */
 static enum pyr_err check_topic(const struct cluster_meta *meta,
                                 const struct cluster_topic *topic,
                                 struct pyr_error *reterr)
@@ -18,7 +18,7 @@ static enum pyr_err check_topic(const struct cluster_meta *meta,
     if (topic->state == CLUSTER_TOPIC_ALIVE &&
         (!cluster_meta_topic_named(meta, topic->name, &named) ||
          !topic_id_equal(&named.id, &topic->id))) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "topic '%s' is alive twice", topic->name);
+        return err_set(reterr, PYR_ERR_CORRUPT, "two active topics are named '%s'", topic->name);
     }
     struct cluster_partition partition = {.topic = topic->id, .number = -1};
     int32_t count = 0;
@@ -27,20 +27,20 @@ static enum pyr_err check_topic(const struct cluster_meta *meta,
         if (partition.replica_count != topic->rules.voter_count) {
             return err_set(
                 reterr, PYR_ERR_CORRUPT,
-                "topic '%s': partition %" PRId32 " has %" PRId32 " replicas, not %" PRId32,
+                "topic '%s': partition %" PRId32 " has %" PRId32 " replicas, expected %" PRId32,
                 topic->name, partition.number, partition.replica_count, topic->rules.voter_count);
         }
     }
     int32_t expected = topic->state == CLUSTER_TOPIC_GONE ? 0 : topic->partition_count;
     if (count != expected) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "topic '%s' has %" PRId32 " partitions, not %" PRId32, topic->name, count,
-                       expected);
+                       "topic '%s' has %" PRId32 " partitions, expected %" PRId32, topic->name,
+                       count, expected);
     }
     return PYR_OK;
 }
 
-/* Check @fact by itself, and put its rows into @index. */
+/* Check the record in @entry and add its rows to @index. */
 static enum pyr_err check_fact(const struct cluster_meta *meta,
                                const struct kv_entry *entry,
                                struct kv_map *index,
@@ -54,12 +54,11 @@ static enum pyr_err check_fact(const struct cluster_meta *meta,
         err = check_topic(meta, &fact.as.topic, reterr);
     } else if (fact.kind == CLUSTER_KIND_PARTITION &&
                !cluster_meta_topic(meta, &fact.as.partition.topic, &topic)) {
-        err = err_set(reterr, PYR_ERR_CORRUPT, "a partition without a topic");
+        err = err_set(reterr, PYR_ERR_CORRUPT, "a partition record refers to an unknown topic");
     }
     return err == PYR_OK ? index_put(index, &fact, reterr) : err;
 }
 
-/* Check that @left and @right hold the same. */
 static enum pyr_err check_alike(const struct kv_map *left,
                                 const struct kv_map *right,
                                 struct pyr_error *reterr)
@@ -76,7 +75,8 @@ static enum pyr_err check_alike(const struct kv_map *left,
     }
     if (has_one || has_other) {
         const struct bytes *key = has_one ? &one.key : &other.key;
-        return err_set(reterr, PYR_ERR_CORRUPT, "the index is not what the facts come to: row '%c'",
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "the metadata index does not match the records: row type '%c'",
                        key->data[0]);
     }
     return PYR_OK;

@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * metadata/decommission - who takes the places of a node, a few at a time.
- */
 #include "metadata/decommission.h"
 
 #include <inttypes.h>
 
 #include "base/assert.h"
 
-/* Partitions that are on their way at once, for the sake of nodes that leave. */
+/* No reassignment is started for decommissioning while this many are in progress. */
 enum { DRAINING_MAX = 16 };
 
 uint32_t cluster_nodes_staying(const struct cluster_meta *meta)
@@ -22,9 +19,9 @@ uint32_t cluster_nodes_staying(const struct cluster_meta *meta)
     return count;
 }
 
-/* -- Who leaves -- */
+/* -- Node state -- */
 
-/* Check that @count nodes are enough for all topics. */
+/* Check that @count nodes satisfy the replication factor of every topic. */
 static enum pyr_err check_copies(const struct cluster_meta *meta,
                                  uint32_t count,
                                  struct pyr_error *reterr)
@@ -35,12 +32,12 @@ static enum pyr_err check_copies(const struct cluster_meta *meta,
     while (cluster_meta_topic_next(meta, &topic)) {
         if ((uint32_t)topic.rules.voter_count > count) {
             return err_set(reterr, PYR_ERR_CONDITION,
-                           "%" PRIu32 " nodes would stay, and topic '%s' has %" PRId32 " copies",
+                           "%" PRIu32 " nodes would remain, but topic '%s' needs %" PRId32
+                           " replicas",
                            count, topic.name, topic.rules.voter_count);
         }
     }
-    return count > 0 ? PYR_OK
-                     : err_set(reterr, PYR_ERR_CONDITION, "it is the only node that stays");
+    return count > 0 ? PYR_OK : err_set(reterr, PYR_ERR_CONDITION, "it is the last active node");
 }
 
 enum pyr_err cluster_node_leave(const struct cluster_desk *desk,
@@ -67,7 +64,7 @@ enum pyr_err cluster_node_leave(const struct cluster_desk *desk,
         err = cluster_decision_add(&decision, &fact, reterr);
     }
     if (err != PYR_OK) {
-        err_wrap(reterr, "node %" PRId32 " cannot leave", node.value);
+        err_wrap(reterr, "node %" PRId32 " cannot be decommissioned", node.value);
         return err;
     }
     cluster_decision_end(&decision);
@@ -106,17 +103,17 @@ enum pyr_err cluster_node_forget(const struct cluster_desk *desk,
     return err;
 }
 
-/* -- Who takes its places -- */
+/* -- Moving replicas off a node -- */
 
-/* A decision in the making. */
+/* State while planning reassignments. */
 struct drain {
     const struct cluster_desk *desk;
-    const bool *is_lost; /* NULL: nobody is. */
+    const bool *is_lost; /* NULL if no node is lost. */
     struct cluster_decision decision;
-    uint32_t given[EPOCH_NODES]; /* Partitions, by it, to each node. */
+    uint32_t given[EPOCH_NODES]; /* Replicas assigned to each node by this plan so far. */
 };
 
-/* Return how many of @partition's copies, but for the one at @from, stand in the rack of @node. */
+/* Return how many replicas of @partition, other than the one on @from, are in the rack of @node. */
 static int32_t in_rack(const struct cluster_meta *meta,
                        const struct cluster_partition *partition,
                        struct node_id from,
@@ -134,7 +131,8 @@ static int32_t in_rack(const struct cluster_meta *meta,
     return count;
 }
 
-/* Return who is to take the place of @from (0: a new one) in @partition; 0: nobody can. */
+/* Return the node that should replace @from in @partition, or node 0 if none can. @from is 0 when
+ * adding a replica. */
 static struct node_id successor_of(const struct drain *drain,
                                    const struct cluster_partition *partition,
                                    struct node_id from)
@@ -168,7 +166,7 @@ static struct node_id successor_of(const struct drain *drain,
     return best;
 }
 
-/* Decide that @partition goes from @from to another node, if it can. Return whether it does. */
+/* Add a reassignment of @partition away from @from, if possible. Returns whether it was added. */
 static bool add_move(struct drain *drain,
                      const struct cluster_partition *partition,
                      struct node_id from)
@@ -197,8 +195,8 @@ static bool add_move(struct drain *drain,
     return is_decided;
 }
 
-/* Return how many partitions are on their way, if there may be too many without those of deleted
- * topics, which wait until somebody restores them. */
+/* Return the number of reassignments in progress. If the total reaches the limit, recount without
+ * deleted topics, whose reassignments are stalled until the topic is restored. */
 static uint32_t moving_count(const struct cluster_meta *meta)
 {
     uint32_t count = cluster_meta_counts(meta).partitions_moving;
@@ -218,7 +216,6 @@ static uint32_t moving_count(const struct cluster_meta *meta)
     return count;
 }
 
-/* Return whether any node is to give away what it has. */
 static bool has_due(const struct cluster_meta *meta, const bool *is_lost)
 {
     struct cluster_node node = {0};
@@ -241,8 +238,9 @@ void cluster_drain(const struct cluster_desk *desk,
     ASSERT(is_lost);
 
     cluster_decision_begin(&drain.decision, desk->meta, desk->now_ms, desk->memory);
+    /* One node per batch: two nodes may share a partition. */
     while (drain.decision.builder.record_count == 0 && moving < DRAINING_MAX &&
-           cluster_meta_node_next(desk->meta, &node)) { /* Two may hold one partition. */
+           cluster_meta_node_next(desk->meta, &node)) {
         struct cluster_partition held = {0};
         bool is_due = node.is_leaving || is_lost[node.id.value];
         while (is_due && moving < DRAINING_MAX &&
@@ -254,9 +252,9 @@ void cluster_drain(const struct cluster_desk *desk,
     *ret_decision = drain.decision;
 }
 
-/* -- More copies, or fewer -- */
+/* -- Changing the replication factor -- */
 
-/* Return whose copy of @partition goes first, as its place. */
+/* Return the index of the replica of @partition to remove first. */
 static int32_t place_least(const struct cluster_desk *desk,
                            const struct cluster_partition *partition)
 {
@@ -269,13 +267,12 @@ static int32_t place_least(const struct cluster_desk *desk,
     return place;
 }
 
-/* Let @partition have @count copies. */
 static enum pyr_err partition_resize(struct drain *drain,
                                      struct cluster_partition *partition,
                                      int32_t count,
                                      struct pyr_error *reterr)
 {
-    struct cluster_partition next = *partition; /* Of its replicas only the nodes are looked at. */
+    struct cluster_partition next = *partition; /* Only the node ids of its replicas are used. */
     struct node_id nodes[REPLICATION_FACTOR_MAX];
     ASSERT(count >= 1);
 
@@ -289,7 +286,8 @@ static enum pyr_err partition_resize(struct drain *drain,
         struct node_id to = successor_of(drain, &next, (struct node_id){0});
         if (to.value == 0) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "%" PRId32 " copies need as many nodes that answer; there are %" PRId32,
+                           "%" PRId32
+                           " replicas need as many responding nodes; found only %" PRId32,
                            count, next.replica_count);
         }
         drain->given[to.value]++;

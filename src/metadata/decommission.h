@@ -1,38 +1,37 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * metadata/decommission - a node is to hold nothing any more: what it has goes to the others.
+ * Decommissioning: moves all replicas off a node and then removes it from the cluster.
  *
- * Part of the path:  operator, a node that is gone for long -> [drain] -> moves -> __meta
+ *     active <--> decommissioning --> empty --> removed, once it is no longer a seed node
  *
- *      staying --- leave ---> leaving, holds 40 --> ... --> leaving, holds 0 --- not configured
- * ---> forgotten ^                        |
- *         +--------- back ---------+
+ * The state is stored in the node's metadata record, so a new controller continues where the
+ * previous one stopped. The controller chooses a replacement node for each partition and limits the
+ * number of concurrent reassignments, since each copies a whole log. It skips partitions without a
+ * quorum, and those of deleted topics, which have no leader and will be removed anyway.
  *
- * That a node is leaving stands in its fact, so whoever is the controller goes on. It chooses for
- * one partition after the other who takes the place of the node, and has few on their way at once:
- * each is copied whole. A partition without a quorum is left alone, as is one of a deleted topic:
- * nobody leads it, and its data go with it.
- *
- * Who takes a place: not a node that has a copy, leaves or is silent. Of the others one in a rack
- * in which no other copy stands, and of these who holds least.
+ * A replacement must be responding, must not be decommissioning, and must not already host the
+ * partition. Among those nodes, the controller prefers racks with the fewest other replicas of the
+ * partition, then the node with the fewest replicas.
  *
  * Invariants:
- *   DRN-1  No node leaves that a topic needs to have as many copies as it says
+ *   DRN-1  A node cannot be decommissioned if fewer nodes would remain than some topic's
+ *          replication factor.
  *
- * Threads: the controller's. Pure.
+ * Threads: the controller's thread. Pure functions.
  */
 #ifndef METADATA_DECOMMISSION_H
 #define METADATA_DECOMMISSION_H
 
 #include "metadata/reassignment.h"
 
-/** Return how many nodes of @meta are not leaving. */
+/** Return the number of nodes in @meta that are not being decommissioned. */
 uint32_t cluster_nodes_staying(const struct cluster_meta *meta);
 
 /**
- * Decide that @node leaves, or, with @is_back, that it stays. Without a batch it is so already.
+ * Mark @node as decommissioning or, with @is_back, cancel that. The result has no batch if nothing
+ * changes.
  *
- * PYR_ERR_NOT_FOUND: there is no such node; PYR_ERR_CONDITION: too few would stay (DRN-1).
+ * PYR_ERR_NOT_FOUND: no such node. PYR_ERR_CONDITION: too few nodes would remain (DRN-1).
  */
 MUST_CHECK enum pyr_err cluster_node_leave(const struct cluster_desk *desk,
                                            struct node_id node,
@@ -40,25 +39,28 @@ MUST_CHECK enum pyr_err cluster_node_leave(const struct cluster_desk *desk,
                                            struct cluster_decision *ret_decision,
                                            struct pyr_error *reterr);
 
-/** Decide on the next partitions that go from leaving nodes, and from those in @is_lost (by node
- * id, EPOCH_NODES of them), to others. Without a batch there is nothing to do just now. */
+/** Plan the next reassignments away from decommissioning nodes and from the nodes flagged in
+ * @is_lost (EPOCH_NODES elements, indexed by node id). The result has no batch if there is nothing
+ * to do at present. */
 void cluster_drain(const struct cluster_desk *desk,
                    const bool *is_lost,
                    struct cluster_decision *ret_decision);
 
 /**
- * Add to @decision that the partitions of @topic get as many copies as it says, if they have
- * others: new ones as above, and of those there are, first the silent ones go, then the last.
+ * Add to @decision the reassignments that bring the partitions of @topic to its replication factor.
+ * New replicas are placed as described above. Replicas on unresponsive nodes are removed first,
+ * then those at the end of the list.
  *
- * PYR_ERR_INVALID: there are not so many nodes; PYR_ERR_BUSY: one is changing too much already.
+ * PYR_ERR_INVALID: not enough nodes. PYR_ERR_BUSY: a partition already has too many replicas being
+ * removed.
  */
 MUST_CHECK enum pyr_err cluster_topic_resize(const struct cluster_desk *desk,
                                              const struct cluster_topic *topic,
                                              struct cluster_decision *decision,
                                              struct pyr_error *reterr);
 
-/** Decide on forgetting a node that has left, holds nothing and is none of the @count @seats of the
- * configuration. */
+/** Remove the records of decommissioned nodes that host no replicas and are not among the @count
+ * seed nodes at @seats. */
 MUST_CHECK enum pyr_err cluster_node_forget(const struct cluster_desk *desk,
                                             const struct node_id *seats,
                                             uint32_t count,

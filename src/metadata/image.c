@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * metadata/image - folding: a fact replaces the one before it, and the index follows.
- */
 #include "metadata/image.h"
 
 #include <inttypes.h>
@@ -22,13 +19,14 @@ enum pyr_err cluster_meta_create(struct io *io,
 
     struct cluster_meta *meta = io_alloc(io, sizeof *meta, _Alignof(struct cluster_meta));
     if (!meta) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the cluster's metadata");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory allocating the metadata image");
     }
     meta->changes =
         io_alloc(io, CLUSTER_CHANGES_MAX * sizeof *meta->changes, _Alignof(struct cluster_change));
     if (!meta->changes) {
         io_free(io, meta);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the metadata's changes");
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory allocating the metadata change buffer");
     }
     meta->io = io;
     kv_rows_init(&meta->facts, io, seed, CLUSTER_META_BYTES_MAX / 2);
@@ -57,7 +55,7 @@ struct cluster_fact fold_fact(const struct kv_entry *entry)
     return fact;
 }
 
-/* Add @step, which may be minus one, to what there is of partitions, and to what each node has. */
+/* Add @step (1 or -1, as unsigned) to the partition totals and to the load of each hosting node. */
 static void count_partition(struct cluster_meta *meta,
                             const struct cluster_partition *partition,
                             uint32_t step)
@@ -77,12 +75,12 @@ static void count_partition(struct cluster_meta *meta,
     }
 }
 
-/* Count @fact in (@change 1) or out (-1). */
+/* Add @fact to the counters (@change is 1) or remove it from them (-1). */
 static void count(struct cluster_meta *meta, const struct cluster_fact *fact, int32_t change)
 {
     ASSERT(change == 1 || change == -1);
     ASSERT(!fact->is_retracted);
-    uint32_t step = (uint32_t)change; /* Sums of unsigned numbers wrap as they should. */
+    uint32_t step = (uint32_t)change; /* Unsigned wraparound makes -1 work. */
     switch (fact->kind) {
     case CLUSTER_KIND_NODE:
         meta->counts.nodes += step;
@@ -104,7 +102,7 @@ static void count(struct cluster_meta *meta, const struct cluster_fact *fact, in
     }
 }
 
-/* Note that @fact changed, unless it is a request's, which nobody waits for in this way. */
+/* Record the change in the ring. Request records are skipped, because no reader needs them. */
 static void note_change(struct cluster_meta *meta, const struct cluster_fact *fact)
 {
     ASSERT(fact->kind != CLUSTER_KIND_NONE);
@@ -124,7 +122,7 @@ static void note_change(struct cluster_meta *meta, const struct cluster_fact *fa
     meta->changes_end++;
 }
 
-/* Let @fact, of @key and @value, take the place of what is there. */
+/* Store @fact, the decoded form of @key and @value, in place of the key's previous record. */
 static enum pyr_err replace(struct cluster_meta *meta,
                             const struct cluster_fact *fact,
                             struct bytes key,
@@ -135,7 +133,7 @@ static enum pyr_err replace(struct cluster_meta *meta,
     const struct kv_change change = {.key = key, .value = value, .is_deletion = fact->is_retracted};
     const struct kv_entry *entry = kv_rows_get(&meta->facts, key);
     const struct cluster_fact before = entry ? fold_fact(entry) : (struct cluster_fact){0};
-    /* It was carried to the log's end, see partition/cleanup/copy_forward.h. */
+    /* Compaction re-appends live records unchanged; see partition/cleanup/copy_forward.h. */
     bool is_known = entry && !fact->is_retracted && bytes_equal(kv_entry_value(entry), value);
     enum pyr_err err = kv_rows_apply(&meta->facts, &change, meta->offset_end, reterr);
     if (err != PYR_OK || is_known) {
@@ -155,7 +153,7 @@ static enum pyr_err replace(struct cluster_meta *meta,
     return err;
 }
 
-/* Forget the oldest requests of a log in which nobody ever took any back. */
+/* Bound the number of stored requests, in case the log contains no tombstones for them. */
 static enum pyr_err forget_requests(struct cluster_meta *meta, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
@@ -183,7 +181,8 @@ enum pyr_err cluster_meta_apply(struct cluster_meta *meta,
 {
     ASSERT(offset >= 0);
     if (meta->has_failed) {
-        return err_set(reterr, PYR_ERR_FAILED, "the fold over the metadata failed before");
+        return err_set(reterr, PYR_ERR_FAILED,
+                       "the metadata image is unusable after an earlier error");
     }
     if (offset < meta->offset_end) {
         return PYR_OK;
@@ -224,7 +223,7 @@ enum pyr_err cluster_meta_fold(struct cluster_meta *meta,
     int64_t offset_end = 0;
     enum pyr_err end_err = kv_replay_end(&replay, &offset_end, err == PYR_OK ? reterr : NULL);
     if (err == PYR_OK && offset_end > meta->offset_end) {
-        meta->offset_end = offset_end; /* Control batches stand behind the last record. */
+        meta->offset_end = offset_end; /* Skip control batches after the last record. */
     }
     return err == PYR_OK ? end_err : err;
 }
@@ -241,7 +240,8 @@ void cluster_meta_restart(struct cluster_meta *meta, int64_t offset)
     }
     meta->offset_end = offset;
     meta->has_failed = false;
-    meta->changes_end += CLUSTER_CHANGES_MAX + 1; /* Nobody has seen the oldest of these. */
+    /* Overflow the ring, so that every reader does a full scan. */
+    meta->changes_end += CLUSTER_CHANGES_MAX + 1;
 }
 
 struct io *cluster_meta_io(const struct cluster_meta *meta)

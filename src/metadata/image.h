@@ -1,31 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * metadata/image - what a node knows of its cluster: the fold over the metadata log.
+ * The metadata image: a node's in-memory view of the cluster, built by applying the metadata log.
  *
- * Part of the path:  committed batches of __meta -> [meta] -> node, controller, clients' questions
+ * Every node applies the committed records of `__meta` in the same order, and so reaches the same
+ * state. The image keeps the latest record for each key, plus an index that answers queries with a
+ * lookup or a range scan:
  *
- * Every node folds the same records in the same order, so all come to the same, each at its own
- * time. The facts lie in one map as they were written, under their keys; beside them an index is
- * kept from which each question is answered by looking at a range:
+ *     records                                 index
+ *     topic 9c41..      "orders", 3 of 3      name     "orders"          -> 9c41..
+ *     partition 9c41..5 nodes 2, 7, 4         hosted   node 2, 9c41.., 5 (likewise 7 and 4)
+ *                                             copyset  {2, 4, 7}         -> 18 partitions
  *
- *     facts                                   index
- *     topic 9c41..      "orders", 3 of 3      name    "orders"          -> 9c41..
- *     partition 9c41..5 nodes 2, 7, 4         held    node 2, 9c41.., 5 (likewise 7 and 4)
- *                                             group   {2, 4, 7}         -> 18 partitions
+ * Changes are also recorded in a ring buffer, so that a node can start and stop replicas without
+ * scanning all partitions. A reader that falls too far behind must do a full scan.
  *
- * What changed is also noted in a ring, in order, so that a node opens and closes what it should
- * without looking at all partitions; who is too far behind looks at all.
+ * The log is compacted. A live record may appear again unchanged, and superseded or deleted records
+ * may be missing. A node that is behind the log start replays the remaining log and has a complete
+ * image at its end. Until then, a record may refer to others that have not been applied yet.
  *
- * The log is compacted: a fact that counts may come again as it was, and what was replaced or taken
- * back may be missing. Whoever is behind the log's begin folds what is left, and has everything
- * that counts at its end; in between, facts may be there whose companions are yet to come.
- *
- * Failure modes: a record that cannot be read, or no memory for it -> the fold has failed: it takes
- * nothing more, its answers may be old, and it is begun anew.
+ * If a record cannot be decoded or memory runs out, the image is marked as failed. It then accepts
+ * no more records, may be stale, and must be reset.
  *
  * Invariants:
- *   META-1  The same records give the same fold, however they were cut into calls
- *   META-2  The index is what the facts come to
+ *   META-1  The same records produce the same image, however they are split across calls.
+ *   META-2  The index is always exactly what rebuilding it from the records would produce.
  *
  * Threads: one owner.   Memory: at most CLUSTER_META_BYTES_MAX.
  */
@@ -37,31 +35,32 @@
 
 struct cluster_meta;
 
-/** Make an empty fold. @seed is for its maps. Gives: cluster_meta_destroy. PYR_ERR_NO_MEMORY. */
+/** Create an empty image. @seed seeds its maps. The caller must free it with
+ * cluster_meta_destroy(). Fails with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err cluster_meta_create(struct io *io,
                                             uint64_t seed,
                                             struct cluster_meta **ret_meta,
                                             struct pyr_error *reterr);
 
-/** Free @meta (NULL does nothing). */
+/** Free @meta, which may be NULL. */
 void cluster_meta_destroy(struct cluster_meta *meta);
 
 /**
- * Fold in the committed @batches, whole ones as read from cluster_meta_end on.
+ * Apply committed @batches, which must be whole batches read from cluster_meta_end onward.
  *
- * What lies below the end is passed over. Errors as kv_replay_end and cluster_meta_apply; the end
- * tells how far it went.
+ * Records that were already applied are skipped. Fails like kv_replay_end and cluster_meta_apply;
+ * cluster_meta_end then shows how far it got.
  */
 MUST_CHECK enum pyr_err cluster_meta_fold(struct cluster_meta *meta,
                                           struct bytes batches,
                                           struct pyr_error *reterr);
 
 /**
- * Fold in one record, of @offset, written at @time_ms by the log's clock; @value is null for a fact
- * that is taken back.
+ * Apply the record at @offset, written at @time_ms on the log's clock. A null @value is a
+ * tombstone.
  *
- * PYR_ERR_VERSION, PYR_ERR_CORRUPT: as cluster_fact_read; PYR_ERR_NO_MEMORY; PYR_ERR_FAILED: one of
- * those came before.
+ * PYR_ERR_VERSION, PYR_ERR_CORRUPT: see cluster_fact_read. PYR_ERR_NO_MEMORY: out of memory.
+ * PYR_ERR_FAILED: an earlier call failed.
  */
 MUST_CHECK enum pyr_err cluster_meta_apply(struct cluster_meta *meta,
                                            struct bytes key,
@@ -70,21 +69,22 @@ MUST_CHECK enum pyr_err cluster_meta_apply(struct cluster_meta *meta,
                                            int64_t time_ms,
                                            struct pyr_error *reterr);
 
-/** Begin anew at @offset, where the log begins by now: nothing is known, and all has changed. */
+/** Clear the image and continue at @offset, the new log start. Readers of the change ring are
+ * forced to do a full scan. */
 void cluster_meta_restart(struct cluster_meta *meta, int64_t offset);
 
-/** Return what @meta takes its memory from. */
+/** Return the allocator of @meta. */
 struct io *cluster_meta_io(const struct cluster_meta *meta);
 
-/** Return the offset behind the last one folded: where to read on. */
+/** Return the next offset to apply. */
 int64_t cluster_meta_end(const struct cluster_meta *meta);
 
-/** Return the newest time of a record folded. It never goes back. */
+/** Return the highest timestamp of any applied record. It never decreases. */
 int64_t cluster_meta_time_ms(const struct cluster_meta *meta);
 
-/* -- One thing: each returns whether it is there, and fills ret_x only then -- */
+/* -- Lookups: each returns whether the item exists, and fills in its output only if so -- */
 
-/** Find the cluster's own fact: not there before it is formed. */
+/** Find the cluster record, which does not exist before bootstrap. */
 bool cluster_meta_self(const struct cluster_meta *meta, struct cluster_self *ret_self);
 
 /** Find node @id. */
@@ -92,22 +92,22 @@ bool cluster_meta_node(const struct cluster_meta *meta,
                        struct node_id id,
                        struct cluster_node *ret_node);
 
-/** Find topic @id, in whatever state. */
+/** Find topic @id, in any state. */
 bool cluster_meta_topic(const struct cluster_meta *meta,
                         const struct topic_id *id,
                         struct cluster_topic *ret_topic);
 
-/** Find the topic that is alive under @name. */
+/** Find the active topic called @name. */
 bool cluster_meta_topic_named(const struct cluster_meta *meta,
                               const char *name,
                               struct cluster_topic *ret_topic);
 
-/** Find the topic that was deleted last under @name and can be restored. */
+/** Find the most recently deleted topic called @name that can still be restored. */
 bool cluster_meta_topic_deleted(const struct cluster_meta *meta,
                                 const char *name,
                                 struct cluster_topic *ret_topic);
 
-/** Find partition @number of @topic; its topic may be deleted, but is not gone. */
+/** Find partition @number of @topic. Deleted topics keep their partitions until they are purged. */
 bool cluster_meta_partition(const struct cluster_meta *meta,
                             const struct topic_id *topic,
                             int32_t number,
@@ -118,112 +118,117 @@ bool cluster_meta_log(const struct cluster_meta *meta,
                       const struct log_id *log,
                       struct cluster_partition *ret_partition);
 
-/** Find what became of request @id. */
+/** Find the stored result of request @id. */
 bool cluster_meta_request(const struct cluster_meta *meta,
                           const struct request_id *id,
                           struct cluster_request *ret_request);
 
-/** Find the topic that is longest in @state, DELETED or GONE. */
+/** Find the topic that has been in @state (deleted or purged) the longest. */
 bool cluster_meta_topic_waiting(const struct cluster_meta *meta,
                                 enum cluster_topic_state state,
                                 struct cluster_topic *ret_topic);
 
-/* -- All of a kind: each call finds the next one, also if what was found last is gone --
+/*
+ * -- Iteration: each call finds the next item, even if the previous one has been removed --
  *
  *     struct cluster_node node = {0};
  *     while (cluster_meta_node_next(meta, &node)) {
  */
 
-/** Step @node to the next one by id; begin with a zeroed one. */
+/** Advance @node to the next node by id. Start with a zeroed struct. */
 bool cluster_meta_node_next(const struct cluster_meta *meta, struct cluster_node *node);
 
-/** Step @request to the next one by age, the oldest first; begin with a zeroed one. */
+/** Advance @request to the next stored request, oldest first. Start with a zeroed struct. */
 bool cluster_meta_request_next(const struct cluster_meta *meta, struct cluster_request *request);
 
-/** Step @topic to the next one alive by name; begin with a zeroed one, or with any name. */
+/** Advance @topic to the next active topic by name. Start with a zeroed struct, or after any
+ * name. */
 bool cluster_meta_topic_next(const struct cluster_meta *meta, struct cluster_topic *topic);
 
-/** Step @partition to the next one of its topic by number; begin with one that has the topic, and
- * -1 as number. */
+/** Advance @partition to the next partition of its topic. Start with the topic set and the number
+ * -1. */
 bool cluster_meta_partition_next(const struct cluster_meta *meta,
                                  struct cluster_partition *partition);
 
-/** Step @partition to the next one that node @id holds, under whatever storage; begin with a zeroed
- * one. Those of deleted topics are among them. */
+/** Advance @partition to the next partition that node @id hosts under any storage id, including
+ * those of deleted topics. Start with a zeroed struct. */
 bool cluster_meta_held_next(const struct cluster_meta *meta,
                             struct node_id id,
                             struct cluster_partition *partition);
 
-/* -- What changed --
+/*
+ * -- Changes --
  *
- * Changes are numbered from 0. A node that has acted on all below `seen` goes on like this:
+ * Changes are numbered from 0. A reader that has processed all changes below `seen` continues like
+ * this:
  *
  *     if (seen < cluster_meta_changes_first(meta)) {
- *         ...look at all that it should hold, and go on from cluster_meta_changes_end(meta)...
+ *         ...do a full scan, and continue from cluster_meta_changes_end(meta)...
  *     }
  *     for (; seen < cluster_meta_changes_end(meta); seen++) {
  *         struct cluster_change change = cluster_meta_change(meta, seen);
- *         ...ask for the thing as it is now...
+ *         ...look up the item's current state...
  *     }
  */
 
-/* Something was set or taken back. */
+/* Identifies an item that was added, updated or removed. */
 struct cluster_change {
     enum cluster_kind kind; /* CLUSTER, NODE, TOPIC or PARTITION. */
-    struct node_id node;    /* Of NODE. */
-    struct topic_id topic;  /* Of TOPIC and PARTITION, */
-    int32_t partition;      /* and of the latter. */
+    struct node_id node;    /* For NODE. */
+    struct topic_id topic;  /* For TOPIC and PARTITION. */
+    int32_t partition;      /* For PARTITION. */
 };
 
-/** Return the number of the oldest change that is remembered. */
+/** Return the number of the oldest change still in the ring. */
 uint64_t cluster_meta_changes_first(const struct cluster_meta *meta);
 
-/** Return how many changes there were: the number of the next. */
+/** Return the number that the next change will get. */
 uint64_t cluster_meta_changes_end(const struct cluster_meta *meta);
 
-/** Return change @number, from the first to below the end. */
+/** Return change @number, which must still be in the ring. */
 struct cluster_change cluster_meta_change(const struct cluster_meta *meta, uint64_t number);
 
 /* -- Counts -- */
 
 struct cluster_counts {
     uint32_t nodes;
-    uint32_t topics; /* In whatever state. */
+    uint32_t topics; /* In any state. */
     uint32_t topics_alive;
     uint32_t topics_gone;
-    uint32_t partitions; /* Of topics that are not gone. */
+    uint32_t partitions; /* Excluding purged topics. */
     uint32_t partitions_moving;
     uint32_t requests;
 };
 
-/** Return how much there is of each kind. */
+/** Return the number of items of each kind. */
 struct cluster_counts cluster_meta_counts(const struct cluster_meta *meta);
 
-/* What a node has been given, deleted topics included. */
+/* The partitions assigned to a node, including those of deleted topics. */
 struct cluster_load {
     uint32_t replicas;
-    uint32_t preferred; /* Partitions that it should lead. */
-    uint32_t held;      /* Replicas, and partitions that left it and may need it yet. */
+    uint32_t preferred; /* Partitions for which it is the preferred leader. */
+    uint32_t held; /* `replicas`, plus replicas that are being moved away but are still needed. */
 };
 
-/** Return what node @id has been given. */
+/** Return the partition counts of node @id. */
 struct cluster_load cluster_meta_load(const struct cluster_meta *meta, struct node_id id);
 
-/* Nodes that hold partitions together: if all of them die at once, those are lost. */
+/* A copyset: the nodes that hold all replicas of some partitions. If they all fail, those
+ * partitions are lost. */
 struct cluster_group {
     int32_t node_count;
-    struct node_id nodes[REPLICATION_FACTOR_MAX]; /* Ascending. */
+    struct node_id nodes[REPLICATION_FACTOR_MAX]; /* In ascending order. */
     uint32_t partitions;
 };
 
-/** Step @group to the next one; begin with a zeroed one. */
+/** Advance @group to the next copyset. Start with a zeroed struct. */
 bool cluster_meta_group_next(const struct cluster_meta *meta, struct cluster_group *group);
 
 /**
- * Check all of @meta against itself, for tests: META-2, no name alive twice, no partition without
- * its topic, none missing.
+ * Check the consistency of @meta, for tests: META-2, unique topic names, and no orphaned or missing
+ * partitions. Visits every record.
  *
- * PYR_ERR_CORRUPT says what is wrong. Takes time for every fact.
+ * PYR_ERR_CORRUPT: the message describes the inconsistency.
  */
 MUST_CHECK enum pyr_err cluster_meta_check(const struct cluster_meta *meta,
                                            struct pyr_error *reterr);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * metadata/image_internal - the fields of the metadata's fold, for the files that make it up.
+ * The fields of the metadata image, shared by its source files.
  */
 #ifndef METADATA_IMAGE_INTERNAL_H
 #define METADATA_IMAGE_INTERNAL_H
@@ -11,18 +11,19 @@
 
 struct cluster_meta {
     struct io *io;
-    struct kv_rows facts; /* As they were written. */
+    struct kv_rows facts; /* The latest record for each key, still encoded. */
     struct kv_map index;
     int64_t offset_end;
     int64_t time_ms;
     bool has_failed;
     struct cluster_counts counts;
-    struct cluster_load loads[EPOCH_NODES]; /* By node. */
-    struct cluster_change *changes;         /* A ring of CLUSTER_CHANGES_MAX. */
+    struct cluster_load loads[EPOCH_NODES]; /* Indexed by node id. */
+    struct cluster_change *changes;         /* A ring buffer of CLUSTER_CHANGES_MAX elements. */
     uint64_t changes_end;
 };
 
-/** Decode an entry of @meta's facts: it was read once before. */
+/** Decode a stored record. This cannot fail, because the record was validated when it was
+ * applied. */
 struct cluster_fact fold_fact(const struct kv_entry *entry);
 
 #endif /* METADATA_IMAGE_INTERNAL_H */

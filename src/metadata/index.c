@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * metadata/index - making and unmaking rows, kind by kind.
- */
 #include "metadata/index.h"
 
 #include "base/assert.h"
@@ -33,14 +30,14 @@ struct bytes index_key_bytes(const struct index_key *key)
     return (struct bytes){.data = key->data, .count = key->count};
 }
 
-/* Return how many hold @partition: those who should, and who left but may be needed yet. */
+/* Return how many nodes host @partition: its replicas, plus removed ones that are still needed. */
 static int32_t held_count(const struct cluster_partition *partition)
 {
     ASSERT(partition->replica_count >= 1);
     return partition->replica_count + (partition->is_settled ? 0 : partition->left_count);
 }
 
-/* Return the key of the row that says that node @index of these holds it. */
+/* Return the key of the row for host number @index of @partition. */
 static struct index_key held_key(const struct cluster_partition *partition, int32_t index)
 {
     ASSERT(index < held_count(partition));
@@ -76,7 +73,6 @@ struct index_key index_group_key(const struct cluster_partition *partition)
     return key;
 }
 
-/* Return the keys of a topic that is not alive: by name, and by time. */
 static struct index_key deleted_key(const struct cluster_topic *topic)
 {
     ASSERT(topic->state != CLUSTER_TOPIC_ALIVE);
@@ -114,7 +110,7 @@ static struct index_key request_key(const struct cluster_request *request)
     return key;
 }
 
-/* Add @change to how many partitions the group of @partition holds; at 0 its row goes. */
+/* Add @change to the partition count of the copyset of @partition, and delete the row at 0. */
 static enum pyr_err count_group(struct kv_map *index,
                                 const struct cluster_partition *partition,
                                 int32_t change,
@@ -127,7 +123,7 @@ static enum pyr_err count_group(struct kv_map *index,
     ASSERT(change > 0 || count > 0);
     count += (uint32_t)change;
     if (count == 0) {
-        (void)kv_map_delete(index, index_key_bytes(&key)); /* It is there. */
+        (void)kv_map_delete(index, index_key_bytes(&key)); /* The row exists. */
         return PYR_OK;
     }
     uint8_t value[sizeof count];
@@ -191,7 +187,7 @@ enum pyr_err index_put(struct kv_map *index,
 
 static void delete_row(struct kv_map *index, struct index_key key)
 {
-    (void)kv_map_delete(index, index_key_bytes(&key)); /* A fold that failed may miss some. */
+    (void)kv_map_delete(index, index_key_bytes(&key)); /* A failed image may lack the row. */
 }
 
 static void delete_topic(struct kv_map *index, const struct cluster_topic *topic)
@@ -215,7 +211,8 @@ void index_delete(struct kv_map *index, const struct cluster_fact *fact)
         delete_topic(index, &fact->as.topic);
         break;
     case CLUSTER_KIND_PARTITION:
-        (void)count_group(index, &fact->as.partition, -1, NULL); /* The value keeps its length. */
+        /* Cannot fail: the value keeps its size. */
+        (void)count_group(index, &fact->as.partition, -1, NULL);
         for (int32_t place = 0; place < held_count(&fact->as.partition); place++) {
             delete_row(index, held_key(&fact->as.partition, place));
         }

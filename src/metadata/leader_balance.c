@@ -1,12 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * metadata/leader_balance - the hand-over under way, and if there is none, the next.
- */
 #include "metadata/leader_balance.h"
 
 #include "base/assert.h"
 
-/* The rest after failures doubles up to this often. */
+/* The pause after failures doubles at most this many times. */
 #define DOUBLINGS_MAX 6U
 
 void balance_init(struct balance *balance, const struct balance_pace *pace)
@@ -28,7 +25,7 @@ void balance_node(struct balance *balance, struct node_id node, bool is_alive, u
     }
 }
 
-/* Return the index of the log that was moved last among @rows; @row_count: it is none of them. */
+/* Return the index in @rows of the most recently transferred log, or @row_count if it is absent. */
 static size_t find_last(const struct balance *balance,
                         const struct balance_row *rows,
                         size_t row_count)
@@ -41,7 +38,7 @@ static size_t find_last(const struct balance *balance,
     return index;
 }
 
-/* Look what became of the hand-over under way; @is_done: the log has left the rows. */
+/* Finish the current transfer if it has succeeded (@is_done) or timed out. */
 static void follow_up(struct balance *balance, bool is_done, uint64_t now_ns)
 {
     ASSERT(balance->is_moving);
@@ -81,7 +78,7 @@ bool balance_choose(struct balance *balance,
         return false;
     }
     for (size_t step = 1; step <= row_count; step++) {
-        size_t index = (last + step) % row_count; /* What was moved last comes last. */
+        size_t index = (last + step) % row_count; /* Try the most recently transferred log last. */
         if (may_move(balance, &rows[index], now_ns)) {
             balance->is_moving = true;
             balance->log = rows[index].log;

@@ -1,26 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * metadata/leader_balance - which leadership should move back to its preferred leader now.
+ * The leader balancer: moves leadership back to each partition's preferred leader.
  *
- * Part of the path:  member of a log that leads, but should not -> [balance] -> member_hand_over
+ * Placement assigns preferred leaders so that all nodes lead equally many partitions. While a node
+ * is down, others take over its partitions. Each node transfers the ones that it leads but should
+ * not. This needs no coordination, because only the leader can start a transfer.
  *
- * Placement gives each partition a preferred leader, so that all nodes lead equally much. After a
- * node was away others lead for it. Each node looks at home for logs that it leads though another
- * should, and hands them over: nobody has to coordinate that, since only who leads can give it
- * away.
- *
- * Slowly, since every hand-over is a short pause for writers, and a node that comes and goes must
- * not take its leaderships with it each time:
- *
- *     preferred leader    alive for so long, and its replica is level
- *     this node           one hand-over at a time, and a rest after each
- *     what failed         a longer rest, doubled each time; another log is tried first
+ * Transfers are throttled, since each one briefly pauses writes and a flapping node must not keep
+ * regaining leadership. The preferred leader must have been up for a minimum time and be caught up.
+ * A node runs one transfer at a time and pauses after each. After a failure the pause doubles, and
+ * another partition is tried first.
  *
  * Invariants:
- *   BAL-1  One hand-over of a node is under way at a time
- *   BAL-2  Nothing is handed to a node that has not been there without a break for the time set
+ *   BAL-1  A node has at most one balancing transfer in progress.
+ *   BAL-2  Leadership is transferred only to a node that has been up continuously for the
+ *          configured time.
  *
- * Threads: one owner. No clock: times are arguments.   Memory: a time for each node.
+ * Threads: one owner. Reads no clock.   Memory: one timestamp per node.
  */
 #ifndef METADATA_LEADER_BALANCE_H
 #define METADATA_LEADER_BALANCE_H
@@ -34,42 +30,43 @@
 #include "base/node_id.h"
 
 struct balance_pace {
-    uint64_t settle_ns;  /* How long a node is there before it gets anything. */
-    uint64_t rest_ns;    /* Between two hand-overs. */
-    uint64_t timeout_ns; /* After which one has failed. */
+    uint64_t settle_ns;  /* How long a node must be up before it receives leadership. */
+    uint64_t rest_ns;    /* Pause between two transfers. */
+    uint64_t timeout_ns; /* Time after which a transfer counts as failed. */
 };
 
-/* A log that this node leads, though another node should. */
+/* A log that this node leads although another node is its preferred leader. */
 struct balance_row {
     struct log_id log;
     struct node_id preferred;
-    bool is_level; /* Its replica there has all of the log, or nearly. */
+    bool is_level; /* The preferred leader's replica is caught up, or nearly so. */
 };
 
-/* Fields are private but for the counts. */
+/* All fields are private except `moves` and `moves_failed`. */
 struct balance {
     struct balance_pace pace;
-    uint64_t alive_ns[EPOCH_NODES]; /* By node: since when it is there; 0: it is not. */
+    /* Indexed by node id: when the node came up, or 0 if it is down. */
+    uint64_t alive_ns[EPOCH_NODES];
     bool is_moving;
-    struct log_id log; /* That is or was moved last. */
+    struct log_id log; /* The log of the current or last transfer. */
     uint64_t began_ns;
-    uint64_t next_ns;  /* Nothing before this. */
-    uint32_t failures; /* In a row. */
+    uint64_t next_ns;  /* Earliest time of the next transfer. */
+    uint32_t failures; /* Consecutive failures. */
     uint64_t moves;
     uint64_t moves_failed;
 };
 
-/** Set up @balance; no node is there yet. */
+/** Initialize @balance with all nodes considered down. */
 void balance_init(struct balance *balance, const struct balance_pace *pace);
 
-/** Say at @now_ns whether @node is there. Only a change counts. */
+/** Report whether @node is up at @now_ns. Repeating the same state has no effect. */
 void balance_node(struct balance *balance, struct node_id node, bool is_alive, uint64_t now_ns);
 
 /**
- * Choose which of the @row_count @rows to hand over at @now_ns, and return whether there is one.
+ * Choose which of the @row_count @rows to transfer at @now_ns. Returns false if no transfer should
+ * start now.
  *
- * It counts as under way until it is no row any more, or has taken too long. Costs nothing if
- * there are no rows.
+ * The transfer counts as in progress until its log no longer appears in @rows or it times out.
  */
 bool balance_choose(struct balance *balance,
                     const struct balance_row *rows,

@@ -1,17 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * metadata/nodes - what is said anew becomes a record.
- */
 #include "metadata/nodes.h"
 
 #include <inttypes.h>
 
 #include "base/assert.h"
 
-/* Partitions that one decision gives to another disk. */
+/* Maximum number of partitions that one batch reassigns to a new disk. */
 enum { RENEWED_MAX = 2000 };
 
-/* Decide on @fact, or, if @is_known, on nothing. */
+/* Build a result that contains @fact, or an empty one if @is_known. */
 static enum pyr_err decide(const struct cluster_desk *desk,
                            const struct cluster_fact *fact,
                            bool is_known,
@@ -38,7 +35,7 @@ enum pyr_err cluster_form(const struct cluster_desk *desk,
     static const struct cluster_id none = {{0}};
     size_t count = strnlen(self->name, sizeof self->name);
     if (count == 0 || count > CLUSTER_NAME_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "a cluster's name has from 1 to %d letters",
+        return err_set(reterr, PYR_ERR_INVALID, "the cluster name must be 1 to %d characters long",
                        CLUSTER_NAME_BYTES_MAX);
     }
     if (memcmp(&self->id, &none, sizeof none) == 0) {
@@ -48,14 +45,16 @@ enum pyr_err cluster_form(const struct cluster_desk *desk,
     bool is_known = cluster_meta_self(desk->meta, &known);
     if (is_known && memcmp(&known.id, &self->id, sizeof known.id) != 0) {
         return err_set(reterr, PYR_ERR_FOREIGN,
-                       "this is cluster '%s', and has another id than '%s'", known.name,
-                       self->name);
+                       "cluster id mismatch: the metadata belongs to cluster '%s', whose id "
+                       "differs from that of '%s'",
+                       known.name, self->name);
     }
     struct cluster_fact fact = {.kind = CLUSTER_KIND_CLUSTER, .as.self = *self};
     return decide(desk, &fact, is_known, ret_decision, reterr);
 }
 
-/* Let @partition be held by @node as it is now; false: it is. */
+/* Update the replica of @partition on @node to the node's current storage id. Returns false if it
+ * was already current. */
 static bool replica_renew(struct cluster_partition *partition, const struct cluster_node *node)
 {
     ASSERT(partition->replica_count > 0);
@@ -78,8 +77,8 @@ static bool replica_renew(struct cluster_partition *partition, const struct clus
     return is_new;
 }
 
-/* Decide on giving what @node held on a disk that it has no more to the one that it has, some of
- * it. Without a batch all is done. */
+/* Reassign the next batch of partitions from the old disk of @node to its new one. The result has
+ * no batch when none remain. */
 static enum pyr_err replicas_renew(const struct cluster_desk *desk,
                                    const struct cluster_node *node,
                                    struct cluster_decision *ret_decision,
@@ -105,7 +104,6 @@ static enum pyr_err replicas_renew(const struct cluster_desk *desk,
     return err;
 }
 
-/* Return whether @left and @right say the same of a node. */
 static bool node_equal(const struct cluster_node *left, const struct cluster_node *right)
 {
     ASSERT(left != right);
@@ -124,20 +122,22 @@ enum pyr_err cluster_node_join(const struct cluster_desk *desk,
 {
     ASSERT(node);
     if (node->id.value < 1 || node->id.value >= EPOCH_NODES) {
-        return err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 ": ids are from 1 to %d",
-                       node->id.value, EPOCH_NODES - 1);
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "node %" PRId32 ": node id must be between 1 and %d", node->id.value,
+                       EPOCH_NODES - 1);
     }
     if (!storage_id_is_set(&node->storage) || node->shard_count < 1 ||
         node->shard_count > FOLDER_SHARDS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "node %" PRId32 " has no storage, or %" PRId32 " shards", node->id.value,
-                       node->shard_count);
+                       "node %" PRId32
+                       " has no storage id, or an invalid number of shards (%" PRId32 ")",
+                       node->id.value, node->shard_count);
     }
     if (strnlen(node->peer_address, sizeof node->peer_address) > ADDRESS_BYTES_MAX ||
         strnlen(node->client_address, sizeof node->client_address) > ADDRESS_BYTES_MAX ||
         strnlen(node->rack, sizeof node->rack) > CLUSTER_NAME_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "node %" PRId32 ": an address or a rack is too long", node->id.value);
+                       "node %" PRId32 ": an address or the rack name is too long", node->id.value);
     }
     struct cluster_node known;
     bool is_there = cluster_meta_node(desk->meta, node->id, &known);
@@ -149,6 +149,7 @@ enum pyr_err cluster_node_join(const struct cluster_desk *desk,
     }
     bool is_known = is_there && node_equal(&known, node);
     struct cluster_fact fact = {.kind = CLUSTER_KIND_NODE, .as.node = *node};
-    fact.as.node.is_leaving = is_there && known.is_leaving; /* An operator says that, not it. */
+    /* Only an operator changes this flag. */
+    fact.as.node.is_leaving = is_there && known.is_leaving;
     return decide(desk, &fact, is_known, ret_decision, reterr);
 }

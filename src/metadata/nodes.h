@@ -1,31 +1,35 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * metadata/nodes - the controller's decisions about the cluster itself and its nodes.
+ * Controller operations for cluster bootstrap and node registration.
  *
- * Part of the path:  bootstrap, a node that starts -> [nodes] -> decision -> __meta
+ * The first leader of `__meta` writes the cluster's id and name, once. Each node registers its
+ * identity and addresses with the controller at startup. A record is written only if something has
+ * changed.
  *
- * The first leader of `__meta` writes who the cluster is, once. Each node tells the controller at
- * its start who it is and where it can be reached; only what is new becomes a record, so that a
- * restart costs nothing. A node that comes with another storage than before is the same name on an
- * empty disk: the partitions that it held are given to the new storage, some thousand a decision,
- * and in the end its row names it. What that means for their logs is their leaders' business: each
- * changes its members (partition/replica/replica.h).
+ * A node that registers with a new storage id has an empty disk. Its partitions are reassigned to
+ * the new storage id, a few thousand per batch, and the node record is updated last. Each
+ * partition's leader then performs the membership change (partition/replica/replica.h).
  *
- * Threads: the controller's.
+ * Threads: the controller's thread.
  */
 #ifndef METADATA_NODES_H
 #define METADATA_NODES_H
 
 #include "metadata/topics.h"
 
-/** Decide on who the cluster is. Without a batch it is said already. PYR_ERR_FOREIGN: it is another
- * one; PYR_ERR_INVALID: no id, or a name with no letter or too many. */
+/**
+ * Record the cluster's identity. The result has no batch if it is already recorded.
+ *
+ * PYR_ERR_FOREIGN: the log belongs to a different cluster. PYR_ERR_INVALID: the id is missing, or
+ * the name is empty or too long.
+ */
 MUST_CHECK enum pyr_err cluster_form(const struct cluster_desk *desk,
                                      const struct cluster_self *self,
                                      struct cluster_decision *ret_decision,
                                      struct pyr_error *reterr);
 
-/** Decide on what @node says of itself. Without a batch it is known. PYR_ERR_INVALID. */
+/** Register @node. The result has no batch if its record is up to date. Fails with PYR_ERR_INVALID
+ * if a field is out of range. */
 MUST_CHECK enum pyr_err cluster_node_join(const struct cluster_desk *desk,
                                           const struct cluster_node *node,
                                           struct cluster_decision *ret_decision,

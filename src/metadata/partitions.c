@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * metadata/partitions - the nodes of new partitions are chosen, and how their logs begin.
- */
 #include "metadata/partitions.h"
 
 #include "base/assert.h"
 #include "metadata/placement.h"
 #include "metadata/reassignment.h"
 
-/* Make a placement of what is there, for @replica_count replicas a partition. */
+/* Create a placement from the current nodes and copysets, for @replica_count replicas per
+ * partition. */
 static enum pyr_err make_placement(const struct cluster_desk *desk,
                                    int32_t replica_count,
                                    struct placement **ret_placement,
@@ -36,7 +34,6 @@ static enum pyr_err make_placement(const struct cluster_desk *desk,
     return PYR_OK;
 }
 
-/* Choose the replicas of @partition. */
 static enum pyr_err choose_replicas(const struct cluster_desk *desk,
                                     struct placement *placement,
                                     struct cluster_partition *partition,
@@ -54,8 +51,9 @@ static enum pyr_err choose_replicas(const struct cluster_desk *desk,
     return err;
 }
 
-/* Let @partition, of @topic, begin as all logs of the topic have, and go on as they are to be now:
- * of those that were chosen for it the first ones hold it. */
+/* If the replication factor of @topic has changed, give @partition an initial configuration with
+ * the original factor and a reassignment to the current one. Both use a prefix of the chosen
+ * nodes. */
 static enum pyr_err partition_begin(const struct cluster_desk *desk,
                                     const struct cluster_topic *topic,
                                     struct cluster_partition *partition,

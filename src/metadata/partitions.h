@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * metadata/partitions - new partitions of a topic, all at once or more of them later.
+ * Creates the partition records of a new or growing topic.
  *
- * Part of the path:  topics: a topic is made, or grows -> [partitions] -> placement, moves
+ * Every log of a topic starts with the topic's original quorum settings, because those are what an
+ * empty replica assumes. If the replication factor has changed since, a new partition is created
+ * with the original one and reassigned to the current one in the same record.
  *
- * All logs of a topic begin with the rules that it was made with, since a replica that has nothing
- * yet goes by those. Where it has other numbers of copies by now, a new partition is made as the
- * first ones were, and given to as many nodes as it is to have in the same record.
- *
- * Threads: the controller's.   Memory: the decision's.
+ * Threads: the controller's thread.   Memory: the result's batch buffer.
  */
 #ifndef METADATA_PARTITIONS_H
 #define METADATA_PARTITIONS_H
@@ -16,9 +14,9 @@
 #include "metadata/topics.h"
 
 /**
- * Add the partitions of @topic from number @first on to @decision, on nodes that are chosen here.
+ * Place the partitions of @topic numbered @first and up, and add their records to @decision.
  *
- * PYR_ERR_INVALID: the cluster has too few nodes. PYR_ERR_NO_MEMORY.
+ * PYR_ERR_INVALID: the cluster has too few nodes. PYR_ERR_NO_MEMORY: out of memory.
  */
 MUST_CHECK enum pyr_err cluster_partitions_add(const struct cluster_desk *desk,
                                                const struct cluster_topic *topic,

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * metadata/periodic - what the controller decides unasked: topics whose time is over, requests that
- * nobody will repeat, partitions that have opened.
+ * The controller's housekeeping: purging deleted topics, expiring stored request results, and
+ * marking partitions as opened.
  */
 #include "base/assert.h"
 #include "metadata/topics.h"
 
-/* More than come with a decision, so that those that are too many become fewer. */
+/* Requests expired per batch. A batch adds only one, so any excess shrinks. */
 enum { FORGOTTEN_MAX = 4 };
 
 enum pyr_err cluster_requests_forget(const struct cluster_desk *desk,
@@ -30,7 +30,7 @@ enum pyr_err cluster_requests_forget(const struct cluster_desk *desk,
     return err;
 }
 
-/* Add to @decision that @topic is gone, and its partitions are taken back. */
+/* Add records to @decision that mark its topic as purged and delete the topic's partitions. */
 static enum pyr_err add_gone(const struct cluster_desk *desk,
                              struct cluster_decision *decision,
                              struct pyr_error *reterr)

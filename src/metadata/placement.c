@@ -1,29 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * metadata/placement - the node that holds least, its group that holds least, or a new group.
- */
 #include "metadata/placement.h"
 
 #include <inttypes.h>
 
 #include "base/assert.h"
 
-/* A new group is made for balance alone if its nodes hold so many replicas less than those of the
- * best one there is: more than what chance brings about. */
+/* A copyset is created purely for balance only if its nodes hold over this many fewer replicas than
+ * the best existing one. Smaller differences arise by chance. */
 #define SLACK_REPLICAS 8
 
-/* Where a list of groups ends. */
+/* Ends a list of copysets. */
 #define NO_GROUP UINT32_MAX
 
 struct placed_node {
     struct node_id id;
     int32_t rack;     /* Index of the first node of the same rack. */
-    int32_t partners; /* Other nodes with which it shares a group. */
+    int32_t partners; /* Number of other nodes with which it shares a copyset. */
     struct cluster_load load;
-    uint32_t group_first; /* The groups that it is in: a list. */
+    uint32_t group_first; /* Head of the list of its copysets. */
 };
 
-/* Nodes, by their index, and for each of them the next group that it is in. */
+/* A copyset: its node indexes and, for each node, the link to that node's next copyset. */
 struct placed_group {
     int32_t nodes[REPLICATION_FACTOR_MAX];
     uint32_t next[REPLICATION_FACTOR_MAX];
@@ -33,16 +30,17 @@ struct placement {
     struct io *io;
     int32_t replica_count;
     int32_t scatter_width;
-    int32_t rack_nodes_max; /* Of one group in one rack; 0: not known yet. */
+    int32_t rack_nodes_max; /* Maximum nodes of a copyset in one rack; 0 until computed. */
     int32_t node_count;
     uint32_t group_count;
     struct placed_node nodes[EPOCH_NODES];
-    char racks[EPOCH_NODES][CLUSTER_NAME_BYTES_MAX + 1]; /* Their names, by node. */
+    char racks[EPOCH_NODES][CLUSTER_NAME_BYTES_MAX + 1]; /* The rack name of each node. */
     struct placed_group groups[PLACEMENT_GROUPS_MAX];
-    uint64_t partners[EPOCH_NODES][EPOCH_NODES / 64]; /* A bit for each pair that shares a group. */
+    /* One bit for each pair of nodes that share a copyset. */
+    uint64_t partners[EPOCH_NODES][EPOCH_NODES / 64];
 };
 
-/* A group in the making. */
+/* A copyset under construction. */
 struct choice {
     int32_t count;
     int32_t nodes[REPLICATION_FACTOR_MAX];
@@ -60,7 +58,7 @@ enum pyr_err placement_create(struct io *io,
 
     struct placement *placement = io_alloc(io, sizeof *placement, _Alignof(struct placement));
     if (!placement) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to place partitions");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while placing partitions");
     }
     placement->io = io;
     placement->replica_count = replica_count;
@@ -98,7 +96,7 @@ void placement_add_node(struct placement *placement,
     placement->rack_nodes_max = 0;
 }
 
-/* Return how many nodes of one rack a group may have at the least, so that there are groups. */
+/* Return the smallest limit on replicas per rack that still allows a full copyset. */
 static int32_t rack_nodes_max(const struct placement *placement)
 {
     ASSERT(placement->replica_count >= 1);
@@ -125,7 +123,7 @@ static bool are_partners(const struct placement *placement, int32_t left, int32_
     return (placement->partners[left][right / 64] >> (right % 64) & 1) != 0;
 }
 
-/* Make node @index know the others of @choice, and count those that are new. */
+/* Record the other nodes of @choice as partners of node @index. */
 static void make_partners(struct placement *placement, const struct choice *choice, int32_t index)
 {
     for (int32_t place = 0; place < choice->count; place++) {
@@ -137,7 +135,7 @@ static void make_partners(struct placement *placement, const struct choice *choi
     }
 }
 
-/* Remember the group of @choice, if there is room: if not, it only serves one partition. */
+/* Remember @choice as a copyset. If the table is full, it is used for one partition only. */
 static void keep_group(struct placement *placement, const struct choice *choice)
 {
     ASSERT(choice->count == placement->replica_count);
@@ -155,7 +153,6 @@ static void keep_group(struct placement *placement, const struct choice *choice)
     }
 }
 
-/* Return how many nodes of @choice stand in @rack. */
 static int32_t count_in_rack(const struct placement *placement,
                              const struct choice *choice,
                              int32_t rack)
@@ -183,7 +180,7 @@ void placement_add_group(struct placement *placement, const struct cluster_group
         if (node_id_equal(placement->nodes[index].id, group->nodes[choice.count]) &&
             count_in_rack(placement, &choice, placement->nodes[index].rack) <
                 placement->rack_nodes_max) {
-            choice.nodes[choice.count++] = index; /* Both ascend. */
+            choice.nodes[choice.count++] = index; /* Both lists are sorted by node id. */
         }
     }
     if (choice.count == group->node_count) {
@@ -191,9 +188,9 @@ void placement_add_group(struct placement *placement, const struct cluster_group
     }
 }
 
-/* Return how little @index suits @choice as its next member, the best having the least; UINT64_MAX:
- * not at all. The order of the wishes: racks; a node that wants partners; one that is new to all;
- * one that holds little; and then chance. */
+/* Return the cost of adding node @index to @choice, or UINT64_MAX if it is not allowed. In order of
+ * priority, the cost prefers a less used rack, a node that needs partners, a node new to the other
+ * members, and a lower load. Ties are broken at random. */
 static uint64_t unfitness(const struct placement *placement,
                           const struct choice *choice,
                           int32_t index,
@@ -218,7 +215,6 @@ static uint64_t unfitness(const struct placement *placement,
            (prng_next(prng) & 0xfff);
 }
 
-/* Return the node that suits @choice best as its next member. */
 static int32_t best_member(const struct placement *placement,
                            const struct choice *choice,
                            bool wants_partners,
@@ -233,11 +229,12 @@ static int32_t best_member(const struct placement *placement,
             best = index;
         }
     }
-    ASSERT(best >= 0); /* rack_nodes_max leaves room for as many as are needed. PLC-1 */
+    ASSERT(best >= 0); /* rack_nodes_max guarantees that some node qualifies (PLC-1). */
     return best;
 }
 
-/* Return a new group around node @first: of new partners, or of nodes that hold little. */
+/* Return a new copyset that contains node @first, preferring new partners if @wants_partners and
+ * otherwise lightly loaded nodes. */
 static struct choice make_group(const struct placement *placement,
                                 struct prng *prng,
                                 int32_t first,
@@ -252,7 +249,7 @@ static struct choice make_group(const struct placement *placement,
     return choice;
 }
 
-/* Return whether @choice brings its first node a new partner. */
+/* Return whether @choice gives its first node a new partner. */
 static bool has_new_partner(const struct placement *placement, const struct choice *choice)
 {
     ASSERT(choice->count >= 1);
@@ -263,7 +260,6 @@ static bool has_new_partner(const struct placement *placement, const struct choi
     return has_new;
 }
 
-/* Return how many replicas the nodes of @choice hold together. */
 static uint64_t sum_of(const struct placement *placement, const struct choice *choice)
 {
     ASSERT(choice->count == placement->replica_count);
@@ -274,7 +270,8 @@ static uint64_t sum_of(const struct placement *placement, const struct choice *c
     return sum;
 }
 
-/* Put the group of node @first that holds least into @ret_choice; false: it is in none. */
+/* Store the least loaded copyset of node @first in @ret_choice. Returns false if the node has
+ * none. */
 static bool find_group(const struct placement *placement, int32_t first, struct choice *ret_choice)
 {
     ASSERT(first < placement->node_count);
@@ -298,7 +295,7 @@ static bool find_group(const struct placement *placement, int32_t first, struct 
     return least < UINT64_MAX;
 }
 
-/* Return the group for a partition that node @first gets, which holds least. */
+/* Return the copyset for the next partition, which includes @first, the least loaded node. */
 static struct choice choose_group(struct placement *placement, struct prng *prng, int32_t first)
 {
     if (placement->nodes[first].partners < placement->scatter_width) {
@@ -313,7 +310,7 @@ static struct choice choose_group(struct placement *placement, struct prng *prng
     uint64_t least =
         (uint64_t)placement->nodes[first].load.replicas * (uint64_t)placement->replica_count;
     if (has_old && sum_of(placement, &old) <= least + SLACK_REPLICAS) {
-        return old; /* No group could hold much less. */
+        return old; /* No other copyset could be much less loaded. */
     }
     struct choice new = make_group(placement, prng, first, false);
     if (has_old && sum_of(placement, &old) <= sum_of(placement, &new) + SLACK_REPLICAS) {
@@ -323,7 +320,8 @@ static struct choice choose_group(struct placement *placement, struct prng *prng
     return new;
 }
 
-/* Return the node that holds least, of several the next one from some place on. */
+/* Return the node with the fewest replicas. Ties are broken by starting the scan at a random
+ * node. */
 static int32_t least_loaded(const struct placement *placement, struct prng *prng)
 {
     ASSERT(placement->node_count > 0);
@@ -339,7 +337,7 @@ static int32_t least_loaded(const struct placement *placement, struct prng *prng
     return best;
 }
 
-/* Order @choice: who leads least first, the others by chance. */
+/* Shuffle @choice, then move the node with the fewest preferred leaderships to the front. */
 static void order(const struct placement *placement, struct prng *prng, struct choice *choice)
 {
     ASSERT(choice->count == placement->replica_count);
@@ -366,7 +364,7 @@ enum pyr_err placement_choose(struct placement *placement,
 {
     if (placement->node_count < placement->replica_count) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "%" PRId32 " replicas need as many nodes; the cluster has %" PRId32,
+                       "%" PRId32 " replicas need as many nodes, but the cluster has only %" PRId32,
                        placement->replica_count, placement->node_count);
     }
     if (placement->rack_nodes_max == 0) {

@@ -1,32 +1,28 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * metadata/placement - which nodes hold a new partition, and which of them should lead it.
+ * Replica placement: chooses the nodes and the preferred leader of a new partition.
  *
- * Part of the path:  topics: a topic is created -> [placement] -> the partitions' replicas
+ * It has three goals: spread each partition over as many racks as possible, balance replicas and
+ * leaders across nodes, and keep the number of copysets small. A copyset is a set of nodes that
+ * holds all replicas of some partition, so its simultaneous failure loses data. Random placement
+ * creates about as many copysets as partitions; reusing copysets makes it far less likely that a
+ * multi-node failure hits one.
  *
- * Three wishes. Replicas of one partition stand in as many racks as can be. Nodes hold equally much
- * and lead equally much. And few sets of nodes exist whose death together loses something: if each
- * of 100,000 partitions took any three of 1,000 nodes, then almost any three that die would have
- * one of them for themselves; if partitions share groups, few triples matter.
+ * With one copyset per node, though, only two peers could help to rebuild a failed node. The
+ * scatter width is the minimum number of other nodes (partners) with which a node shares
+ * partitions. For example, a node in the copysets {1, 2, 3} and {1, 4, 7} has four partners.
+ * docs/internals/placement.md quantifies the trade-off.
  *
- *     at random                 in groups
- *     1 2 3   4 5 6   7 8 9     1 2 3   4 5 6   7 8 9       node 1 with {2, 3} and {4, 7}:
- *     1 4 8   2 6 7   ...       1 4 7   2 5 8   3 6 9       scatter width 4
- *
- * One group a node would be best for that, but then only two nodes could help to restore a dead
- * one. The scatter width says with how many others a node shares partitions at least: enough to
- * restore it quickly, no more than that (docs/internals/placement.md has numbers).
- *
- * Each partition goes to the node that holds least: into the group of it that holds least, or,
- * while the node has fewer partners than the scatter width, into a new group with nodes that it
- * does not know yet. Groups are not kept anywhere: they are what the partitions there are say.
+ * Each partition goes to the least loaded node. If that node has fewer partners than the scatter
+ * width, it forms a new copyset with new partners; otherwise its least loaded copyset is reused.
+ * Copysets are not stored, but derived from the existing partitions.
  *
  * Invariants:
- *   PLC-1  The replicas of a partition are on different nodes, and on no fewer racks than can be
- *   PLC-2  A new group is made only for a node that has fewer partners than the scatter width, or
- *          if it holds clearly less than any that there is
+ *   PLC-1  The replicas of a partition are on distinct nodes and on as many racks as possible.
+ *   PLC-2  A new copyset is created only for a node with fewer partners than the scatter width, or
+ *          if it would be clearly less loaded than the node's existing ones.
  *
- * Threads: one owner.   Memory: about a MiB while it is used.
+ * Threads: one owner.   Memory: about 1 MiB.
  * Reference: A. Cidon and others, "Copysets: reducing the frequency of data loss in cloud storage",
  * 2013.
  */
@@ -38,40 +34,40 @@
 
 struct placement;
 
-/** Make a placement of @replica_count replicas a partition, with no nodes yet. @scatter_width 0 is
- * the default. Gives: placement_destroy. PYR_ERR_NO_MEMORY. */
+/** Create a placement with no nodes, for @replica_count replicas per partition. A @scatter_width of
+ * 0 selects the default. The caller must free it with placement_destroy(). Fails with
+ * PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err placement_create(struct io *io,
                                          int32_t replica_count,
                                          int32_t scatter_width,
                                          struct placement **ret_placement,
                                          struct pyr_error *reterr);
 
-/** Free @placement (NULL does nothing). */
+/** Free @placement, which may be NULL. */
 void placement_destroy(struct placement *placement);
 
-/** Add node @id, which has @load already and stands in @rack; "" is a rack of its own. All nodes
- * are added before the first group. */
+/** Add node @id with its current @load. An empty @rack puts the node in a rack of its own. All
+ * nodes must be added before the first copyset. */
 void placement_add_node(struct placement *placement,
                         struct node_id id,
                         const char *rack,
                         struct cluster_load load);
 
-/** Add a group that is in use. One that does not fit the nodes and racks there are is passed over.
- */
+/** Add an existing copyset. It is ignored if it does not fit the current nodes and racks. */
 void placement_add_group(struct placement *placement, const struct cluster_group *group);
 
 /**
- * Choose who holds the next partition: as many nodes as it has replicas, into @ret_nodes, the one
- * that should lead it first. They count as given.
+ * Choose the nodes of the next partition and add it to their load. @ret_nodes receives one node per
+ * replica, with the preferred leader first.
  *
- * PYR_ERR_INVALID: there are fewer nodes.
+ * PYR_ERR_INVALID: there are fewer nodes than replicas.
  */
 MUST_CHECK enum pyr_err placement_choose(struct placement *placement,
                                          struct prng *prng,
                                          struct node_id *ret_nodes,
                                          struct pyr_error *reterr);
 
-/** Return how many groups there are. */
+/** Return the number of copysets. */
 uint32_t placement_groups(const struct placement *placement);
 
 #endif /* METADATA_PLACEMENT_H */

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * metadata/query - the answers of the metadata's fold: a key is looked up, or the next one of a
- * range.
+ * Lookups and iteration over the metadata image.
  */
 #include <inttypes.h>
 
@@ -10,8 +9,8 @@
 #include "metadata/image_internal.h"
 #include "metadata/index.h"
 
-/* Find the fact under the key of @wanted, which says no more than that, and return whether it is
- * there. */
+/* Look up the record with the key of @wanted, of which only the key fields need to be set. Returns
+ * whether it exists. */
 static bool find(const struct cluster_meta *meta,
                  struct cluster_fact wanted,
                  struct cluster_fact *ret_fact)
@@ -68,7 +67,7 @@ bool cluster_meta_topic(const struct cluster_meta *meta,
     return true;
 }
 
-/* Find the topic whose id stands at the end of @bytes: the rows of the index have it there. */
+/* Find the topic whose id is the suffix of @bytes, an index key or value. */
 static bool topic_at_end(const struct cluster_meta *meta,
                          struct bytes bytes,
                          struct cluster_topic *ret_topic)

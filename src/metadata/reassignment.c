@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * metadata/reassignment - who comes, who stays, who leaves.
- */
 #include "metadata/reassignment.h"
 
 #include <inttypes.h>
@@ -9,7 +6,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 
-/* Return who of the @count @members is at @node; NULL: nobody. */
+/* Return the one of the @count @members that is on @node, or NULL. */
 static const struct quorum_member *member_at(const struct quorum_member *members,
                                              int32_t count,
                                              struct node_id node)
@@ -37,9 +34,10 @@ const struct quorum_member *cluster_partition_holder(const struct cluster_partit
     return holder ? holder : member_at(partition->left, partition->left_count, self);
 }
 
-/* -- Moves -- */
+/* -- Starting a reassignment -- */
 
-/* Return as whom @node, as it is now, holds a partition that was as @before, from move @move on. */
+/* Return the identity of the replica on @node after reassignment number @move. It is new unless the
+ * node still has its replica of @before on the same disk. */
 static struct quorum_member member_of(const struct cluster_partition *before,
                                       const struct cluster_node *node,
                                       uint32_t move)
@@ -53,7 +51,8 @@ static struct quorum_member member_of(const struct cluster_partition *before,
                     : (struct quorum_member){node->id, storage_id_of_stay(&node->storage, stay)};
 }
 
-/* Note in @partition who of the @count @members holds it no more. False: there is no room. */
+/* Add those of the @count @members that are no longer replicas to the removed list of @partition.
+ * Returns false if the list is full. */
 static bool leave(struct cluster_partition *partition,
                   const struct quorum_member *members,
                   int32_t count)
@@ -95,7 +94,7 @@ enum pyr_err cluster_partition_assign(const struct cluster_meta *meta,
                            nodes[index].value);
         }
         if (member_at(after.replicas, after.replica_count, node.id)) {
-            return err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 " is named twice",
+            return err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 " is listed twice",
                            node.id.value);
         }
         is_other |= !member_at(before.replicas, before.replica_count, node.id);
@@ -105,7 +104,7 @@ enum pyr_err cluster_partition_assign(const struct cluster_meta *meta,
         after.first_count = before.replica_count;
         memcpy(after.first, before.replicas, sizeof after.first);
     }
-    if (!is_other) { /* Only who should lead may be another. */
+    if (!is_other) { /* At most the preferred leader changes. */
         memcpy(after.left, before.left, sizeof after.left);
         after.left_count = before.left_count;
         *partition = after;
@@ -116,7 +115,9 @@ enum pyr_err cluster_partition_assign(const struct cluster_meta *meta,
         has_room = has_room && leave(&after, before.left, before.left_count);
     }
     if (!has_room) {
-        return err_set(reterr, PYR_ERR_BUSY, "too many nodes are on their way out of it");
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "too many replicas are already being removed; wait for the current "
+                       "reassignment to finish");
     }
     after.moves++;
     after.is_settled = false;
@@ -144,21 +145,20 @@ enum pyr_err cluster_partition_may_move(const struct cluster_desk *desk,
     }
     if (alive < least && !cluster_partition_is_moving(partition)) {
         return err_set(reterr, PYR_ERR_BUSY,
-                       "of its %" PRId32 " copies %" PRId32 " answer, and %" PRId32
-                       " have to, to change who holds it",
+                       "of its %" PRId32 " replicas only %" PRId32
+                       " are responding, but a reassignment needs %" PRId32 "",
                        partition->replica_count, alive, least);
     }
     for (int32_t index = 0; index < move->node_count; index++) {
         struct node_id node = move->nodes[index];
         bool is_new = !member_at(partition->replicas, partition->replica_count, node);
         if (is_new && desk->is_silent[node.value]) {
-            return err_set(reterr, PYR_ERR_BUSY, "node %" PRId32 " does not answer", node.value);
+            return err_set(reterr, PYR_ERR_BUSY, "node %" PRId32 " is not responding", node.value);
         }
     }
     return PYR_OK;
 }
 
-/* Decide that @partition, of @topic, goes where @move says. */
 static enum pyr_err move_decide(const struct cluster_desk *desk,
                                 const struct cluster_topic *topic,
                                 struct cluster_partition *partition,
@@ -193,7 +193,8 @@ static enum pyr_err move_decide(const struct cluster_desk *desk,
     return err;
 }
 
-/* Return whether @partition is held as @move wants: it may be asked for again. */
+/* Return whether @partition already has the replicas of @move, as it does when a request is
+ * retried. */
 static bool is_there(const struct cluster_partition *partition, const struct cluster_move *move)
 {
     bool is_there = move->node_count == partition->replica_count;
@@ -218,18 +219,18 @@ enum pyr_err cluster_partition_move(const struct cluster_desk *desk,
     if (!cluster_meta_log(desk->meta, &move->log, &partition) ||
         !cluster_meta_topic(desk->meta, &partition.topic, &topic) ||
         topic.state != CLUSTER_TOPIC_ALIVE) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no such partition");
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "no such partition");
     }
     enum pyr_err err = PYR_OK;
     if (move->node_count != topic.rules.voter_count) {
-        err = err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " nodes for %" PRId32 " copies",
+        err = err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " nodes given for %" PRId32 " replicas",
                       move->node_count, topic.rules.voter_count);
     } else if (moves != partition.moves && !is_there(&partition, move)) {
-        err = err_set(reterr, PYR_ERR_CONDITION, "it was given to other nodes meanwhile");
+        err = err_set(reterr, PYR_ERR_CONDITION, "the partition was reassigned concurrently");
     }
     for (int32_t index = 0; index < move->node_count && err == PYR_OK; index++) {
         if (move->nodes[index].value < 1 || move->nodes[index].value >= EPOCH_NODES) {
-            err = err_set(reterr, PYR_ERR_INVALID, "no node has the number %" PRId32,
+            err = err_set(reterr, PYR_ERR_INVALID, "invalid node id %" PRId32,
                           move->nodes[index].value);
         }
     }
@@ -242,7 +243,7 @@ enum pyr_err cluster_partition_move(const struct cluster_desk *desk,
     return err;
 }
 
-/* -- Arrivals -- */
+/* -- Completing a reassignment -- */
 
 enum pyr_err cluster_partitions_settle(const struct cluster_desk *desk,
                                        const struct cluster_arrival *arrivals,

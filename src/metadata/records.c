@@ -1,39 +1,37 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * metadata/records - each fact's bytes, written and read in the same order.
- */
 #include "metadata/records.h"
 
 #include "base/assert.h"
 #include "base/endian.h"
 
-/* The version of every value that is written, and the newest that is read. */
+/* The base version. A value uses a later one only if it needs to. */
 #define FACT_VERSION 1
 
-/* But for partitions that were given to others than at first, and topics with other quorums. */
+/* Adds the initial replicas of a partition and the initial quorums of a topic. */
 #define FACT_VERSION_MOVED 2
 
-/* And nodes that are to hold nothing: this version says so. */
+/* Marks a node as being decommissioned. */
 #define FACT_VERSION_LEAVING 2
 
-/* And partitions that went to other nodes, not only to other disks of the same. */
+/* Adds the reassignment state of a partition. */
 #define FACT_VERSION_LEFT 3
 
-/* Where a log's id has the partition's number: its last four bytes. */
+/* The bytes of a log id that precede the partition number. */
 #define LOG_ID_TOPIC_BYTES 12
 
-ASSERT_STATIC(TOPIC_ID_BYTES == LOG_ID_BYTES, "a log's id is its topic's, with a number");
+ASSERT_STATIC(TOPIC_ID_BYTES == LOG_ID_BYTES,
+              "a log id is a topic id with a partition number in it");
 ASSERT_STATIC(PARTITION_POLICY_ALWAYS == 0 && PARTITION_POLICY_BATCH == 1 &&
                   PARTITION_POLICY_OS == 2,
-              "the policies' numbers stand in the log");
+              "sync policy numbers are stored in the metadata log");
 
-/* Bytes being written; there is room, since every fact fits. */
+/* An output cursor. The buffer is large enough for any record. */
 struct writer {
     uint8_t *data;
     size_t count;
 };
 
-/* Bytes being read. What is behind the end reads as zeros, and is_short tells. */
+/* An input cursor. Reading past the end yields zeros and sets is_short. */
 struct reader {
     struct bytes rest;
     bool is_short;
@@ -66,7 +64,7 @@ static void put_64(struct writer *writer, uint64_t value)
     writer->count += sizeof value;
 }
 
-/* Put @text, of at most @count_max bytes, behind its length in two bytes. */
+/* Write @text, at most @count_max bytes, with a two-byte length prefix. */
 static void put_text(struct writer *writer, const char *text, size_t count_max)
 {
     size_t count = strnlen(text, count_max + 1);
@@ -110,7 +108,8 @@ static uint64_t take_64(struct reader *reader)
     return get_le64(data);
 }
 
-/* Take a text of at most @count_max bytes, with no zero in it, into @ret_text. */
+/* Read a length-prefixed string into @ret_text. It is invalid if it exceeds @count_max bytes or
+ * contains a NUL. */
 static void take_text(struct reader *reader, char *ret_text, size_t count_max)
 {
     ASSERT(count_max <= UINT16_MAX);
@@ -126,7 +125,7 @@ static void take_text(struct reader *reader, char *ret_text, size_t count_max)
     reader->is_short = reader->is_short || strlen(ret_text) != count;
 }
 
-/* -- The values -- */
+/* -- Values -- */
 
 static void put_self(struct writer *writer, const struct cluster_self *self)
 {
@@ -200,7 +199,7 @@ static void put_rules(struct writer *writer, const struct quorum_rules *rules)
     put_8(writer, rules->unclean_election);
 }
 
-/* Take rules into @ret_rules; false if they cannot be. */
+/* Read quorum settings. Returns false if they are invalid. */
 static bool take_rules(struct reader *reader, struct quorum_rules *ret_rules)
 {
     ret_rules->voter_count = take_8(reader);
@@ -275,7 +274,7 @@ static void put_partition(struct writer *writer, const struct cluster_partition 
     }
 }
 
-/* Take members into @ret_members; return how many, 0 if they cannot be. */
+/* Read a replica list. Returns its length, or 0 if it is invalid. */
 static int32_t take_members(struct reader *reader, struct quorum_member *ret_members)
 {
     int32_t count = take_8(reader);
@@ -293,7 +292,7 @@ static int32_t take_members(struct reader *reader, struct quorum_member *ret_mem
     return count;
 }
 
-/* Take who left @ret_partition, and when; false if that cannot be. */
+/* Read the reassignment state of a partition. Returns false if it is invalid. */
 static bool take_left(struct reader *reader, struct cluster_partition *ret_partition)
 {
     ASSERT(ret_partition->moves == 0);
@@ -318,7 +317,7 @@ static bool take_partition(struct reader *reader,
            (version < FACT_VERSION_LEFT || take_left(reader, ret_partition));
 }
 
-/* Return the version in which the value of @fact is written. */
+/* Return the lowest version that can represent @fact. */
 static uint8_t version_of(const struct cluster_fact *fact)
 {
     ASSERT(!fact->is_retracted);
@@ -354,7 +353,7 @@ static bool take_request(struct reader *reader, struct cluster_request *ret_requ
            ret_request->time_ms >= 0;
 }
 
-/* -- The keys -- */
+/* -- Keys -- */
 
 static void put_key(struct writer *writer, const struct cluster_fact *fact)
 {
@@ -384,8 +383,7 @@ static void put_key(struct writer *writer, const struct cluster_fact *fact)
     }
 }
 
-/* Read what the key says into @ret_fact; false: it is none of ours. A kind that is not known is
- * NONE. */
+/* Decode @key into @ret_fact. Returns false if it is malformed; an unknown kind is not an error. */
 static bool take_key(struct bytes key, struct cluster_fact *ret_fact)
 {
     struct reader reader = {.rest = key};
@@ -426,11 +424,11 @@ static bool take_key(struct bytes key, struct cluster_fact *ret_fact)
     return is_in_range && !reader.is_short && reader.rest.count == 0;
 }
 
-bool topic_id_equal(const struct topic_id *left, const struct topic_id *right)
+bool topic_id_equal(const struct topic_id *a, const struct topic_id *b)
 {
     ASSERT(left);
     ASSERT(right);
-    return memcmp(left->value, right->value, TOPIC_ID_BYTES) == 0;
+    return memcmp(a->value, b->value, TOPIC_ID_BYTES) == 0;
 }
 
 struct log_id cluster_log_id(const struct topic_id *topic, int32_t number)
@@ -501,7 +499,7 @@ void cluster_fact_write(const struct cluster_fact *fact, struct cluster_record *
     ret_record->value_bytes = value.count;
 }
 
-/* Read the value of @fact, whose key was read, behind its version; false: it is none of ours. */
+/* Decode the part of the value that follows the version byte. Returns false if it is malformed. */
 static bool take_value(struct reader *reader, uint8_t version, struct cluster_fact *fact)
 {
     ASSERT(!fact->is_retracted);
@@ -535,7 +533,7 @@ enum pyr_err cluster_fact_read(struct bytes key,
 {
     struct cluster_fact fact = {.is_retracted = value.data == NULL};
     if (!take_key(key, &fact)) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "a key of %zu bytes that is none of the metadata's",
+        return err_set(reterr, PYR_ERR_CORRUPT, "malformed metadata record key of %zu bytes",
                        key.count);
     }
     if (fact.kind != CLUSTER_KIND_NONE && !fact.is_retracted) {
@@ -547,14 +545,14 @@ enum pyr_err cluster_fact_read(struct bytes key,
                                                              : FACT_VERSION;
         if (version > newest) {
             return err_set(reterr, PYR_ERR_VERSION,
-                           "metadata of kind %d in version %d, this program knows %d",
+                           "metadata record of kind %d has version %d, but this build supports "
+                           "only up to %d; upgrade this node",
                            (int)fact.kind, version, newest);
         }
         if (version < FACT_VERSION || !take_value(&reader, version, &fact)) {
             return err_set(reterr, PYR_ERR_CORRUPT,
-                           "metadata of kind %d with %zu bytes that "
-                           "say nothing valid",
-                           (int)fact.kind, value.count);
+                           "malformed metadata record of kind %d (%zu bytes)", (int)fact.kind,
+                           value.count);
         }
     }
     *ret_fact = fact;

@@ -1,33 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * metadata/records - what the metadata log says, record by record: its keys and values.
+ * The records of the metadata log `__meta`, and their encoding.
  *
- * Part of the path:  decision -> [facts] -> __meta -> [facts] -> meta
+ * Each record describes one entity and replaces any earlier record with the same key. A null value
+ * is a tombstone. A key starts with a byte for the kind and stores numbers big-endian, so the
+ * partitions of a topic form a contiguous range.
  *
- * Each record of `__meta` is a fact about one thing, under the key of that thing; a newer one
- * replaces it, a null value takes it back. Keys begin with a byte for the kind, and hold numbers
- * big-endian, so that what belongs together stands together: the partitions of a topic are a range.
+ *     kind  rest of the key (bytes)        value
+ *     1     -                              cluster: id, name
+ *     2     node id (2)                    node: storage id, addresses, rack, shards
+ *     3     topic id (16)                  topic: name, quorums, settings, state
+ *     4     topic id (16), partition (4)   partition: replicas, preferred leader first
+ *     5     request id (16)                the result of a request, for idempotent retries
  *
- *   kind  key behind it                 value
- *   1     -                             the cluster: id, name
- *   2     node, 2 bytes                 a node: storage, addresses, rack, shards
- *   3     topic id, 16                  a topic: name, quorums, settings, state
- *   4     topic id, 16; number, 4       a partition: its replicas, the preferred leader first
- *   5     request id, 16                what became of a request, so that a retry gets the same
+ * Values start with a version and are little-endian; see docs/reference/formats/metadata.md. A
+ * newer version than the reader knows is rejected rather than half understood. Unknown kinds are
+ * ignored.
  *
- * Values begin with a version, and are little-endian; docs/reference/formats/metadata.md has each byte. A program
- * refuses a newer version than it knows, rather than act on half of what is said. A kind that it
- * does not know it leaves alone.
+ * A log id is the topic id with the partition number plus one in its last four bytes, so a node can
+ * find a log's topic even after the partition records have been deleted:
  *
- * A log's id is its topic's with the partition's number in the last four bytes, so that whoever
- * holds a log knows its topic though all its partitions were forgotten. Topic ids end in zeros.
- *
- *     topic      9c 41 .. 07 | 00 00 00 00        log of partition 5    9c 41 .. 07 | 00 00 00 06
+ *     topic  9c 41 .. 07 | 00 00 00 00        log of partition 5  9c 41 .. 07 | 00 00 00 06
  *
  * Invariants:
- *   FCT-1  What is written is read back alike, and no other bytes are read as it.
+ *   FCT-1  Decoding an encoded record yields the same record, and no other bytes decode to it.
  *
- * Threads: pure functions.   Memory: plain values, the caller's.
+ * Threads: pure functions.   Memory: plain values owned by the caller.
  */
 #ifndef METADATA_RECORDS_H
 #define METADATA_RECORDS_H
@@ -47,23 +45,24 @@
 #define CLUSTER_ID_BYTES 16
 #define REQUEST_ID_BYTES 16
 
-/* Random, but for the last four bytes, which are zero. All zeros stands for no topic. */
+/* Random except for the last four bytes, which are zero. All zeros means no topic. */
 struct topic_id {
     uint8_t value[TOPIC_ID_BYTES];
 };
 
-/* Random; all zeros stands for no cluster. */
+/* Random. All zeros means no cluster. */
 struct cluster_id {
     uint8_t value[CLUSTER_ID_BYTES];
 };
 
-/* Drawn by the client, once for all tries; all zeros: there will be no other try. */
+/* Chosen at random by the client and reused for retries. All zeros means the request will not be
+ * retried. */
 struct request_id {
     uint8_t value[REQUEST_ID_BYTES];
 };
 
 enum cluster_kind {
-    CLUSTER_KIND_NONE = 0, /* Not known to this program. */
+    CLUSTER_KIND_NONE = 0, /* A kind that this version does not know. */
     CLUSTER_KIND_CLUSTER = 1,
     CLUSTER_KIND_NODE = 2,
     CLUSTER_KIND_TOPIC = 3,
@@ -71,33 +70,34 @@ enum cluster_kind {
     CLUSTER_KIND_REQUEST = 5,
 };
 
-/* The cluster itself. */
+/* The cluster's identity. */
 struct cluster_self {
     struct cluster_id id;
     char name[CLUSTER_NAME_BYTES_MAX + 1];
 };
 
-/* A node as it was when it last joined. */
+/* A node, as of its last registration. */
 struct cluster_node {
     struct node_id id;
     struct storage_id storage;
     int32_t shard_count;
-    char peer_address[ADDRESS_BYTES_MAX + 1];   /* "host:port" for other nodes, */
-    char client_address[ADDRESS_BYTES_MAX + 1]; /* and for clients. */
-    char rack[CLUSTER_NAME_BYTES_MAX + 1];      /* What fails together; "": each node alone. */
-    bool is_leaving; /* An operator wants it to hold nothing, see metadata/decommission.h. */
+    char peer_address[ADDRESS_BYTES_MAX + 1];   /* "host:port" for other nodes. */
+    char client_address[ADDRESS_BYTES_MAX + 1]; /* "host:port" for clients. */
+    /* The failure domain. If empty, the node is a rack of its own. */
+    char rack[CLUSTER_NAME_BYTES_MAX + 1];
+    bool is_leaving; /* The node is being decommissioned; see metadata/decommission.h. */
 };
 
 enum cluster_topic_state {
     CLUSTER_TOPIC_ALIVE = 1,
-    CLUSTER_TOPIC_DELETED = 2, /* Served no more, and can be restored. */
-    CLUSTER_TOPIC_GONE = 3,    /* Its data may be removed, and it has no partitions any more. */
+    CLUSTER_TOPIC_DELETED = 2, /* No longer served, but can be restored. */
+    CLUSTER_TOPIC_GONE = 3,    /* Its partition records are deleted, and its data may be removed. */
 };
 
-/* What a topic's logs are opened with, beside the quorums. 0 is "never" or "the node's default". */
+/* A topic's settings other than its quorums. 0 means "never" or the node's default. */
 struct cluster_settings {
     enum partition_policy policy;
-    uint32_t interval_ms; /* Of batch and os. */
+    uint32_t interval_ms; /* The sync interval of the `batch` and `os` policies. */
     bool hand_over_at_once;
     bool is_compacted;
     uint64_t segment_bytes;
@@ -110,34 +110,39 @@ struct cluster_topic {
     struct topic_id id;
     char name[TOPIC_NAME_BYTES_MAX + 1];
     int32_t partition_count;
-    struct quorum_rules rules;       /* N, W, R, and whether elections may be unclean. */
-    struct quorum_rules first_rules; /* Those that its logs were made with; N 0: these. */
+    struct quorum_rules rules; /* N, W, R and unclean_election. */
+    /* The settings that its logs were created with. N is 0 if `rules` has never changed. */
+    struct quorum_rules first_rules;
     struct cluster_settings settings;
     enum cluster_topic_state state;
-    int64_t since_ms; /* By the log's clock: that it is in this state. */
+    int64_t since_ms; /* When the topic entered this state, on the log's clock. */
     uint64_t
-        version; /* Grows with each change. Not in the value: the fold knows it by the offset. */
+        /* Increases with each change. Derived from the record's offset rather than stored. */
+        version;
 };
 
-/* Who should hold a partition. Who does is said by the partition's own log. */
+/* The target replicas of a partition. The actual membership is in the partition's own log. */
 struct cluster_partition {
     struct topic_id topic;
     int32_t number;
-    struct log_id log; /* Follows from both. */
-    bool is_opened;    /* It has committed: no replica may begin blank as a voter any more. */
+    struct log_id log; /* Derived from the topic id and the partition number. */
+    /* The log has committed a batch, so an empty replica may no longer start as a voter. */
+    bool is_opened;
     int32_t replica_count;
-    struct quorum_member replicas[REPLICATION_FACTOR_MAX]; /* The first should lead. */
+    struct quorum_member replicas[REPLICATION_FACTOR_MAX]; /* The first is the preferred leader. */
 
-    /* Who its log was made with, for ever, once others should hold it: a replica without a
-     * configuration in its log begins with that one (partition/replica/replica.h). */
-    int32_t first_count; /* 0: those who should hold it now. */
+    /* The log's initial replicas, saved when `replicas` first changes. A replica whose log contains
+     * no configuration starts with these (partition/replica/replica.h). */
+    int32_t first_count; /* 0 if the initial replicas are still `replicas`. */
     struct quorum_member first[REPLICATION_FACTOR_MAX];
 
-    /* It was given to other nodes, see metadata/reassignment.h. */
-    uint32_t moves;  /* How often: the last one's number. */
-    bool is_settled; /* The log itself says so by now: who left is not needed any more. */
+    /* Reassignment state; see metadata/reassignment.h. */
+    uint32_t moves; /* The number of reassignments so far, which also identifies the latest one. */
+    /* The log has committed the new configuration, so the removed replicas are no longer needed. */
+    bool is_settled;
     int32_t left_count;
-    struct quorum_member left[REPLICATION_FACTOR_MAX]; /* Who left in the last one. */
+    /* The replicas removed by the latest reassignment. */
+    struct quorum_member left[REPLICATION_FACTOR_MAX];
 };
 
 enum cluster_action {
@@ -147,18 +152,18 @@ enum cluster_action {
     CLUSTER_ACTION_RESTORE = 4,
 };
 
-/* A request that was carried out. */
+/* A completed request, stored so that a retry gets the same result. */
 struct cluster_request {
     struct request_id id;
     enum cluster_action action;
-    struct topic_id topic; /* That it was about, or made. */
-    int64_t time_ms;       /* By the log's clock. */
+    struct topic_id topic; /* The topic that it created or changed. */
+    int64_t time_ms;       /* On the log's clock. */
 };
 
 /* A decoded record. */
 struct cluster_fact {
     enum cluster_kind kind;
-    bool is_retracted; /* Only what the key says is filled in. */
+    bool is_retracted; /* Only the key fields are set. */
 
     union {
         struct cluster_self self;
@@ -169,22 +174,22 @@ struct cluster_fact {
     } as;
 };
 
-/* Room for any key, and for any value. */
+/* Buffer sizes that fit any key and any value. */
 #define CLUSTER_KEY_BYTES_MAX   21
 #define CLUSTER_VALUE_BYTES_MAX 1024
 
-/* The record of a fact. */
+/* An encoded record. */
 struct cluster_record {
     size_t key_bytes;
-    size_t value_bytes; /* 0: it is retracted, and the value null. */
+    size_t value_bytes; /* 0 for a tombstone. */
     uint8_t key[CLUSTER_KEY_BYTES_MAX];
     uint8_t value[CLUSTER_VALUE_BYTES_MAX];
 };
 
-/** Return whether @left and @right are the same topic. */
-bool topic_id_equal(const struct topic_id *left, const struct topic_id *right);
+/** Return whether @a and @b are the same topic id. */
+bool topic_id_equal(const struct topic_id *a, const struct topic_id *b);
 
-/** Return whether @partition is on its way to other nodes. */
+/** Return whether a reassignment of @partition is in progress. */
 static inline bool cluster_partition_is_moving(const struct cluster_partition *partition)
 {
     return partition->moves > 0 && !partition->is_settled;
@@ -193,21 +198,21 @@ static inline bool cluster_partition_is_moving(const struct cluster_partition *p
 /** Return the id of the log of partition @number of @topic. */
 struct log_id cluster_log_id(const struct topic_id *topic, int32_t number);
 
-/** Return the topic of @log, and its partition's number in @ret_number; -1: it is no partition's.
- */
+/** Return the topic id of @log and set @ret_number to its partition number, or to -1 if the log is
+ * not a partition. */
 struct topic_id cluster_log_topic(const struct log_id *log, int32_t *ret_number);
 
 /** Return the id of the metadata log of @cluster. */
 struct log_id cluster_own_log(const struct cluster_id *cluster);
 
-/** Encode @fact, whose fields are within their limits, into @ret_record. */
+/** Encode @fact into @ret_record. Its fields must be within their limits. */
 void cluster_fact_write(const struct cluster_fact *fact, struct cluster_record *ret_record);
 
 /**
- * Decode the record of @key and @value, which is null if the fact is taken back.
+ * Decode the record with @key and @value. A null @value is a tombstone.
  *
- * Succeeds with CLUSTER_KIND_NONE for a kind that is not known. PYR_ERR_VERSION: the value is of a
- * newer program; PYR_ERR_CORRUPT: it is none of ours.
+ * An unknown kind is decoded as CLUSTER_KIND_NONE. PYR_ERR_VERSION: the value was written by a
+ * newer version. PYR_ERR_CORRUPT: the key or value is malformed.
  */
 MUST_CHECK enum pyr_err cluster_fact_read(struct bytes key,
                                           struct bytes value,

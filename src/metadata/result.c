@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * metadata/result - facts become records of one batch.
- */
 #include "metadata/result.h"
 
 #include "base/assert.h"

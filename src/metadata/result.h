@@ -1,35 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * metadata/result - a batch for the metadata log, and what it rests on.
+ * The result of a controller operation: one batch for the metadata log, and the condition for
+ * appending it.
  *
- * Part of the path:  request -> controller: topics, nodes -> [decision] -> append to __meta -> fold
+ * The controller is the leader of `__meta`. It runs an operation against its metadata image and
+ * gets one batch, which is appended atomically with `expected_end` as its condition. Then one of
+ * these happens:
  *
- * The leader of `__meta` is the controller. It looks at its fold, decides, and gets the records of
- * one batch, which the log takes whole or not at all. It carries the batch to its partition, and
- * answers the request when the batch is committed and folded:
+ *     committed and applied    respond to the request
+ *     condition failed         apply the intervening records and run the operation again
+ *     leadership lost          respond "not the leader"; the client retries elsewhere
  *
- *     1. decide on the fold       cluster_topic_create(meta, ..., &decision)
- *     2. append it                member_judge, with expected_end of the decision
- *     3. committed, folded        answer decision.result
- *        refused (CONDITION_END)  fold what came between, decide again
- *        lost (no leader any more) answer "not the leader": the client asks the next one
+ * A stale controller can do no harm. A deposed leader commits nothing, because its epoch is fenced.
+ * A current leader may have a stale image, if it was just elected or one of its own batches is
+ * still in flight. So each result carries the end offset of the image it was computed from, and is
+ * appended only if no data batch follows that offset. This serializes all operations without a
+ * separate table of pending changes.
  *
- * WHY A STALE CONTROLLER DOES NO HARM. What it decides counts only if it is committed, and a leader
- * that was overtaken commits nothing: its batches are fenced by their epoch. That leaves a leader
- * that is one, but decides on an old fold: it was just elected and has not folded all that was
- * committed, or a decision of its own is still on its way. Therefore every decision names the end
- * of the fold that it was made on, and its batch is appended only if nothing but control batches
- * stands behind that. So decisions are made one after the other, each on all that came before it;
- * there is no second book about what is pending.
- *
- * WHICH CAME LAST is told by their times: which topic of a name was deleted last, which requests
- * are the oldest. A clock may stand still, or wait until a jump is made up for; the times go on.
+ * Timestamps determine which topic of a name was deleted last and which requests are oldest. They
+ * therefore increase strictly, even while the log's clock is standing still.
  *
  * Invariants:
- *   DCN-1  A decision that was appended was made on a fold of everything before it
- *   DCN-2  Its time is later than that of all before it
+ *   DCN-1  Every appended result was computed from an image of all records before it.
+ *   DCN-2  Every result has a later timestamp than all results before it.
  *
- * Threads: the controller's.   Memory: the caller's, until the batch is appended.
+ * Threads: the controller's thread.   Memory: the caller's buffer, until the batch is appended.
  */
 #ifndef METADATA_RESULT_H
 #define METADATA_RESULT_H
@@ -37,34 +32,36 @@
 #include "metadata/image.h"
 #include "record/builder.h"
 
-/* One decision. Its fields may be read. */
+/* The result of one operation. Callers may read its fields. */
 struct cluster_decision {
     struct builder builder;
-    bool is_repeat;             /* It was decided before, for the same request. */
-    struct bytes_mut batch;     /* To append; none: there is nothing to do, answer at once. */
-    int64_t expected_end;       /* Append it only if the log's end is this. */
-    int64_t time_ms;            /* When it was made; no two have the same. */
-    struct cluster_topic topic; /* What a request gets: the topic as it is then. */
+    bool is_repeat; /* The request is a retry of one that already succeeded. */
+    /* The batch to append. If it is empty, nothing changes and the caller can respond at once. */
+    struct bytes_mut batch;
+    int64_t expected_end;       /* Append only if the log's data ends at this offset. */
+    int64_t time_ms;            /* The timestamp of its records; unique among results. */
+    struct cluster_topic topic; /* For the response: the topic after the operation. */
 };
 
 /**
- * Begin a decision on @meta at @now_ms, the log's clock (of the partition of `__meta`, which does
- * not believe in a wall clock that jumps).
+ * Start a result based on @meta. @now_ms comes from the clock of `__meta`, which ignores jumps of
+ * the wall clock.
  *
- * Keeps @memory, of CLUSTER_DECISION_BYTES_MAX at best.
+ * The batch is built in @memory, which must outlive the result and should hold
+ * CLUSTER_DECISION_BYTES_MAX bytes.
  */
 void cluster_decision_begin(struct cluster_decision *decision,
                             const struct cluster_meta *meta,
                             int64_t now_ms,
                             struct bytes_mut memory);
 
-/** Add @fact to @decision. PYR_ERR_TOO_LARGE: it does not fit, and nothing of it may be appended.
- */
+/** Add @fact to @decision. PYR_ERR_TOO_LARGE: it does not fit, and the whole result must be
+ * discarded. */
 MUST_CHECK enum pyr_err cluster_decision_add(struct cluster_decision *decision,
                                              const struct cluster_fact *fact,
                                              struct pyr_error *reterr);
 
-/** End @decision: its batch is there to be appended, unless nothing was added. */
+/** Seal the batch of @decision. It stays empty if no record was added. */
 void cluster_decision_end(struct cluster_decision *decision);
 
 #endif /* METADATA_RESULT_H */

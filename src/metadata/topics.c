@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * metadata/topics - each decision: was it made before, may it be, and the records that say it.
- */
 #include "metadata/topics.h"
 
 #include <inttypes.h>
@@ -11,10 +8,9 @@
 #include "metadata/decommission.h"
 #include "metadata/partitions.h"
 
-/* Replicas of a partition if nobody says how many. */
+/* The default replication factor. */
 #define REPLICAS_DEFAULT 3
 
-/* Begin @ret_decision on what @desk has. */
 static void begin(const struct cluster_desk *desk, struct cluster_decision *ret_decision)
 {
     ASSERT(desk->now_ms >= 0);
@@ -28,7 +24,6 @@ static bool is_set(const struct request_id *id)
     return memcmp(id, &none, sizeof none) != 0;
 }
 
-/* Return whether @topic is what @choice says. */
 static bool is_chosen(const struct cluster_choice *choice, const struct cluster_topic *topic)
 {
     static const struct topic_id none = {{0}};
@@ -39,8 +34,8 @@ static bool is_chosen(const struct cluster_choice *choice, const struct cluster_
     return strcmp(choice->name, topic->name) == 0;
 }
 
-/* Begin @ret_decision, and tell in it whether @choice was carried out before, and on which topic. A
- * request id that stands for another action or topic is a mistake of the client. */
+/* Start @ret_decision and, if the request in @choice has already succeeded, fill in its original
+ * result. Reusing a request id for another action or topic is a client error. */
 static enum pyr_err find_repeat(const struct cluster_desk *desk,
                                 const struct cluster_choice *choice,
                                 enum cluster_action action,
@@ -55,10 +50,10 @@ static enum pyr_err find_repeat(const struct cluster_desk *desk,
         return PYR_OK;
     }
     bool is_known = cluster_meta_topic(desk->meta, &request.topic, &topic);
-    topic.id = request.topic; /* All that is left of one that is long gone. */
+    topic.id = request.topic; /* Only the id is known if the topic record has been dropped. */
     if (request.action != action || (is_known && !is_chosen(choice, &topic))) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "the request's id was used before, for another request about topic '%s'",
+                       "the request id was already used for a different request on topic '%s'",
                        topic.name);
     }
     ret_decision->topic = topic; /* TOP-2 */
@@ -66,7 +61,7 @@ static enum pyr_err find_repeat(const struct cluster_desk *desk,
     return PYR_OK;
 }
 
-/* Add @topic as it is from now on and, under @id, that the request was carried out. */
+/* Add the new record of @topic, and a record of the completed request @id. */
 static enum pyr_err add_topic(const struct cluster_desk *desk,
                               struct cluster_decision *decision,
                               const struct cluster_topic *topic,
@@ -103,43 +98,45 @@ enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr
     ASSERT(name);
     size_t count = strnlen(name, TOPIC_NAME_BYTES_MAX + 1);
     if (count == 0 || count > TOPIC_NAME_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "a topic's name has from 1 to %d letters",
+        return err_set(reterr, PYR_ERR_INVALID, "a topic name must be 1 to %d characters long",
                        TOPIC_NAME_BYTES_MAX);
     }
     static const char allowed[] =
         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
     if (strspn(name, allowed) != count) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "topic '%s': a name has letters, digits, '.', '_' and '-' only", name);
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "invalid topic name '%s': only letters, digits, '.', '_' and '-' are allowed", name);
     }
     if (strspn(name, ".") == count) {
-        return err_set(reterr, PYR_ERR_INVALID, "topic '%s': a name is not dots alone", name);
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid topic name '%s': it must not consist only of dots", name);
     }
     if (is_own_name(name)) {
-        return err_set(reterr, PYR_ERR_INVALID, "topic '%s': names in '__' are the cluster's own",
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid topic name '%s': the prefix '__' is reserved for internal topics",
                        name);
     }
     return PYR_OK;
 }
 
-/* Check that this version carries out all of @settings. */
 static enum pyr_err check_settings(const struct cluster_settings *settings,
                                    struct pyr_error *reterr)
 {
     if (settings->segment_bytes != 0 && (settings->segment_bytes < SEGMENT_BYTES_MIN ||
                                          settings->segment_bytes > (uint64_t)SEGMENT_BYTES_MAX)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "segment_bytes %" PRIu64 " is not from %" PRIu64 " to %" PRId64,
+                       "segment_bytes %" PRIu64 " must be between %" PRIu64 " and %" PRId64,
                        settings->segment_bytes, SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX);
     }
     if (settings->policy > PARTITION_POLICY_OS) {
-        return err_set(reterr, PYR_ERR_INVALID, "sync %d: there is no such policy",
-                       (int)settings->policy);
+        return err_set(reterr, PYR_ERR_INVALID, "unknown sync policy %d", (int)settings->policy);
     }
     return PYR_OK;
 }
 
-/* Put the defaults of @creation, in a cluster of @node_count nodes, into its zeros. */
+/* Return the topic described by @creation, with the defaults for a cluster of @node_count nodes
+ * filled in. */
 static struct cluster_topic fill_in(const struct cluster_creation *creation, uint32_t node_count)
 {
     ASSERT(creation->name);
@@ -166,7 +163,7 @@ static struct cluster_topic fill_in(const struct cluster_creation *creation, uin
     return topic;
 }
 
-/* Check whether @topic may get its last @new_count partitions. */
+/* Check the partition limits for @topic, @new_count of whose partitions are new. */
 static enum pyr_err check_partitions(const struct cluster_desk *desk,
                                      const struct cluster_topic *topic,
                                      int32_t new_count,
@@ -175,19 +172,19 @@ static enum pyr_err check_partitions(const struct cluster_desk *desk,
     uint32_t count = cluster_meta_counts(desk->meta).partitions;
     ASSERT(new_count <= topic->partition_count);
     if (topic->partition_count < 1 || topic->partition_count > TOPIC_PARTITIONS_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " partitions: from 1 to %d are possible",
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "%" PRId32 " partitions: the count must be between 1 and %d",
                        topic->partition_count, TOPIC_PARTITIONS_MAX);
     }
     if (count + (uint32_t)new_count > CLUSTER_PARTITIONS_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "%" PRId32 " more partitions than the %" PRIu32
-                       " there are: at most %d are possible",
+                       "%" PRId32 " more partitions on top of the existing %" PRIu32
+                       " would exceed the cluster limit of %d",
                        new_count, count, CLUSTER_PARTITIONS_MAX);
     }
     return PYR_OK;
 }
 
-/* Check whether @topic may be made. */
 static enum pyr_err check_new(const struct cluster_desk *desk,
                               const struct cluster_topic *topic,
                               struct pyr_error *reterr)
@@ -195,13 +192,13 @@ static enum pyr_err check_new(const struct cluster_desk *desk,
     ASSERT(topic->state == CLUSTER_TOPIC_ALIVE);
     struct cluster_counts counts = cluster_meta_counts(desk->meta);
     if (topic->rules.voter_count > REPLICATION_FACTOR_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " replicas: at most %d are possible",
+        return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " replicas: at most %d are supported",
                        topic->rules.voter_count, REPLICATION_FACTOR_MAX);
     }
     if (counts.topics - counts.topics_gone >= CLUSTER_TOPICS_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "the cluster has its %d topics, deleted ones "
-                       "that can be restored included",
+                       "the cluster has reached its limit of %d topics, including deleted topics "
+                       "that can still be restored",
                        CLUSTER_TOPICS_MAX);
     }
     enum pyr_err err = check_partitions(desk, topic, topic->partition_count, reterr);
@@ -211,7 +208,6 @@ static enum pyr_err check_new(const struct cluster_desk *desk,
     return err == PYR_OK ? check_settings(&topic->settings, reterr) : err;
 }
 
-/* Draw an id that no topic has. */
 static struct topic_id draw_id(const struct cluster_desk *desk)
 {
     struct topic_id id = {{0}};
@@ -220,7 +216,7 @@ static struct topic_id draw_id(const struct cluster_desk *desk)
     int32_t number = 0;
     id = cluster_log_topic(&log, &number);
     struct cluster_topic topic = {0};
-    ASSERT(!cluster_meta_topic(desk->meta, &id, &topic)); /* 96 random bits. */
+    ASSERT(!cluster_meta_topic(desk->meta, &id, &topic)); /* 96 random bits do not collide. */
     return id;
 }
 
@@ -250,7 +246,7 @@ enum pyr_err cluster_topic_create(const struct cluster_desk *desk,
     struct cluster_topic topic = {0};
     if (cluster_meta_topic_named(desk->meta, creation->name, &topic) &&
         !decision.is_repeat) { /* TOP-1 */
-        return err_set(reterr, PYR_ERR_EXISTS, "topic '%s' exists", creation->name);
+        return err_set(reterr, PYR_ERR_EXISTS, "topic '%s' already exists", creation->name);
     }
     topic = fill_in(creation, cluster_nodes_staying(desk->meta));
     err = check_new(desk, &topic, reterr);
@@ -275,7 +271,7 @@ enum pyr_err cluster_topic_create(const struct cluster_desk *desk,
     return PYR_OK;
 }
 
-/* Find the topic of @choice, which is in @state. */
+/* Find the topic selected by @choice. It must be in @state and must not be internal. */
 static enum pyr_err find_topic(const struct cluster_desk *desk,
                                const struct cluster_choice *choice,
                                enum cluster_topic_state state,
@@ -293,18 +289,21 @@ static enum pyr_err find_topic(const struct cluster_desk *desk,
     }
     if (!is_there || !is_chosen(choice, &topic) || topic.state != state) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
-                       state == CLUSTER_TOPIC_ALIVE ? "there is no topic '%s'"
-                                                    : "no topic '%s' can be restored",
+                       state == CLUSTER_TOPIC_ALIVE
+                           ? "topic '%s' does not exist"
+                           : "there is no deleted topic '%s' that can be restored",
                        name);
     }
     if (is_own_name(topic.name)) {
-        return err_set(reterr, PYR_ERR_INVALID, "topic '%s' is the cluster's own", topic.name);
+        return err_set(reterr, PYR_ERR_INVALID, "topic '%s' is internal and cannot be changed",
+                       topic.name);
     }
     *ret_topic = topic;
     return PYR_OK;
 }
 
-/* Decide that @topic is from now on what it says, for request @id. */
+/* Build the batch that stores the updated @topic for request @id, with any partition changes that
+ * follow from it. */
 static enum pyr_err decide_topic(const struct cluster_desk *desk,
                                  struct cluster_topic *topic,
                                  const struct request_id *id,
@@ -335,14 +334,14 @@ static enum pyr_err decide_topic(const struct cluster_desk *desk,
     return err;
 }
 
-/* Return whether @wanted, a number of an alteration, is another than @before; 0 is as before. */
+/* Return whether the requested value @wanted differs from @before. 0 means unchanged. */
 static bool is_other(int32_t wanted, int32_t before)
 {
     ASSERT(before >= 1);
     return wanted != 0 && wanted != before;
 }
 
-/* Give @topic the settings of @wanted; what requests do not name stays as it was. */
+/* Apply the settings @wanted to @topic, keeping those that a request cannot specify. */
 static enum pyr_err alter_settings(struct cluster_topic *topic,
                                    const struct cluster_settings *wanted,
                                    struct pyr_error *reterr)
@@ -363,7 +362,7 @@ static enum pyr_err alter_settings(struct cluster_topic *topic,
     return check_settings(settings, reterr);
 }
 
-/* Give @topic as many partitions as @wanted; 0: as before. */
+/* Set the partition count of @topic to @wanted, unless that is 0. */
 static enum pyr_err alter_partitions(const struct cluster_desk *desk,
                                      struct cluster_topic *topic,
                                      int32_t wanted,
@@ -375,14 +374,15 @@ static enum pyr_err alter_partitions(const struct cluster_desk *desk,
     }
     if (wanted < before) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "it has %" PRId32 " partitions, and can only get more", before);
+                       "it has %" PRId32 " partitions, and the partition count cannot be reduced",
+                       before);
     }
     topic->partition_count = wanted;
     return check_partitions(desk, topic, wanted - before, reterr);
 }
 
-/* Give @topic the quorums of @wanted, where it has some. Its logs follow: who leads one changes its
- * configuration (partition/replica/replica.h). */
+/* Apply the nonzero quorum sizes of @wanted to @topic. Each partition's leader then changes its
+ * log's configuration (partition/replica/replica.h). */
 static enum pyr_err alter_quorums(struct cluster_topic *topic,
                                   const struct quorum_rules *wanted,
                                   struct pyr_error *reterr)
@@ -390,7 +390,7 @@ static enum pyr_err alter_quorums(struct cluster_topic *topic,
     struct quorum_rules rules = topic->rules;
     ASSERT(rules.voter_count > 0);
     if (is_other(wanted->voter_count,
-                 rules.voter_count)) { /* With majorities, unless it says more. */
+                 rules.voter_count)) { /* W and R default to majorities of the new N. */
         rules.voter_count = wanted->voter_count;
         rules.write_quorum = rules.read_quorum = wanted->voter_count / 2 + 1;
     }
@@ -401,7 +401,7 @@ static enum pyr_err alter_quorums(struct cluster_topic *topic,
                    rules.read_quorum == topic->rules.read_quorum;
     enum pyr_err err =
         rules.voter_count > REPLICATION_FACTOR_MAX
-            ? err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " replicas: at most %d are possible",
+            ? err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " replicas: at most %d are supported",
                       rules.voter_count, REPLICATION_FACTOR_MAX)
             : quorum_rules_check(&rules, reterr);
     if (err == PYR_OK && !is_same) {
@@ -433,12 +433,14 @@ enum pyr_err cluster_topic_alter(const struct cluster_desk *desk,
         return err;
     }
     if (alteration->version != 0 && alteration->version != topic.version) {
-        return err_set(reterr, PYR_ERR_CONDITION, "topic '%s' was changed meanwhile", topic.name);
+        return err_set(reterr, PYR_ERR_CONDITION, "topic '%s' was modified concurrently",
+                       topic.name);
     }
     if (alteration->rules.unclean_election != topic.rules.unclean_election) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "topic '%s': unclean_election cannot be changed yet: make another topic",
-                       topic.name);
+        return err_set(
+            reterr, PYR_ERR_UNSUPPORTED,
+            "topic '%s': changing unclean_election is not supported; create a new topic instead",
+            topic.name);
     }
     err = alter_settings(&topic, &alteration->settings, reterr);
     if (err == PYR_OK) {
@@ -499,8 +501,10 @@ enum pyr_err cluster_topic_restore(const struct cluster_desk *desk,
     }
     struct cluster_topic namesake = {0};
     if (cluster_meta_topic_named(desk->meta, topic.name, &namesake)) { /* TOP-1 */
-        return err_set(reterr, PYR_ERR_EXISTS,
-                       "topic '%s' exists: delete it first, to restore the one before", topic.name);
+        return err_set(
+            reterr, PYR_ERR_EXISTS,
+            "topic '%s' already exists; delete it before restoring the earlier topic of that name",
+            topic.name);
     }
     topic.state = CLUSTER_TOPIC_ALIVE;
     return decide_topic(desk, &topic, &choice->request, CLUSTER_ACTION_RESTORE, ret_decision,

@@ -1,31 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * metadata/topics - requests about topics, and the controller's decisions about them.
+ * Controller operations on topics: create, alter, delete and restore.
  *
- * Part of the path:  client -> node that leads __meta -> [topics] -> decision -> __meta
+ *            create           delete            grace period           a month
+ *     (none) ------> ACTIVE ---------> DELETED --------------> PURGED ---------> (none)
+ *                      ^                  |
+ *                      +---- restore -----+
  *
- *               create              delete              grace time          a month
- *     (nothing) ------> ALIVE ------------> DELETED ------------> GONE ------------> (nothing)
- *                         ^                    |
- *                         +------ restore -----+
+ * An active topic has a unique name. A deleted topic is no longer served but keeps its data; its
+ * name is free at once, so a script can delete and recreate it. A purged topic has no partition
+ * records, and any node that still has one of its logs may remove it. The periods only determine
+ * when the controller writes the next record; the state changes with that record.
  *
- * ALIVE has its name to itself. DELETED is served no more, and its data is kept; its name is free,
- * so that a script can delete and create at once. GONE has no partitions any more: who still holds
- * one may remove it, and knows by the log's id which topic it was of. The times only say when the
- * controller decides on the next step; what counts is the record that says so.
- *
- * RETRIES. A client that hears nothing asks again, under the same request id, and perhaps another
- * controller. The record of the first success stands in the same batch as what was decided, so a
- * retry finds both or neither, and gets the same topic: it neither creates a second one nor deletes
- * the namesake that was created since.
+ * Requests are idempotent. A client that gets no response retries with the same request id,
+ * possibly at another controller. The request's result is stored in the same batch as the change,
+ * so a retry sees both or neither. It never creates a second topic or deletes a newer topic of the
+ * same name.
  *
  * Invariants:
- *   TOP-1  No two topics are alive under one name
- *   TOP-2  A request that is tried again changes nothing, and gets the first result
- *   TOP-3  A topic's partitions are created and forgotten with it, in one batch; those that come
- *          later, with their number
+ *   TOP-1  No two active topics have the same name.
+ *   TOP-2  A retried request changes nothing and returns the original result.
+ *   TOP-3  Partition records are written in the same batch that creates or grows their topic, and
+ *          deleted in the batch that purges it.
  *
- * Threads: the controller's. Pure: the same fold, request, time and generator give the same batch.
+ * Threads: the controller's thread. The functions are pure: the same image, request, time and
+ * random generator produce the same batch.
  */
 #ifndef METADATA_TOPICS_H
 #define METADATA_TOPICS_H
@@ -33,56 +32,61 @@
 #include "base/prng.h"
 #include "metadata/result.h"
 
-/* What a decision is made with. */
+/* The inputs of a controller operation. */
 struct cluster_desk {
-    const struct cluster_meta *meta; /* All that is committed in `__meta`, see metadata/result.h. */
+    /* The image of the committed metadata; see metadata/result.h. */
+    const struct cluster_meta *meta;
     struct prng *prng;
-    int64_t now_ms;          /* By the log's clock. */
-    int32_t scatter_width;   /* See metadata/placement.h; 0: the default. */
-    const bool *is_away;     /* By node id, EPOCH_NODES of them: gets no replicas. NULL: none is. */
-    const bool *is_silent;   /* Likewise: does not answer just now. NULL: all do. */
-    uint32_t requests_max;   /* Results that are kept for a retry; 0: CLUSTER_REQUESTS_MAX. */
-    struct bytes_mut memory; /* For the batch: CLUSTER_DECISION_BYTES_MAX. */
+    int64_t now_ms;        /* On the log's clock. */
+    int32_t scatter_width; /* See metadata/placement.h; 0 selects the default. */
+    /* Nodes that get no new partitions. EPOCH_NODES elements, indexed by node id; may be NULL. */
+    const bool *is_away;
+    const bool *is_silent; /* Nodes that are currently not responding, in the same format. */
+    /* Number of request results kept for retries; 0 means CLUSTER_REQUESTS_MAX. */
+    uint32_t requests_max;
+    struct bytes_mut memory; /* Buffer for the batch, of CLUSTER_DECISION_BYTES_MAX bytes. */
 };
 
-/* A topic to create. Zeros are defaults: N is 3, or the number of nodes if there are fewer; W and R
- * are majorities; 1 partition; the usual interval. */
+/* A request to create a topic. Zero fields select the defaults: N is 3 or the number of nodes if
+ * lower, W and R are majorities, there is one partition, and the sync interval is the standard
+ * one. */
 struct cluster_creation {
     struct request_id request;
     const char *name;
-    bool is_own; /* The cluster's own, such as `__offsets`: the name begins with "__", and users can
-                    neither alter nor delete it. */
+    /* An internal topic such as `__offsets`. Its name starts with "__", and users cannot alter or
+     * delete it. */
+    bool is_own;
     int32_t partition_count;
     struct quorum_rules rules;
     struct cluster_settings settings;
 };
 
-/* Which topic. */
+/* Identifies a request and the topic that it applies to. */
 struct cluster_choice {
     struct request_id request;
-    struct topic_id topic; /* Zeros: the name says it. */
+    struct topic_id topic; /* If all zeros, the topic is selected by name. */
     const char *name;
 };
 
-/* What a topic is to be like. Zeros among partitions and quorums are as before. */
+/* A request to alter a topic. A partition count or quorum size of zero is left unchanged. */
 struct cluster_alteration {
     struct cluster_choice choice;
-    uint64_t version; /* Of the topic when it was looked at; 0: any. */
+    uint64_t version; /* The expected version of the topic, or 0 for any. */
     int32_t partition_count;
     struct quorum_rules rules;
-    struct cluster_settings settings; /* All of them. */
+    struct cluster_settings settings; /* The complete new settings. */
 };
 
-/** Check whether @name can be a topic's: 1 to 249 letters, digits, '.', '_' and '-', not only dots,
- * not "__" in front, which is ours. PYR_ERR_INVALID says what is wrong. */
+/** Validate a topic name: 1 to 249 letters, digits, '.', '_' or '-'. It must not consist only of
+ * dots or start with the reserved prefix "__". Fails with PYR_ERR_INVALID. */
 MUST_CHECK enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr);
 
 /**
- * Decide on creating a topic and on who holds its partitions.
+ * Create a topic and place its partitions.
  *
- * PYR_ERR_INVALID: name, numbers or quorums make no sense, or the cluster has too few nodes;
- * PYR_ERR_EXISTS: the name is taken; PYR_ERR_TOO_LARGE: the cluster has as many topics or
- * partitions as it can; PYR_ERR_UNSUPPORTED: a setting that this version does not carry out.
+ * PYR_ERR_INVALID: the name, counts or quorums are invalid, or the cluster has too few nodes.
+ * PYR_ERR_EXISTS: the name is taken. PYR_ERR_TOO_LARGE: the cluster has reached its topic or
+ * partition limit. PYR_ERR_UNSUPPORTED: this version does not implement a setting.
  */
 MUST_CHECK enum pyr_err cluster_topic_create(const struct cluster_desk *desk,
                                              const struct cluster_creation *creation,
@@ -90,24 +94,28 @@ MUST_CHECK enum pyr_err cluster_topic_create(const struct cluster_desk *desk,
                                              struct pyr_error *reterr);
 
 /**
- * Decide on new settings of a topic.
+ * Change a topic's settings, quorums or partition count.
  *
- * PYR_ERR_NOT_FOUND: none is alive under that name; PYR_ERR_INVALID; PYR_ERR_UNSUPPORTED: what
- * needs a change of the partitions' own configurations, or is not carried out yet.
+ * PYR_ERR_NOT_FOUND: no such active topic. PYR_ERR_INVALID: a value is invalid. PYR_ERR_CONDITION:
+ * the topic's version has changed. PYR_ERR_UNSUPPORTED: the request reduces the partition count or
+ * changes unclean_election.
  */
 MUST_CHECK enum pyr_err cluster_topic_alter(const struct cluster_desk *desk,
                                             const struct cluster_alteration *alteration,
                                             struct cluster_decision *ret_decision,
                                             struct pyr_error *reterr);
 
-/** Decide on deleting the topic of @choice. PYR_ERR_NOT_FOUND: it is not alive. */
+/** Delete the topic selected by @choice. PYR_ERR_NOT_FOUND: no such active topic. */
 MUST_CHECK enum pyr_err cluster_topic_delete(const struct cluster_desk *desk,
                                              const struct cluster_choice *choice,
                                              struct cluster_decision *ret_decision,
                                              struct pyr_error *reterr);
 
-/** Decide on restoring a deleted topic; by name it is the one that was deleted last.
- * PYR_ERR_NOT_FOUND: there is none, or its grace is over; PYR_ERR_EXISTS: the name was taken since.
+/**
+ * Restore a deleted topic. A name selects the most recently deleted one.
+ *
+ * PYR_ERR_NOT_FOUND: there is none, or its grace period has ended. PYR_ERR_EXISTS: another topic
+ * now has the name.
  */
 MUST_CHECK enum pyr_err cluster_topic_restore(const struct cluster_desk *desk,
                                               const struct cluster_choice *choice,
@@ -115,17 +123,19 @@ MUST_CHECK enum pyr_err cluster_topic_restore(const struct cluster_desk *desk,
                                               struct pyr_error *reterr);
 
 /**
- * Decide on the next topic whose time is over: deleted for @grace_ms, or gone for CLUSTER_GONE_MS.
+ * Purge one topic that has been deleted for @grace_ms, or drop the record of one that has been
+ * purged for CLUSTER_GONE_MS.
  *
- * The controller asks now and then. One topic a decision; without a batch nothing is due.
+ * The controller calls this periodically. The result has no batch if nothing is due.
  */
 MUST_CHECK enum pyr_err cluster_topics_sweep(const struct cluster_desk *desk,
                                              int64_t grace_ms,
                                              struct cluster_decision *ret_decision,
                                              struct pyr_error *reterr);
 
-/** Add to @decision, one about a topic, that the oldest requests are forgotten, if they are too
- * many. How old they are does not count: a clock may jump while somebody waits for an answer. */
+/** Add tombstones for the oldest stored requests to @decision, if there are too many. Requests
+ * expire by count rather than age, because the clock may jump while a client is waiting for its
+ * response. */
 MUST_CHECK enum pyr_err cluster_requests_forget(const struct cluster_desk *desk,
                                                 struct cluster_decision *decision,
                                                 struct pyr_error *reterr);

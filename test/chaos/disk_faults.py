@@ -8,7 +8,7 @@ So a cluster bears that one disk loses what it had, and then the next, once the 
            cluster check`), and when all that was damaged before is whole again.
     DSK-2  No record lies in damaged files of two nodes.
     DSK-3  While a disk comes back that has forgotten something, all other nodes are there and reach it:
-           only who had counted on it knows (docs/internals/replication.md, "What is not found out").
+           only who had counted on it knows (docs/internals/replication.md, "What cannot be detected").
 
          whole -- lost, damaged, put back --> in doubt -- is_whole(), and files without damage --> whole
 

@@ -32,7 +32,7 @@
  *   MBS-2  What is read as a configuration was checked as one
  *
  * Threads: the shard's owner.   Memory: io_alloc; none for a log without configurations.
- * Reference: docs/internals/replication.md "Changes of members".
+ * Reference: docs/internals/replication.md "Membership changes".
  */
 #ifndef STATE_CONFIG_HISTORY_H
 #define STATE_CONFIG_HISTORY_H
