@@ -44,12 +44,10 @@ MUST_CHECK enum pyr_err program_topic_open(struct pyr_client *client,
                                            struct client_topic **ret_topic,
                                            struct pyr_error *reterr);
 
-/** Ask the controller for @topic, or all if it is NULL, as @version of the protocol has it (0:
- * any). Release @ret_call afterwards, whatever is returned. PYR_ERR_NOT_FOUND: there is no such
- * topic. */
+/** Ask the controller for @topic, or for all topics if it is NULL. The caller must release
+ * @ret_call even after an error. PYR_ERR_NOT_FOUND: there is no such topic. */
 MUST_CHECK enum pyr_err program_metadata(struct pyr_client *client,
                                          const char *topic,
-                                         uint8_t version,
                                          struct client_call *ret_call,
                                          struct pyr_error *reterr);
 

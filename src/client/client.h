@@ -140,7 +140,6 @@ struct client_call {
     struct client_stream *stream;       /* NULL: any order will do. */
     uint32_t lane;        /* Which connection to the node: this modulo their number. */
     bool is_safe;         /* It may be carried out twice. */
-    uint8_t version;      /* Of the protocol, that the question needs; 0: any node knows it. */
     bool is_silent;       /* No answer comes: it is done once it is sent. */
     uint64_t deadline_ns; /* Of the monotonic clock. */
 

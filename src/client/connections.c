@@ -273,22 +273,6 @@ void links_heard(struct client *client, uint64_t connection, uint64_t now_ns)
     }
 }
 
-bool links_speak(struct client *client, uint32_t version)
-{
-    bool has_new = false;
-    bool has_old = false;
-    ASSERT(version <= WIRE_VERSION);
-
-    client_lock(client);
-    for (uint32_t index = 0; index < client->node_count; index++) {
-        uint32_t theirs = client->nodes[index]->version;
-        has_new |= theirs >= version;
-        has_old |= theirs > 0 && theirs < version;
-    }
-    client_unlock(client);
-    return has_new && !has_old;
-}
-
 void links_greeted(struct client *client,
                    struct connection_id connection,
                    const struct transport_buffer *frame)
@@ -310,7 +294,6 @@ void links_greeted(struct client *client,
         (void)snprintf(reason, sizeof reason, "%s", client->trouble.message);
     } else if (link_of(client, connection.value, &node)) {
         node->version = answer->version;
-        calls_unspoken(client, connection, answer->version);
         if (answer->node.value > 0 && !node_find(client, answer->node.value)) {
             node->id = answer->node.value;
         }

@@ -172,10 +172,6 @@ bool link_is_down(const struct client_link *link, uint64_t now_ns);
  * else *@ret_next_ns is lowered to when there will be. */
 bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
 
-/** Return whether nodes have said which version they speak, and none an older one than @version.
- * Takes the lock itself. */
-bool links_speak(struct client *client, uint32_t version);
-
 /** Note that an answer came by @connection. */
 void links_heard(struct client *client, uint64_t connection, uint64_t now_ns);
 
@@ -231,10 +227,6 @@ void calls_close(struct client *client);
 void calls_answered(struct client *client,
                     struct connection_id connection,
                     struct transport_buffer *frame);
-
-/** End the fetches on @connection that its node, which speaks @version, will never answer: their
- * readers ask again in older words. With the lock. */
-void calls_unspoken(struct client *client, struct connection_id connection, uint32_t version);
 
 /** Look at the calls that were sent by @connection, which is gone for @reason. */
 void calls_lost(struct client *client, struct connection_id connection, const char *reason);

@@ -540,11 +540,7 @@ enum pyr_err client_call_start(struct client *client,
         return err_set(reterr, PYR_ERR_BUSY, "%d requests are under way, which is the most",
                        CLIENT_CALLS_MAX);
     }
-    /* Groups are younger than the rest, which any node understands. */
-    bool is_group = message->kind >= WIRE_GROUP_JOIN || message->kind == WIRE_OFFSETS_COMMIT ||
-                    message->kind == WIRE_OFFSETS_FETCH;
-    message->version = is_group ? WIRE_VERSION_GROUPS : WIRE_VERSION_LEAST;
-    message->version = call->version > 0 ? call->version : message->version;
+    message->version = WIRE_VERSION_LEAST;
     message->correlation = call->correlation;
     if (call->target == CLIENT_LEADER) {
         message->shard = call->partition->key;

@@ -249,20 +249,6 @@ void calls_answered(struct client *client,
     transport_buffer_release(frame);
 }
 
-void calls_unspoken(struct client *client, struct connection_id connection, uint32_t version)
-{
-    ASSERT(connection.value != 0);
-
-    for (uint32_t index = 0; version < WIRE_VERSION_TRAIL && index < client->slots_used; index++) {
-        struct client_call *call = client->slots[index].call;
-        if (call && call->state == CALL_SENT && call->connection == connection.value &&
-            call->version == WIRE_VERSION_TRAIL) {
-            call->deadline_ns = 0;
-            client_wake(client);
-        }
-    }
-}
-
 void calls_lost(struct client *client, struct connection_id connection, const char *reason)
 {
     client_lock(client);

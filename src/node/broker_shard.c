@@ -83,9 +83,6 @@ void station_send(struct station *station,
     struct station_room room;
     ASSERT(wire_is_peer(message->kind));
 
-    if (!neighbour && message->kind == WIRE_TAIL_ANSWER) {
-        return; /* In the oldest version it would deny what was acknowledged from memory. */
-    }
     const struct storage_id as = message->sender.storage; /* A letter says in which stay. */
     message->version = neighbour ? neighbour->version : WIRE_VERSION_LEAST;
     message->sender = sender_of(station->node);
@@ -97,10 +94,8 @@ void station_send(struct station *station,
     struct pyr_error error;
     if (wire_encode(message, room.bytes, &head, &error) != PYR_OK) {
         station->world.room_drop(station->world.ctx, &room);
-        if (neighbour) { /* Else its version is not known yet. */
-            station_tell(station, "message_lost", "%s: %s", wire_kind_name(message->kind),
-                         error.message);
-        }
+        station_tell(station, "message_lost", "%s: %s", wire_kind_name(message->kind),
+                     error.message);
         return;
     }
     if (message->payload.count > 0) {

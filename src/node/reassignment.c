@@ -227,8 +227,7 @@ void office_arrived(struct office *office, const struct log_id *log, uint32_t mo
         return;
     }
     struct node_id controller = resident_leader(office->log);
-    const struct neighbour *neighbour = station_neighbour(office->station, controller);
-    if (neighbour && neighbour->version >= WIRE_VERSION_MOVES) {
+    if (station_neighbour(office->station, controller)) {
         struct wire_message message = {.kind = WIRE_ARRIVED, .as.arrived = {*log, move}};
         station_send(office->station, controller, STATION_PRIORITY_DATA, &message);
     }

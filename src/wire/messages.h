@@ -20,18 +20,7 @@
  * that both know (wire_version_common). Fields that are younger are left out, and are zero for who
  * reads. HELLO and CLIENT_HELLO are always spoken in version 1, and their answers too.
  *
- *     1  the first
- *     2  a candidate says that its leader asked it to stand, else voters wait until they miss the
- *        leader; a voter tells a candidate that it was removed, else that goes on asking in vain
- *     3  members of groups; commits of offsets say whose they are
- *     4  a follower is told that what it lacks is gone
- *     5  replicas tell each other what their disks have, so that one that has forgotten is found
- *     6  partitions move to other nodes
- *     7  what a disk has lost is fetched from other replicas
- *     8  clients delete the oldest records of a log
- *
- * The first two were there from the beginning, so that the way of an upgrade is one that every test
- * goes.
+ * Only version 1 exists so far. Until the first release, changes go into version 1.
  *
  * Invariants:
  *   WIR-3  What was decoded, encoded again in its version, gives the same bytes
@@ -53,12 +42,8 @@
 enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
 
 /* The versions that this program speaks. */
-#define WIRE_VERSION_LEAST  1
-#define WIRE_VERSION        9
-#define WIRE_VERSION_GROUPS 3 /* That has members of groups, */
-#define WIRE_VERSION_MOVES  6 /* partitions that move, */
-#define WIRE_VERSION_TRIM   8 /* clients that delete the oldest records, */
-#define WIRE_VERSION_TRAIL  9 /* and readers that say what they have read. */
+#define WIRE_VERSION_LEAST 1
+#define WIRE_VERSION       1
 
 /* Decoded rows take at most so many times the bytes of the fields. */
 #define WIRE_ROOM_FACTOR 4

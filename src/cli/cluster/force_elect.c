@@ -75,7 +75,7 @@ static bool replica_ask(struct reach *reach,
                         const struct view_partition *partition,
                         struct node_id node)
 {
-    struct client_call call = {.target = CLIENT_NODE, .node = node, .version = WIRE_VERSION_TRIM};
+    struct client_call call = {.target = CLIENT_NODE, .node = node};
     struct wire_message message = {.kind = WIRE_VOTERS_BURY,
                                    .shard = folder_shard_key(partition->name)};
     struct pyr_error error = {0};

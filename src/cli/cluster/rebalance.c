@@ -277,7 +277,6 @@ static int rebalance_run(const struct args_command *command, int argc, char **ar
     if (status >= 0) {
         return status;
     }
-    reach.version = WIRE_VERSION_MOVES;
     ASSERT(found.operand_count == 0);
     enum pyr_err err = rebalance(&reach, &options, &is_done, &error);
     reach_close(&reach);

@@ -34,9 +34,7 @@ static enum pyr_err leave_ask(struct reach *reach,
                               bool is_back,
                               struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_CONTROLLER,
-                               .is_safe = true,
-                               .version = WIRE_VERSION_MOVES};
+    struct client_call call = {.target = CLIENT_CONTROLLER, .is_safe = true};
     struct wire_message message = {
         .kind = WIRE_NODE_LEAVE,
         .as.node_leave = {.node = node, .is_back = is_back, .timeout_ms = reach->timeout_ms}};
@@ -181,7 +179,6 @@ static int remove_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    reach.version = WIRE_VERSION_MOVES;
     ASSERT(found.operand_count == 1);
     enum pyr_err err = node_remove(&reach, &options, (struct node_id){(int32_t)node}, &error);
     reach_close(&reach);

@@ -223,7 +223,6 @@ static enum pyr_err metadata_ask(struct reach *reach,
                                  struct pyr_error *reterr)
 {
     uint32_t timeout_ms = reach->timeout_ms;
-    reach->version = WIRE_VERSION_MOVES;
     ASSERT(timeout_ms > 0);
     enum pyr_err err = reach_metadata_of(reach, CLIENT_CONTROLLER,
                                          timeout_ms < CONTROLLER_MS ? timeout_ms : CONTROLLER_MS,

@@ -118,7 +118,6 @@ enum pyr_err reach_metadata_of(struct reach *reach,
     struct wire_topic_name row = {.name = bytes_of_text(name ? name : "")};
     *ret_call = (struct client_call){.target = target,
                                      .is_safe = true,
-                                     .version = reach->version,
                                      .deadline_ns = client_deadline_ns(reach->client, timeout_ms)};
     if (name && (row.name.count == 0 || row.name.count > TOPIC_NAME_BYTES_MAX)) {
         return err_set(reterr, PYR_ERR_INVALID, "the name of a topic has 1 to %d letters, not %zu",

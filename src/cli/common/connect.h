@@ -61,8 +61,6 @@ struct reach {
     struct io *io;
     struct client *client;
     uint32_t timeout_ms;
-    uint8_t
-        version; /* Of the protocol, in which metadata are asked for; 0: as any node has them. */
 };
 
 /**

@@ -129,10 +129,7 @@ enum pyr_err client_trim(struct client *client,
                          int64_t offset,
                          struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_LEADER,
-                               .partition = partition,
-                               .is_safe = true,
-                               .version = WIRE_VERSION_TRIM};
+    struct client_call call = {.target = CLIENT_LEADER, .partition = partition, .is_safe = true};
     struct wire_message message = {.kind = WIRE_LOG_TRIM,
                                    .as.log_trim = {.log = client_partition_log(client, partition),
                                                    .offset = offset,

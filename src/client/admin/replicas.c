@@ -185,7 +185,7 @@ static enum pyr_err row_ask(struct pyr_client *client,
     if (err != PYR_OK) {
         return err;
     }
-    err = program_metadata(client, topic, WIRE_VERSION_MOVES, ret_call, reterr);
+    err = program_metadata(client, topic, ret_call, reterr);
     if (err == PYR_OK) {
         err = row_find(&ret_call->answer, partition, ret_row, reterr);
     }
@@ -226,9 +226,7 @@ enum pyr_err client_copies_move(struct client *client,
                                 uint32_t count,
                                 struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_CONTROLLER,
-                               .is_safe = true,
-                               .version = WIRE_VERSION_MOVES};
+    struct client_call call = {.target = CLIENT_CONTROLLER, .is_safe = true};
     struct wire_message message = {.kind = WIRE_PARTITION_MOVE,
                                    .as.partition_move = {.log = row->log,
                                                          .moves = row->moves,

@@ -127,7 +127,6 @@ static struct pyr_cluster *cluster_of(const struct wire_metadata_answer *answer)
 
 enum pyr_err program_metadata(struct pyr_client *client,
                               const char *topic,
-                              uint8_t version,
                               struct client_call *ret_call,
                               struct pyr_error *reterr)
 {
@@ -135,8 +134,7 @@ enum pyr_err program_metadata(struct pyr_client *client,
     struct wire_message message = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = &name, .topic_count = topic ? 1 : 0}};
     /* The controller knows of a change first. */
-    *ret_call =
-        (struct client_call){.target = CLIENT_CONTROLLER, .is_safe = true, .version = version};
+    *ret_call = (struct client_call){.target = CLIENT_CONTROLLER, .is_safe = true};
     enum pyr_err err = client_metadata_ask(client->client, ret_call, &message, reterr);
     if (err != PYR_OK || !topic) {
         return err;
@@ -163,7 +161,7 @@ enum pyr_err pyr_cluster_read(struct pyr_client *client,
     if (err != PYR_OK) {
         return err;
     }
-    err = program_metadata(client, topic, 0, &call, reterr);
+    err = program_metadata(client, topic, &call, reterr);
     if (err == PYR_OK) {
         struct pyr_cluster *cluster = cluster_of(&call.answer.as.metadata_answer);
         if (cluster) {
@@ -281,8 +279,7 @@ enum pyr_err pyr_topic_alter(struct pyr_client *client,
     if (err != PYR_OK) {
         return err;
     }
-    err =
-        program_metadata(client, name, 0, &call, reterr); /* A change calls the topic by its id. */
+    err = program_metadata(client, name, &call, reterr); /* A change calls the topic by its id. */
     if (err == PYR_OK) {
         message.as.topic_alter =
             (struct wire_topic_alter){.request = request_draw(client),

@@ -63,12 +63,9 @@ static enum pyr_err reader_ask(struct client_reader *reader,
                                struct wire_message *message,
                                struct pyr_error *reterr)
 {
-    bool has_trail = message->kind == WIRE_FETCH && message->as.fetch.epoch > 0 &&
-                     links_speak(reader->client, WIRE_VERSION_TRAIL);
     ASSERT(!reader->is_fetching);
 
     reader->fetch = (struct client_call){
-        .version = has_trail ? WIRE_VERSION_TRAIL : 0,
         .target = CLIENT_LEADER,
         .partition = reader->options.partition,
         .lane = lane_of(reader->options.lane, true),

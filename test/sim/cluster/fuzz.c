@@ -71,7 +71,7 @@ static void versions_draw(struct storm_options *options)
     for (int32_t node = 0; is_mixed && node < options->nodes; node++) {
         bool is_old = node == 0 || is_chosen(&prng, 5);
         options->versions[node] =
-            is_old ? (uint8_t)prng_between(&prng, WIRE_VERSION_LEAST, WIRE_VERSION - 1) : 0;
+            is_old ? (uint8_t)prng_between(&prng, WIRE_VERSION_LEAST, WIRE_VERSION) : 0;
     }
 }
 

@@ -5,8 +5,9 @@
  *     letter -> letter_to_wire -> wire_encode -> the copy's memory -> wire_decode -> the copy
  *
  * What the sender holds and the receiver gets have nothing in common but the bytes of a frame, so a
- * field that the wire forgets is missing here too. In every tenth seed some nodes were not upgraded
- * yet: who speaks with them speaks their version. Nothing is drawn for it.
+ * field that the wire forgets is missing here too. In every tenth seed some nodes are "old": they
+ * stand for a peer without the optional parts of the protocol. Messages to and from them lose
+ * their optional fields, and snapshot and repair messages are dropped.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -15,11 +16,6 @@
 #include "sim/replica/internal.h"
 
 enum { ROOM_FIRST = 1024, HEAD_BYTES_MAX = 256 };
-
-/* What replicas say to each other is the same since version 2. */
-enum { VERSION_OLD = 1 };
-
-ASSERT_STATIC(WIRE_VERSION == 9, "think about what old nodes speak");
 
 /* Return whether old nodes can do all that @options ask for. What is drawn leaves them room; what
  * somebody has typed may not, and then all nodes are new. */
@@ -34,11 +30,33 @@ static bool suits_old_nodes(const struct world_options *options)
     return !forgets && !loses_begin && options->sync_ns == 0;
 }
 
-static uint8_t version_of(const struct world *world, int32_t node)
+static bool node_is_old(const struct world *world, int32_t node)
 {
     uint64_t seed = world->options->seed;
     bool is_old = seed % SEEDS_PER_MIXED == 0 && (seed / SEEDS_PER_MIXED >> node & 1) != 0;
-    return is_old && suits_old_nodes(world->options) ? VERSION_OLD : WIRE_VERSION;
+    return is_old && suits_old_nodes(world->options);
+}
+
+static bool involves_old_node(const struct world *world, const struct world_letter *sent)
+{
+    return node_is_old(world, sent->from) || node_is_old(world, sent->to);
+}
+
+/* Clear the fields of @message that the consensus protocol must be able to do without. */
+static void clear_optional_fields(struct wire_message *message)
+{
+    if (message->kind == WIRE_PREVOTE || message->kind == WIRE_VOTE) {
+        message->as.candidacy.handed_over = 0;
+    } else if (message->kind == WIRE_PREVOTE_ANSWER || message->kind == WIRE_VOTE_ANSWER) {
+        message->as.ballot.is_removed = false;
+    } else if (message->kind == WIRE_APPEND) {
+        message->as.append.durable = 0;
+    } else if (message->kind == WIRE_APPEND_ANSWER) {
+        message->as.append_answer.held = 0;
+    } else if (message->kind == WIRE_TAIL || message->kind == WIRE_TAIL_ANSWER) {
+        message->as.tail.seen = message->as.tail.reach = (struct wire_position){0};
+        message->as.tail.seen_batch = 0;
+    }
 }
 
 /* Write @message to the memory of @copy, which grows for it. Return the frame. */
@@ -80,8 +98,7 @@ bool network_can_say(const struct world *world, const struct world_letter *lette
     int kind =
         letter->kind == LETTER_MESSAGE ? (int)letter->inner.message.kind : REPLICA_MESSAGE_NONE;
     bool is_new = kind == REPLICA_HEAD || kind == REPLICA_MEND || kind == REPLICA_MEND_ANSWER;
-    return !is_new || (version_of(world, letter->from) == WIRE_VERSION &&
-                       version_of(world, letter->to) == WIRE_VERSION);
+    return !is_new || !involves_old_node(world, letter);
 }
 
 void network_write(struct world *world,
@@ -95,8 +112,10 @@ void network_write(struct world *world,
     } else {
         message = beat_of(letter, &led);
     }
-    uint8_t versions[] = {version_of(world, letter->from), version_of(world, letter->to)};
-    message.version = versions[0] < versions[1] ? versions[0] : versions[1];
+    message.version = WIRE_VERSION;
+    if (involves_old_node(world, letter)) {
+        clear_optional_fields(&message);
+    }
 
     uint64_t rows[sizeof(struct wire_led) / sizeof(uint64_t)];
     struct wire_room room = {(uint8_t *)rows, sizeof rows, 0};

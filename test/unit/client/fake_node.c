@@ -220,12 +220,8 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     if (question.kind == WIRE_CLIENT_HELLO) {
         struct wire_message answer = {
             .kind = WIRE_CLIENT_HELLO_ANSWER,
-            .as.client_hello_answer = {.node = {fake->node},
-                                       .version =
-                                           fake->is_old ? WIRE_VERSION_TRAIL - 1 : WIRE_VERSION}};
+            .as.client_hello_answer = {.node = {fake->node}, .version = WIRE_VERSION}};
         send_answer(fake, from->connection, &answer);
-    } else if (fake->is_old && question.version >= WIRE_VERSION_TRAIL) {
-        ASSERT(question.kind == WIRE_FETCH);
     } else if (question.kind == WIRE_METADATA) {
         metadata_answer(fake, from->connection, &question);
     } else if (question.kind == WIRE_PRODUCER_ID) {

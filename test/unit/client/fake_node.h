@@ -40,7 +40,6 @@ enum fake_fate {
 struct fake {
     struct fake_town *town;
     int32_t node;
-    bool is_old; /* It knows nothing of a reader's trail, and does not answer who speaks of one. */
     struct transport *transport; /* NULL: it is down. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
 };

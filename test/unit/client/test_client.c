@@ -475,19 +475,6 @@ static void check_rest(struct desk *desk, struct client_reader *reader)
     client_reader_close(reader);
 }
 
-/* In the midst of an upgrade the lead goes to a node that was never asked which words it knows. */
-TEST(reader, goes_on_at_an_older_node)
-{
-    struct desk desk = desk_open();
-    struct client_reader *reader = reader_under_way(&desk);
-    (void)pthread_mutex_lock(&desk.town->lock);
-    desk.town->nodes[0].is_old = true;
-    (void)pthread_mutex_unlock(&desk.town->lock);
-    fake_lead(desk.town, 1, false);
-    check_rest(&desk, reader);
-    desk_close(&desk);
-}
-
 /* The epochs that it has read say nothing of another log under the same name. */
 TEST(reader, takes_no_trail_to_a_topic_that_was_made_anew)
 {

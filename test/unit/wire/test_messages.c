@@ -148,32 +148,6 @@ TEST(wire_decode, takes_anything_with_a_good_checksum_as_message_or_error)
     CHECK(refused > 0);
 }
 
-/* A node that was not upgraded yet gets what it knows, and what it does not tell is as if nobody
- * had ever thought of it. */
-TEST(wire_versions, leave_out_what_is_younger)
-{
-    struct wire_message message = {.kind = WIRE_VOTE_ANSWER,
-                                   .version = 2,
-                                   .as.ballot = {.replica = {.epoch = 1027, .config_end = 5},
-                                                 .is_granted = true,
-                                                 .is_removed = true}};
-    size_t bytes = encode(&message).count;
-    message.version = 1;
-    struct bytes frame = encode(&message);
-    struct wire_room room = {(uint8_t *)read_room, sizeof read_room, 0};
-    struct wire_message heard;
-    memset(&heard, 0xff, sizeof heard);
-
-    enum pyr_err err = wire_decode(frame, &room, &heard, NULL);
-
-    CHECK_INT(err, PYR_OK);
-    CHECK_INT(frame.count, bytes - 1);
-    CHECK_INT(heard.version, 1);
-    CHECK_INT(heard.as.ballot.replica.config_end, 5);
-    CHECK(heard.as.ballot.is_granted);
-    CHECK(!heard.as.ballot.is_removed);
-}
-
 /* A program that is newer than this one, or sends what this one never heard of, is told so by name:
  * it can then go back to what both know. */
 TEST(wire_decode, names_versions_and_kinds_that_it_does_not_know)
@@ -209,7 +183,7 @@ TEST(wire_decode, refuses_flags_that_are_neither_0_nor_1)
     draw_seal((struct bytes_mut){frame_data, frame.count});
 
     CHECK_INT(wire_decode(frame, &room, &heard, &error), PYR_ERR_CORRUPT);
-    CHECK_TEXT(error.message, "VOTE_ANSWER: is_granted: corrupt data at 32 of 33 bytes");
+    CHECK_TEXT(error.message, "VOTE_ANSWER: is_removed: corrupt data at 33 of 34 bytes");
 }
 
 /* Peers and clients do not get into each other's rooms: a client cannot claim to be a node. */

@@ -60,6 +60,24 @@ TEST(wire_schema, kinds_of_clients_begin_at_64)
     CHECK_TEXT(wire_kind_name(WIRE_FETCH_ANSWER), "FETCH_ANSWER");
 }
 
+/* The codec walks only the fields that the negotiated version has. No real message has a field
+ * newer than version 1 yet, so this test defines its own. */
+TEST(wire_walk, skips_fields_of_newer_versions)
+{
+    static const struct wire_field fields[] = {
+        {.name = "first", .type = WIRE_TYPE_U32, .bytes = 4, .at = 0, .since = 1},
+        {.name = "added", .type = WIRE_TYPE_U8, .bytes = 1, .at = 4, .since = 2},
+        {.name = "last", .type = WIRE_TYPE_U64, .bytes = 8, .at = 8, .since = 1},
+    };
+    const struct wire_body body = {.fields = fields,
+                                   .field_count = 3,
+                                   .bytes = 16,
+                                   .bytes_least = 12};
+
+    CHECK_INT(bytes_in(&body, 1), 12);
+    CHECK_INT(bytes_in(&body, 2), 13);
+}
+
 /* Two programs speak the newest version that both know, or none. */
 TEST(wire_version_common, is_the_newest_of_both)
 {
