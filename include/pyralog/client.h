@@ -94,7 +94,10 @@ struct pyr_topic_options {
     uint32_t write_quorum; /* Copies before an append is acknowledged; 0: the majority. */
     uint32_t read_quorum;  /* Replicas that an election asks; 0: the majority. */
     bool unclean_election; /* Allow quorums that do not overlap: what was acknowledged can go. */
-    enum pyr_sync sync; /* When a copy is synced. It counts from then on, whatever is said here. */
+    /* When a replica counts toward write_quorum. PYR_SYNC_ALWAYS: after fsync. PYR_SYNC_BATCH and
+     * PYR_SYNC_OS: once it has the record in memory, so an acknowledged record can be lost if all
+     * of those replicas crash before they sync. */
+    enum pyr_sync sync;
     uint32_t sync_interval_ms; /* PYR_SYNC_BATCH, PYR_SYNC_OS: the bound; 0: the default. */
     uint64_t segment_bytes;    /* A file of the log; 0: the default. */
     uint64_t retention_ms;     /* Remove what is older; 0: never, or for a new topic the default. */

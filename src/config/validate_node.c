@@ -101,7 +101,7 @@ static void embedded_check(const struct config_target *target, struct config_pro
         {config->topic.sync_on_write, "storage.segment_config.sync_on_write",
          "false: a node syncs its journal before it acknowledges, and writes segments after"},
         {config->topic.hand_over_at_once, "topics.defaults.hand_over_at_once",
-         "false: a node acknowledges what is on stable storage"},
+         "false: only an embedded store supports this key"},
         {config->topic.compression != PYR_COMPRESSION_NONE, "topics.defaults.compression",
          "\"none\": a node keeps batches as their producers have packed them"},
     };

@@ -8,6 +8,11 @@
 #include "lib/case.h"
 #include "program.h"
 
+static const char *const shipped_names[] = {
+    "single.json",  "node1.json",      "node2.json",      "node3.json",
+    "latency.json", "throughput.json", "durability.json", "memory.json",
+};
+
 /* Return the path of the shipped configuration @name. */
 static const char *shipped(const char *name, char path[4096])
 {
@@ -27,17 +32,32 @@ static void check_has(const char *text, const char *part)
 /* Each file that is shipped starts a node: its first user has no patience. */
 TEST(config_check, finds_every_shipped_file_sound)
 {
-    static const char *const names[] = {
-        "single.json",  "node1.json",      "node2.json",      "node3.json",
-        "latency.json", "throughput.json", "durability.json", "memory.json",
-    };
-    for (size_t index = 0; index < sizeof names / sizeof *names; index++) {
+    for (size_t index = 0; index < sizeof shipped_names / sizeof *shipped_names; index++) {
         char path[4096];
         struct program *program =
-            PROGRAM("pyralog", "config", "check", shipped(names[index], path));
+            PROGRAM("pyralog", "config", "check", shipped(shipped_names[index], path));
         CHECK_TEXT(program->err, "");
         CHECK_INT(program->status, 0);
         check_has(program->out, "sound: node ");
+        free(program);
+    }
+}
+
+/* The comment of an example configuration must not promise more than its sync policy gives. */
+TEST(example_configs, describe_their_sync_policy)
+{
+    for (size_t index = 0; index < sizeof shipped_names / sizeof *shipped_names; index++) {
+        char path[4096];
+        char text[2048] = "";
+        struct program *program =
+            PROGRAM("pyralog", "config", "print", shipped(shipped_names[index], path));
+        FILE *file = fopen(path, "re");
+        CHECK(file != NULL && fread(text, 1, sizeof text - 1, file) > 0);
+        (void)fclose(file);
+        if (!strstr(program->out, "topics.defaults.sync = \"always\"")) {
+            check_has(text, "can be lost");
+            CHECK(!strstr(text, "stable storage"));
+        }
         free(program);
     }
 }
