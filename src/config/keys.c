@@ -112,6 +112,24 @@ bool config_is_section(const struct config_table *table, struct bytes path)
     return false;
 }
 
+void config_mark_rejected(struct config_target *target, struct bytes path)
+{
+    for (size_t index = 0; index < target->table->count; index++) {
+        const char *key = target->table->keys[index].path;
+        target->origins[index].is_rejected |=
+            path.count == 0 || (strncmp(key, (const char *)path.data, path.count) == 0 &&
+                                (key[path.count] == '.' || key[path.count] == '\0'));
+    }
+}
+
+bool config_is_rejected(const struct config_target *target, const char *path)
+{
+    size_t index = 0;
+    bool is_found = config_find(target->table, bytes_of_text(path), &index);
+    ASSERT(is_found);
+    return target->origins[index].is_rejected;
+}
+
 size_t config_distance(struct bytes left, struct bytes right)
 {
     left.count = least_of(left.count, CONFIG_PATH_BYTES_MAX);

@@ -106,6 +106,7 @@ struct config_origin {
     enum config_source source;
     uint32_t line; /* In the file, from 1; 0 elsewhere. */
     uint32_t column;
+    bool is_rejected; /* A value was given but not accepted, so the intended value is unknown. */
 };
 
 /* What is filled: the values that a table describes, and the origin of each. */
@@ -206,6 +207,12 @@ bool config_find(const struct config_table *table, struct bytes path, size_t *re
 
 /** Return whether @path is a section: some key begins with it and a dot. */
 bool config_is_section(const struct config_table *table, struct bytes path);
+
+/** Mark the key @path, or all keys in the section @path, as rejected. An empty path marks all. */
+void config_mark_rejected(struct config_target *target, struct bytes path);
+
+/** Return whether the key @path is marked as rejected. */
+bool config_is_rejected(const struct config_target *target, const char *path);
 
 /** Find the key or section whose name is most like @path. Return whether one is near enough to be
  * meant. *@ret_path lies in the table. */

@@ -50,6 +50,7 @@ static void take(struct config_target *target,
         target->origins[index] = (struct config_origin){.source = source};
         return;
     }
+    target->origins[index].is_rejected = true;
     text_put(where, ": found '");
     config_put_shown(where, bytes_of_text(value));
     text_put(where, "'; allowed: ");
@@ -89,6 +90,7 @@ static void variable_take(struct config_target *target,
     struct text where = text_of(where_room, sizeof where_room);
     config_put_shown(&where, name);
     size_t best = SIZE_MAX;
+    size_t best_index = 0;
     char best_room[CONFIG_PATH_BYTES_MAX * 2] = "";
     for (size_t index = 0; index < target->table->count; index++) {
         char room[CONFIG_PATH_BYTES_MAX * 2];
@@ -102,6 +104,7 @@ static void variable_take(struct config_target *target,
         size_t distance = config_distance(own, name);
         if (distance < best) {
             best = distance;
+            best_index = index;
             memcpy(best_room, room, text.count + 1);
         }
     }
@@ -110,6 +113,7 @@ static void variable_take(struct config_target *target,
     }
     text_put(&where, ": unknown variable");
     if (best <= DISTANCE_MAX) {
+        target->origins[best_index].is_rejected = true;
         text_format(&where, "; did you mean '%s'?", best_room);
     } else {
         text_put(&where, "; docs/reference/configuration.md has all keys");
@@ -161,6 +165,7 @@ void config_override(struct config_target *target,
     if (config_is_section(target->table, path)) {
         text_put(&where, ": is a section; allowed: a key of it, as in section.key=value");
     } else if (config_nearest(target->table, path, &nearest)) {
+        config_mark_rejected(target, nearest);
         text_put(&where, ": unknown key; did you mean '");
         text_put_bytes(&where, nearest);
         text_put(&where, "'?");

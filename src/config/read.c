@@ -78,6 +78,7 @@ static void problem_unknown(struct reader *reader, const struct config_place *pl
 
     text_put(&what, "unknown key");
     if (config_nearest(reader->target->table, path, &nearest)) {
+        config_mark_rejected(reader->target, nearest);
         bool is_same = bytes_equal(nearest, path);
         text_put(&what, is_same ? "; a dot is no part of a name, write sections as objects: '"
                                 : "; did you mean '");
@@ -97,6 +98,7 @@ static void problem_value(struct reader *reader,
     struct text what = text_of(room, sizeof room);
     ASSERT(place->value.line > 0);
 
+    config_mark_rejected(reader->target, bytes_of_text(reader->path.data));
     put_found(&what, place);
     if (key) {
         config_put_allowed(key, &what);
@@ -239,12 +241,14 @@ static void member_read(struct reader *reader, const struct level *level, const 
     bool is_name = !strchr(item->string, '.') && !reader->path.is_cut;
     size_t index = 0;
     if (is_doubled(reader, level, item)) {
+        config_mark_rejected(target, path);
         reader->place = place->end;
     } else if (is_name && config_find(target->table, path, &index)) {
         const struct config_key *key = &target->table->keys[index];
         if (set_value(key, target->values, place, item)) {
-            target->origins[index] =
-                (struct config_origin){CONFIG_SOURCE_FILE, place->value.line, place->value.column};
+            target->origins[index] = (struct config_origin){.source = CONFIG_SOURCE_FILE,
+                                                            .line = place->value.line,
+                                                            .column = place->value.column};
         } else {
             problem_value(reader, place, key); /* CFG-5 */
         }
@@ -305,6 +309,7 @@ enum pyr_err config_read(struct config_target *target,
     struct text why = text_of(room, sizeof room);
     struct config_spot spot;
     if (!config_scan(input, scan, &spot, &why)) {
+        config_mark_rejected(target, bytes_of_text(""));
         problem_at(&reader, spot, &why);
         return PYR_OK;
     }

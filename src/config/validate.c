@@ -8,9 +8,43 @@
 #include "config/validate.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 #include "base/assert.h"
 #include "config/value.h"
+
+/* The other keys that the rules for a key read. */
+static const struct {
+    const char *path;
+    const char *inputs[3];
+} dependencies[] = {
+    {"replication.quorum.write_quorum",
+     {"replication.quorum.replication_factor", "replication.quorum.read_quorum",
+      "replication.quorum.unclean_election"}},
+    {"replication.quorum.read_quorum", {"replication.quorum.replication_factor"}},
+    {"replication.quorum.replication_factor", {"node.cluster_nodes"}},
+    {"replication.heartbeat_ms", {"replication.election_timeout_ms"}},
+    {"topics.defaults.hand_over_at_once", {"topics.defaults.sync"}},
+    {"storage.segment_config.sync_on_write", {"storage.cache_config.enabled"}},
+    {"node.node_id", {"node.cluster_nodes"}},
+    {"network.peer_address", {"network.allow_insecure"}},
+    {"network.client_address", {"network.allow_insecure"}},
+    {"network.http_address", {"network.allow_insecure"}},
+};
+
+/* Return whether a rule for @path saw a default in place of a value that was already rejected. */
+static bool depends_on_rejected(const struct config_target *target, const char *path)
+{
+    bool is_rejected = config_is_rejected(target, path);
+    for (size_t row = 0; row < sizeof dependencies / sizeof *dependencies; row++) {
+        const char *const *inputs = dependencies[row].inputs;
+        bool is_match = strcmp(dependencies[row].path, path) == 0;
+        for (size_t at = 0; is_match && at < 3 && inputs[at]; at++) {
+            is_rejected |= config_is_rejected(target, inputs[at]);
+        }
+    }
+    return is_rejected;
+}
 
 void config_refuse(const struct config_target *target,
                    const char *path,
@@ -23,6 +57,9 @@ void config_refuse(const struct config_target *target,
     bool is_found = config_find(target->table, bytes_of_text(path), &index);
     ASSERT(is_found);
 
+    if (depends_on_rejected(target, path)) {
+        return;
+    }
     config_put_origin(target, index, &message);
     text_format(&message, ": %s: found ", path);
     config_put_value(&target->table->keys[index], target->values, &message);
@@ -58,6 +95,9 @@ static void quorums_settle(struct config_target *target, struct config_problems 
     struct config_topic *topic = &((struct config *)target->values)->topic;
     size_t nodes = ((struct config *)target->values)->node.cluster_nodes.count;
     if (topic->replication_factor == 0) {
+        if (config_is_rejected(target, "node.cluster_nodes")) {
+            config_mark_rejected(target, bytes_of_text("replication.quorum.replication_factor"));
+        }
         topic->replication_factor = nodes > REPLICATION_FACTOR_USUAL ? REPLICATION_FACTOR_USUAL
                                     : nodes > 0                      ? (int64_t)nodes
                                                                      : 1;

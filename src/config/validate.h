@@ -26,7 +26,8 @@ void config_settle_node(struct config_target *target, struct config_problems *pr
 /** Return whether only this machine reaches a listener at @address. */
 bool config_is_local(const char *address);
 
-/** Add the problem of the key named @path, whose value has to be @what. */
+/** Add the problem of the key named @path, whose value has to be @what. Adds nothing if the
+ * problem may only be a consequence of a value that was already rejected. */
 void config_refuse(const struct config_target *target,
                    const char *path,
                    const char *what,

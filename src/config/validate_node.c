@@ -77,8 +77,8 @@ static void listener_check(const struct config_target *target,
                            struct config_problems *problems)
 {
     const struct config *config = target->values;
-    ASSERT(address[0] != '\0');
-    if (!config->node.allow_insecure && !config_is_local(address)) {
+    bool is_set = address[0] != '\0'; /* No default is filled in if node.node_id is wrong. */
+    if (is_set && !config->node.allow_insecure && !config_is_local(address)) {
         config_refuse(target, path,
                       "an address of this machine alone, such as 127.0.0.1:9193; or "
                       "network.allow_insecure true, which lets everybody who reaches it do all",
@@ -123,9 +123,9 @@ void config_settle_node(struct config_target *target, struct config_problems *pr
     struct config_nodes *nodes = &config->node.cluster_nodes;
     if (nodes->count > 0 && config_nodes_find(nodes, config->node.node_id) == nodes->count) {
         config_refuse(target, "node.node_id", "a node of node.cluster_nodes", problems);
-        return;
+    } else {
+        nodes_settle(&config->node);
     }
-    nodes_settle(&config->node);
     if (config->topic.replication_factor > (int64_t)nodes->count) {
         char room[CONFIG_PROBLEM_BYTES_MAX];
         struct text what = text_of(room, sizeof room);

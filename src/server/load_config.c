@@ -85,12 +85,8 @@ enum pyr_err settings_load(const struct settings_sources *sources,
     for (size_t index = 0; index < sources->assignment_count; index++) {
         config_override(&settings->target, sources->assignments[index], &settings->problems);
     }
-    if (settings->problems.count == 0) {
-        config_settle(&settings->target, &settings->problems);
-    }
-    if (settings->problems.count == 0) {
-        config_settle_node(&settings->target, &settings->problems);
-    }
+    config_settle(&settings->target, &settings->problems);
+    config_settle_node(&settings->target, &settings->problems);
     *ret_settings = settings;
     return config_problems_end(&settings->problems, reterr);
 }

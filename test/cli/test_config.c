@@ -78,6 +78,45 @@ TEST(config_check, tells_every_mistake)
     free(program);
 }
 
+/* Run `config check` on a file that holds @json, and check that it reports exactly the @keys. */
+static void check_reported_keys(const char *json, const char *const *keys)
+{
+    char path[4096];
+    (void)snprintf(path, sizeof path, "%s/node.json", case_folder());
+    FILE *file = fopen(path, "we");
+    CHECK(file != NULL && fputs(json, file) >= 0 && fclose(file) == 0);
+    struct program *program = PROGRAM("pyralog", "config", "check", path);
+    CHECK_INT(program->status, 2);
+    char *rest = program->err;
+    for (; *keys; keys++) {
+        CHECK(rest != NULL);
+        check_has(strsep(&rest, "\n"), *keys);
+    }
+    CHECK_TEXT(rest, "");
+    free(program);
+}
+
+/* Invalid values, invalid quorums and invalid node settings are all reported in one run. */
+TEST(config_check, reports_all_errors_in_one_run)
+{
+    check_reported_keys("{\"log\": {\"level\": \"loud\"},"
+                        " \"node\": {\"node_id\": 4, \"cluster_nodes\": [1, 2, 3]},"
+                        " \"replication\": {\"quorum\": {\"write_quorum\": 5}},"
+                        " \"network\": {\"client_address\": \"0.0.0.0:9192\"}}",
+                        (const char *[]){"log.level: ", "write_quorum: ", "node.node_id: ",
+                                         "client_address: ", NULL});
+}
+
+/* The quorums below are valid for three nodes; only the misspelled key is an error. */
+TEST(config_check, omits_errors_that_follow_from_another)
+{
+    check_reported_keys("{\"node\": {\"cluster_node\": [1, 2, 3]},"
+                        " \"replication\": {\"quorum\": {\"write_quorum\": 2}}}",
+                        (const char *[]){"node.cluster_node: unknown key", NULL});
+    check_reported_keys("{\"node\": {\"node_id\": \"two\", \"cluster_nodes\": [2, 3]}}",
+                        (const char *[]){"node.node_id: found \"two\"", NULL});
+}
+
 /* Who wonders why a node does what it does looks here. */
 TEST(config_print, tells_where_each_value_comes_from)
 {
