@@ -20,7 +20,7 @@ static void print(const struct pyr_batch *batch)
         const struct pyr_record *record = &batch->records[index];
         printf("%.*s\n", (int)record->value_bytes, (const char *)record->value);
     }
-    if (batch->is_end) { /* There is time now to let others see it. */
+    if (batch->is_end) { /* All partitions are caught up; the next poll may block. */
         fflush(stdout);
     }
 }

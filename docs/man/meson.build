@@ -106,6 +106,7 @@ calls_of_pages = {
     'pyr_consumer_assign_time',
     'pyr_consumer_close',
     'pyr_consumer_commit',
+    'pyr_consumer_commit_offset',
     'pyr_consumer_commit_start',
     'pyr_consumer_join',
     'pyr_consumer_leave',

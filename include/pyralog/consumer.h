@@ -22,7 +22,7 @@ struct pyr_client;
  *     struct pyr_consumer *consumer;
  *     enum pyr_err err = pyr_consumer_open(client, NULL, &consumer, &error);
  *     if (err == PYR_OK) {
- *         err = pyr_consumer_assign(consumer, "orders", 0, PYR_READ_FIRST, &error);
+ *         err = pyr_consumer_assign(consumer, "orders", PYR_PARTITION_ALL, PYR_READ_FIRST, &error);
  *         struct pyr_batch batch = {0};
  *         while (err == PYR_OK && !batch.is_end) {
  *             err = pyr_consumer_poll(consumer, -1, &batch, &error);
@@ -74,7 +74,10 @@ struct pyr_batch {
     size_t record_count;
     int64_t offset_next;      /* Where reading goes on: to be assigned after a restart. */
     int64_t offset_committed; /* The partition's end, as last heard of. */
-    bool is_end;              /* There is no more now. Told at each end, also without records. */
+    /* The consumer has reached the end of all its partitions, not counting paused ones. The batch
+     * may still hold records. Later polls return new records as they arrive. */
+    bool is_end;
+    bool is_partition_end; /* This partition is at its end. Also reported without records. */
     enum pyr_gap gap;  /* Why there are no records: gap_first is the first offset without one, */
     int64_t gap_first; /* and offset_next is behind the last. */
 };
@@ -244,6 +247,21 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit(struct pyr_consumer *con
 /** As pyr_consumer_commit, without waiting: if it fails, the next commit covers it. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_start(struct pyr_consumer *consumer,
                                                               struct pyr_error *reterr);
+
+/**
+ * Commit @offset for @partition of @topic and wait for the result. @offset is the next record that
+ * the group should read: the offset of the last processed record plus one. The consumer's own read
+ * position does not change. Join with commit_ms = 0, because automatic commits would overwrite it.
+ *
+ * PYR_ERR_INVALID: the consumer is not in a group, commit_ms is not 0, or @offset is negative.
+ * PYR_ERR_CONDITION: the partition is not, or no longer, assigned to this consumer.
+ * PYR_ERR_TIMEOUT: the offset may or may not be committed.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
+                                                               const char *topic,
+                                                               uint32_t partition,
+                                                               int64_t offset,
+                                                               struct pyr_error *reterr);
 
 #ifdef __cplusplus
 }

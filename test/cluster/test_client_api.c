@@ -278,7 +278,7 @@ TEST(group, begins_at_one_end_only)
         enum pyr_err err = pyr_consumer_poll(reader.consumer, -1, &batch, NULL);
         CHECK_INT(err, PYR_OK);
         CHECK_INT(batch.record_count, 0);
-        ends += batch.is_end;
+        ends += batch.is_partition_end;
     }
     memset(place.seen, 1, sizeof(int) * RECORDS); /* They were before the end. */
 
@@ -744,5 +744,95 @@ TEST(producer, waits_for_what_its_acks_say)
         }
         pyr_consumer_close(consumer);
     }
+    place_close(&place);
+}
+
+/* Run the documented consumer loop and return the number of records that it read. */
+static size_t read_to_end(struct pyr_consumer *consumer)
+{
+    struct pyr_batch batch = {0};
+    size_t count = 0;
+    while (!batch.is_end) {
+        CHECK_INT(pyr_consumer_poll(consumer, POLLS_MAX * POLL_MS, &batch, NULL), PYR_OK);
+        count += batch.record_count;
+    }
+    return count;
+}
+
+/* is_end must wait for the last partition, both for assigned partitions and in a group. */
+TEST(consumer, is_end_covers_all_partitions)
+{
+    struct site place;
+    struct reader reader;
+    struct pyr_consumer *consumer;
+    place_open(&place, 1);
+    append(&place);
+
+    CHECK_INT(pyr_consumer_open(place.client, NULL, &consumer, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", PYR_PARTITION_ALL, PYR_READ_FIRST, NULL),
+              PYR_OK);
+    CHECK_INT(read_to_end(consumer), RECORDS);
+    reader_open(&reader, &place);
+    CHECK_INT(read_to_end(reader.consumer), RECORDS);
+
+    pyr_consumer_close(reader.consumer);
+    pyr_consumer_close(consumer);
+    place_close(&place);
+}
+
+/* Pausing the only partition that still has records must not make the loop wait forever. */
+TEST(consumer, is_end_ignores_paused_partitions)
+{
+    struct site place;
+    struct pyr_consumer *consumer;
+    struct pyr_batch batch;
+    place_open(&place, 1);
+    append(&place);
+    CHECK_INT(pyr_consumer_open(place.client, NULL, &consumer, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, PYR_READ_END, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 1, PYR_READ_END, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, NULL), PYR_OK);
+    CHECK(batch.is_partition_end && !batch.is_end);
+
+    pyr_consumer_pause(consumer, "orders", 1 - (int32_t)batch.partition);
+    CHECK_INT(read_to_end(consumer), 0);
+
+    pyr_consumer_close(consumer);
+    place_close(&place);
+}
+
+/* The next member resumes at the chosen offset, not at the previous member's read position. */
+TEST(group, commits_a_chosen_offset)
+{
+    struct site place;
+    struct reader reader;
+    place_open(&place, 1);
+    append(&place);
+    place.is_manual = true;
+    reader_open(&reader, &place);
+    struct pyr_consumer *consumer = reader.consumer;
+    CHECK_INT(read_to_end(consumer), RECORDS);
+
+    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, 30, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, 7, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", 1, -1, NULL), PYR_ERR_INVALID);
+    CHECK_INT(pyr_consumer_commit_offset(consumer, "orders", PARTITIONS, 0, NULL),
+              PYR_ERR_CONDITION);
+    pyr_consumer_close(consumer);
+
+    struct pyr_group *group;
+    CHECK_INT(pyr_group_read(place.client, "billing", &group, NULL), PYR_OK);
+    CHECK(group->partition_count > 0);
+    for (size_t index = 0; index < group->partition_count; index++) {
+        CHECK_INT(group->partitions[index].offset,
+                  group->partitions[index].partition == 1 ? 7 : -1);
+    }
+    pyr_group_free(group);
+
+    place.is_manual = false;
+    reader_open(&reader, &place);
+    CHECK_INT(read_to_end(reader.consumer), RECORDS - 6); /* Offset 0 is a control record. */
+    CHECK_INT(pyr_consumer_commit_offset(reader.consumer, "orders", 1, 9, NULL), PYR_ERR_INVALID);
+    pyr_consumer_close(reader.consumer);
     place_close(&place);
 }

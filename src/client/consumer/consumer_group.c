@@ -12,6 +12,7 @@
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #include "base/assert.h"
@@ -206,6 +207,40 @@ enum pyr_err pyr_consumer_commit_start(struct pyr_consumer *consumer, struct pyr
     ASSERT(err != PYR_OK || consumer->membership);
 
     return err == PYR_OK ? progress_keep(consumer, false, 0, reterr) : err;
+}
+
+enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
+                                        const char *topic,
+                                        uint32_t partition,
+                                        int64_t offset,
+                                        struct pyr_error *reterr)
+{
+    enum pyr_err err = program_check_fork(consumer->client, reterr);
+    if (err == PYR_OK) {
+        err = program_check_topic(topic, reterr);
+    }
+    if (err != PYR_OK) {
+        return err;
+    }
+    if (!consumer->membership || consumer->membership->options.commit_ms > 0) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "cannot commit a chosen offset: join a group with commit_ms = 0 first");
+    }
+    if (offset < 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "cannot commit the negative offset %" PRId64,
+                       offset);
+    }
+    for (uint32_t index = 0; index < consumer->source_count; index++) {
+        struct source *source = &consumer->sources[index];
+        if (source->share && source->number == partition &&
+            strcmp(client_topic_name(source->topic), topic) == 0) {
+            source->offset_asked = offset;
+            return progress_keep(consumer, true, 0, reterr);
+        }
+    }
+    return err_set(reterr, PYR_ERR_CONDITION,
+                   "cannot commit %s-%" PRIu32 ": the group has not assigned it to this consumer",
+                   topic, partition);
 }
 
 /* -- Partitions that come and go -- */

@@ -48,6 +48,7 @@ struct pyr_consumer {
     uint32_t source_room;
     uint32_t turn;                 /* Which is looked at first. */
     struct membership *membership; /* In a group; NULL: in none. */
+    bool is_end_reported;          /* The last batch had is_end set. */
 
     /* What the last poll handed out. */
     struct pyr_record *records; /* Made by the first poll. */

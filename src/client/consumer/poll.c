@@ -160,6 +160,17 @@ static bool source_is_at_end(const struct source *source)
     return committed >= 0 && client_reader_offset(source->reader) >= committed;
 }
 
+/* Return whether the last batch of every partition that is not paused had is_partition_end set. */
+static bool all_ends_reported(const struct pyr_consumer *consumer)
+{
+    for (uint32_t index = 0; index < consumer->source_count; index++) {
+        if (!consumer->sources[index].is_paused && !consumer->sources[index].is_end_told) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* See to it that it is known where @source begins. A group that has kept nothing of it keeps that
  * first, if it is not the log's start: else who reads on after a fall would begin behind what was
  * read here and not committed. PYR_ERR_TIMEOUT: not yet. */
@@ -208,8 +219,10 @@ static enum pyr_err source_take(struct pyr_consumer *consumer,
     if (err != PYR_OK) {
         return err;
     }
-    batch.is_end = source_is_at_end(source);
-    source->is_end_told = batch.is_end;
+    batch.is_partition_end = source_is_at_end(source);
+    source->is_end_told = batch.is_partition_end;
+    batch.is_end = all_ends_reported(consumer);
+    consumer->is_end_reported = batch.is_end;
     batch.offset_next = client_reader_offset(source->reader);
     source->offset_shown = batch.offset_next;
     batch.offset_committed = client_reader_committed(source->reader);
@@ -225,12 +238,15 @@ static enum pyr_err sources_take(struct pyr_consumer *consumer,
     uint32_t first = consumer->turn;
     ASSERT(first < consumer->source_count || first == 0);
 
+    /* If the last unfinished partition was paused or unassigned, another must report the end. */
+    bool is_end_pending = !consumer->is_end_reported && all_ends_reported(consumer);
     for (uint32_t step = 0; step < consumer->source_count; step++) {
         uint32_t index = (first + step) % consumer->source_count;
         struct source *source = &consumer->sources[index];
         if (source->is_paused) {
             continue;
         }
+        source->is_end_told = source->is_end_told && !is_end_pending;
         enum pyr_err err = source->reader ? PYR_OK : source_begin(consumer, source, reterr);
         if (err == PYR_OK) {
             err = source_take(consumer, source, ret_batch, reterr);
