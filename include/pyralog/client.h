@@ -57,6 +57,7 @@ PYR_API void pyr_client_options_init(struct pyr_client_options *options);
 
 /**
  * Open a client of the cluster that some node at @addresses belongs to: "host:port,host:port".
+ * An address without a port uses the default client port, 9192.
  *
  * @options may be NULL. Gives: pyr_client_close. Does not wait: whether a node answers shows at the
  * first call, which then says why not. PYR_ERR_INVALID: there is no address, or one that is none.

@@ -72,6 +72,10 @@ MUST_CHECK enum pyr_err client_open(const struct client_options *options,
  * it any more, and topics, batches and answers were given back. Blocks for a moment. */
 void client_close(struct client *client);
 
+/** Return PYR_ERR_IO if the addresses point at the wrong port: no handshake has ever completed, and
+ * every address that accepts connections has closed one during the handshake. Does not wait. */
+MUST_CHECK enum pyr_err client_check_addresses(struct client *client, struct pyr_error *reterr);
+
 /* -- Topics -- */
 
 /* A topic that somebody works with. What a client knows of it is renewed as it changes. */

@@ -20,6 +20,10 @@
 
 #define GREETING_BYTES 512
 
+/* The handshake's correlation ID is unused, so it holds four CRLFs. An HTTP server waits for a line
+ * end; with these it rejects the handshake at once instead of staying silent. */
+#define HANDSHAKE_CORRELATION UINT64_C(0x0a0d0a0d0a0d0a0d)
+
 /* -- Nodes -- */
 
 /* Return a new node at @address, which is in the table; NULL: no memory, or too many. */
@@ -59,16 +63,20 @@ enum pyr_err links_add(struct client *client, struct bytes address, struct pyr_e
     struct address read;
     ASSERT(address.data);
 
-    if (address.count >= sizeof text) {
-        return err_set(reterr, PYR_ERR_INVALID, "an address of %zu letters is none", address.count);
+    /* The colons of a bracketed IPv6 address do not introduce a port. */
+    bool has_port =
+        memchr(address.data, ':', address.count) && address.data[address.count - 1] != ']';
+    int count = snprintf(text, sizeof text, has_port ? "%.*s" : "%.*s:%d", (int)address.count,
+                         (const char *)address.data, PORT_CLIENTS);
+    if ((size_t)count >= sizeof text) {
+        return err_set(reterr, PYR_ERR_INVALID, "address is too long: %d characters (maximum %zu)",
+                       count, sizeof text - 1);
     }
-    memcpy(text, address.data, address.count);
-    text[address.count] = '\0';
     enum pyr_err err = address_read(text, &read, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    struct client_node *node = node_add(client, 0, address);
+    struct client_node *node = node_add(client, 0, bytes_of_text(text));
     if (!node) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the node at '%s'", text);
     }
@@ -153,6 +161,7 @@ static enum pyr_err greet(struct client *client,
     struct transport_buffer *frame = transport_buffer_acquire(client->transport, GREETING_BYTES);
     struct wire_message hello = {.kind = WIRE_CLIENT_HELLO,
                                  .version = WIRE_VERSION_LEAST,
+                                 .correlation = HANDSHAKE_CORRELATION,
                                  .as.client_hello = {.version_least = WIRE_VERSION_LEAST,
                                                      .version_most = WIRE_VERSION,
                                                      .client = bytes_of_text(client->name)}};
@@ -169,6 +178,15 @@ static enum pyr_err greet(struct client *client,
     }
     transport_buffer_release(frame);
     return err;
+}
+
+/* Delay the next attempt to connect @link, doubling the delay after each failure. */
+static void link_back_off(struct client *client, struct client_link *link)
+{
+    uint64_t wait_ns = CLIENT_RETRY_NS_MIN << (link->failures < 5 ? link->failures : 5);
+    link->retry_ns =
+        io_now_mono_ns(client->io) + wait_ns + prng_below(&client->prng, CLIENT_RETRY_NS_MIN);
+    link->failures++;
 }
 
 /* Connect @link to @node, without the lock meanwhile. */
@@ -195,12 +213,9 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     link->is_wanted = false;
     if (err == PYR_OK) {
         link->connection = connection.value;
-        link->failures = 0;
+        link->failures = node->version > 0 ? 0 : link->failures;
     } else {
-        uint64_t wait_ns = CLIENT_RETRY_NS_MIN << (link->failures < 5 ? link->failures : 5);
-        link->retry_ns =
-            io_now_mono_ns(client->io) + wait_ns + prng_below(&client->prng, CLIENT_RETRY_NS_MIN);
-        link->failures++;
+        link_back_off(client, link);
         client->trouble = error;
     }
     calls_relink(client);
@@ -259,7 +274,39 @@ void links_lost(struct client *client, uint64_t connection)
         ASSERT(node);
         link->connection = 0;
         link->is_doubted = false;
+        if (node->version == 0) {
+            node->has_dropped_handshake = true;
+            link_back_off(client, link);
+        }
     }
+}
+
+enum pyr_err links_check_addresses(const struct client *client, struct pyr_error *reterr)
+{
+    const struct client_node *wrong = NULL;
+    for (uint32_t index = 0; index < client->node_count; index++) {
+        const struct client_node *node = client->nodes[index];
+        bool is_unreachable = node->links[0].connection == 0 && node->links[0].failures > 0;
+        if (node->version > 0 || !(node->has_dropped_handshake || is_unreachable)) {
+            return PYR_OK;
+        }
+        wrong = node->has_dropped_handshake ? node : wrong;
+    }
+    if (!wrong || client->trouble.code == PYR_ERR_VERSION) {
+        return PYR_OK; /* client->trouble has the reason. */
+    }
+    return err_set(reterr, PYR_ERR_IO,
+                   "'%s' closed the connection during the handshake; check that this is a node's "
+                   "client port (default %d), not its peer or HTTP port",
+                   wrong->address, PORT_CLIENTS);
+}
+
+enum pyr_err client_check_addresses(struct client *client, struct pyr_error *reterr)
+{
+    client_lock(client);
+    enum pyr_err err = links_check_addresses(client, reterr);
+    client_unlock(client);
+    return err;
 }
 
 void links_heard(struct client *client, uint64_t connection, uint64_t now_ns)

@@ -42,9 +42,10 @@ struct client_link {
 
 /* A node, or an address that nobody has spoken from yet. */
 struct client_node {
-    int32_t id;       /* 0: not known. */
-    uint32_t version; /* Of the protocol, that both speak; 0: it has not said. */
-    bool is_typed;    /* Its address is one of client_options. */
+    int32_t id;                 /* 0: not known. */
+    uint32_t version;           /* Of the protocol, that both speak; 0: it has not said. */
+    bool is_typed;              /* Its address is one of client_options. */
+    bool has_dropped_handshake; /* It closed a connection before any handshake completed. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
     struct client_link links[]; /* One for each lane. */
 };
@@ -174,6 +175,10 @@ bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns
 
 /** Note that an answer came by @connection. */
 void links_heard(struct client *client, uint64_t connection, uint64_t now_ns);
+
+/** As client_check_addresses. */
+MUST_CHECK enum pyr_err links_check_addresses(const struct client *client,
+                                              struct pyr_error *reterr);
 
 /** Forget @connection, which is gone. */
 void links_lost(struct client *client, uint64_t connection);

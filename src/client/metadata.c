@@ -342,6 +342,9 @@ static enum pyr_err topic_await(struct client *client,
         client->is_stale = true;
         client_wake(client);
         if (pthread_cond_timedwait(&client->turns, &client->lock, &until) != 0) {
+            if (links_check_addresses(client, reterr) != PYR_OK) {
+                return PYR_ERR_IO;
+            }
             enum pyr_err err = client->trouble.code;
             return err != PYR_OK && err != PYR_ERR_TIMEOUT
                        ? err_set(reterr, err, "%s", client->trouble.message)

@@ -298,6 +298,10 @@ static void call_expire(struct client *client, struct client_call *call)
     } else if (call->error.code == PYR_OK) {
         (void)err_set(&call->error, PYR_ERR_BUSY, "no node took it in time");
     }
+    struct pyr_error wrong_port;
+    if (links_check_addresses(client, &wrong_port) != PYR_OK) {
+        call->error = wrong_port;
+    }
     call_end_later(client, call);
 }
 

@@ -156,8 +156,8 @@ void station_show(const struct station *station, struct board_slot *slot)
         }
     }
     if (station->office && station->node->identity->state != IDENTITY_FORMED) {
-        board_wait_for(slot, "the cluster is not formed yet: all of its nodes have to be there "
-                             "once");
+        const struct pyr_error pending = bootstrap_pending_error(station);
+        board_wait_for(slot, pending.message);
     }
 }
 

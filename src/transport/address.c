@@ -105,7 +105,7 @@ enum pyr_err address_read(const char *text, struct address *ret_address, struct 
             reterr, PYR_ERR_INVALID,
             "'%s': write ipc:///folder/name, or inproc:// and letters, digits, -, . or _", text);
     } else if (!colon) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s' has no port: write it as host:9193", text);
+        return err_set(reterr, PYR_ERR_INVALID, "'%s' has no port: write it as host:port", text);
     } else {
         enum pyr_err err = address_read_host(&address, colon, reterr);
         if (err != PYR_OK) {

@@ -45,6 +45,10 @@ enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
 #define WIRE_VERSION_LEAST 1
 #define WIRE_VERSION       1
 
+/* Until the cluster is formed, nodes reject requests with PYR_ERR_BUSY and a message that starts
+ * with this text. */
+#define WIRE_NOT_FORMED "cluster not formed yet"
+
 /* Decoded rows take at most so many times the bytes of the fields. */
 #define WIRE_ROOM_FACTOR 4
 

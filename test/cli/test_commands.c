@@ -43,16 +43,25 @@ TEST(reach, says_that_nobody_listens)
                  "'127.0.0.1:1': Connection refused\n");
 }
 
+/* No TCP connection can be made to the broadcast address, so the error shows the port tried. */
+TEST(connect, uses_the_client_port_by_default)
+{
+    struct program *program = PROGRAM("pyralog", "topic", "list", "--server=255.255.255.255");
+    CHECK_INT(program->status, 1);
+    CHECK(strstr(program->err, "connect to '255.255.255.255:9192'") != NULL);
+    free(program);
+}
+
 /* What is typed wrong is told before anything else, with the status of wrong usage. */
 TEST(reach, refuses_what_is_no_address)
 {
-    check_failed(PROGRAM("pyralog", "cluster", "status", "--server=nowhere"), 2,
-                 "pyralog: cluster status: --server: 'nowhere' has no port: write it as "
-                 "host:9193\n");
-    CHECK_INT(setenv("PYRALOG_SERVER", "nowhere", 1), 0);
+    check_failed(PROGRAM("pyralog", "cluster", "status", "--server=no where"), 2,
+                 "pyralog: cluster status: --server: the host of 'no where:9192' is neither a name "
+                 "nor a number such as 127.0.0.1 or [::1]\n");
+    CHECK_INT(setenv("PYRALOG_SERVER", "no where", 1), 0);
     check_failed(PROGRAM("pyralog", "cluster", "status"), 2,
-                 "pyralog: cluster status: PYRALOG_SERVER: 'nowhere' has no port: write it as "
-                 "host:9193\n");
+                 "pyralog: cluster status: PYRALOG_SERVER: the host of 'no where:9192' is neither "
+                 "a name nor a number such as 127.0.0.1 or [::1]\n");
     CHECK_INT(unsetenv("PYRALOG_SERVER"), 0);
     check_failed(PROGRAM("pyralog", "consume", "--from", "start"), 2,
                  "pyralog: consume: TOPIC is missing: pyralog consume TOPIC\n");

@@ -125,5 +125,6 @@ class Client(Case):
     def test_what_is_wrong_is_said_in_a_sentence(self):
         """client: a missing topic and a wrong address give one clear line and exit status 1"""
         self.assertEqual(self.example("consume", "nothing", status=1), "there is no topic 'nothing'\n")
-        shown = self.run_program([EXAMPLES / "example_consume", "nowhere", "numbers"], status=1)
-        self.assertEqual(shown, "'nowhere' has no port: write it as host:9193\n")
+        shown = self.run_program([EXAMPLES / "example_consume", "no where", "numbers"], status=1)
+        self.assertEqual(shown, "the host of 'no where:9192' is neither a name nor a number "
+                                "such as 127.0.0.1 or [::1]\n")

@@ -49,8 +49,9 @@ class Tree(Case):
             self.assertEqual(shown, "offset 0, copies on stable storage: 1\n0: hello\n")
             shown = self.run_program([self.build(compiler, "tail", linked), folder])
             self.assertEqual(shown.count("\n"), 10)
-            shown = self.run_program([self.build(compiler, "produce", linked), "nowhere"], status=1)
-            self.assertEqual(shown, "'nowhere' has no port: write it as host:9193\n")
+            shown = self.run_program([self.build(compiler, "produce", linked), "no where"], status=1)
+            self.assertEqual(shown, "the host of 'no where:9192' is neither a name nor a number "
+                                    "such as 127.0.0.1 or [::1]\n")
 
     def test_everything_is_in_place(self):
         """installed: programs, header, libraries, pkg-config file, pages, completions, unit"""

@@ -137,9 +137,8 @@ static void why_text(const struct diagnosis *diagnosis,
     view_print_aside(diagnosis->now, diagnosis->first, diagnosis->count);
 }
 
-static void why_json(const struct diagnosis *diagnosis, const struct findings *findings)
+static void why_json(struct pace pace, const struct findings *findings)
 {
-    const struct pace pace = pace_of(diagnosis);
     ASSERT(findings->count <= FINDINGS_MAX);
     (void)printf("{\"is_well\":%s,\"findings\":[", findings->count == 0 ? "true" : "false");
     for (uint32_t index = 0; index < findings->count; index++) {
@@ -177,7 +176,7 @@ static int why_look(struct reach *reach, const struct view_options *options, con
         diagnose(&diagnosis, findings);
     }
     if (err == PYR_OK && options->reach.is_json) {
-        why_json(&diagnosis, findings);
+        why_json(pace_of(&diagnosis), findings);
     } else if (err == PYR_OK) {
         why_text(&diagnosis, findings, name);
     }
@@ -187,18 +186,41 @@ static int why_look(struct reach *reach, const struct view_options *options, con
     return err == PYR_OK ? status : args_fail(reach->command, &error);
 }
 
+/* Report that the cluster has not formed, as @error describes. Return the exit status. */
+static int report_not_formed(const struct pyr_error *error, bool is_json)
+{
+    struct findings *findings = calloc(1, sizeof *findings);
+    ASSERT(findings != NULL);
+    struct finding *finding = &findings->rows[findings->count++];
+    finding->kind = "not_formed";
+    (void)snprintf(finding->what, sizeof finding->what, "%s", error->message);
+    (void)snprintf(finding->next, sizeof finding->next,
+                   "Start every node in node.cluster_nodes. If all are running, check their logs "
+                   "for unreachable peers or configurations that differ.");
+    if (is_json) {
+        why_json((struct pace){.appends = 0}, findings);
+    } else {
+        finding_print(finding);
+    }
+    free(findings);
+    return STATUS_WRONG;
+}
+
 static int why_run(const struct args_command *command, int argc, char **argv)
 {
-    struct view_options options = {.reach = {.is_json = false}};
+    struct view_options options = {.reach = {.fails_if_not_formed = true}};
     struct args_found found;
     struct reach reach;
+    struct pyr_error error;
     int status = args_begin(command, argc, argv, &options, &found);
-    if (status < 0) {
-        status = reach_open(command, &options.reach, &reach);
-    }
     if (status >= 0) {
         return status;
     }
+    if (reach_begin(&options.reach, 1, &reach, &error) != PYR_OK) {
+        return connect_is_not_formed(&error) ? report_not_formed(&error, options.reach.is_json)
+                                             : connect_fail(command, &options.reach, &error);
+    }
+    reach.command = command;
     ASSERT(found.operand_count <= 1);
     status = why_look(&reach, &options, found.operand_count > 0 ? found.operands[0] : NULL);
     reach_close(&reach);

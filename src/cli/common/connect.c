@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "io/io.h"
@@ -26,27 +27,44 @@ static enum pyr_err metadata_ask(struct reach *reach,
     return client_metadata_ask(reach->client, call, &message, reterr);
 }
 
-/* Wait until some node of the cluster answers: each time for longer, since a client goes on to the
- * next node only when one that took the connection has been silent for a while. */
-static enum pyr_err knock(struct reach *reach, struct pyr_error *reterr)
+bool connect_is_not_formed(const struct pyr_error *error)
+{
+    return strncmp(error->message, WIRE_NOT_FORMED, strlen(WIRE_NOT_FORMED)) == 0;
+}
+
+/* Wait until some node serves metadata. Each attempt is longer than the one before, because the
+ * client tries the next node only after a connected node has been silent for a while. */
+static enum pyr_err knock(struct reach *reach, bool waits_for_bootstrap, struct pyr_error *reterr)
 {
     uint64_t deadline_ns = client_deadline_ns(reach->client, 0);
     struct wire_topic_name nobody = {.name = bytes_of_text("-")};
-    enum pyr_err err = PYR_ERR_TIMEOUT;
-    ASSERT(reach->timeout_ms > 0);
-    for (uint32_t tries = 1; err == PYR_ERR_TIMEOUT || err == PYR_ERR_BUSY; tries++) {
+    struct pyr_error pending = {.code = PYR_OK}; /* The latest "not formed" response. */
+    for (uint32_t tries = 1;; tries++) {
         uint64_t knock_ns = client_deadline_ns(reach->client, tries * REACH_KNOCK_MS);
         bool is_last = knock_ns >= deadline_ns;
         struct client_call call = {.target = CLIENT_ANY,
                                    .is_safe = true,
                                    .deadline_ns = is_last ? deadline_ns : knock_ns};
-        err = metadata_ask(reach, &nobody, 1, &call, reterr);
+        enum pyr_err err = metadata_ask(reach, &nobody, 1, &call, reterr);
         client_call_release(reach->client, &call);
+        if (err != PYR_ERR_TIMEOUT && err != PYR_ERR_BUSY) {
+            return err;
+        }
+        if (client_check_addresses(reach->client, reterr) != PYR_OK) {
+            return PYR_ERR_IO;
+        }
+        if (connect_is_not_formed(reterr)) {
+            is_last = is_last || !waits_for_bootstrap;
+            if (!is_last && pending.code == PYR_OK && isatty(STDERR_FILENO)) {
+                (void)fprintf(stderr, "%s; retrying until --timeout\n", reterr->message);
+            }
+            pending = *reterr;
+        }
         if (is_last) {
-            break;
+            return pending.code != PYR_OK ? err_set(reterr, PYR_ERR_BUSY, "%s", pending.message)
+                                          : err;
         }
     }
-    return err;
 }
 
 enum pyr_err reach_begin(const struct reach_options *options,
@@ -54,7 +72,8 @@ enum pyr_err reach_begin(const struct reach_options *options,
                          struct reach *ret_reach,
                          struct pyr_error *reterr)
 {
-    struct reach reach = {.timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS)};
+    struct reach reach = {.timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS),
+                          .end = CLIENT_PLACE_END};
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX};
     ASSERT(options->addresses != NULL);
     enum pyr_err err = io_create(&io_options, &reach.io, reterr);
@@ -68,8 +87,8 @@ enum pyr_err reach_begin(const struct reach_options *options,
                                                   .timeout_ms = reach.timeout_ms};
     err = client_open(&client_options, &reach.client, reterr);
     if (err == PYR_OK) {
-        err = knock(&reach, reterr);
-        if (err != PYR_OK) {
+        err = knock(&reach, !options->fails_if_not_formed, reterr);
+        if (err != PYR_OK && err != PYR_ERR_BUSY) {
             err_wrap(reterr, "no node can be reached");
         }
     }
@@ -81,23 +100,31 @@ enum pyr_err reach_begin(const struct reach_options *options,
     return PYR_OK;
 }
 
+int connect_fail(const struct args_command *command,
+                 const struct reach_options *options,
+                 struct pyr_error *error)
+{
+    if (error->code == PYR_ERR_BUSY) { /* A node responded, so the address is right. */
+        return args_fail(command, error);
+    }
+    if (error->code != PYR_ERR_INVALID && strcmp(options->addresses, REACH_ADDRESS) == 0) {
+        size_t used = strlen(error->message); /* New users see this error first. */
+        (void)snprintf(error->message + used, sizeof error->message - used,
+                       "; pyralog dev starts a cluster to try things out, --server names another");
+    } else { /* Say where the addresses came from. */
+        err_wrap(error, options->addresses == getenv(REACH_VARIABLE) ? REACH_VARIABLE : "--server");
+    }
+    return args_fail(command, error);
+}
+
 int reach_open(const struct args_command *command,
                const struct reach_options *options,
                struct reach *ret_reach)
 {
     struct pyr_error error;
     enum pyr_err err = reach_begin(options, 1, ret_reach, &error);
-    if (err != PYR_OK && err != PYR_ERR_INVALID && strcmp(options->addresses, REACH_ADDRESS) == 0) {
-        size_t used = strlen(error.message); /* Whoever has just installed it reads this first. */
-        (void)snprintf(error.message + used, sizeof error.message - used,
-                       "; pyralog dev starts a cluster to try things out, --server names another");
-    } else if (err != PYR_OK) { /* Say where the addresses came from. */
-        err_wrap(&error,
-                 options->addresses == getenv(REACH_VARIABLE) ? REACH_VARIABLE : "--server");
-    }
-    ASSERT(command != NULL);
     ret_reach->command = command;
-    return err == PYR_OK ? -1 : args_fail(command, &error);
+    return err == PYR_OK ? -1 : connect_fail(command, options, &error);
 }
 
 void reach_close(struct reach *reach)

@@ -16,6 +16,7 @@
 
 #include "cli/common/args.h"
 #include "client/client.h"
+#include "client/consumer/fetcher.h"
 
 /* How long an address may refuse before it counts as wrong, and a node be silent before it counts
  * as down. */
@@ -32,6 +33,7 @@ struct reach_options {
     const char *addresses;
     int64_t timeout_ns;
     bool is_json;
+    bool fails_if_not_formed; /* Do not wait until --timeout for the cluster to form. */
 };
 
 /* The rows of these options in a command's table, whose struct has them @offset bytes in. */
@@ -61,6 +63,8 @@ struct reach {
     struct io *io;
     struct client *client;
     uint32_t timeout_ms;
+    enum client_place
+        end; /* How to find the end of a partition: at the leader, or at any replica. */
 };
 
 /**
@@ -80,6 +84,14 @@ MUST_CHECK enum pyr_err reach_begin(const struct reach_options *options,
 MUST_CHECK int reach_open(const struct args_command *command,
                           const struct reach_options *options,
                           struct reach *ret_reach);
+
+/** Print @error, which reach_begin returned, and return the exit status. */
+int connect_fail(const struct args_command *command,
+                 const struct reach_options *options,
+                 struct pyr_error *error);
+
+/** Return whether @error says that the cluster is waiting for nodes before its first start. */
+bool connect_is_not_formed(const struct pyr_error *error);
 
 /** Close @reach; what came through it is given back. */
 void reach_close(struct reach *reach);

@@ -59,7 +59,7 @@ enum pyr_err place_find(struct reach *reach,
         return client_find(reach->client, partition, CLIENT_PLACE_START, 0, ret_offset, reterr);
     }
     if (strcmp(place, "end") == 0) {
-        return client_find(reach->client, partition, CLIENT_PLACE_END, 0, ret_offset, reterr);
+        return client_find(reach->client, partition, reach->end, 0, ret_offset, reterr);
     }
     if (parse_number(place, offsets, ret_offset, NULL) == PYR_OK) {
         return PYR_OK;
@@ -87,7 +87,7 @@ static enum pyr_err last_find(struct consumption *consumption,
     ASSERT(consumption->options.last > 0);
     enum pyr_err err = client_find(client, partition, CLIENT_PLACE_START, 0, &start, reterr);
     if (err == PYR_OK) {
-        err = client_find(client, partition, CLIENT_PLACE_END, 0, &end, reterr);
+        err = client_find(client, partition, consumption->reach.end, 0, &end, reterr);
     }
     if (err == PYR_OK) {
         bool has_more = end - start > consumption->options.last;
@@ -117,7 +117,8 @@ enum pyr_err source_open(struct consumption *consumption,
     }
     source->offset = err == PYR_OK ? options.offset : -1;
     if (err == PYR_OK && !consumption->options.is_following) {
-        err = client_find(client, partition, CLIENT_PLACE_END, 0, &options.offset_end, reterr);
+        err =
+            client_find(client, partition, consumption->reach.end, 0, &options.offset_end, reterr);
         if (err == PYR_OK && options.offset_end <= options.offset) {
             ASSERT(source->reader == NULL);
             source->is_done = true;
@@ -395,6 +396,9 @@ static int consume_run(const struct args_command *command, int argc, char **argv
     }
     if (status >= 0) {
         return status;
+    }
+    if ((enum client_level)consumption.options.level == CLIENT_LEVEL_LOCAL) {
+        consumption.reach.end = CLIENT_PLACE_END_LOCAL;
     }
     consumption.left = consumption.options.count > 0 ? consumption.options.count : -1;
     enum pyr_err err = consumption.options.group ? group_consume(&consumption, &error)

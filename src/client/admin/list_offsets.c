@@ -17,7 +17,7 @@ struct wire_message place_question(struct client *client,
                                    int64_t timestamp_ms)
 {
     const struct log_id log = client_partition_log(client, partition);
-    ASSERT(place <= CLIENT_PLACE_TIME);
+    uint8_t at = (uint8_t)(place == CLIENT_PLACE_END_LOCAL ? CLIENT_PLACE_END : place);
 
     if (place == CLIENT_PLACE_END) {
         return (struct wire_message){.kind = WIRE_FETCH,
@@ -28,7 +28,7 @@ struct wire_message place_question(struct client *client,
     }
     return (struct wire_message){
         .kind = WIRE_FIND_OFFSET,
-        .as.find_offset = {.log = log, .at = (uint8_t)place, .timestamp_ms = timestamp_ms}};
+        .as.find_offset = {.log = log, .at = at, .timestamp_ms = timestamp_ms}};
 }
 
 enum pyr_err place_take(const struct client_call *call,

@@ -47,9 +47,10 @@ struct client_reader_options {
 
 /* A place to find. */
 enum client_place {
-    CLIENT_PLACE_START, /* Of the log. */
-    CLIENT_PLACE_END,   /* Behind what is committed. */
-    CLIENT_PLACE_TIME,  /* The first batch with a record that is not older. */
+    CLIENT_PLACE_START,     /* Of the log. */
+    CLIENT_PLACE_END,       /* Behind what is committed. */
+    CLIENT_PLACE_TIME,      /* The first batch with a record that is not older. */
+    CLIENT_PLACE_END_LOCAL, /* The high watermark known to any replica; needs no leader. */
 };
 
 /** Return where @place is in @partition; @timestamp_ms counts for CLIENT_PLACE_TIME. Waits; errors

@@ -217,6 +217,32 @@ bool formation_step(struct formation *formation)
     return node->identity->state == IDENTITY_FORMED;
 }
 
+struct pyr_error bootstrap_pending_error(const struct station *shard)
+{
+    const struct station_node *node = shard->node;
+    struct pyr_error error = {.code = PYR_ERR_BUSY};
+    char buffer[PYR_ERROR_MESSAGE_MAX];
+    struct text missing = text_of(buffer, sizeof buffer);
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < node->seat_count; index++) {
+        struct node_id id = node->seats[index].node;
+        bool is_known = node_id_equal(id, node->self.node);
+        for (uint32_t peer = 0; peer < shard->neighbour_count; peer++) {
+            is_known |= node_id_equal(id, shard->neighbours[peer].member.node);
+        }
+        if (!is_known) {
+            text_format(&missing, "%s%" PRId32, count++ > 0 ? ", " : "", id.value);
+        }
+    }
+    (void)err_set(&error, PYR_ERR_BUSY,
+                  WIRE_NOT_FORMED ": waiting for %s%s (all nodes must be up for the first start)",
+                  count == 0   ? "the nodes to agree"
+                  : count == 1 ? "node "
+                               : "nodes ",
+                  missing.data);
+    return error;
+}
+
 /* -- The others -- */
 
 /* Return PYR_OK if this node may belong to the cluster that @message proposes. */

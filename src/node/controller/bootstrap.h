@@ -51,6 +51,9 @@ struct formation {
 /** Do what is due. Return whether the node belongs to a formed cluster. Blocks when it writes. */
 bool formation_step(struct formation *formation);
 
+/** Return the PYR_ERR_BUSY error that names the nodes an unformed cluster is waiting for. */
+struct pyr_error bootstrap_pending_error(const struct station *shard);
+
 /** Take @message: FORM, FORM_ANSWER or FORMED. Blocks when it writes. */
 void formation_take(struct formation *formation, const struct wire_message *message);
 

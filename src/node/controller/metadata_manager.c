@@ -549,8 +549,7 @@ bool office_step(struct office *office)
         return false; /* It was closed, and is not to be opened again. */
     }
     if (!office->log) {
-        const struct pyr_error error = {.code = PYR_ERR_BUSY,
-                                        .message = "the cluster is not formed yet"};
+        const struct pyr_error error = bootstrap_pending_error(office->station);
         queue_refuse(office->station, &office->asking, &error, (struct node_id){0});
         if (formation_step(&office->formation) && office->open_ns <= office->station->now_ns) {
             log_open(office);

@@ -234,11 +234,17 @@ void catalog_answer(struct office *office,
         request_refuse(station, request, &error, (struct node_id){0});
         return;
     }
+    if (station->node->identity->state != IDENTITY_FORMED) {
+        const struct pyr_error error = bootstrap_pending_error(station);
+        request_refuse(station, request, &error, (struct node_id){0});
+        return;
+    }
     struct rows rows = {.node_count = cluster_meta_counts(office->meta).nodes};
     /* What is there would be missing: also where a node has come back with an empty folder. */
     if (cluster_meta_end(office->meta) < office->known_end || rows.node_count == 0) {
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
-                                        .message = "the node reads what topics there are"};
+                                        .message = "the node has not loaded the cluster metadata "
+                                                   "yet; check that a majority of the nodes is up"};
         request_refuse(station, request, &error, (struct node_id){0});
         return;
     }

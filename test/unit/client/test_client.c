@@ -230,7 +230,7 @@ TEST(client, refuses_bad_addresses)
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
 
     const struct client_options none = {.io = io, .addresses = ","};
-    const struct client_options bad = {.io = io, .addresses = "127.0.0.1:9192,nowhere"};
+    const struct client_options bad = {.io = io, .addresses = "127.0.0.1:9192,no where"};
 
     CHECK_INT(client_open(&none, &client, NULL), PYR_ERR_INVALID);
     CHECK_INT(client_open(&bad, &client, NULL), PYR_ERR_INVALID);

@@ -1,0 +1,72 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What commands report for a wrong address, an unformed cluster, and a partition without a leader."""
+import json
+import subprocess
+import unittest
+
+import harness
+
+HANG_SECONDS = 60
+NOT_FORMED = "cluster not formed yet: waiting for {} (all nodes must be up for the first start)"
+
+
+def run(address, *words, timeout="1h"):
+    """Run a command against @address. By default it must end long before its own --timeout."""
+    return subprocess.run([harness.program(), *words, f"--server={address}", f"--timeout={timeout}"],
+                          stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=HANG_SECONDS)
+
+
+class Connect(unittest.TestCase):
+    def cluster(self, nodes):
+        cluster = harness.Cluster(nodes, {"storage.wal.file_bytes": "1MiB"})
+        self.addCleanup(cluster.close)
+        return cluster
+
+    def test_wrong_port(self):
+        """connect: the peer port and the HTTP port fail without waiting for --timeout"""
+        cluster = self.cluster(1)
+        cluster.start()
+        node = cluster.nodes[1]
+        for port in (node.peer, node.http):
+            done = run(port, "topic", "list")
+            self.assertEqual(done.returncode, 1)
+            self.assertIn(f"'{port}' closed the connection during the handshake", done.stderr)
+            self.assertEqual(run(f"{port},{node.client}", "topic", "list").returncode, 0)
+
+    def test_unformed_cluster(self):
+        """connect: commands name the nodes that an unformed cluster is waiting for"""
+        cluster = self.cluster(3)
+        address = cluster.nodes[2].client
+        cluster.launch(2)
+        harness.wait_for("node 2", lambda: NOT_FORMED.format("nodes 1, 3") in run(address, "why", "--json").stdout)
+        cluster.launch(1)
+        message = NOT_FORMED.format("node 3")
+        harness.wait_for("node 1", lambda: message in run(address, "why", "--json").stdout)
+
+        done = run(address, "why", "--json")
+        self.assertEqual((done.returncode, json.loads(done.stdout)["findings"][0]["kind"]), (4, "not_formed"))
+        done = run(address, "why")
+        self.assertEqual(done.returncode, 4)
+        self.assertIn(message, " ".join(done.stdout.split()))
+        done = run(address, "topic", "list", timeout="2s")
+        self.assertEqual((done.returncode, done.stderr), (1, f"pyralog: topic list: {message}\n"))
+
+        cluster.launch(3)
+        self.assertEqual(run(address, "topic", "list").returncode, 0)
+
+    def test_local_read_without_leader(self):
+        """connect: consume --level=local reads from the last surviving replica"""
+        cluster = self.cluster(3)
+        cluster.start()
+        address = cluster.nodes[1].client
+        self.assertEqual(cluster.type("topic", "create", "orders").returncode, 0)
+        self.assertEqual(cluster.type("produce", "orders", lines="a\nb\n").returncode, 0)
+        with cluster.connect(1) as client:
+            log = client.call("METADATA", topics=[{"name": "orders"}])[0]["topics"][0]["partitions"][0]["log"]
+            harness.wait_for("a commit on node 1", lambda: client.ask("FIND_OFFSET", log=log, at=1)[0]["offset"] >= 3)
+        cluster.kill(2, 3)
+        harness.wait_for("no leader", lambda: run(address, "consume", "orders", timeout="2s").returncode == 1)
+
+        for options, expected in (((), "a\nb\n"), (("--last=1",), "b\n"), (("--from=end",), "")):
+            done = run(address, "consume", "--level=local", *options, "orders", timeout="10s")
+            self.assertEqual((done.stderr, done.stdout), ("", expected))
