@@ -9,10 +9,9 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "io/fork_guard.h"
 #include "io/io.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 void pyr_client_options_init(struct pyr_client_options *options)
 {

@@ -15,9 +15,8 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/time_units.h"
 #include "client/internal.h"
-
-#define NS_PER_S UINT64_C(1000000000)
 
 /* -- The keeper -- */
 
@@ -360,7 +359,7 @@ uint64_t client_deadline_ns(struct client *client, uint32_t timeout_ms)
     ASSERT(client->timeout_ms > 0);
 
     return io_now_mono_ns(client->io) +
-           ((timeout_ms > 0 ? timeout_ms : client->timeout_ms) * NS_PER_MS);
+           (uint64_t)(timeout_ms > 0 ? timeout_ms : client->timeout_ms) * NS_PER_MS;
 }
 
 uint32_t client_answer_ms(const struct client *client)

@@ -17,11 +17,10 @@
 
 #include "base/assert.h"
 #include "base/prng.h"
+#include "base/time_units.h"
 #include "client/client.h"
 #include "client/consumer/fetcher.h"
 #include "io/io.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 enum call_state {
     CALL_ENDED,   /* Or not started. */

@@ -8,9 +8,8 @@
 
 #include "base/assert.h"
 #include "base/parse.h"
+#include "base/time_units.h"
 #include "config/nodes.h"
-
-#define NS_PER_MS INT64_C(1000000)
 
 static const struct parse_range any_number = {.min = INT64_MIN + 1, .max = INT64_MAX};
 static const struct parse_range any_amount = {.min = 0, .max = INT64_MAX};

@@ -132,7 +132,7 @@ static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_round roun
     if (options->policy != PARTITION_POLICY_ALWAYS) {
         return log->gathered_since_ns + options->interval_ns / 2; /* The rest is the journal's. */
     }
-    if (!shard_is_idle(log->partition->shard)) {
+    if (!shard_can_flush(log->partition->shard)) {
         return IO_TIME_NEVER;
     }
     bool is_waited = round == SEAL_ROUND_WAITED || log->store->waiters_first;

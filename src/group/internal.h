@@ -12,10 +12,9 @@
 
 #include "base/assert.h"
 #include "base/list.h"
+#include "base/time_units.h"
 #include "group/coordinator.h"
 #include "kv/skiplist.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 struct group_member {
     struct list_node node; /* In the order in which they came. */

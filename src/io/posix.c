@@ -34,10 +34,9 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "base/time_units.h"
 #include "io/file_posix.h"
 #include "io/loop.h"
-
-#define NS_PER_S UINT64_C(1000000000)
 
 /* What the thread in io_loop_wait is doing. */
 enum waiter_state {

@@ -14,10 +14,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-
-#define NS_PER_S  UINT64_C(1000000000)
-#define MS_PER_S  INT64_C(1000)
-#define NS_PER_MS 1000000
+#include "base/time_units.h"
 
 /* Below the usual of two cores or more, and that is what counts: still less is no better. */
 #define TURN_SHORT_NS UINT64_C(1000000)

@@ -42,11 +42,9 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mutant.h"
+#include "base/time_units.h"
 #include "io/file_posix.h"
 #include "io/loop.h"
-
-#define NS_PER_S  UINT64_C(1000000000)
-#define NS_PER_MS UINT64_C(1000000)
 
 /* The user_data of the read that waits for wake-ups. */
 #define WAKE_SLOT UINT64_MAX

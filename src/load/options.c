@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "base/time_units.h"
 #include "client/producer/partition_producer.h"
 #include "load/kv_mix.h"
 #include "load/record.h"
@@ -27,7 +28,6 @@ enum {
 
 /* 31 years. */
 #define DURATION_MAX_NS INT64_C(1000000000000000000)
-#define NS_PER_MS       INT64_C(1000000)
 #define DURATION_NS     (INT64_C(10000) * NS_PER_MS)
 #define TIMEOUT_MAX_NS  (INT64_C(3600000) * NS_PER_MS)
 

@@ -13,9 +13,8 @@
 #include "base/assert.h"
 #include "base/parse.h"
 #include "base/strbuf.h"
+#include "base/time_units.h"
 #include "config/json_scan.h"
-
-#define NS_PER_MS INT64_C(1000000)
 
 enum kind { KIND_BYTES, KIND_MS, KIND_COUNT, KIND_FLAG, KIND_SYNC, KIND_COMPRESSION };
 

@@ -13,12 +13,11 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/common/format.h"
 
 /* The live line moves this often. */
 enum { TICK_MS = 200 };
-
-#define NS_PER_SECOND UINT64_C(1000000000)
 
 int watch_signals_block(void)
 {
@@ -66,7 +65,7 @@ static void live_draw(const struct load_watch *watch, uint64_t now_ns)
     const struct load_tally *tally =
         &watch->result->tallies[is_reading ? LANE_ROLE_READER : LANE_ROLE_WRITER];
     const struct load_sample *last = tally->latest.duration_ns > 0 ? &tally->latest : NULL;
-    double seconds = (double)(now_ns - watch->board->start_ns) / (double)NS_PER_SECOND;
+    double seconds = (double)(now_ns - watch->board->start_ns) / (double)NS_PER_S;
     ASSERT(seconds >= 0);
 
     if (!watch->result->is_warm) {
@@ -86,7 +85,7 @@ static void live_draw(const struct load_watch *watch, uint64_t now_ns)
     if (last->duration_ns == 0) {
         return;
     }
-    double second = (double)last->duration_ns / (double)NS_PER_SECOND;
+    double second = (double)last->duration_ns / (double)NS_PER_S;
     (void)fprintf(stderr, "\r\033[K  %4u s  %12s records/s  %10s/s  p50 %s  p99 %s  max %s",
                   (unsigned)seconds, show_count((uint64_t)((double)last->records / second)).text,
                   show_bytes((uint64_t)((double)last->bytes / second)).text,

@@ -8,14 +8,13 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/common/format.h"
 
 enum {
     ROWS_MAX = 12, /* Of the throughput over time. */
     BAR_COLUMNS = 30,
 };
-
-#define NS_PER_SECOND 1e9
 
 /* The rest of a second that is shorter says nothing about the rate. */
 #define SAMPLE_NS_MIN 250000000
@@ -139,8 +138,7 @@ void report_over_time(const struct load_tally *tally, const char *indent)
             continue;
         }
         (void)printf("%s  %5.0f s  %12s records/s  max %8s  %s\n", indent,
-                     (double)row.end_ns / NS_PER_SECOND,
-                     show_count((uint64_t)(rate * NS_PER_SECOND)).text,
+                     (double)row.end_ns / NS_PER_S, show_count((uint64_t)(rate * NS_PER_S)).text,
                      show_duration(row.max_ns).text, show_bar(rate, best, BAR_COLUMNS).text);
     }
 }

@@ -10,15 +10,14 @@
 #include <time.h>
 
 #include "base/assert.h"
-
-#define NS_PER_SECOND UINT64_C(1000000000)
+#include "base/time_units.h"
 
 uint64_t load_now_ns(void)
 {
     struct timespec now;
     int result = clock_gettime(CLOCK_MONOTONIC, &now);
     ASSERT(result == 0);
-    return (uint64_t)now.tv_sec * NS_PER_SECOND + (uint64_t)now.tv_nsec;
+    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
 }
 
 /* -- The mapping -- */
@@ -271,7 +270,7 @@ void board_collect(struct load_board *board,
         if (!result->is_warm) {
             tally_begin(tally, board->start_ns, warm_until_ns > board->start_ns, now_ns);
         }
-        if (now_ns >= tally->second_begin_ns + NS_PER_SECOND) {
+        if (now_ns >= tally->second_begin_ns + NS_PER_S) {
             second_close(tally, now_ns);
         }
     }
@@ -320,7 +319,7 @@ double tally_seconds(const struct load_tally *tally)
     if (tally->end_ns <= tally->begin_ns) {
         return 0;
     }
-    double seconds = (double)(tally->end_ns - tally->begin_ns) / (double)NS_PER_SECOND;
+    double seconds = (double)(tally->end_ns - tally->begin_ns) / (double)NS_PER_S;
     ASSERT(seconds > 0);
     return seconds;
 }

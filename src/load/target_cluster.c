@@ -14,6 +14,7 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/common/connect.h"
 #include "cli/common/format.h"
 #include "cli/common/topic_print.h"
@@ -28,9 +29,6 @@ enum {
     LOOK_MS = 100,     /* Who waits for an answer looks this often whether all are to stop, */
     PARTING_LOOKS = 5, /* and then waits this much longer. */
 };
-
-#define NS_PER_MS     INT64_C(1000000)
-#define NS_PER_SECOND INT64_C(1000000000)
 
 /* An append under way. */
 struct lane_append {
@@ -137,8 +135,8 @@ static bool lane_append_wait(struct lane_append *append, int64_t timeout_ns)
     int error = clock_gettime(CLOCK_REALTIME, &until);
     ASSERT(error == 0);
     int64_t until_ns = until.tv_nsec + (timeout_ns > 0 ? timeout_ns : 0);
-    until.tv_sec += until_ns / NS_PER_SECOND;
-    until.tv_nsec = until_ns % NS_PER_SECOND;
+    until.tv_sec += until_ns / NS_PER_S;
+    until.tv_nsec = until_ns % NS_PER_S;
     do {
         error = timeout_ns < 0 ? sem_wait(&append->ended) : sem_timedwait(&append->ended, &until);
     } while (error != 0 && errno == EINTR);

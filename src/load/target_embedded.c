@@ -8,10 +8,10 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "load/target.h"
 
-#define NS_PER_MS INT64_C(1000000)
-#define NAP_NS    INT64_C(20000) /* Between two looks for an acknowledgement. */
+#define NAP_NS INT64_C(20000) /* Between two looks for an acknowledgement. */
 
 struct store_target {
     struct load_target target; /* First. */

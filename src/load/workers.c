@@ -11,16 +11,15 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 
 enum {
     KEY_BYTES = 16,
     STREAM_FILLER = 0xf1,
 };
 
-#define NS_PER_SECOND UINT64_C(1000000000)
-
 /* A sleeper looks this often whether it shall stop. */
-#define SLEEP_NS_MAX (NS_PER_SECOND / 10)
+#define SLEEP_NS_MAX (NS_PER_S / 10)
 
 /* -- Pace -- */
 
@@ -56,7 +55,7 @@ uint64_t crew_due_ns(const struct load_member *member)
         return load_now_ns();
     }
     uint64_t turn = member->round * (uint64_t)options->threads + member->number;
-    double pace_ns = (double)options->batch * (double)NS_PER_SECOND / (double)options->rate;
+    double pace_ns = (double)options->batch * (double)NS_PER_S / (double)options->rate;
     ASSERT(pace_ns > 0);
     return crew->board->start_ns + (uint64_t)((double)turn * pace_ns);
 }
@@ -67,8 +66,8 @@ void crew_sleep_until(const struct load_member *member, uint64_t due_ns)
     ASSERT(now_ns > 0);
     while (now_ns < due_ns && !crew_is_over(member)) {
         uint64_t until_ns = due_ns - now_ns > SLEEP_NS_MAX ? now_ns + SLEEP_NS_MAX : due_ns;
-        const struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_SECOND),
-                                       .tv_nsec = (long)(until_ns % NS_PER_SECOND)};
+        const struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_S),
+                                       .tv_nsec = (long)(until_ns % NS_PER_S)};
         (void)clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
         now_ns = load_now_ns();
     }

@@ -29,10 +29,9 @@
 #include "base/assert.h"
 #include "base/mpsc_queue.h"
 #include "base/strbuf.h"
+#include "base/time_units.h"
 #include "io/system.h"
 
-#define NS_PER_S     UINT64_C(1000000000)
-#define MS_PER_S     1000
 #define LOOKS_MAX    8U
 #define SINK_WAIT_MS 100
 #define FILE_MODE    0640

@@ -8,9 +8,8 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "server/endpoints.h"
-
-#define NS_PER_S 1e9
 
 /* Upper bounds of the buckets, in nanoseconds: 50 us to 10 s. */
 static const uint64_t bounds_ns[] = {

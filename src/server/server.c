@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "config/nodes.h"
 #include "io/system.h"
 #include "partition/datadir/reshard.h"
@@ -19,9 +20,6 @@
 #include "server/http.h"
 #include "server/load_config.h"
 #include "server/memory_plan.h"
-
-#define NS_PER_MS UINT64_C(1000000)
-#define NS_PER_S  UINT64_C(1000000000)
 
 /* How long a shard that is open may take to its first turn. */
 #define START_NS (60 * NS_PER_S)

@@ -9,10 +9,9 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "io/system.h"
 #include "partition/shard/shard.h"
-
-#define NS_PER_S UINT64_C(1000000000)
 
 /* An idle worker looks up this often, so that others see that it lives and what it has. */
 #define NAP_NS UINT64_C(1000000000)

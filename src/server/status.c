@@ -11,10 +11,8 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "server/endpoints.h"
-
-#define NS_PER_US 1e3
-#define NS_PER_MS 1e6
 
 static void put_name(const char *name, struct text *text)
 {

@@ -17,11 +17,11 @@
 
 #include "base/assert.h"
 #include "base/strbuf.h"
+#include "base/time_units.h"
 
 #define VIEW_COUNT  3U
 #define VIEW_IS_NEW 4U
 #define VIEW_NUMBER 3U
-#define NS_PER_MS   UINT64_C(1000000)
 #define ROWS_FIRST  16U
 #define CACHE_LINE  64U
 

@@ -12,9 +12,8 @@
 
 #include "base/assert.h"
 #include "base/endian.h"
+#include "base/time_units.h"
 #include "transport/internal.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 static void connection_lock(struct connection *connection)
 {

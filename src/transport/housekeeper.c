@@ -7,6 +7,7 @@
  * process that stood still, or a machine too busy to let it look, must not take its peers for dead.
  */
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "io/io.h"
 #include "transport/internal.h"
 
@@ -17,8 +18,6 @@
  * way of a frame has no look at a clock. A connection that we do not read from is not silent, and
  * one on which nothing waits is not stuck.
  */
-
-#define NS_PER_MS UINT64_C(1000000)
 
 const char *connection_judge(struct connection *connection, uint64_t now_ns)
 {
@@ -67,8 +66,6 @@ const char *connection_judge(struct connection *connection, uint64_t now_ns)
 }
 
 /* -- The thread -- */
-
-#define NS_PER_MS UINT64_C(1000000)
 
 /* Rounds within the time after which silence counts. */
 #define ROUNDS_PER_IDLE 16

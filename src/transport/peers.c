@@ -16,10 +16,9 @@
  * transport_peer_add and _remove only say what is wanted; the keeper brings it about.
  */
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "io/io.h"
 #include "transport/internal.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 /* How far ahead the keeper plans when nothing is due. */
 #define LINK_LOOK_NS (1000 * NS_PER_MS)

@@ -14,11 +14,9 @@
 
 #include "base/assert.h"
 #include "base/endian.h"
+#include "base/time_units.h"
 #include "io/io.h"
 #include "transport/internal.h"
-
-#define NS_PER_S  UINT64_C(1000000000)
-#define NS_PER_MS UINT64_C(1000000)
 
 /* How long a stop sleeps before it looks again at what does not end. */
 #define STOP_LOOK_NS (10 * NS_PER_MS)

@@ -15,10 +15,9 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "wal/internal.h"
 #include "wal/read_exact.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 /* Landmarks in a file: 64 steps, one at its start, one for what rounding leaves. */
 enum { LANDMARKS_PER_FILE_MAX = 66 };

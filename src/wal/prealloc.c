@@ -21,9 +21,8 @@
  * Reference: docs/internals/decisions/0013-wal-preallocation-is-paced.md.
  */
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "wal/internal.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 /* A file that could not be made is tried again after this. */
 #define PREPARE_RETRY_NS (100 * NS_PER_MS)

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/commands.h"
 #include "cli/common/format.h"
 #include "io/io.h"
@@ -26,8 +27,6 @@ enum {
     KEY_MS = 50,           /* How soon a new look, or another extent, is seen. */
     FRAME_BYTES = 1 << 18, /* Of the largest terminal. */
 };
-
-#define NS_PER_S INT64_C(1000000000)
 
 struct top_options {
     struct reach_options reach;

@@ -8,12 +8,11 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/cluster/rates.h"
 #include "cli/cluster/top.h"
 #include "cli/common/format.h"
 #include "cli/common/json.h"
-
-#define NS_PER_S 1000000000
 
 enum { LINE_BYTES = 512, ROWS_MIN = 8 };
 

@@ -10,9 +10,8 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "io/io.h"
-
-#define NS_PER_MS 1000000
 
 /* Ask any node for @names, by @deadline_ns. */
 static enum pyr_err metadata_ask(struct reach *reach,

@@ -8,11 +8,10 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/log/datadir.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 const char *const topic_sync_names[TOPIC_SYNC_COUNT] = {"always", "batch", "os"};
 

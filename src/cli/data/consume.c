@@ -14,11 +14,11 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/commands.h"
 #include "io/io.h"
 
-#define NS_PER_MS INT64_C(1000000)
-#define PAUSE_MS  10 /* When no partition has anything. */
+#define PAUSE_MS 10 /* When no partition has anything. */
 
 enum {
     TURN_RECORDS = 1000, /* Of one partition, before the next has its turn. */

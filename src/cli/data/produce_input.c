@@ -13,10 +13,9 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/common/format.h"
 
-#define NS_PER_MS  UINT64_C(1000000)
-#define NS_PER_S   UINT64_C(1000000000)
 #define SHOW_NS    UINT64_C(200000000)
 #define PATIENT_NS NS_PER_S           /* What is done sooner needs no line. */
 #define BURST_NS   UINT64_C(10000000) /* Else each record of a high rate would be a batch. */

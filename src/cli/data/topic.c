@@ -10,14 +10,13 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "base/time_units.h"
 #include "cli/cluster/snapshot.h"
 #include "cli/commands.h"
 #include "cli/common/format.h"
 #include "cli/common/json.h"
 #include "cli/common/topic_print.h"
 #include "io/io.h"
-
-#define NS_PER_MS 1000000
 
 /* How long the leaders of a new topic are waited for, and how often it is looked. */
 #define LEADERS_NS UINT64_C(5000000000)

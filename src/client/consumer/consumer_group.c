@@ -16,10 +16,9 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "client/consumer/internal.h"
 #include "io/io.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 struct membership {
     struct pyr_consumer *consumer;

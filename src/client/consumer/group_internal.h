@@ -12,10 +12,9 @@
 #include <pthread.h>
 
 #include "base/prng.h"
+#include "base/time_units.h"
 #include "client/consumer/group_leader.h"
 #include "client/consumer/group_member.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 enum { MEMBER_ID_BYTES = 64 };
 

@@ -16,11 +16,10 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "client/consumer/internal.h"
 #include "io/io.h"
 #include "record/public_record.h"
-
-#define NS_PER_S UINT64_C(1000000000)
 
 /* -- News -- */
 

@@ -9,13 +9,11 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "io/io.h"
 #include "record/compress.h"
 #include "record/partitioner.h"
 #include "record/public_record.h"
-
-#define NS_PER_MS UINT64_C(1000000)
-#define NS_PER_S  UINT64_C(1000000000)
 
 /* -- Waiting -- */
 

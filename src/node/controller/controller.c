@@ -14,13 +14,13 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/time_units.h"
 #include "group/offsets.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 #include "node/reassignment.h"
 
 #define CHORES_NS UINT64_C(1000000000)
-#define NS_PER_MS UINT64_C(1000000)
 
 /* -- The desk -- */
 

@@ -12,10 +12,9 @@
  */
 #include <string.h>
 
+#include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
 #include "node/service/group_host.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 /* -- Answers -- */
 

@@ -20,10 +20,9 @@
 
 #include "base/parse.h"
 #include "base/strbuf.h"
+#include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
-
-#define NS_PER_MS 1000000
 
 enum { BUCKET_BITS = 4 }; /* Of a time that its bucket tells. */
 

@@ -21,10 +21,9 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "partition/shard/internal.h"
 #include "record/batch.h"
-
-#define NS_PER_US UINT64_C(1000)
 
 void shard_flush_urge(struct shard *shard)
 {

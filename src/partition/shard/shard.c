@@ -199,13 +199,6 @@ uint64_t shard_progress(const struct shard *shard)
     return shard->progress;
 }
 
-bool shard_is_idle(const struct shard *shard)
-{
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
-    return wal_can_flush(shard->wal);
-}
-
 uint32_t shard_partitions(const struct shard *shard)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);

@@ -207,10 +207,6 @@ void shard_sync_begin(struct shard *shard);
  */
 uint64_t shard_progress(const struct shard *shard);
 
-/** Return whether the next append could go to the device at once: fewer flushes in flight than
- * allowed. */
-bool shard_is_idle(const struct shard *shard);
-
 /** Return PYR_OK, or PYR_ERR_FAILED with the reason once a sync or a durable write failed. */
 enum pyr_err shard_health(const struct shard *shard, struct pyr_error *reterr);
 

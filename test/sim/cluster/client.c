@@ -4,12 +4,10 @@
  */
 #include "sim/cluster/client.h"
 
+#include "base/time_units.h"
 #include "lib/case.h"
 #include "record/builder.h"
 #include "record/iterator.h"
-
-#define NS_PER_MS UINT64_C(1000000)
-#define NS_PER_S  UINT64_C(1000000000)
 
 struct bytes ask_text(const char *string)
 {

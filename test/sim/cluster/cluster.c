@@ -8,11 +8,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/time_units.h"
 #include "partition/shard/internal.h"
 #include "sim/cluster/internal.h"
 
-#define NS_PER_S UINT64_C(1000000000)
-#define FOLDER   "/data"
+#define FOLDER "/data"
 
 enum { LOOP_OPS = 64 };
 

@@ -17,6 +17,7 @@
 #ifndef SIM_CLUSTER_FUZZ_INTERNAL_H
 #define SIM_CLUSTER_FUZZ_INTERNAL_H
 
+#include "base/time_units.h"
 #include "metadata/records.h"
 #include "sim/cluster/fuzz.h"
 
@@ -31,9 +32,6 @@ enum {
     NAME_BYTES = 24,
     NOBODY = -1,
 };
-
-#define NS_PER_MS UINT64_C(1000000)
-#define NS_PER_S  UINT64_C(1000000000)
 
 /* A question, asked again and again until there is an answer that says something. */
 struct storm_call {

@@ -10,12 +10,9 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "base/time_units.h"
 #include "sim/io/disk_internal.h"
 #include "sim/io/io_internal.h"
-
-#define NS_PER_MS UINT64_C(1000000)
-#define NS_PER_S  UINT64_C(1000000000)
-#define NS_PER_US UINT64_C(1000)
 
 /* The wall clock's default start: 2026-01-01. */
 #define WALL_MS INT64_C(1767225600000)

@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/prng.h"
+#include "base/time_units.h"
 #include "partition/replica/replica.h"
 #include "partition/shard/shard.h"
 #include "partition/state/config_history.h"
@@ -16,8 +17,6 @@
 #include "sim/replica/sim.h"
 
 #define NEVER        UINT64_MAX
-#define NS_PER_MS    UINT64_C(1000000)
-#define NS_PER_S     UINT64_C(1000000000)
 #define MILLION      UINT64_C(1000000)
 #define THOUSAND     1000
 #define NOBODY       (-1)

@@ -9,8 +9,6 @@
 
 #include "sim/replica/internal.h"
 
-#define NS_PER_US UINT64_C(1000)
-
 /* N and W; small ones more often, since they are fast. */
 static const struct {
     int32_t nodes;
@@ -260,6 +258,7 @@ void world_options_print(const struct world_options *options, FILE *out)
         {"seed", options->seed},
 
 #define WORLD_NUMBER(group, type, name, kind, least, most, text) {#name, (uint64_t)options->name},
+#include "base/time_units.h"
 #include "sim/replica/options.def"
 #undef WORLD_NUMBER
     };

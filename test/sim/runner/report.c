@@ -11,11 +11,10 @@
 #include "pyralog.h"
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/common/format.h"
 
 enum { SEEDS_NAMED = 10, VERDICT_BYTES = 512, BAR_COLUMNS = 30 };
-
-#define NS_PER_S 1e9
 
 /* -- The verdict -- */
 

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/common/format.h"
 #include "load/progress.h"
 #include "sim/runner/report.h"
@@ -25,13 +26,11 @@
 
 enum { VERDICT_BYTES = 512, WAIT_MS = 1000 };
 
-#define NS_PER_SECOND INT64_C(1000000000)
-
 /* Run @world with its history on stdout, and end. */
 static _Noreturn void teller_live(const struct sim_options *options, struct world_options *world)
 {
     struct world_result result;
-    int64_t seconds = options->patience_ns / NS_PER_SECOND + 1;
+    int64_t seconds = options->patience_ns / NS_PER_S + 1;
     ASSERT(seconds < UINT_MAX);
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void)alarm((unsigned)seconds); /* A run that hangs hangs here too. */

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/common/format.h"
 #include "load/progress.h"
 #include "load/stats.h"
@@ -24,8 +25,6 @@ enum {
     BUILD_BYTES = 128,
     VERDICT_BYTES = 512
 };
-
-#define NS_PER_SECOND UINT64_C(1000000000)
 
 struct sweep {
     const struct args_command *command;
@@ -53,7 +52,7 @@ static void progress_print(const struct sweep *sweep, uint64_t now_ns)
 {
     const struct sim_tally *tally = &sweep->tally;
     uint64_t asked = sweep->options->seed_last - sweep->options->seed_first + 1;
-    double seconds = (double)(now_ns - sweep->begin_ns) / (double)NS_PER_SECOND;
+    double seconds = (double)(now_ns - sweep->begin_ns) / (double)NS_PER_S;
     double done_here = (double)(tally->done - sweep->done_before);
     double pace = seconds > 0 ? done_here / seconds : 0;
     ASSERT(tally->done <= asked);
@@ -88,14 +87,13 @@ static enum pyr_err keep_now(struct sweep *sweep, uint64_t now_ns, struct pyr_er
 static enum pyr_err sweep_tick(struct sweep *sweep, struct pyr_error *reterr)
 {
     uint64_t now_ns = load_now_ns();
-    uint64_t pause_ns =
-        sweep->is_terminal ? TICK_MS * UINT64_C(1000000) : PLAIN_SECONDS * NS_PER_SECOND;
+    uint64_t pause_ns = sweep->is_terminal ? TICK_MS * UINT64_C(1000000) : PLAIN_SECONDS * NS_PER_S;
     ASSERT(now_ns >= sweep->drawn_ns);
     if (!sweep->options->is_quiet && now_ns >= sweep->drawn_ns + pause_ns) {
         sweep->drawn_ns = now_ns;
         progress_print(sweep, now_ns);
     }
-    bool is_time = now_ns >= sweep->kept_ns + KEEP_SECONDS * NS_PER_SECOND;
+    bool is_time = now_ns >= sweep->kept_ns + KEEP_SECONDS * NS_PER_S;
     return is_time ? keep_now(sweep, now_ns, reterr) : PYR_OK;
 }
 

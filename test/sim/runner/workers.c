@@ -19,9 +19,8 @@
 
 #include "base/assert.h"
 #include "base/strbuf.h"
+#include "base/time_units.h"
 #include "sim/runner/seed_options.h"
-
-#define NS_PER_SECOND UINT64_C(1000000000)
 
 /* A pipe hands over what is no larger than this in one piece. */
 ASSERT_STATIC(sizeof(struct sim_outcome) <= PIPE_BUF, "an outcome is never read in part");
@@ -31,7 +30,7 @@ static uint64_t clock_ns(clockid_t clock)
     struct timespec now;
     int result = clock_gettime(clock, &now);
     ASSERT(result == 0);
-    return (uint64_t)now.tv_sec * NS_PER_SECOND + (uint64_t)now.tv_nsec;
+    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
 }
 
 size_t sim_crew_jobs(const struct sim_options *options)

@@ -9,6 +9,7 @@
 #include <semaphore.h>
 #include <stdio.h>
 
+#include "base/time_units.h"
 #include "client/consumer/fetcher.h"
 #include "client/producer/partition_producer.h"
 #include "lib/case.h"
@@ -16,8 +17,6 @@
 #include "unit/client/fake_node.h"
 
 enum { WAIT_MS = 60000 };
-
-#define NS_PER_MS UINT64_C(1000000)
 
 /* -- Fixture -- */
 

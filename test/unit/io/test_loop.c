@@ -7,12 +7,11 @@
 
 #include "backend.h"
 #include "base/limits.h"
+#include "base/time_units.h"
 #include "io/full_io.h"
 #include "io/io.h"
 #include "io/mailbox.h"
 #include "lib/case.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 /* -- Fixture -- */
 

@@ -18,15 +18,14 @@
 
 #include "backend.h"
 #include "base/limits.h"
+#include "base/time_units.h"
 #include "io/full_io.h"
 #include "io/io.h"
 #include "io/mailbox.h"
 #include "io/testing.h"
 #include "lib/case.h"
 
-#define RW        (IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE)
-#define NS_PER_MS UINT64_C(1000000)
-#define NS_PER_S  UINT64_C(1000000000)
+#define RW (IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE)
 
 /* -- Fixture -- */
 

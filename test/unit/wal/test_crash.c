@@ -12,13 +12,12 @@
 
 #include "base/endian.h"
 #include "base/limits.h"
+#include "base/time_units.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "sim/io/io.h"
 #include "wal/format.h"
 #include "wal/wal.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 enum {
     FILE_BYTES = 64 << 10,

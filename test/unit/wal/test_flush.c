@@ -5,10 +5,9 @@
  */
 #include <stdio.h>
 
+#include "base/time_units.h"
 #include "unit/wal/wal_case.h"
 #include "wal/inspect.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 /* Append @text with @need; return its end position. */
 static uint64_t append_need(struct journal_case *c, const char *text, struct wal_need need)

@@ -7,9 +7,8 @@
  */
 #include <stdio.h>
 
+#include "base/time_units.h"
 #include "unit/wal/wal_case.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 static const char first_file[] = "00000000.wal";
 

@@ -5,14 +5,13 @@
 #include <stdio.h>
 
 #include "base/limits.h"
+#include "base/time_units.h"
 #include "io/full_io.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "sim/io/io.h"
 #include "wal/replay_reader.h"
 #include "wal/wal.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 enum { FILE_BYTES = 64 << 10, ENTRIES_BIG = 40, ENTRY_BYTES = 6000 };
 

@@ -7,11 +7,10 @@
 
 #include "base/checksum.h"
 #include "base/endian.h"
+#include "base/time_units.h"
 #include "io/testing.h"
 #include "unit/wal/wal_case.h"
 #include "wal/dual_copy_file.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 /* What was acknowledged comes back, in order, with all its fields. */
 TEST(wal, gives_back_what_was_durable_in_order)

@@ -7,9 +7,8 @@
 #include <stdio.h>
 
 #include "base/limits.h"
+#include "base/time_units.h"
 #include "io/full_io.h"
-
-#define NS_PER_SECOND UINT64_C(1000000000)
 
 void journal_case_init(struct journal_case *c)
 {
@@ -27,7 +26,7 @@ void journal_case_init(struct journal_case *c)
         .may_create = true,
         .file_bytes = CASE_FILE_BYTES,
         .files_max = 4,
-        .idle_ns = 3600 * NS_PER_SECOND,
+        .idle_ns = 3600 * NS_PER_S,
     };
 }
 
@@ -120,7 +119,7 @@ void journal_case_stop(struct journal_case *c)
 {
     wal_stop(c->wal);
     while (!wal_is_quiet(c->wal)) {
-        io_loop_wait(c->loop, io_now_mono_ns(c->io) + NS_PER_SECOND);
+        io_loop_wait(c->loop, io_now_mono_ns(c->io) + NS_PER_S);
         (void)io_loop_dispatch(c->loop);
     }
     wal_destroy(c->wal);
@@ -163,7 +162,7 @@ uint64_t journal_case_append(struct journal_case *c, const char *text, size_t by
     uint64_t position = 0;
     enum pyr_err err = journal_case_try(c, text, bytes, &position);
     while (err == PYR_ERR_BUSY) {
-        journal_case_turn(c, NS_PER_SECOND);
+        journal_case_turn(c, NS_PER_S);
         err = journal_case_try(c, text, bytes, &position);
     }
     CHECK_INT(err, PYR_OK);
@@ -173,7 +172,7 @@ uint64_t journal_case_append(struct journal_case *c, const char *text, size_t by
 void journal_case_wait(struct journal_case *c, uint64_t position)
 {
     while (wal_durable_position(c->wal) < position && wal_state(c->wal, NULL) == WAL_STATE_OPEN) {
-        journal_case_turn(c, NS_PER_SECOND);
+        journal_case_turn(c, NS_PER_S);
     }
 }
 
@@ -187,7 +186,7 @@ void journal_case_settle(struct journal_case *c)
     struct wal_usage usage;
     wal_usage(c->wal, &usage);
     while (usage.files_ready < 3 && wal_state(c->wal, NULL) == WAL_STATE_OPEN) {
-        journal_case_turn(c, NS_PER_SECOND);
+        journal_case_turn(c, NS_PER_S);
         wal_usage(c->wal, &usage);
     }
 }
@@ -196,7 +195,7 @@ void journal_case_checkpoint(struct journal_case *c, const char *body, uint64_t 
 {
     CHECK_INT(wal_checkpoint_begin(c->wal, bytes_of_text(body), position, &c->error), PYR_OK);
     while (wal_checkpoint_is_running(c->wal) && wal_state(c->wal, NULL) == WAL_STATE_OPEN) {
-        journal_case_turn(c, NS_PER_SECOND);
+        journal_case_turn(c, NS_PER_S);
     }
     CHECK_INT(wal_checkpoint_result(c->wal, &c->error), PYR_OK);
 }
