@@ -426,8 +426,8 @@ static bool take_key(struct bytes key, struct cluster_fact *ret_fact)
 
 bool topic_id_equal(const struct topic_id *a, const struct topic_id *b)
 {
-    ASSERT(left);
-    ASSERT(right);
+    ASSERT(a);
+    ASSERT(b);
     return memcmp(a->value, b->value, TOPIC_ID_BYTES) == 0;
 }
 
