@@ -17,7 +17,8 @@ struct unit {
 };
 
 static const struct unit byte_units[] = {
-    {"B", 1}, {"KiB", KIB}, {"MiB", MIB}, {"GiB", GIB}, {"TiB", GIB *KIB},
+    {"B", 1},     {"KiB", KIB}, {"MiB", MIB},    {"GiB", GIB},       {"TiB", GIB *KIB},
+    {"kB", 1000}, {"KB", 1000}, {"MB", 1000000}, {"GB", 1000000000}, {"TB", INT64_C(1000000000000)},
 };
 
 static const struct unit time_units[] = {
@@ -27,6 +28,7 @@ static const struct unit time_units[] = {
     {"s", INT64_C(1000000000)},
     {"m", INT64_C(60000000000)},
     {"h", INT64_C(3600000000000)},
+    {"d", INT64_C(86400000000000)},
 };
 
 /* Read the digits at the start of @text. Return where they end, or NULL if there are none or the
@@ -124,8 +126,8 @@ enum pyr_err parse_bytes(const char *text,
     }
     if (factor == 0 || __builtin_mul_overflow(value, factor, &value)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "'%s' is not an amount of bytes: write a whole number and B, KiB, MiB, GiB "
-                       "or TiB, such as 64MiB",
+                       "'%s' is not an amount of bytes: write a whole number and B, KiB, MiB, GiB, "
+                       "TiB, KB, MB, GB or TB, such as 64MiB",
                        text);
     }
     enum pyr_err err = check_range(text, value, range, " bytes", reterr);
@@ -154,7 +156,7 @@ enum pyr_err parse_duration_ns(const char *text,
     }
     if (factor == 0 || __builtin_mul_overflow(value, factor, &value)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "'%s' %s: write a whole number and ns, us, ms, s, m or h, such as 10ms",
+                       "'%s' %s: write a whole number and ns, us, ms, s, m, h or d, such as 10ms",
                        text, unit && *unit == '\0' ? "has no unit" : "is not a duration");
     }
     enum pyr_err err = check_range(text, value, range, " ns", reterr);

@@ -6,8 +6,7 @@
  * left to be guessed. The message names the text, what is wrong with it, and what is right:
  *
  *   '70000' is above 65535
- *   '64MB ' is not an amount of bytes: write a whole number and B, KiB, MiB, GiB or TiB, such as
- * 64MiB '10' has no unit: write a whole number and ns, us, ms, s, m or h, such as 10ms
+ *   '10' has no unit: write a whole number and ns, us, ms, s, m, h or d, such as 10ms
  *
  * Invariants:
  *   PRS-1  What is accepted lies within the bounds asked for; nothing wraps around.
@@ -36,7 +35,8 @@ MUST_CHECK enum pyr_err parse_number(const char *text,
                                      int64_t *ret_value,
                                      struct pyr_error *reterr);
 
-/** Read an amount of bytes: a whole number and B, KiB, MiB, GiB, TiB, or just the number.
+/** Read an amount of bytes: a whole number with an optional unit. KiB, MiB, GiB and TiB are powers
+ * of 1024; KB, MB, GB and TB are powers of 1000.
  *
  * PYR_ERR_INVALID: it is none, or outside of @range. */
 MUST_CHECK enum pyr_err parse_bytes(const char *text,
@@ -44,7 +44,7 @@ MUST_CHECK enum pyr_err parse_bytes(const char *text,
                                     int64_t *ret_bytes,
                                     struct pyr_error *reterr);
 
-/** Read a duration in nanoseconds: a whole number and ns, us, ms, s, m or h, or just 0.
+/** Read a duration in nanoseconds: a whole number and ns, us, ms, s, m, h or d, or just 0.
  *
  * PYR_ERR_INVALID: it is none, has no unit, or is outside of @range. */
 MUST_CHECK enum pyr_err parse_duration_ns(const char *text,

@@ -4,6 +4,7 @@
  */
 #include "base/strbuf.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -93,6 +94,18 @@ static size_t utf8_bytes(struct bytes bytes)
     return count;
 }
 
+bool text_is_utf8(struct bytes bytes)
+{
+    for (size_t done = 0; done < bytes.count;) {
+        size_t count = utf8_bytes((struct bytes){bytes.data + done, bytes.count - done});
+        if (count == 0) {
+            return false;
+        }
+        done += count;
+    }
+    return true;
+}
+
 /* Add the one character at the start of @rest, escaped; return how many bytes it took there. */
 static size_t put_json_character(struct text *text, struct bytes rest)
 {
@@ -131,4 +144,25 @@ void text_put_json_string(struct text *text, struct bytes value)
         text->count = count_before;
         text->data[text->count] = '\0';
     }
+}
+
+void text_put_count(struct text *text, uint64_t count)
+{
+    char digits[24];
+    int digit_count = snprintf(digits, sizeof digits, "%" PRIu64, count);
+    for (int index = 0; index < digit_count; index++) {
+        bool starts_group = index > 0 && (digit_count - index) % 3 == 0;
+        text_format(text, "%s%c", starts_group ? "," : "", digits[index]);
+    }
+}
+
+struct plural plural(uint64_t count, const char *noun)
+{
+    struct plural result;
+    struct text text = text_of(result.text, sizeof result.text);
+    size_t length = strlen(noun);
+    bool takes_es = length >= 2 && strcmp(noun + length - 2, "ch") == 0;
+    text_put_count(&text, count);
+    text_format(&text, " %s%s", noun, count == 1 ? "" : takes_es ? "es" : "s");
+    return result;
 }

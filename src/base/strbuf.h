@@ -53,4 +53,18 @@ void text_format(struct text *text, const char *format, ...) __attribute__((form
  */
 void text_put_json_string(struct text *text, struct bytes value);
 
+/** Return whether @bytes is valid UTF-8. */
+bool text_is_utf8(struct bytes bytes);
+
+/** Add @count with thousands separators: "1,234,567". */
+void text_put_count(struct text *text, uint64_t count);
+
+/* Returned by value, so that plural(...).text can be a printf argument. */
+struct plural {
+    char text[64];
+};
+
+/** Return @count followed by the regular English @noun: "1 replica", "1,024 batches". */
+struct plural plural(uint64_t count, const char *noun);
+
 #endif /* BASE_STRBUF_H */

@@ -19,11 +19,6 @@ enum {
 /* The rest of a second that is shorter says nothing about the rate. */
 #define SAMPLE_NS_MIN 250000000
 
-static const char *plural(uint64_t count)
-{
-    return count == 1 ? "" : "s";
-}
-
 /* -- What is done -- */
 
 /* Return the bytes of a record in words. */
@@ -42,14 +37,14 @@ void report_work(const struct load_options *options, const struct target_words *
     uint64_t threads = (uint64_t)options->threads;
     ASSERT(threads > 0);
     if (options->mode == LOAD_MODE_READ) {
-        (void)printf("read: %s thread%s, %s", show_count(threads).text, plural(threads),
+        (void)printf("read: %s, %s", plural(threads, "thread").text,
                      options->order == LOAD_ORDER_RANDOM ? "at random offsets" : "sequentially");
         if (options->batch > 1) {
             (void)printf(", measured in runs of %" PRId64 " records", options->batch);
         }
     } else {
-        (void)printf("append: %s thread%s, records of %s", show_count(threads).text,
-                     plural(threads), sizes_show(options).text);
+        (void)printf("append: %s, records of %s", plural(threads, "thread").text,
+                     sizes_show(options).text);
         if (options->batch > 1) {
             (void)printf(", %" PRId64 " an append", options->batch);
         }
@@ -151,12 +146,12 @@ void report_recovery(const struct pyr_recovery *recovery, const char *indent)
                  recovery->was_clean ? "the last stop was a clean one"
                                      : "the last stop was a crash",
                  show_duration(recovery->duration_us * 1000).text);
-    (void)printf("%s%s log%s, %s segment%s; %s read: %s records in %s batches came back from "
+    (void)printf("%s%s, %s; %s read: %s in %s came back from "
                  "the journal\n",
-                 indent, show_count(recovery->partitions).text, plural(recovery->partitions),
-                 show_count(recovery->segments).text, plural(recovery->segments),
-                 show_bytes(recovery->bytes_scanned).text, show_count(recovery->records).text,
-                 show_count(recovery->batches).text);
+                 indent, plural(recovery->partitions, "log").text,
+                 plural(recovery->segments, "segment").text,
+                 show_bytes(recovery->bytes_scanned).text, plural(recovery->records, "record").text,
+                 plural(recovery->batches, "batch").text);
     if (recovery->bytes_cut > 0) {
         (void)printf("%s%s torn by the crash were cut off; none of them was acknowledged\n", indent,
                      show_bytes(recovery->bytes_cut).text);
@@ -169,8 +164,8 @@ void report_recovery(const struct pyr_recovery *recovery, const char *indent)
                      recovery->indexes_rebuilt == 1 ? " was" : "es were");
     }
     if (recovery->quarantined > 0) {
-        (void)printf("%s%s file%s that nothing explains moved to quarantine/\n", indent,
-                     show_count(recovery->quarantined).text, plural(recovery->quarantined));
+        (void)printf("%s%s that nothing explains moved to quarantine/\n", indent,
+                     plural(recovery->quarantined, "file").text);
     }
 }
 
@@ -235,8 +230,8 @@ void report_text(const struct load_report *report)
         report_tally(is_read ? readers : writers, "  ");
         report_over_time(is_read ? readers : writers, "  ");
         if (options->mode == LOAD_MODE_MIXED) {
-            (void)printf("read: %" PRId64 " thread%s; latency is from append to arrival\n",
-                         options->readers, plural((uint64_t)options->readers));
+            (void)printf("read: %s; latency is from append to arrival\n",
+                         plural((uint64_t)options->readers, "thread").text);
             report_tally(readers, "  ");
         }
         if (result->was_interrupted) {

@@ -67,20 +67,23 @@ TEST(parse_bytes, reads_amounts_with_and_without_a_unit)
     check_reads(parse_bytes, "64MiB", 64 * MIB);
     check_reads(parse_bytes, "2GiB", 2 * GIB);
     check_reads(parse_bytes, "1TiB", 1024 * GIB);
+    check_reads(parse_bytes, "4KB", 4000);
+    check_reads(parse_bytes, "64MB", 64000000);
+    check_reads(parse_bytes, "1GB", 1000000000);
+    check_reads(parse_bytes, "2TB", INT64_C(2000000000000));
 }
 
-/* MB means two things to two people, so that it means nothing here. */
 TEST(parse_bytes, refuses_unclear_units_and_what_wraps_around)
 {
-    check_refuses(parse_bytes, "64MB",
-                  "'64MB' is not an amount of bytes: write a whole number and B, KiB, MiB, GiB or "
-                  "TiB, such as 64MiB");
+    check_refuses(parse_bytes, "64M",
+                  "'64M' is not an amount of bytes: write a whole number and B, KiB, MiB, GiB, "
+                  "TiB, KB, MB, GB or TB, such as 64MiB");
     check_refuses(parse_bytes, "9999999TiB",
                   "'9999999TiB' is not an amount of bytes: write a whole number and B, KiB, MiB, "
-                  "GiB or TiB, such as 64MiB");
+                  "GiB, TiB, KB, MB, GB or TB, such as 64MiB");
     check_refuses(parse_bytes, "-1",
-                  "'-1' is not an amount of bytes: write a whole number and B, KiB, MiB, GiB or "
-                  "TiB, such as 64MiB");
+                  "'-1' is not an amount of bytes: write a whole number and B, KiB, MiB, GiB, TiB, "
+                  "KB, MB, GB or TB, such as 64MiB");
     check_refuses(parse_bytes, "64KiB", "'64KiB' is above 65535 bytes");
 }
 
@@ -93,22 +96,24 @@ TEST(parse_duration_ns, reads_every_unit)
     check_reads(parse_duration_ns, "3s", INT64_C(3000000000));
     check_reads(parse_duration_ns, "2m", INT64_C(120000000000));
     check_reads(parse_duration_ns, "24h", INT64_C(86400000000000));
+    check_reads(parse_duration_ns, "7d", INT64_C(604800000000000));
 }
 
 /* A bare 10 would be read as milliseconds by one person and as seconds by the next. */
 TEST(parse_duration_ns, refuses_a_number_without_its_unit)
 {
-    check_refuses(parse_duration_ns, "10",
-                  "'10' has no unit: write a whole number and ns, us, ms, s, m or h, such as 10ms");
     check_refuses(
-        parse_duration_ns, "fast",
-        "'fast' is not a duration: write a whole number and ns, us, ms, s, m or h, such as 10ms");
+        parse_duration_ns, "10",
+        "'10' has no unit: write a whole number and ns, us, ms, s, m, h or d, such as 10ms");
+    check_refuses(parse_duration_ns, "fast",
+                  "'fast' is not a duration: write a whole number and ns, us, ms, s, m, h or d, "
+                  "such as 10ms");
     check_refuses(
-        parse_duration_ns, "1d",
-        "'1d' is not a duration: write a whole number and ns, us, ms, s, m or h, such as 10ms");
+        parse_duration_ns, "1y",
+        "'1y' is not a duration: write a whole number and ns, us, ms, s, m, h or d, such as 10ms");
     check_refuses(parse_duration_ns, "9999999999h",
-                  "'9999999999h' is not a duration: write a whole number and ns, us, ms, s, m or "
-                  "h, such as 10ms");
+                  "'9999999999h' is not a duration: write a whole number and ns, us, ms, s, m, h "
+                  "or d, such as 10ms");
     check_refuses(parse_duration_ns, "1ms", "'1ms' is above 65535 ns");
 }
 

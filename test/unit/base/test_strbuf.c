@@ -110,3 +110,11 @@ TEST(text_put_json_string, leaves_out_a_string_that_does_not_fit)
     CHECK_TEXT(buffer, "x:");
     CHECK(text.is_cut);
 }
+
+TEST(plural, agrees_with_the_count)
+{
+    CHECK_TEXT(plural(0, "replica").text, "0 replicas");
+    CHECK_TEXT(plural(1, "replica").text, "1 replica");
+    CHECK_TEXT(plural(1, "batch").text, "1 batch");
+    CHECK_TEXT(plural(1024, "batch").text, "1,024 batches");
+}
