@@ -139,7 +139,7 @@ enum pyr_err commands_find(int argc,
         char word[WORD_BYTES];
         int matched = 0;
         while (matched < argc && command_word(commands_at(index), matched, word) &&
-               strcmp(word, argv[matched]) == 0) {
+               strcmp(word, strcmp(argv[matched], "ls") == 0 ? "list" : argv[matched]) == 0) {
             matched++;
         }
         if (!command_word(commands_at(index), matched, word)) {

@@ -67,10 +67,7 @@ void commands_help(const char *noun, FILE *out);
  * "topic" or "group" for their names, "-f" for files, "-d" for folders; none if it is empty. */
 const char *complete_operands(const struct args_command *command);
 
-/** Print the bash completion of @program: "pyralog", "pyralog-load" or "pyralog-sim". */
-void complete_bash(const char *program, FILE *out);
-
-/** Print the zsh completion of @program likewise. */
-void complete_zsh(const char *program, FILE *out);
+/** Print the zsh completion script for pyralog. */
+void complete_zsh(FILE *out);
 
 #endif /* CLI_COMMANDS_H */

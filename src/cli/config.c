@@ -44,9 +44,10 @@ static int check_run(const struct args_command *command, int argc, char **argv)
     const struct config *config = &settings->loaded.config;
     ASSERT(config->node.cluster_nodes.count > 0);
     (void)printf("sound: node %d of a cluster of %zu, data in '%s';\n"
-                 "a record has %d copies, and %d of them before it is acknowledged\n",
+                 "a record has %s, and %d of them before it is acknowledged\n",
                  (int)config->node.node_id, config->node.cluster_nodes.count, config->node.data_dir,
-                 (int)config->topic.replication_factor, (int)config->topic.write_quorum);
+                 plural((uint64_t)config->topic.replication_factor, "replica").text,
+                 (int)config->topic.write_quorum);
     settings_free(settings);
     return 0;
 }

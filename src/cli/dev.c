@@ -13,6 +13,7 @@
 #include "base/assert.h"
 #include "cli/commands.h"
 #include "cli/common/connect.h"
+#include "cli/common/format.h"
 #include "cli/common/interrupt.h"
 #include "server/dev_cluster.h"
 
@@ -41,9 +42,9 @@ static void welcome(const struct dev_options *options, const struct ensemble *en
 {
     const char *first = ensemble_client_address(ensemble, 0);
     ASSERT(options->nodes > 0);
-    (void)printf("%" PRId64 " node%s in this process, data and logs in %s/\n\n"
+    (void)printf("%s in this process, data and logs in %s/\n\n"
                  "  node  clients           dashboard\n",
-                 options->nodes, options->nodes > 1 ? "s" : "", options->folder);
+                 plural((uint64_t)options->nodes, "node").text, options->folder);
     for (int64_t index = 0; index < options->nodes; index++) {
         (void)printf("  %-4" PRId64 "  %-16s  http://%s/\n", index + 1,
                      ensemble_client_address(ensemble, index),

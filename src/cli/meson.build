@@ -40,15 +40,12 @@ cli_lib = static_library('cli',
   'log/cursor.c',
   'log/stat.c',
   'log/verify.c',
-  dependencies: [load_dep, sim_runner_dep], gnu_symbol_visibility: 'hidden')
-cli_dep = declare_dependency(link_with: cli_lib, dependencies: [load_dep, sim_runner_dep])
+  dependencies: cli_common_dep, gnu_symbol_visibility: 'hidden')
+cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_common_dep)
 
 # All three programs are linked here, so that one directory of the build holds them.
 program_pyralog = executable('pyralog', 'pyralog.c', dependencies: cli_dep, install: true)
 program_load = executable('pyralog-load', load_main, dependencies: load_dep, install: true)
 program_sim = executable('pyralog-sim', sim_runner_main, dependencies: sim_runner_dep, install: true)
 
-install_data('completion/pyralog', 'completion/pyralog-load', 'completion/pyralog-sim',
-  install_dir: get_option('datadir') / 'bash-completion' / 'completions')
-install_data('completion/_pyralog', 'completion/_pyralog-load', 'completion/_pyralog-sim',
-  install_dir: get_option('datadir') / 'zsh' / 'site-functions')
+subdir('completion')

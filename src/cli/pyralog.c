@@ -6,9 +6,16 @@
 
 #include "base/assert.h"
 #include "cli/commands.h"
+#include "cli/common/connect.h"
 
 /* The program itself, for its own errors and its own help. */
 static const struct args_command program = {.words = "pyralog", .summary = "an append-only log"};
+
+/* Options that may also come before the command. */
+static const struct args_option global_table[] = {REACH_ROWS(0, "")};
+static const struct args_command globals = {.options = global_table,
+                                            .option_count =
+                                                sizeof global_table / sizeof *global_table};
 
 static bool is_help(const char *word)
 {
@@ -19,6 +26,12 @@ static bool is_help(const char *word)
 int main(int argc, char **argv)
 {
     ASSERT(argc > 0);
+
+    /* Skip the global options for now. They are moved behind the command's words below. */
+    char **leading = argv + 1;
+    int leading_count = args_count_leading(&globals, argc - 1, (const char *const *)leading);
+    argc -= leading_count;
+    argv += leading_count;
 
     if (argc == 1) {
         commands_help(NULL, stderr);
@@ -53,5 +66,7 @@ int main(int argc, char **argv)
         return args_end(&program, 0);
     }
     int used = first + word_count;
-    return args_end(command, command->run(command, argc - used, argv + used));
+    char **arguments = argv + used - leading_count;
+    memmove(arguments, leading, (size_t)leading_count * sizeof *arguments);
+    return args_end(command, command->run(command, argc - used + leading_count, arguments));
 }

@@ -5,6 +5,7 @@
  * A store is reached through include/pyralog.h alone, as a user's program would.
  */
 #include "base/assert.h"
+#include "cli/common/completion.h"
 #include "load/kv_workload.h"
 #include "load/report_files.h"
 #include "load/run.h"
@@ -17,6 +18,9 @@ int main(int argc, char **argv)
     struct pyr_error error;
     ASSERT(argc > 0);
 
+    if (completion_print_if_requested(command, argc, argv)) {
+        return args_end(command, 0);
+    }
     int status = args_begin(command, argc - 1, argv + 1, &options, &found);
     if (status >= 0) {
         return status;

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/strbuf.h"
 
 /* No reassignment is started for decommissioning while this many are in progress. */
 enum { DRAINING_MAX = 16 };
@@ -31,10 +32,9 @@ static enum pyr_err check_copies(const struct cluster_meta *meta,
 
     while (cluster_meta_topic_next(meta, &topic)) {
         if ((uint32_t)topic.rules.voter_count > count) {
-            return err_set(reterr, PYR_ERR_CONDITION,
-                           "%" PRIu32 " nodes would remain, but topic '%s' needs %" PRId32
-                           " replicas",
-                           count, topic.name, topic.rules.voter_count);
+            return err_set(reterr, PYR_ERR_CONDITION, "%s would remain, but topic '%s' needs %s",
+                           plural(count, "node").text, topic.name,
+                           plural((uint64_t)topic.rules.voter_count, "replica").text);
         }
     }
     return count > 0 ? PYR_OK : err_set(reterr, PYR_ERR_CONDITION, "it is the last active node");
@@ -285,10 +285,8 @@ static enum pyr_err partition_resize(struct drain *drain,
     while (next.replica_count < count) {
         struct node_id to = successor_of(drain, &next, (struct node_id){0});
         if (to.value == 0) {
-            return err_set(reterr, PYR_ERR_INVALID,
-                           "%" PRId32
-                           " replicas need as many responding nodes; found only %" PRId32,
-                           count, next.replica_count);
+            return err_set(reterr, PYR_ERR_INVALID, "not enough live nodes for %s: found %" PRId32,
+                           plural((uint64_t)count, "replica").text, next.replica_count);
         }
         drain->given[to.value]++;
         next.replicas[next.replica_count++].node = to;

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "base/strbuf.h"
 
 /* Return the one of the @count @members that is on @node, or NULL. */
 static const struct quorum_member *member_at(const struct quorum_member *members,
@@ -145,9 +146,8 @@ enum pyr_err cluster_partition_may_move(const struct cluster_desk *desk,
     }
     if (alive < least && !cluster_partition_is_moving(partition)) {
         return err_set(reterr, PYR_ERR_BUSY,
-                       "of its %" PRId32 " replicas only %" PRId32
-                       " are responding, but a reassignment needs %" PRId32 "",
-                       partition->replica_count, alive, least);
+                       "only %" PRId32 " of its %s responded, but a reassignment needs %" PRId32,
+                       alive, plural((uint64_t)partition->replica_count, "replica").text, least);
     }
     for (int32_t index = 0; index < move->node_count; index++) {
         struct node_id node = move->nodes[index];
@@ -223,8 +223,9 @@ enum pyr_err cluster_partition_move(const struct cluster_desk *desk,
     }
     enum pyr_err err = PYR_OK;
     if (move->node_count != topic.rules.voter_count) {
-        err = err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " nodes given for %" PRId32 " replicas",
-                      move->node_count, topic.rules.voter_count);
+        err = err_set(reterr, PYR_ERR_INVALID, "%s given for %s",
+                      plural((uint64_t)move->node_count, "node").text,
+                      plural((uint64_t)topic.rules.voter_count, "replica").text);
     } else if (moves != partition.moves && !is_there(&partition, move)) {
         err = err_set(reterr, PYR_ERR_CONDITION, "the partition was reassigned concurrently");
     }

@@ -15,3 +15,5 @@ test('seeds', executable('test_seeds', 'test_sim_sweep.c', link_with: program_li
   protocol: 'tap', suite: 'seeds', timeout: 900, is_parallel: false)
 test('docs', python, args: [python_runner, 'docs', meson.project_build_root()], depends: programs,
   env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
+test('options', python, args: [python_runner, 'options', meson.project_build_root()], depends: programs + completions,
+  env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)

@@ -158,7 +158,7 @@ TEST(topic, lives_and_comes_back)
 
     check_prints(PROGRAM("pyralog", "topic", "list", server), "no topics");
     check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=3", "orders", server),
-                 "copies      1; an append is acknowledged when 1 of them is on stable storage");
+                 "replicas    1; an append is acknowledged when 1 of them is on stable storage");
     check_failed(PROGRAM("pyralog", "topic", "create", "orders", server), 1,
                  "pyralog: topic create: topic 'orders' exists\n");
     check_failed(PROGRAM("pyralog", "topic", "create", "--replicas=2", "more", server), 2,
@@ -422,8 +422,8 @@ TEST(care, of_one_node)
     check_prints(PROGRAM("pyralog", "cluster", "elect", "--without=2,3", "--accept-loss", server),
                  "nothing to do: each has a leader");
     check_failed(PROGRAM("pyralog", "cluster", "remove", "1", server), 1,
-                 "pyralog: cluster remove: node 1 cannot leave: 0 nodes would stay, and topic "
-                 "'orders' has 1 copies\n");
+                 "pyralog: cluster remove: node 1 cannot leave: 0 nodes would remain, but topic "
+                 "'orders' needs 1 replica\n");
     check_failed(PROGRAM("pyralog", "cluster", "remove", "one", server), 2,
                  "pyralog: cluster remove: NODE: 'one' is not a whole number\n");
     check_prints(PROGRAM("pyralog", "cluster", "rebalance", server),
@@ -447,8 +447,9 @@ TEST(records, have_a_largest_size)
     check_prints(PROGRAM("pyralog", "topic", "create", "orders", home.server), "partitions  1");
 
     struct program *produce = PROGRAM("pyralog", "produce", "orders", home.server);
-    CHECK_TEXT(produce->err, "pyralog: produce: line 2 is longer than a record can be, 16.0 MiB "
-                             "with all it has\n");
+    CHECK_TEXT(
+        produce->err,
+        "pyralog: produce: line 2 of the input exceeds the maximum batch size of 16.0 MiB\n");
     CHECK_INT(produce->status, 1);
     free(produce);
     check_out(PROGRAM("pyralog", "consume", "orders", home.server), "x\n");

@@ -3,6 +3,8 @@
  * pyralog as a user runs it: cli/pyralog.c, cli/commands.c, cli/complete.c,
  * cli/complete_zsh.c, cli/log/datadir.c, cli/log/stat.c, cli/log/dump.c, cli/log/dump_batch.c,
  * cli/log/verify.c, cli/log/repair.c and cli/common/json.c.
+ *
+ * Also covers cli/common/completion.c.
  */
 #include <fcntl.h>
 #include <signal.h>
@@ -600,21 +602,6 @@ TEST(help, is_the_text_that_was_reviewed)
                "test/cli/golden/pyralog-log-verify.txt");
 }
 
-/* The installed completion must know today's options. */
-TEST(completion, is_current)
-{
-    check_kept(PROGRAM("pyralog", "completion"), "src/cli/completion/pyralog");
-    check_kept(PROGRAM("pyralog", "completion", "--program=pyralog-load"),
-               "src/cli/completion/pyralog-load");
-    check_kept(PROGRAM("pyralog", "completion", "--program=pyralog-sim"),
-               "src/cli/completion/pyralog-sim");
-    check_kept(PROGRAM("pyralog", "completion", "--shell=zsh"), "src/cli/completion/_pyralog");
-    check_kept(PROGRAM("pyralog", "completion", "--shell=zsh", "--program=pyralog-load"),
-               "src/cli/completion/_pyralog-load");
-    check_kept(PROGRAM("pyralog", "completion", "--shell=zsh", "--program=pyralog-sim"),
-               "src/cli/completion/_pyralog-sim");
-}
-
 /* Check that @page has each option that the completion @script has. */
 static void check_options(const char *script, const char *page)
 {
@@ -631,16 +618,16 @@ static void check_options(const char *script, const char *page)
 /* An option that no manual page knows does not exist for its reader. */
 TEST(manual, names_every_option)
 {
-    static const char *const pages[][2] = {
-        {"--program=pyralog", "docs/man/pyralog.1"},
-        {"--program=pyralog-load", "docs/man/pyralog-load.1"},
-        {"--program=pyralog-sim", "docs/man/pyralog-sim.1"},
+    static const char *const pages[][3] = {
+        {"pyralog", "completion", "docs/man/pyralog.1"},
+        {"pyralog-load", "--completion=bash", "docs/man/pyralog-load.1"},
+        {"pyralog-sim", "--completion=bash", "docs/man/pyralog-sim.1"},
     };
     for (size_t index = 0; index < sizeof pages / sizeof *pages; index++) {
         char full[4096];
-        char *page = root_read(pages[index][1], full, sizeof full);
+        char *page = root_read(pages[index][2], full, sizeof full);
         CHECK(page != NULL);
-        struct program *program = PROGRAM("pyralog", "completion", pages[index][0]);
+        struct program *program = PROGRAM(pages[index][0], pages[index][1]);
         CHECK(strstr(program->out, "--help") != NULL);
         check_options(program->out, page);
         free(program);

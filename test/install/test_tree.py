@@ -59,7 +59,7 @@ class Tree(Case):
             self.assertTrue((self.prefix / path).exists(), path)
         for name in PROGRAMS:
             for path in (f"bin/{name}", f"share/man/man1/{name}.1",
-                         f"share/bash-completion/completions/{name}"):
+                         f"share/bash-completion/completions/{name}", f"share/zsh/site-functions/_{name}"):
                 self.assertTrue((self.prefix / path).exists(), path)
         for name in ("libpyralog.so", "libpyralog.so.0", "libpyralog.a", "pkgconfig/pyralog.pc"):
             self.assertTrue((self.library / name).exists(), name)

@@ -74,10 +74,9 @@ static void verdict_print(const struct view_node *node, const struct verdict *ve
     int32_t id = node->row->node.value;
     ASSERT(id > 0);
     if (verdict_is_safe(verdict)) {
-        (void)printf("node %" PRId32 " can be taken away%s: of its %" PRIu32
-                     " partition%s there are enough other copies\n",
-                     id, node->is_up ? "" : ", and is", verdict->copies,
-                     verdict->copies == 1 ? "" : "s");
+        (void)printf("node %" PRId32
+                     " can be taken away%s: of its %s there are enough other replicas\n",
+                     id, node->is_up ? "" : ", and is", plural(verdict->copies, "partition").text);
         return;
     }
     (void)printf("node %" PRId32 " %s\n", id, node->is_up ? "has to stay:" : "is missing:");

@@ -373,8 +373,8 @@ static void tell_leaderless(const struct view *view,
                     awaited, awaited);
         return;
     }
-    text_format(&why, "An election takes %" PRIu32 " of %" PRIu32 " copies; ", needed,
-                partition->row->replica_count);
+    text_format(&why, "An election takes %" PRIu32 " of %s; ", needed,
+                plural(partition->row->replica_count, "replica").text);
     if (serving < needed) {
         text_put(&why, serving > 0 ? "only " : "");
         put_homes(view, partition, true, &why);
@@ -412,8 +412,8 @@ static void tell_short(const struct view *view,
     ASSERT(serving < wanted);
     put_group(group, &what);
     text_format(&what, " can be read, but take%s no appends.", group->count == 1 ? "s" : "");
-    text_format(&why, "An append is acknowledged when %" PRIu32 " copies have it, and only ",
-                wanted);
+    text_format(&why, "An append is acknowledged once it is on %s, and only ",
+                plural(wanted, "replica").text);
     put_homes(view, partition, true, &why);
     text_put(&why, serving == 1 ? " is there." : " are there.");
     put_revive(view, partition, wanted - serving, &next);
@@ -479,15 +479,15 @@ static void tell_stuck(const struct diagnosis *diagnosis,
         return;
     }
     struct finding *finding = finding_add(findings, "appends_wait");
-    (void)snprintf(finding->what, sizeof finding->what,
-                   "Appends to %s wait: %s records are on node %" PRId32
-                   ", which leads it, and on too few others.",
-                   partition->name, show_count((uint64_t)(leader->end - leader->committed)).text,
-                   leader->node.value);
+    (void)snprintf(
+        finding->what, sizeof finding->what,
+        "Appends to %s wait: %s on node %" PRId32 ", which leads it, and on too few others.",
+        partition->name, plural((uint64_t)(leader->end - leader->committed), "record").text,
+        leader->node.value);
     (void)snprintf(finding->why, sizeof finding->why,
-                   "An append is acknowledged when %" PRIu32
-                   " copies have it; the other nodes are there, but do not say that they do.",
-                   partition->topic->settings.write_quorum);
+                   "An append is acknowledged once it is on %s; the other nodes are up, but do not "
+                   "confirm it.",
+                   plural(partition->topic->settings.write_quorum, "replica").text);
     (void)snprintf(finding->next, sizeof finding->next,
                    "Look at the other findings, and at the disks of the nodes that have copies: "
                    "pyralog topic describe %.*s.",

@@ -359,13 +359,13 @@ static void tell_lag(const struct diagnosis *diagnosis,
     ASSERT(arrears.worst != NULL);
     struct finding *finding = finding_add(findings, "copy_behind");
     (void)snprintf(finding->what, sizeof finding->what,
-                   "Node %" PRId32 " lacks %s records of %" PRIu32 " partition%s, most of %s.",
-                   node->row->node.value, show_count(arrears.records).text, arrears.partitions,
-                   arrears.partitions == 1 ? "" : "s", arrears.worst->name);
+                   "Node %" PRId32 " lacks %s of %s, most of %s.", node->row->node.value,
+                   plural(arrears.records, "record").text,
+                   plural(arrears.partitions, "partition").text, arrears.worst->name);
     uint64_t nearer = arrears.before > arrears.records ? arrears.before - arrears.records : 0;
     if (nearer > 0) {
-        (void)snprintf(finding->why, sizeof finding->why, "It catches up, by %s records a second.",
-                       show_count(nearer * 1000 / span_ms).text);
+        (void)snprintf(finding->why, sizeof finding->why, "It catches up, by %s a second.",
+                       plural(nearer * 1000 / span_ms, "record").text);
         (void)snprintf(finding->next, sizeof finding->next,
                        "Wait about %s, and do not take another node away before.",
                        show_span(arrears.records * span_ms / nearer).text);
@@ -432,8 +432,7 @@ static struct finding *tell_copies(const struct diagnosis *diagnosis,
     text_format(&what, "Node %" PRId32 " %s %s", node->row->node.value, ailment->before,
                 first->name);
     if (count > 1) {
-        text_format(&what, " and of %" PRIu32 " other partition%s", count - 1,
-                    count == 2 ? "" : "s");
+        text_format(&what, " and of %s", plural(count - 1, "other partition").text);
     }
     text_put(&what, ailment->behind);
     (void)snprintf(finding->why, sizeof finding->why, "%s", ailment->why);

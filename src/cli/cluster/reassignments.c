@@ -34,8 +34,8 @@ static uint32_t comers_print(const struct view_partition *partition)
         } else if (leader && lag >= 0) {
             uint64_t all = (uint64_t)(leader->end - leader->start);
             uint64_t lacks = (uint64_t)lag < all ? (uint64_t)lag : all;
-            (void)printf(", which has %s of %s records", show_count(all - lacks).text,
-                         show_count(all).text);
+            (void)printf(", which has %s of %s", show_count(all - lacks).text,
+                         plural(all, "record").text);
         }
     }
     return count;
@@ -88,8 +88,8 @@ static void aside_print(struct node_id node, const char *log, uint64_t count, ui
         (void)printf("\nin quarantine, where they stay until you remove them:\n");
     }
     if (line < NAMED_MAX) {
-        (void)printf("  node %" PRId32 ": %s file%s in %s%squarantine/\n", node.value,
-                     show_count(count).text, count == 1 ? "" : "s", log, log[0] != '\0' ? "/" : "");
+        (void)printf("  node %" PRId32 ": %s in %s%squarantine/\n", node.value,
+                     plural(count, "file").text, log, log[0] != '\0' ? "/" : "");
     }
 }
 

@@ -182,9 +182,8 @@ static void plan_print(const struct plan *plan, const struct rebalance_options *
     if (plan->count == 0) {
         (void)printf("nothing to do: all nodes hold and lead equally much\n");
     } else {
-        (void)printf("%" PRIu32 " partition%s, of which %" PRIu32 " %s copied, %" PRId64
-                     " at once%s\n",
-                     plan->count, plan->count == 1 ? "" : "s", plan->copies,
+        (void)printf("%s, of which %" PRIu32 " %s copied, %" PRId64 " at once%s\n",
+                     plural(plan->count, "partition").text, plan->copies,
                      plan->copies == 1 ? "is" : "are", options->at_once,
                      options->is_dry ? "; nothing was done yet" : "");
     }

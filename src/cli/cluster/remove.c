@@ -100,8 +100,9 @@ static enum pyr_err leave_await(struct reach *reach,
         ASSERT(left > 0);
         most = left > most ? left : most;
         if (is_live) {
-            (void)fprintf(stderr, "\r%s %" PRIu32 " of %" PRIu32 " partitions left ",
-                          show_bar(most - left, most, 20).text, left, most);
+            (void)fprintf(stderr, "\r%s %" PRIu32 " of %s left ",
+                          show_bar(most - left, most, 20).text, left,
+                          plural(most, "partition").text);
         }
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
         err = holdings_look(reach, node, ret_holdings, reterr);
@@ -127,17 +128,16 @@ static void outcome_print(struct node_id node,
         (void)printf("node %" PRId32 " stays; pyralog cluster rebalance gives it its share again\n",
                      node.value);
     } else if (!is_done) {
-        (void)printf("node %" PRId32 " leaves: %" PRIu32 " partitions go to other nodes\n",
-                     node.value, holdings->held - holdings->deleted);
+        (void)printf("node %" PRId32 " leaves: moving %s to other nodes\n", node.value,
+                     plural(holdings->held - holdings->deleted, "partition").text);
     } else {
         (void)printf("node %" PRId32 " holds nothing any more: stop it, and take it out of"
                      " node.cluster_nodes of the others\n",
                      node.value);
         if (holdings->deleted > 0) {
-            (void)printf("It has copies of %" PRIu32
-                         " partitions of deleted topics: without it they"
-                         " have one copy less if they are restored.\n",
-                         holdings->deleted);
+            (void)printf("It has replicas of %s of deleted topics: without it they"
+                         " have one replica fewer if they are restored.\n",
+                         plural(holdings->deleted, "partition").text);
         }
     }
 }

@@ -15,6 +15,7 @@
 
 #include "base/assert.h"
 #include "cli/common/json.h"
+#include "cli/common/topic_print.h"
 #include "io/io.h"
 #include "metadata/records.h"
 
@@ -524,6 +525,7 @@ enum pyr_err view_open(struct reach *reach,
         view_close(reach, view);
         return err;
     }
+    view->hides_internal = !name && !reach->lists_internal;
     view->time_ns = io_now_mono_ns(reach->io);
     nodes_ask(reach, view);
     for (uint32_t index = 0; index <= view->partition_count; index++) {
@@ -695,13 +697,21 @@ static void put_partition(const struct view_partition *partition)
     (void)printf("}");
 }
 
+bool view_lists(const struct view *view, const struct wire_topic *topic)
+{
+    return !view->hides_internal || !topic_is_internal(topic);
+}
+
 void view_put_partitions(const struct view *view)
 {
-    ASSERT(view->answer != NULL);
+    const char *comma = "";
     (void)printf(",\"partitions\":[");
     for (uint32_t index = 0; index < view->partition_count; index++) {
-        (void)printf("%s", index > 0 ? "," : "");
-        put_partition(&view->partitions[index]);
+        if (view_lists(view, view->partitions[index].topic)) {
+            (void)printf("%s", comma);
+            put_partition(&view->partitions[index]);
+            comma = ",";
+        }
     }
     (void)printf("]}\n");
 }

@@ -106,6 +106,7 @@ struct view_partition {
 struct view {
     struct client_call call; /* What the rest points into. */
     const struct wire_metadata_answer *answer;
+    bool hides_internal;     /* Listings leave out internal topics. */
     bool has_controller;     /* It gave the answer. */
     uint64_t time_ns;        /* When, by the clock of who looked. */
     struct view_node *nodes; /* answer->node_count of them. */
@@ -135,6 +136,9 @@ MUST_CHECK enum pyr_err view_open(struct reach *reach,
 /** Free @view (NULL does nothing). */
 void view_close(struct reach *reach, struct view *view);
 
+/** Return whether listings of @view include @topic. Problems are reported for every topic. */
+bool view_lists(const struct view *view, const struct wire_topic *topic);
+
 /** Return the node @id of @view, or NULL. */
 struct view_node *view_node(const struct view *view, struct node_id id);
 
@@ -158,7 +162,7 @@ const struct view_replica *view_leader(const struct view_partition *partition);
 /** Return how many records @replica lacks of what the leader of @partition has; -1: not known. */
 int64_t view_lag(const struct view_partition *partition, const struct view_replica *replica);
 
-/** Print all partitions of @view and the end of the JSON object that they stand in. */
+/** Print the listed partitions of @view and the end of the JSON object that they stand in. */
 void view_put_partitions(const struct view *view);
 
 /** Print those of the @count partitions of @view from number @first on that are on their way to

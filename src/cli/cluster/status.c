@@ -46,7 +46,7 @@ static bool tally_add(struct tally *tally, const struct view_partition *partitio
 static void nodes_print(const struct view *view)
 {
     ASSERT(view->answer->node_count > 0);
-    (void)printf("%5s  %-24s %-10s %8s %8s\n", "NODE", "ADDRESS", "STATE", "LEADS", "COPIES");
+    (void)printf("%5s  %-24s %-10s %8s %8s\n", "NODE", "ADDRESS", "STATE", "LEADS", "REPLICAS");
     for (uint32_t index = 0; index < view->answer->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         (void)printf("%5" PRId32 "  %-24.*s %-10s %8" PRIu32 " %8" PRIu32 "\n",
@@ -59,18 +59,26 @@ static void nodes_print(const struct view *view)
 static void topics_print(const struct view *view)
 {
     uint32_t at = 0;
-    ASSERT(view->answer->topic_count > 0);
-    (void)printf("\n%-32s %10s %8s %8s %14s\n", "TOPIC", "PARTITIONS", "LED", "WHOLE",
-                 "MOST BEHIND");
+    uint32_t listed = 0;
     for (uint32_t index = 0; index < view->answer->topic_count; index++) {
         const struct wire_topic *topic = &view->answer->topics[index];
         struct tally tally = {.partitions = 0};
         for (; at < view->partition_count && view->partitions[at].topic == topic; at++) {
             (void)tally_add(&tally, &view->partitions[at]);
         }
+        if (!view_lists(view, topic)) {
+            continue;
+        }
+        if (listed++ == 0) {
+            (void)printf("\n%-32s %10s %8s %8s %14s\n", "TOPIC", "PARTITIONS", "LED", "WHOLE",
+                         "MOST BEHIND");
+        }
         (void)printf("%-32.*s %10" PRIu32 " %8" PRIu32 " %8" PRIu32 " %14s\n",
                      (int)topic->name.count, (const char *)topic->name.data, tally.partitions,
                      tally.led, tally.whole, show_count((uint64_t)tally.behind).text);
+    }
+    if (listed == 0) {
+        (void)printf("\nno topics; pyralog topic create makes one\n");
     }
 }
 
@@ -92,12 +100,12 @@ static void lack_print(const struct view_partition *partition)
                          replica->is_up ? "has no copy yet" : "is silent");
             comma = ", ";
         } else if (replica->is_joining) {
-            (void)printf("%snode %" PRId32 " joins, and lacks %s records", comma,
-                         replica->node.value, show_count(lag > 0 ? (uint64_t)lag : 0).text);
+            (void)printf("%snode %" PRId32 " joins, and lacks %s", comma, replica->node.value,
+                         plural(lag > 0 ? (uint64_t)lag : 0, "record").text);
             comma = ", ";
         } else if (lag > 0) {
-            (void)printf("%snode %" PRId32 " is %s records behind", comma, replica->node.value,
-                         show_count((uint64_t)lag).text);
+            (void)printf("%snode %" PRId32 " is %s behind", comma, replica->node.value,
+                         plural((uint64_t)lag, "record").text);
             comma = ", ";
         }
     }
@@ -142,12 +150,10 @@ static void status_text(const struct view *view)
     if (answer->node_count > 0) {
         nodes_print(view);
     }
+    topics_print(view);
     if (view->partition_count > 0) {
-        topics_print(view);
         lacks_print(view);
         view_print_moving(view, 0, view->partition_count);
-    } else {
-        (void)printf("\nno topics; pyralog topic create makes one\n");
     }
     view_print_aside(view, 0, view->partition_count + 1);
 }
@@ -186,6 +192,7 @@ static int status_run(const struct args_command *command, int argc, char **argv)
 }
 
 static const struct args_option status_table[] = {
+    INTERNAL_ROW(offsetof(struct view_options, reach)),
     REACH_ROWS(offsetof(struct view_options, reach), "print one JSON object, with every partition"),
 };
 

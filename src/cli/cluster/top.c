@@ -232,6 +232,7 @@ static const struct args_option top_table[] = {
      .kind = ARGS_FLAG,
      FIELD(is_once),
      .help = "print all of it once, after one interval; so it is without a terminal"},
+    INTERNAL_ROW(offsetof(struct top_options, reach)),
     REACH_ROWS(offsetof(struct top_options, reach), "print one JSON object, once"),
 };
 

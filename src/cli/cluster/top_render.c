@@ -146,15 +146,22 @@ static void put_whole(const struct top *top, struct sheet *sheet)
     for (uint32_t index = 0; index <= view->partition_count; index++) {
         leaderless += view->partitions[index].leader.value == 0;
     }
-    ASSERT(up <= view->answer->node_count);
+    uint32_t topics = 0;
+    uint32_t partitions = 0;
+    for (uint32_t index = 0; index < view->answer->topic_count; index++) {
+        const struct wire_topic *topic = &view->answer->topics[index];
+        if (view_lists(view, topic)) {
+            topics++;
+            partitions += topic->partition_count;
+        }
+    }
     put_line(sheet, "%s records/s in, %s/s in, %s/s out; topics: %" PRIu32 ", partitions: %" PRIu32,
              show_count(all.records).text, show_bytes(all.bytes_in).text,
-             show_bytes(all.bytes_out).text, view->answer->topic_count, view->partition_count);
+             show_bytes(all.bytes_out).text, topics, partitions);
     if (up < view->answer->node_count || leaderless > 0) {
-        put_line(sheet,
-                 "! %" PRIu32 " of %" PRIu32 " nodes answer, %" PRIu32
-                 " partitions have no leader: pyralog why says more",
-                 up, view->answer->node_count, leaderless);
+        put_line(sheet, "! %" PRIu32 " of %s up, %s without a leader: pyralog why says more", up,
+                 plural(view->answer->node_count, "node").text,
+                 plural(leaderless, "partition").text);
     }
 }
 
@@ -197,6 +204,9 @@ static void put_partitions(const struct top *top, struct sheet *sheet)
     for (uint32_t index = 0; index < view->partition_count; index++) {
         const struct partition_pace *pace = &paces[index];
         char leader[12] = "none";
+        if (!view_lists(view, pace->partition->topic)) {
+            continue;
+        }
         if (pace->partition->leader.value > 0) {
             (void)snprintf(leader, sizeof leader, "%" PRId32, pace->partition->leader.value);
         }
@@ -237,10 +247,15 @@ void top_print_json(const struct top *top)
             node->leads, pace.records, pace.bytes_in, pace.bytes_out, pace.append_ns,
             pace.append_most_ns, pace.flush_most_ns, node->cache_bytes, node->cache_bytes_max);
     }
+    const char *comma = "";
     (void)printf("],\"partitions\":[");
     for (uint32_t index = 0; index < view->partition_count; index++) {
         const struct partition_pace pace = partition_pace_of(top, &view->partitions[index]);
-        (void)printf("%s{", index > 0 ? "," : "");
+        if (!view_lists(view, pace.partition->topic)) {
+            continue;
+        }
+        (void)printf("%s{", comma);
+        comma = ",";
         json_field(false, "log", pace.partition->name);
         (void)printf(",\"leader\":%" PRId32 ",\"records_per_s\":%" PRIu64 ",\"end\":%" PRId64
                      ",\"behind\":%" PRId64 "}",

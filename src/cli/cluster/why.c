@@ -90,7 +90,8 @@ static void well_print(const struct diagnosis *diagnosis, const char *name)
         if (partition->row->replica_count == 1) {
             (void)printf("and nobody else has a copy.\n");
         } else {
-            (void)printf("and its %" PRIu32 " copies are level.\n", partition->row->replica_count);
+            (void)printf("and its %" PRIu32 " replicas are level.\n",
+                         partition->row->replica_count);
         }
         return;
     }
@@ -111,9 +112,9 @@ static void pace_print(const struct pace *pace)
     }
     ASSERT(pace->most_ns >= pace->half_ns);
     (void)printf(
-        "The nodes that lead took %s appends in the last second, of all topics: half of them\n"
+        "The nodes that lead took %s in the last second, of all topics: half of them\n"
         "within %s, 99 of 100 within %s, and half of the writes to the journal within %s.\n",
-        show_count(pace->appends).text, show_duration(pace->half_ns).text,
+        plural(pace->appends, "append").text, show_duration(pace->half_ns).text,
         show_duration(pace->most_ns).text, show_duration(pace->disk_ns).text);
 }
 

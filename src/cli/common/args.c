@@ -75,19 +75,87 @@ const char *args_nearest(const char *word, const char *const *names, size_t name
 
 /* -- Parsing -- */
 
-static const struct args_option *option_find(const struct args_command *command,
-                                             const char *name,
-                                             size_t name_bytes)
+static bool name_equals(const char *known, const char *name, size_t name_bytes)
 {
-    ASSERT(command->option_count == 0 || command->options != NULL);
+    return known && strlen(known) == name_bytes && memcmp(known, name, name_bytes) == 0;
+}
 
+/* Return the option that @word names, as "--name", "--name=value", "-k" or "-kvalue", or NULL. */
+static const struct args_option *option_find(const struct args_command *command, const char *word)
+{
+    if (word[0] != '-' || word[1] == '\0') {
+        return NULL;
+    }
+    const char *name = word + 2;
+    size_t bytes = strcspn(name, "=");
     for (size_t index = 0; index < command->option_count; index++) {
-        const char *known = command->options[index].name;
-        if (strlen(known) == name_bytes && memcmp(known, name, name_bytes) == 0) {
-            return &command->options[index];
+        const struct args_option *option = &command->options[index];
+        bool has_name = name_equals(option->name, name, bytes) ||
+                        name_equals(option->aliases[0], name, bytes) ||
+                        name_equals(option->aliases[1], name, bytes);
+        if (word[1] == '-' ? has_name : option->letter == word[1]) {
+            return option;
         }
     }
     return NULL;
+}
+
+int args_count_leading(const struct args_command *command, int argc, const char *const *argv)
+{
+    int count = 0;
+    while (count < argc) {
+        const char *word = argv[count];
+        const struct args_option *option = option_find(command, word);
+        if (!option) {
+            return count;
+        }
+        bool has_value = word[1] == '-' ? strchr(word, '=') != NULL : word[2] != '\0';
+        count += option->kind == ARGS_FLAG || has_value ? 1 : 2;
+    }
+    return argc;
+}
+
+size_t args_unescape(const char *text, uint8_t *ret_byte)
+{
+    static const char letters[] = "ntr\\0";
+    static const uint8_t bytes[] = {'\n', '\t', '\r', '\\', 0};
+    if (text[0] != '\\' || text[1] == '\0') {
+        return 0;
+    }
+    if (text[1] == 'x' && strspn(text + 2, "0123456789abcdefABCDEF") >= 2) {
+        *ret_byte = (uint8_t)strtoul((const char[]){text[2], text[3], '\0'}, NULL, 16);
+        return 4;
+    }
+    const char *letter = strchr(letters, text[1]);
+    if (!letter) {
+        return 0;
+    }
+    *ret_byte = bytes[letter - letters];
+    return 2;
+}
+
+static enum pyr_err delimiter_parse(const struct args_option *option,
+                                    const char *text,
+                                    struct args_delimiter *delimiter,
+                                    struct pyr_error *reterr)
+{
+    delimiter->count = 0;
+    while (*text) {
+        uint8_t byte = (uint8_t)*text;
+        size_t length = *text == '\\' ? args_unescape(text, &byte) : 1;
+        if (length == 0) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "--%s: unknown escape '%.2s'; use \\n, \\t, \\r, \\\\, \\0 or \\xNN",
+                           option->name, text);
+        }
+        if (delimiter->count == sizeof delimiter->data) {
+            return err_set(reterr, PYR_ERR_INVALID, "--%s: the delimiter is longer than %zu bytes",
+                           option->name, sizeof delimiter->data);
+        }
+        delimiter->data[delimiter->count++] = byte;
+        text += length;
+    }
+    return PYR_OK;
 }
 
 /* Add @text to the list at @field. */
@@ -126,6 +194,8 @@ static enum pyr_err option_set(const struct args_option *option,
         return PYR_OK;
     case ARGS_LIST:
         return list_add(option, text, (struct args_list *)(void *)field, reterr);
+    case ARGS_DELIMITER:
+        return delimiter_parse(option, text, (struct args_delimiter *)(void *)field, reterr);
     case ARGS_NUMBER:
         err = parse_number(text, option->range, &number, reterr);
         break;
@@ -186,7 +256,7 @@ static enum pyr_err option_take(const struct args_command *command,
     const char *typed = argv[*index] + 2;
     const char *equals = strchr(typed, '=');
     size_t name_bytes = equals ? (size_t)(equals - typed) : strlen(typed);
-    const struct args_option *option = option_find(command, typed, name_bytes);
+    const struct args_option *option = option_find(command, argv[*index]);
     if (!option) {
         return option_unknown(command, typed, (int)name_bytes, reterr);
     }
@@ -202,7 +272,9 @@ static enum pyr_err option_take(const struct args_command *command,
         }
         *index += 1;
     }
-    if ((option->kind == ARGS_TEXT || option->kind == ARGS_LIST) && text[0] == '\0') {
+    bool is_text =
+        option->kind == ARGS_TEXT || option->kind == ARGS_LIST || option->kind == ARGS_DELIMITER;
+    if (is_text && text[0] == '\0') {
         return err_set(reterr, PYR_ERR_INVALID, "--%s: the value is empty", option->name);
     }
     return option_set(option, text, values, reterr);
@@ -217,11 +289,7 @@ static enum pyr_err letter_take(const struct args_command *command,
                                 struct pyr_error *reterr)
 {
     const char *word = argv[*index];
-    const struct args_option *option = NULL;
-    ASSERT(word[0] == '-' && word[1] != '\0');
-    for (size_t number = 0; number < command->option_count && !option; number++) {
-        option = command->options[number].letter == word[1] ? &command->options[number] : NULL;
-    }
+    const struct args_option *option = option_find(command, word);
     bool is_flag = option && option->kind == ARGS_FLAG;
     if (!option || (is_flag && word[2] != '\0')) {
         return err_set(reterr, PYR_ERR_INVALID, "unknown option '%s'; %s --help lists them", word,
@@ -353,6 +421,11 @@ static void print_option(FILE *out, const struct args_option *option)
                    option->fallback ? " (default: " : "", option->variable ? option->variable : "",
                    option->variable ? ", else " : "", option->fallback ? option->fallback : "",
                    option->fallback ? ")" : "");
+    struct text text = {.data = help, .count = strlen(help), .bytes_room = sizeof help};
+    for (size_t index = 0; index < 2 && option->aliases[index]; index++) {
+        text_format(&text, "%s--%s", index == 0 ? "; also spelled " : " or ",
+                    option->aliases[index]);
+    }
     int column = (int)strlen(head);
     (void)fprintf(out, "%s", head);
     if (column + 2 > HELP_INDENT) {

@@ -22,17 +22,25 @@
 
 #include <stdio.h>
 
+#include "base/bytes.h"
 #include "base/parse.h"
 
 /* What a value is, and the type of the field that takes it. */
 enum args_kind {
-    ARGS_FLAG,     /* bool; no value. */
-    ARGS_NUMBER,   /* int64_t */
-    ARGS_BYTES,    /* int64_t, bytes. */
-    ARGS_DURATION, /* int64_t, nanoseconds. */
-    ARGS_TEXT,     /* const char *, borrowed from argv. */
-    ARGS_CHOICE,   /* int64_t, the index of the name. */
-    ARGS_LIST,     /* struct args_list; may stand several times. */
+    ARGS_FLAG,      /* bool; no value. */
+    ARGS_NUMBER,    /* int64_t */
+    ARGS_BYTES,     /* int64_t, bytes. */
+    ARGS_DURATION,  /* int64_t, nanoseconds. */
+    ARGS_TEXT,      /* const char *, borrowed from argv. */
+    ARGS_CHOICE,    /* int64_t, the index of the name. */
+    ARGS_LIST,      /* struct args_list; may stand several times. */
+    ARGS_DELIMITER, /* struct args_delimiter */
+};
+
+/* A delimiter with its backslash escapes decoded. It may contain NUL bytes. */
+struct args_delimiter {
+    uint8_t data[64];
+    size_t count; /* 0 if the option was not given. */
 };
 
 /* Texts of one option, in the order in which they were typed. */
@@ -56,7 +64,8 @@ struct args_option {
     size_t name_count;
     const char *heading;  /* Not NULL: in the help, a line before this option. */
     const char *variable; /* ARGS_TEXT: of the environment, whose value goes before the default. */
-    char letter;          /* The same for those in a hurry, "-K"; 0: there is none. */
+    const char *aliases[2]; /* Other long names, as Kafka's tools and rpk spell the option. */
+    char letter;            /* The same for those in a hurry, "-K"; 0: there is none. */
 };
 
 /* One command, or a whole program. */
@@ -101,6 +110,13 @@ MUST_CHECK enum pyr_err args_parse(const struct args_command *command,
                                    void *values,
                                    struct args_found *ret_found,
                                    struct pyr_error *reterr);
+
+/** Return how many words at the start of @argv are options of @command, or values of those. */
+int args_count_leading(const struct args_command *command, int argc, const char *const *argv);
+
+/** Decode the escape sequence at @text: \n, \t, \r, \\, \0 or \xNN. Return its length, or 0 if
+ * @text does not start with one. */
+size_t args_unescape(const char *text, uint8_t *ret_byte);
 
 /** Print the help of @command to @out. */
 void args_help(const struct args_command *command, FILE *out);

@@ -72,6 +72,7 @@ enum pyr_err reach_begin(const struct reach_options *options,
                          struct pyr_error *reterr)
 {
     struct reach reach = {.timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS),
+                          .lists_internal = options->lists_internal,
                           .end = CLIENT_PLACE_END};
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX};
     ASSERT(options->addresses != NULL);

@@ -33,12 +33,15 @@ struct reach_options {
     const char *addresses;
     int64_t timeout_ns;
     bool is_json;
+    bool lists_internal;
     bool fails_if_not_formed; /* Do not wait until --timeout for the cluster to form. */
 };
 
 /* The rows of these options in a command's table, whose struct has them @offset bytes in. */
 #define REACH_ROWS(offset, json_help)                                                    \
     {.name = "server",                                                                   \
+     .aliases = {"bootstrap-server", "brokers"},                                         \
+     .letter = 'b',                                                                      \
      .value = "ADDRESS",                                                                 \
      .fallback = REACH_ADDRESS,                                                          \
      .variable = REACH_VARIABLE,                                                         \
@@ -57,12 +60,21 @@ struct reach_options {
         .field = (offset) + offsetof(struct reach_options, is_json), .help = (json_help) \
     }
 
+/* The --internal row, for commands that list topics or partitions. */
+#define INTERNAL_ROW(offset)                                                \
+    {                                                                       \
+        .name = "internal", .letter = 'i', .kind = ARGS_FLAG,               \
+        .field = (offset) + offsetof(struct reach_options, lists_internal), \
+        .help = "also list internal topics, such as __offsets"              \
+    }
+
 /* An open client. */
 struct reach {
     const struct args_command *command;
     struct io *io;
     struct client *client;
     uint32_t timeout_ms;
+    bool lists_internal; /* --internal was given. */
     enum client_place
         end; /* How to find the end of a partition: at the leader, or at any replica. */
 };

@@ -18,19 +18,9 @@ enum { TEXT_COLUMNS = 79 };
 
 struct show show_count(uint64_t count)
 {
-    char digits[24];
-    int digit_count = snprintf(digits, sizeof digits, "%" PRIu64, count);
-    ASSERT(digit_count > 0);
-
-    struct show show = {{0}};
-    size_t place = 0;
-    for (int index = 0; index < digit_count; index++) {
-        if (index > 0 && (digit_count - index) % 3 == 0) {
-            show.text[place++] = ',';
-        }
-        show.text[place++] = digits[index];
-    }
-    ASSERT(place < sizeof show.text);
+    struct show show;
+    struct text text = text_of(show.text, sizeof show.text);
+    text_put_count(&text, count);
     return show;
 }
 
@@ -139,6 +129,18 @@ void show_wrapped(FILE *out, const char *text, int column, int indent)
         text += strspn(text, " ");
     }
     (void)fputc('\n', out);
+}
+
+void offline_hex(const uint8_t *data, size_t count, char *text)
+{
+    static const char digits[] = "0123456789abcdef";
+    ASSERT(data != NULL);
+
+    for (size_t index = 0; index < count; index++) {
+        text[2 * index] = digits[data[index] >> 4];
+        text[2 * index + 1] = digits[data[index] & 15];
+    }
+    text[2 * count] = '\0';
 }
 
 bool show_is_terminal(FILE *out)

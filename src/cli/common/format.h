@@ -15,6 +15,8 @@
 #include <stdint.h>
 #include <stdio.h>
 
+#include "base/strbuf.h"
+
 /* A short text. */
 struct show {
     char text[40];
@@ -43,6 +45,9 @@ struct show show_bar(double value, double whole, int columns);
 /** Print @text and a new line, broken at blanks so that no line passes 79 columns; lines after the
  * first begin at @indent. The cursor is at @column. */
 void show_wrapped(FILE *out, const char *text, int column, int indent);
+
+/** Write @count bytes of @data to @text as hex digits, followed by a NUL. */
+void offline_hex(const uint8_t *data, size_t count, char *text);
 
 /** Return whether @out is a terminal that can redraw a line. */
 bool show_is_terminal(FILE *out);

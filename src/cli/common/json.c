@@ -41,3 +41,32 @@ void json_field(bool is_next, const char *name, const char *value)
     (void)printf("%s\"%s\":", is_next ? "," : "", name);
     json_string(bytes_of_text(value));
 }
+
+static void print_base64(struct bytes value)
+{
+    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    for (size_t at = 0; at < value.count; at += 3) {
+        size_t left = value.count - at;
+        uint32_t group = 0;
+        for (size_t index = 0; index < 3; index++) {
+            group = group << 8 | (index < left ? value.data[at + index] : 0U);
+        }
+        for (size_t index = 0; index < 4; index++) {
+            (void)putchar(index <= left ? digits[(group >> (18 - 6 * index)) & 63] : '=');
+        }
+    }
+}
+
+void json_bytes_field(bool is_next, const char *name, struct bytes value)
+{
+    (void)printf("%s\"%s\":", is_next ? "," : "", name);
+    if (!value.data) {
+        (void)printf("null");
+    } else if (text_is_utf8(value)) {
+        json_string(value);
+    } else {
+        (void)putchar('"');
+        print_base64(value);
+        (void)printf("\",\"%s_encoding\":\"base64\"", name);
+    }
+}

@@ -20,4 +20,8 @@ void json_string(struct bytes value);
 /** Print "name":"value", with a comma in front if @is_next. Borrows. */
 void json_field(bool is_next, const char *name, const char *value);
 
+/** Print "name":value for a record's key, value or header, without losing a byte: null, a string if
+ * @value is valid UTF-8, and otherwise a base64 string followed by "name_encoding":"base64". */
+void json_bytes_field(bool is_next, const char *name, struct bytes value);
+
 #endif /* COMMON_JSON_H */

@@ -2,6 +2,7 @@
 # Shared by pyralog, pyralog-load and pyralog-sim.
 cli_common_lib = static_library('cli_common',
   'args.c',
+  'completion.c',
   'config_args.c',
   'connect.c',
   'format.c',

@@ -83,7 +83,7 @@ void topic_put_text(const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
     ASSERT(topic->name.count > 0);
-    (void)printf("topic %.*s\n  partitions  %" PRIu32 "\n  copies      %" PRIu32
+    (void)printf("topic %.*s\n  partitions  %" PRIu32 "\n  replicas    %" PRIu32
                  "; an append is acknowledged when %" PRIu32 " of them %s ",
                  (int)topic->name.count, (const char *)topic->name.data, topic->partition_count,
                  settings->replication_factor, settings->write_quorum,
@@ -116,4 +116,9 @@ void topic_put_json(const struct wire_topic *topic)
                  settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT,
                  settings->retention_ms, settings->retention_bytes,
                  settings->is_compacted ? "true" : "false");
+}
+
+bool topic_is_internal(const struct wire_topic *topic)
+{
+    return topic->name.count >= 2 && memcmp(topic->name.data, "__", 2) == 0;
 }

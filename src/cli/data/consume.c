@@ -55,7 +55,7 @@ enum pyr_err place_find(struct reach *reach,
     int64_t ago_ns = 0;
     int64_t time_ms = 0;
     ASSERT(partition != NULL);
-    if (strcmp(place, "start") == 0) {
+    if (strcmp(place, "start") == 0 || strcmp(place, "beginning") == 0) {
         return client_find(reach->client, partition, CLIENT_PLACE_START, 0, ret_offset, reterr);
     }
     if (strcmp(place, "end") == 0) {
@@ -349,16 +349,22 @@ static enum pyr_err topic_consume(struct consumption *consumption, struct pyr_er
 
 /* -- The command -- */
 
-/* Check what no table can. */
-static enum pyr_err options_check(const struct consume_options *options, struct pyr_error *reterr)
+/* Reject options that conflict, and turn --from=-N into --last=N. */
+static enum pyr_err options_check(struct consume_options *options, struct pyr_error *reterr)
 {
-    ASSERT(options->last >= 0);
+    static const struct parse_range negative = {-INT64_MAX, -1};
+    int64_t relative = 0;
+    if ((options->last > 0) + (options->from != NULL) + options->is_from_beginning > 1) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "use only one of --from, --from-beginning and --last");
+    }
+    if (options->from && parse_number(options->from, negative, &relative, NULL) == PYR_OK) {
+        options->last = -relative;
+        options->from = NULL;
+    }
     if (options->group && (options->partitions.count > 0 || options->last > 0)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--group: the group says which partitions are read, and from where on");
-    }
-    if (options->last > 0 && options->from) {
-        return err_set(reterr, PYR_ERR_INVALID, "--last says where to begin: leave --from out");
     }
     return options->format ? format_check(options->format, reterr) : PYR_OK;
 }
@@ -419,12 +425,18 @@ static const struct args_option consume_table[] = {
      FIELD(partitions),
      .help = "read these, with commas between (default: all)"},
     {.name = "from",
+     .aliases = {"offset"},
      .letter = 'o',
      .value = "PLACE",
      .kind = ARGS_TEXT,
      FIELD(from),
-     .help = "where to begin: start, end, an offset, how long ago, such as 10m, or a time, such as "
-             "2026-12-22T17:00:00Z (default: start)"},
+     .help = "where to start: beginning (or start), end, an offset, -N for the last N offsets of "
+             "each partition, an age such as 10m, or a time such as 2026-12-22T17:00:00Z (default: "
+             "beginning)"},
+    {.name = "from-beginning",
+     .kind = ARGS_FLAG,
+     FIELD(is_from_beginning),
+     .help = "start at the oldest record, which is the default"},
     {.name = "last",
      .value = "N",
      .kind = ARGS_NUMBER,
@@ -459,9 +471,17 @@ static const struct args_option consume_table[] = {
     {.name = "key-delimiter",
      .letter = 'K',
      .value = "TEXT",
-     .kind = ARGS_TEXT,
+     .kind = ARGS_DELIMITER,
      FIELD(key_delimiter),
      .help = "print the key and this before a value that has one"},
+    {.name = "delimiter",
+     .letter = 'D',
+     .value = "TEXT",
+     .fallback = "\\n",
+     .kind = ARGS_DELIMITER,
+     FIELD(delimiter),
+     .help = "print this after each record; \\n, \\t, \\r, \\\\, \\0 and \\xNN are decoded, here "
+             "and in --key-delimiter"},
     {.name = "level",
      .value = "LEVEL",
      .fallback = "leader",
@@ -472,7 +492,9 @@ static const struct args_option consume_table[] = {
      .help =
          "how new it has to be: leader (all that was acknowledged), local (what a replica knows to "
          "be committed), quorum (a quorum is asked each time)"},
-    REACH_ROWS(offsetof(struct consume_options, reach), "print a JSON object for each record"),
+    REACH_ROWS(offsetof(struct consume_options, reach),
+               "print a JSON object for each record; a key or value that is not UTF-8 is printed "
+               "as base64, with a key_encoding or value_encoding field"),
 };
 
 static const char *const consume_usage[] = {"pyralog consume [options] TOPIC", NULL};

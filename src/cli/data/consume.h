@@ -19,13 +19,15 @@ struct consume_options {
     struct reach_options reach;
     struct args_list partitions; /* Numbers, with commas between; none: all. */
     const char *from;            /* NULL: the start, or where the group has got to. */
-    const char *key_delimiter;
+    struct args_delimiter key_delimiter;
+    struct args_delimiter delimiter;
     const char *format;
     const char *group;
     int64_t last;
     int64_t count;
     int64_t level;
     bool is_following;
+    bool is_from_beginning;
 };
 
 /* One partition that is read. */

@@ -15,8 +15,6 @@
 #include "cli/data/consume.h"
 
 #define FORMAT_LETTERS "skSKtpoTh%"
-#define FORMAT_ESCAPES "ntr\\0x"
-#define FORMAT_RESULTS "\n\t\r\\"
 
 static void put_bytes(struct bytes bytes)
 {
@@ -28,15 +26,6 @@ static void put_bytes(struct bytes bytes)
 
 /* -- Formats -- */
 
-/* Return the value of the hexadecimal digit @sign, or -1. */
-static int digit_of(char sign)
-{
-    static const char digits[] = "0123456789abcdef0123456789ABCDEF";
-    const char *at = sign != '\0' ? strchr(digits, sign) : NULL;
-    ASSERT(!at || *at == sign);
-    return at ? (int)(at - digits) % 16 : -1;
-}
-
 enum pyr_err format_check(const char *format, struct pyr_error *reterr)
 {
     ASSERT(format != NULL);
@@ -45,12 +34,10 @@ enum pyr_err format_check(const char *format, struct pyr_error *reterr)
         if (*at != '%' && !is_escape) {
             continue;
         }
+        uint8_t byte = 0;
+        bool is_known = is_escape ? args_unescape(at, &byte) > 0
+                                  : at[1] != '\0' && strchr(FORMAT_LETTERS, at[1]) != NULL;
         at++;
-        bool is_known =
-            *at != '\0' && strchr(is_escape ? FORMAT_ESCAPES : FORMAT_LETTERS, *at) != NULL;
-        if (is_escape && *at == 'x') {
-            is_known = digit_of(at[1]) >= 0 && digit_of(at[2]) >= 0;
-        }
         if (!is_known) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "--format: '%.2s' is unknown; there are %%s %%k %%t %%p %%o %%T %%h %%S "
@@ -127,29 +114,15 @@ static void put_formatted(const struct consumption *consumption,
             put_field(consumption, number, record, *at);
         } else if (*at != '\\') {
             (void)putchar(*at);
-        } else if (*++at == 'x') {
-            (void)putchar(digit_of(at[1]) * 16 + digit_of(at[2]));
-            at += 2;
         } else {
-            const char *escape = strchr(FORMAT_ESCAPES, *at);
-            size_t index = (size_t)(escape - FORMAT_ESCAPES);
-            (void)putchar(index < sizeof FORMAT_RESULTS - 1 ? FORMAT_RESULTS[index] : '\0');
+            uint8_t byte = 0;
+            at += args_unescape(at, &byte) - 1;
+            (void)putchar(byte);
         }
     }
 }
 
 /* -- JSON -- */
-
-static void put_json_bytes(const char *name, struct bytes bytes)
-{
-    (void)printf(",\"%s\":", name);
-    if (record_is_null(bytes)) {
-        (void)printf("null");
-    } else {
-        ASSERT(bytes.count <= BATCH_BYTES_MAX);
-        json_string(bytes);
-    }
-}
 
 static void put_json(const struct consumption *consumption,
                      uint32_t number,
@@ -163,13 +136,12 @@ static void put_json(const struct consumption *consumption,
     json_field(false, "topic", consumption->topic_name);
     (void)printf(",\"partition\":%" PRIu32 ",\"offset\":%" PRId64 ",\"timestamp_ms\":%" PRId64,
                  number, record->offset, record->timestamp);
-    put_json_bytes("key", record->key);
-    put_json_bytes("value", record->value);
+    json_bytes_field(true, "key", record->key);
+    json_bytes_field(true, "value", record->value);
     while (record_header_next(&headers, &header)) {
         (void)printf(is_first ? ",\"headers\":[{" : ",{");
-        (void)printf("\"key\":");
-        json_string(header.key);
-        put_json_bytes("value", header.value);
+        json_bytes_field(false, "key", header.key);
+        json_bytes_field(true, "value", header.value);
         (void)printf("}");
         is_first = false;
     }
@@ -192,12 +164,12 @@ void record_print(const struct consumption *consumption,
         put_formatted(consumption, number, record);
         return;
     }
-    if (options->key_delimiter && !record_is_null(record->key)) {
+    if (options->key_delimiter.count > 0 && !record_is_null(record->key)) {
         put_bytes(record->key);
-        (void)fputs(options->key_delimiter, stdout);
+        put_bytes((struct bytes){options->key_delimiter.data, options->key_delimiter.count});
     }
     put_bytes(record->value);
-    (void)putchar('\n');
+    put_bytes((struct bytes){options->delimiter.data, options->delimiter.count});
 }
 
 void gap_print(const struct consumption *consumption,

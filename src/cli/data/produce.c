@@ -25,8 +25,10 @@
 #include "cli/common/format.h"
 #include "cli/data/produce_input.h"
 #include "cli/data/produce_receipt.h"
+#include "client/consumer/fetcher.h"
 #include "client/producer/partition_producer.h"
 #include "io/io.h"
+#include "record/compress.h"
 #include "record/partitioner.h"
 
 enum {
@@ -38,14 +40,28 @@ enum {
 
 #define PARTITION_ANY (-1)
 
+/* The values of --acks, as Kafka spells them. */
+static const char *const acks_names[] = {"all", "-1", "1", "0"};
+
+static const enum client_acks acks_values[] = {CLIENT_ACKS_ALL, CLIENT_ACKS_ALL, CLIENT_ACKS_LEADER,
+                                               CLIENT_ACKS_NONE};
+
+static const char *const compression_names[] =
+    {[PYR_COMPRESSION_NONE] = "none", [PYR_COMPRESSION_LZ4] = "lz4"};
+
 struct produce_options {
     struct reach_options reach;
     const char *key;
-    const char *key_delimiter;
+    struct args_delimiter key_delimiter;
+    struct args_delimiter delimiter;
     struct args_list headers;
     int64_t partition;
     int64_t rate;
+    int64_t acks; /* Index into acks_values. */
+    int64_t compression;
     bool has_receipts;
+    bool is_whole_file;
+    bool has_tombstones;
 };
 
 /* Records on their way together. */
@@ -65,6 +81,7 @@ struct lane {
     uint64_t line_first;              /* Of it. */
     uint64_t records;                 /* In it. */
     uint64_t records_done;
+    struct adaptive adaptive;      /* Skips compression while it does not pay. */
     struct client_receipt receipt; /* Of all that is done; copies: the fewest. */
 };
 
@@ -73,6 +90,9 @@ struct production {
     const char *topic_name;
     struct record_header headers[ARGS_LIST_MAX]; /* Of each record. */
     size_t extra_bytes;                          /* Of a record, beside its line. */
+    enum client_acks acks;
+    const char *unit;               /* What errors call one input record: "line" or "record". */
+    struct bytes_mut lz4_workspace; /* Empty without --compression. */
     struct interrupt interrupt;
     struct reach reach;
     struct client_topic *topic;
@@ -115,7 +135,7 @@ static void receipt_take(struct production *production, const struct batch_sent 
     }
     lane->records_done += sent->records;
     if (production->options.has_receipts) {
-        receipt_print(receipt, production->topic_name, sent->records,
+        receipt_print(receipt, production->topic_name, sent->records, production->acks,
                       production->options.reach.is_json);
         (void)fflush(stdout);
     }
@@ -153,10 +173,11 @@ static enum pyr_err sent_wait(struct production *production, struct pyr_error *r
     const char *fate = reterr->code == PYR_ERR_TIMEOUT ? "it is not known whether it was appended"
                                                        : "not appended";
     if (sent->records == 1) {
-        err_wrap(reterr, "line %" PRIu64 " of the input: %s", sent->line_first, fate);
+        err_wrap(reterr, "%s %" PRIu64 " of the input: %s", production->unit, sent->line_first,
+                 fate);
     } else {
-        err_wrap(reterr, "lines %" PRIu64 " to %" PRIu64 " of the input: %s", sent->line_first,
-                 sent->line_first + sent->records - 1, fate);
+        err_wrap(reterr, "%ss %" PRIu64 " to %" PRIu64 " of the input: %s", production->unit,
+                 sent->line_first, sent->line_first + sent->records - 1, fate);
     }
     return reterr->code;
 }
@@ -199,6 +220,10 @@ static enum pyr_err lane_send(struct production *production,
                                 .line_first = lane->line_first,
                                 .records = lane->records,
                                 .partition = number};
+    if (production->lz4_workspace.data) {
+        client_batch_pack(production->reach.client, &lane->batch, &lane->adaptive,
+                          production->lz4_workspace);
+    }
     err = client_produce_start(lane->producer, &lane->batch, &sent->append, reterr);
     if (err == PYR_OK) {
         production->sent_end++;
@@ -218,6 +243,23 @@ static enum pyr_err lanes_send(struct production *production, struct pyr_error *
     return err;
 }
 
+/* Wait for all batches in flight. With --acks=0 a batch is done once it is queued on its
+ * connection, and exiting then would discard it. A round trip on that connection empties the
+ * queue. */
+static enum pyr_err production_flush(struct production *production, struct pyr_error *reterr)
+{
+    struct client *client = production->reach.client;
+    enum pyr_err err = sent_drain(production, reterr);
+    for (uint32_t number = 0; number < production->lane_count && err == PYR_OK; number++) {
+        int64_t end = 0;
+        if (production->acks == CLIENT_ACKS_NONE && production->lanes[number].producer) {
+            err = client_find(client, client_topic_partition(client, production->topic, number),
+                              CLIENT_PLACE_END, 0, &end, reterr);
+        }
+    }
+    return err;
+}
+
 /* Begin a batch for partition @number with room for @bytes more than its header. */
 static enum pyr_err lane_begin(struct production *production,
                                uint32_t number,
@@ -233,6 +275,7 @@ static enum pyr_err lane_begin(struct production *production,
     if (!lane->producer) {
         const struct client_producer_options options = {
             .partition = client_topic_partition(client, production->topic, number),
+            .acks = production->acks,
             .timeout_ms = production->reach.timeout_ms};
         err = client_producer_open(client, &options, &lane->producer, reterr);
     }
@@ -241,7 +284,7 @@ static enum pyr_err lane_begin(struct production *production,
     }
     if (err == PYR_ERR_BUSY) { /* All of the client's memory is under way, or in other batches. */
         err = lanes_send(production, reterr);
-        err = err == PYR_OK ? sent_drain(production, reterr) : err;
+        err = err == PYR_OK ? production_flush(production, reterr) : err;
         err = err == PYR_OK ? client_batch_begin(client, room, &lane->batch, reterr) : err;
     }
     lane->line_first = production->line;
@@ -262,14 +305,17 @@ static struct record record_of(const struct production *production, struct bytes
     if (options->key) {
         record.key = bytes_of_text(options->key);
     }
-    if (options->key_delimiter) {
-        size_t bytes = strlen(options->key_delimiter);
-        const uint8_t *at = memmem(line.data, line.count, options->key_delimiter, bytes);
+    if (options->key_delimiter.count > 0) {
+        size_t bytes = options->key_delimiter.count;
+        const uint8_t *at = memmem(line.data, line.count, options->key_delimiter.data, bytes);
         if (at) {
             size_t key_bytes = (size_t)(at - line.data);
             record.key = (struct bytes){line.data, key_bytes};
             record.value = (struct bytes){at + bytes, line.count - key_bytes - bytes};
         }
+    }
+    if (options->has_tombstones && record.value.count == 0) {
+        record.value.data = NULL;
     }
     return record;
 }
@@ -324,11 +370,12 @@ static enum pyr_err line_take(struct production *production,
  * none: what was read may end in the midst of one. */
 static enum pyr_err lines_take(struct production *production, bool is_end, struct pyr_error *reterr)
 {
+    const struct args_delimiter *delimiter = &production->options.delimiter;
     const uint8_t *at = production->read;
     const uint8_t *end = at + production->read_bytes;
     enum pyr_err err = PYR_OK;
     while (at < end && err == PYR_OK && !interrupt_has_come(&production->interrupt)) {
-        const uint8_t *stop = memchr(at, '\n', (size_t)(end - at));
+        const uint8_t *stop = memmem(at, (size_t)(end - at), delimiter->data, delimiter->count);
         if (!stop && !is_end) {
             break;
         }
@@ -337,12 +384,26 @@ static enum pyr_err lines_take(struct production *production, bool is_end, struc
             err = line_take(production, (struct bytes){at, (size_t)((stop ? stop : end) - at)},
                             reterr);
         }
-        at = stop ? stop + 1 : end;
+        at = stop ? stop + delimiter->count : end;
     }
     production->read_bytes = (size_t)(end - at);
     ASSERT(production->read_bytes <= production->read_room);
     memmove(production->read, at, production->read_bytes);
     return err;
+}
+
+/* For --whole-file: at the end of a file, turn all of its bytes into one record. */
+static enum pyr_err file_add_record(struct production *production,
+                                    bool is_end,
+                                    struct pyr_error *reterr)
+{
+    if (!is_end || interrupt_has_come(&production->interrupt)) {
+        return PYR_OK;
+    }
+    const struct bytes content = {production->read, production->read_bytes};
+    production->read_bytes = 0;
+    enum pyr_err err = line_await(production, reterr);
+    return err == PYR_OK ? line_take(production, content, reterr) : err;
 }
 
 /* Read what there is of the input, and wait if there is nothing. */
@@ -354,8 +415,8 @@ static enum pyr_err lines_read(struct production *production,
     size_t count = 0;
     if (room > BATCH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "line %" PRIu64 " is longer than a record can be, %s with all it has",
-                       production->line, show_bytes(BATCH_BYTES_MAX).text);
+                       "%s %" PRIu64 " of the input exceeds the maximum batch size of %s",
+                       production->unit, production->line, show_bytes(BATCH_BYTES_MAX).text);
     }
     if (room > production->read_room) {
         uint8_t *read = realloc(production->read, 2 * room);
@@ -402,7 +463,8 @@ static enum pyr_err production_run(struct production *production, struct pyr_err
     while (!input_is_over(&production->input) && err == PYR_OK) {
         err = lines_read(production, &is_end, reterr);
         if (err == PYR_OK) {
-            err = lines_take(production, is_end, reterr);
+            err = production->options.is_whole_file ? file_add_record(production, is_end, reterr)
+                                                    : lines_take(production, is_end, reterr);
         }
         if (err == PYR_OK) {
             err = lanes_send(production, reterr);
@@ -415,7 +477,7 @@ static enum pyr_err production_run(struct production *production, struct pyr_err
         }
         input_show(&production->input, production->line - 1);
     }
-    if (sent_drain(production, &error) != PYR_OK && err == PYR_OK) {
+    if (production_flush(production, &error) != PYR_OK && err == PYR_OK) {
         err = error.code;
         *reterr = error;
     }
@@ -446,10 +508,22 @@ static enum pyr_err headers_read(struct production *production, struct pyr_error
 
 static enum pyr_err production_open(struct production *production, struct pyr_error *reterr)
 {
-    int64_t wanted = production->options.partition;
+    const struct produce_options *options = &production->options;
+    int64_t wanted = options->partition;
     (void)pthread_mutex_init(&production->lock, NULL);
     (void)pthread_cond_init(&production->ended, NULL);
     production->line = 1;
+    production->acks = acks_values[options->acks];
+    bool has_lines = !options->is_whole_file && options->delimiter.count == 1 &&
+                     options->delimiter.data[0] == '\n';
+    production->unit = has_lines ? "line" : "record";
+    if (options->compression == PYR_COMPRESSION_LZ4) {
+        size_t bytes = compress_pack_workspace_bytes();
+        production->lz4_workspace = (struct bytes_mut){malloc(bytes), bytes};
+        if (!production->lz4_workspace.data) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "cannot allocate %zu bytes for LZ4", bytes);
+        }
+    }
     enum pyr_err err =
         reach_topic(&production->reach, production->topic_name, &production->topic, reterr);
     if (err == PYR_OK) {
@@ -460,7 +534,10 @@ static enum pyr_err production_open(struct production *production, struct pyr_er
                        "--partition: topic '%s' has the partitions 0 to %" PRIu32,
                        production->topic_name, production->lane_count - 1);
     }
-    ASSERT(err != PYR_OK || production->lane_count > 0);
+    if (err == PYR_OK) { /* Otherwise every short run would write to partition 0. */
+        production->turn =
+            (uint32_t)(io_random_seed(production->reach.io) % production->lane_count);
+    }
     return err;
 }
 
@@ -481,6 +558,7 @@ static void production_close(struct production *production)
     (void)pthread_mutex_destroy(&production->lock);
     free(production->lanes);
     free(production->read);
+    free(production->lz4_workspace.data);
     free(production);
 }
 
@@ -509,13 +587,13 @@ static int produce_all(struct production *production,
         const struct lane *lane = &production->lanes[number];
         if (lane->records_done > 0 && !production->options.has_receipts) {
             receipt_print(&lane->receipt, production->topic_name, lane->records_done,
-                          production->options.reach.is_json);
+                          production->acks, production->options.reach.is_json);
         }
     }
     if (err == PYR_OK && interrupt_has_come(&production->interrupt)) {
         (void)fflush(stdout);
-        (void)err_set(&error, PYR_ERR_CLOSED, "interrupted behind line %" PRIu64 " of the input",
-                      production->line - 1);
+        (void)err_set(&error, PYR_ERR_CLOSED, "interrupted behind %s %" PRIu64 " of the input",
+                      production->unit, production->line - 1);
         (void)args_fail(command, &error);
         return INTERRUPT_STATUS;
     }
@@ -562,9 +640,10 @@ static const struct args_option produce_table[] = {
      .kind = ARGS_NUMBER,
      FIELD(partition),
      .range = {0, WIRE_PARTITIONS_MAX - 1},
-     .help = "append to this one (default: by the key, as Kafka's clients do; without a key the "
-             "partitions take turns)"},
+     .help = "write to this partition (default: by key hash, as Kafka's clients do; records "
+             "without a key go to a random partition, then to the next one after each batch)"},
     {.name = "key",
+     .letter = 'k',
      .value = "TEXT",
      .kind = ARGS_TEXT,
      FIELD(key),
@@ -572,9 +651,46 @@ static const struct args_option produce_table[] = {
     {.name = "key-delimiter",
      .letter = 'K',
      .value = "TEXT",
-     .kind = ARGS_TEXT,
+     .kind = ARGS_DELIMITER,
      FIELD(key_delimiter),
      .help = "a line is a key, this, and a value; without it a value alone"},
+    {.name = "delimiter",
+     .letter = 'D',
+     .value = "TEXT",
+     .fallback = "\\n",
+     .kind = ARGS_DELIMITER,
+     FIELD(delimiter),
+     .help = "split the input into records at this delimiter; \\n, \\t, \\r, \\\\, \\0 and \\xNN "
+             "are decoded, here and in --key-delimiter"},
+    {.name = "whole-file",
+     .kind = ARGS_FLAG,
+     FIELD(is_whole_file),
+     .help = "send each file, or all of standard input, as one record instead of splitting it at "
+             "--delimiter"},
+    {.name = "tombstone",
+     .letter = 'Z',
+     .kind = ARGS_FLAG,
+     FIELD(has_tombstones),
+     .help = "send empty values as null; in a compacted topic, that deletes the key"},
+    {.name = "acks",
+     .value = "ACKS",
+     .fallback = "all",
+     .kind = ARGS_CHOICE,
+     FIELD(acks),
+     .names = acks_names,
+     .name_count = sizeof acks_names / sizeof *acks_names,
+     .help = "all or -1: wait for the write quorum, as the topic's sync policy defines it; 1: wait "
+             "until the leader has the records in memory, so a leader failure can lose them; 0: do "
+             "not wait, so rejected or lost records go unreported"},
+    {.name = "compression",
+     .letter = 'z',
+     .value = "CODEC",
+     .fallback = "none",
+     .kind = ARGS_CHOICE,
+     FIELD(compression),
+     .names = compression_names,
+     .name_count = sizeof compression_names / sizeof *compression_names,
+     .help = "none or lz4; batches that are small or compress poorly are sent uncompressed"},
     {.name = "header",
      .letter = 'H',
      .value = "NAME=VALUE",
@@ -603,8 +719,12 @@ static const char *const produce_about[] = {
     "records are, and how many copies are on stable storage. If a node falls meanwhile,",
     "its successor is found, and nothing is appended twice.", NULL};
 static const char *const produce_examples[] = {
-    "echo hello | pyralog produce orders", "pyralog produce -K : orders pairs.txt",
-    "pyralog produce -H source=a --rate=1000 orders *.log", NULL};
+    "echo hello | pyralog produce orders",
+    "pyralog produce -K : orders pairs.txt",
+    "echo user7: | pyralog produce -K : -Z users",
+    "pyralog produce --whole-file images *.png",
+    "pyralog produce -H source=a --rate=1000 orders *.log",
+    NULL};
 
 const struct args_command produce_command = {
     .words = "pyralog produce",

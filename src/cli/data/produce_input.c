@@ -114,7 +114,7 @@ void input_show(struct input *input, uint64_t lines)
         return;
     }
     input->shown_ns = now_ns;
-    (void)fprintf(stderr, "\r%s lines, %s, %s lines/s", show_count(lines).text,
+    (void)fprintf(stderr, "\r%s, %s, %s lines/s", plural(lines, "line").text,
                   show_bytes(input->bytes).text,
                   show_count((uint64_t)((double)lines * NS_PER_S / (double)since_ns)).text);
     if (input->bytes_total > 0) {

@@ -14,8 +14,21 @@
 void receipt_print(const struct client_receipt *receipt,
                    const char *topic,
                    uint64_t records,
+                   enum client_acks acks,
                    bool is_json)
 {
+    if (acks == CLIENT_ACKS_NONE && is_json) {
+        (void)printf("{");
+        json_field(false, "topic", topic);
+        (void)printf(",\"partition\":%" PRIu32 ",\"records\":%" PRIu64 ",\"acknowledged\":false}\n",
+                     receipt->partition, records);
+        return;
+    }
+    if (acks == CLIENT_ACKS_NONE) {
+        (void)printf("%s-%" PRIu32 ": %s sent, not acknowledged\n", topic, receipt->partition,
+                     plural(records, "record").text);
+        return;
+    }
     ASSERT(receipt->offset_end > receipt->offset);
     if (is_json) {
         (void)printf("{");
@@ -28,9 +41,8 @@ void receipt_print(const struct client_receipt *receipt,
                      receipt->copies_memory, receipt->copies_durable);
         return;
     }
-    (void)printf("%s-%" PRIu32 ": %s record%s, offset%s %" PRId64, topic, receipt->partition,
-                 show_count(records).text, records == 1 ? "" : "s", records == 1 ? "" : "s",
-                 receipt->offset);
+    (void)printf("%s-%" PRIu32 ": %s, offset%s %" PRId64, topic, receipt->partition,
+                 plural(records, "record").text, records == 1 ? "" : "s", receipt->offset);
     if (receipt->offset_end - 1 > receipt->offset) {
         (void)printf(" to %" PRId64, receipt->offset_end - 1);
     }

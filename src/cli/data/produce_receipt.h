@@ -13,6 +13,7 @@
 void receipt_print(const struct client_receipt *receipt,
                    const char *topic,
                    uint64_t records,
+                   enum client_acks acks,
                    bool is_json);
 
 #endif /* DATA_PRODUCE_RECEIPT_H */

@@ -38,6 +38,7 @@ struct topic_options {
     bool keeps_all;
     bool is_compacted;
     bool is_unclean;
+    bool if_not_exists;
 };
 
 /* -- One change -- */
@@ -185,8 +186,9 @@ static int create_run(const struct args_command *command, int argc, char **argv)
                                                 : (uint64_t)options->retention_bytes,
                          .is_compacted = options->is_compacted},
             .timeout_ms = change.reach.timeout_ms}};
-    if (change_ask(&change, &error) != PYR_OK) {
-        return change_end(&change, error.code, &error, "");
+    enum pyr_err err = change_ask(&change, &error);
+    if (err != PYR_OK && !(err == PYR_ERR_EXISTS && options->if_not_exists)) {
+        return change_end(&change, err, &error, "");
     }
     leaders_await(&change);
     return change_show(&change);
@@ -337,6 +339,7 @@ static int restore_run(const struct args_command *command, int argc, char **argv
 
 static const struct args_option create_table[] = {
     {.name = "partitions",
+     .letter = 'p',
      .value = "N",
      .fallback = "1",
      .kind = ARGS_NUMBER,
@@ -344,6 +347,8 @@ static const struct args_option create_table[] = {
      .range = {1, WIRE_PARTITIONS_MAX},
      .help = "logs that the topic is divided into: order holds within each"},
     {.name = "replicas",
+     .aliases = {"replication-factor"},
+     .letter = 'r',
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(replicas),
@@ -406,6 +411,10 @@ static const struct args_option create_table[] = {
      .kind = ARGS_FLAG,
      FIELD(keeps_all),
      .help = "remove nothing, but for what the three before say"},
+    {.name = "if-not-exists",
+     .kind = ARGS_FLAG,
+     FIELD(if_not_exists),
+     .help = "succeed if the topic already exists, and leave its settings unchanged"},
     REACH_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
 };
 
@@ -434,6 +443,7 @@ const struct args_command topic_create_command = {
 
 static const struct args_option alter_table[] = {
     {.name = "partitions",
+     .letter = 'p',
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(partitions),
@@ -446,6 +456,8 @@ static const struct args_option alter_table[] = {
      .range = {(int64_t)SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX},
      .help = "size of the log's files from now on (default: as before)"},
     {.name = "replicas",
+     .aliases = {"replication-factor"},
+     .letter = 'r',
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(replicas),
@@ -508,7 +520,7 @@ static const char *const alter_about[] = {
 static const char *const alter_examples[] = {"pyralog topic alter --segment-size=64MiB orders",
                                              "pyralog topic alter --partitions=12 orders",
                                              "pyralog topic alter --write-quorum=3 orders",
-                                             "pyralog topic alter --retention=168h orders", NULL};
+                                             "pyralog topic alter --retention=7d orders", NULL};
 
 const struct args_command topic_alter_command = {
     .words = "pyralog topic alter",

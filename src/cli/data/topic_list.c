@@ -13,31 +13,36 @@
 
 /* -- List -- */
 
-static void list_print(const struct wire_metadata_answer *answer, bool is_json)
+static void list_print(const struct wire_metadata_answer *answer,
+                       const struct reach_options *options)
 {
-    ASSERT(answer->error == PYR_OK);
-    if (is_json) {
-        (void)printf("{\"topics\":[");
-        for (uint32_t index = 0; index < answer->topic_count; index++) {
-            (void)printf("%s", index > 0 ? "," : "");
-            topic_put_json(&answer->topics[index]);
-            (void)printf("}");
-        }
-        (void)printf("]}\n");
-        return;
-    }
-    if (answer->topic_count == 0) {
-        (void)printf("no topics; pyralog topic create makes one\n");
-        return;
-    }
-    (void)printf("%-32s %10s %8s %12s  %s\n", "TOPIC", "PARTITIONS", "COPIES", "WRITE QUORUM",
-                 "SYNC");
+    uint32_t listed = 0;
+    (void)printf("%s", options->is_json ? "{\"topics\":[" : "");
     for (uint32_t index = 0; index < answer->topic_count; index++) {
         const struct wire_topic *topic = &answer->topics[index];
+        if (topic_is_internal(topic) && !options->lists_internal) {
+            continue;
+        }
+        bool is_first = listed++ == 0;
+        if (options->is_json) {
+            (void)printf("%s", is_first ? "" : ",");
+            topic_put_json(topic);
+            (void)printf("}");
+            continue;
+        }
+        if (is_first) {
+            (void)printf("%-32s %10s %8s %12s  %s\n", "TOPIC", "PARTITIONS", "REPLICAS",
+                         "WRITE QUORUM", "SYNC");
+        }
         (void)printf("%-32.*s %10" PRIu32 " %8" PRIu32 " %12" PRIu32 "  %s\n",
                      (int)topic->name.count, (const char *)topic->name.data, topic->partition_count,
                      topic->settings.replication_factor, topic->settings.write_quorum,
                      topic_sync(topic));
+    }
+    if (options->is_json) {
+        (void)printf("]}\n");
+    } else if (listed == 0) {
+        (void)printf("no topics; pyralog topic create makes one\n");
     }
 }
 
@@ -58,7 +63,7 @@ static int list_run(const struct args_command *command, int argc, char **argv)
     ASSERT(found.operand_count == 0);
     enum pyr_err err = reach_metadata(&reach, NULL, &call, &error);
     if (err == PYR_OK) {
-        list_print(&call.answer.as.metadata_answer, options.reach.is_json);
+        list_print(&call.answer.as.metadata_answer, &options.reach);
     }
     client_call_release(reach.client, &call);
     reach_close(&reach);
@@ -88,7 +93,7 @@ static void describe_text(const struct view *view)
     ASSERT(view->partition_count > 0);
     topic_put_text(&view->answer->topics[0]);
     (void)printf("\n%9s %6s %8s %14s %14s  %s\n", "PARTITION", "LEADER", "EPOCH", "FIRST",
-                 "COMMITTED", "COPIES ON NODES");
+                 "COMMITTED", "REPLICAS");
     for (uint32_t index = 0; index < view->partition_count; index++) {
         const struct view_partition *partition = &view->partitions[index];
         const struct view_replica *leader = view_leader(partition);
@@ -124,11 +129,18 @@ static int describe_run(const struct args_command *command, int argc, char **arg
 /* -- Tables -- */
 
 static const struct args_option list_table[] = {
+    INTERNAL_ROW(offsetof(struct view_options, reach)),
     REACH_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
 };
 
-static const char *const list_usage[] = {"pyralog topic list", NULL};
-static const char *const list_about[] = {"Lists all topics.", NULL};
+static const struct args_option describe_table[] = {
+    REACH_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
+};
+
+static const char *const list_usage[] = {"pyralog topic list [options]",
+                                         "pyralog topic ls [options]", NULL};
+static const char *const list_about[] = {
+    "Lists the topics. Internal topics are hidden unless --internal is given.", NULL};
 static const char *const list_examples[] = {
     "pyralog topic list", "pyralog topic list --json --server=10.0.0.7:9192", NULL};
 
@@ -155,8 +167,8 @@ const struct args_command topic_describe_command = {
     .summary = "show a topic and where its copies are",
     .usage = describe_usage,
     .about = describe_about,
-    .options = list_table,
-    .option_count = sizeof list_table / sizeof *list_table,
+    .options = describe_table,
+    .option_count = sizeof describe_table / sizeof *describe_table,
     .operand = "TOPIC",
     .operands_min = 1,
     .operands_max = 1,

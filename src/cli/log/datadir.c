@@ -14,18 +14,6 @@
 
 enum { LOGS_MIN = 16 };
 
-void offline_hex(const uint8_t *data, size_t count, char *text)
-{
-    static const char digits[] = "0123456789abcdef";
-    ASSERT(data != NULL);
-
-    for (size_t index = 0; index < count; index++) {
-        text[2 * index] = digits[data[index] >> 4];
-        text[2 * index + 1] = digits[data[index] & 15];
-    }
-    text[2 * count] = '\0';
-}
-
 /* -- The table of logs -- */
 
 struct offline_log *offline_log_find(const struct offline *offline,

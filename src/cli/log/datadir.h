@@ -142,8 +142,4 @@ MUST_CHECK enum pyr_err offline_log_take(struct offline_log *log,
                                          const struct wal_inspect_entry *entry,
                                          struct pyr_error *reterr);
 
-/** Write @count bytes at @data in hexadecimal into @text, which has room for twice as many and a
- * zero. */
-void offline_hex(const uint8_t *data, size_t count, char *text);
-
 #endif /* LOG_DATADIR_H */

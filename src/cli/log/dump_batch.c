@@ -50,34 +50,22 @@ static void field_print(struct bytes field)
     }
 }
 
-static void field_json(const char *name, struct bytes field)
-{
-    ASSERT(name != NULL);
-
-    (void)printf(",\"%s\":", name);
-    if (record_is_null(field)) {
-        (void)printf("null");
-    } else {
-        json_string(field);
-    }
-}
-
 static void record_json(const char *log, const struct record_view *view)
 {
     (void)printf("{");
     json_field(false, "log", log);
     (void)printf(",\"offset\":%" PRId64 ",\"timestamp_ms\":%" PRId64, view->offset,
                  view->timestamp);
-    field_json("key", view->key);
-    field_json("value", view->value);
+    json_bytes_field(true, "key", view->key);
+    json_bytes_field(true, "value", view->value);
     (void)printf(",\"headers\":[");
     struct bytes rest = view->headers;
     struct record_header header;
     for (int32_t index = 0; record_header_next(&rest, &header); index++) {
         ASSERT(index < view->header_count);
-        (void)printf("%s{\"key\":", index > 0 ? "," : "");
-        json_string(header.key);
-        field_json("value", header.value);
+        (void)printf("%s{", index > 0 ? "," : "");
+        json_bytes_field(false, "key", header.key);
+        json_bytes_field(true, "value", header.value);
         (void)printf("}");
     }
     (void)printf("]}\n");

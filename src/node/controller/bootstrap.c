@@ -7,6 +7,8 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/strbuf.h"
+
 #define REPEAT_NS UINT64_C(500000000)
 
 /* Starts of a node that came to its cluster later are counted from as many of these on as have
@@ -166,8 +168,8 @@ static void proposal_go_on(struct formation *formation)
     if (!identity_keep(station, &identity)) {
         return;
     }
-    station_tell(station, "cluster_formed", "cluster '%s' of %" PRIu32 " nodes", node->cluster_name,
-                 identity.seat_count);
+    station_tell(station, "cluster_formed", "cluster '%s' of %s", node->cluster_name,
+                 plural(identity.seat_count, "node").text);
     for (uint32_t seat = 0; seat < identity.seat_count; seat++) {
         if (!node_id_equal(identity.seats[seat].node, node->self.node)) {
             form_send(station, identity.seats[seat].node, WIRE_FORMED);
@@ -411,8 +413,8 @@ void formation_take(struct formation *formation, const struct wire_message *mess
         cluster_equal(&identity.cluster, message->as.form.cluster.value)) {
         identity.state = IDENTITY_FORMED;
         if (identity_keep(station, &identity)) {
-            station_tell(station, "cluster_formed", "cluster '%s' of %" PRIu32 " nodes",
-                         station->node->cluster_name, identity.seat_count);
+            station_tell(station, "cluster_formed", "cluster '%s' of %s",
+                         station->node->cluster_name, plural(identity.seat_count, "node").text);
         }
     } else if (may_join(station, message)) {
         cluster_join(station, message);

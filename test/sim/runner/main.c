@@ -3,6 +3,7 @@
  * sim/runner/main - pyralog-sim: whole clusters in virtual time, judged, a seed at a time.
  */
 #include "base/assert.h"
+#include "cli/common/completion.h"
 #include "sim/runner/run.h"
 #include "sim/runner/seed_options.h"
 
@@ -36,7 +37,9 @@ int main(int argc, char **argv)
     struct args_found found;
     ASSERT(argc > 0);
 
-    int status = args_begin(command, argc - 1, argv + 1, &options, &found);
+    int status = completion_print_if_requested(command, argc, argv)
+                     ? args_end(command, 0)
+                     : args_begin(command, argc - 1, argv + 1, &options, &found);
     if (status < 0) {
         status = sim_start(command, &options);
     }

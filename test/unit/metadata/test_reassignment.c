@@ -144,7 +144,7 @@ TEST(cluster_moves, are_refused_with_a_reason)
     is_silent[2] = is_silent[3] = true;
     CHECK_INT(cluster_partition_move(&desk, &wanted, moves, &decision, &error), PYR_ERR_BUSY);
     CHECK_TEXT(error.message,
-               "'orders-0': of its 3 copies 1 answer, and 2 have to, to change who holds it");
+               "'orders-0': only 1 of its 3 replicas responded, but a reassignment needs 2");
     is_silent[2] = false;
     CHECK_INT(cluster_partition_move(&desk, &wanted, moves, &decision, &error), PYR_OK);
     CHECK(town_commit(stage.town, &decision));
@@ -199,7 +199,7 @@ TEST(cluster_drain, empties_nodes_that_leave)
     CHECK_INT(leave(&stage, 1, false, &error), PYR_OK);
     CHECK_INT(leave(&stage, 2, false, &error), PYR_ERR_CONDITION);
     CHECK_TEXT(error.message,
-               "node 2 cannot leave: 2 nodes would stay, and topic 'orders' has 3 copies");
+               "node 2 cannot leave: 2 nodes would remain, but topic 'orders' needs 3 replicas");
     CHECK_INT(leave(&stage, 9, false, &error), PYR_ERR_NOT_FOUND);
 
     cluster_drain(&desk, is_lost, &decision);

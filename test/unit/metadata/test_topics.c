@@ -167,7 +167,7 @@ TEST(cluster_topic_alter, changes_what_it_can)
     static const char *const messages[] = {
         "topic 'orders': it has 2 partitions, and can only get more",
         "topic 'orders': unclean_election cannot be changed yet: make another topic",
-        "topic 'orders': 5 copies need as many nodes that answer; there are 3",
+        "topic 'orders': not enough live nodes for 5 replicas: found 3",
         "topic 'orders': 8 replicas: at most 7 are possible",
     };
 

@@ -1,0 +1,203 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/common/completion.h"
+
+#include <string.h>
+
+#include "base/assert.h"
+
+/* -- bash -- */
+
+void completion_bash_options(const struct args_command *command, FILE *out)
+{
+    ASSERT(command->words != NULL);
+
+    for (size_t index = 0; index < command->option_count; index++) {
+        const struct args_option *option = &command->options[index];
+        (void)fprintf(out, "--%s%s ", option->name, option->kind == ARGS_FLAG ? "" : "=");
+    }
+    (void)fprintf(out, "--help --version");
+}
+
+/* Print the case for the values of a choice. */
+static void print_choice(const struct args_option *option, FILE *out)
+{
+    ASSERT(option->kind == ARGS_CHOICE);
+
+    (void)fprintf(out, "    --%s) words=\"", option->name);
+    for (size_t index = 0; index < option->name_count; index++) {
+        (void)fprintf(out, "%s%s", index > 0 ? " " : "", option->names[index]);
+    }
+    (void)fprintf(out, "\" ;;\n");
+}
+
+void completion_bash_values(const struct args_command *command, FILE *out)
+{
+    ASSERT(command->words != NULL);
+
+    for (size_t index = 0; index < command->option_count; index++) {
+        const struct args_option *option = &command->options[index];
+        bool is_path = option->kind == ARGS_TEXT &&
+                       (strcmp(option->value, "DIR") == 0 || strcmp(option->value, "FILE") == 0);
+        if (option->kind == ARGS_CHOICE) {
+            print_choice(option, out);
+        } else if (is_path) {
+            (void)fprintf(out, "    --%s) files=%s ;;\n", option->name,
+                          strcmp(option->value, "DIR") == 0 ? "-d" : "-f");
+        }
+    }
+}
+
+void completion_bash_begin(const char *function, const char *helpers, FILE *out)
+{
+    ASSERT(function != NULL);
+
+    (void)fprintf(out,
+                  "# SPDX-License-Identifier: Apache-2.0\n"
+                  "# Generated from the option tables; do not edit.\n"
+                  "%s%s()\n"
+                  "{\n"
+                  "  local word=${COMP_WORDS[COMP_CWORD]} option= words= files=\n"
+                  "  # Bash breaks an option, its = and its value into three words.\n"
+                  "  if [ \"$word\" = = ]; then option=${COMP_WORDS[COMP_CWORD-1]} word=\n"
+                  "  elif [ \"${COMP_WORDS[COMP_CWORD-1]}\" = = ]; then "
+                  "option=${COMP_WORDS[COMP_CWORD-2]}\n"
+                  "  fi\n",
+                  helpers, function);
+}
+
+void completion_bash_end(const char *function, const char *program, FILE *out)
+{
+    ASSERT(program != NULL);
+
+    (void)fprintf(out,
+                  "  if [ -n \"$files\" ]; then\n"
+                  "    compopt -o filenames\n"
+                  "    mapfile -t COMPREPLY < <(compgen $files -- \"$word\")\n"
+                  "  else\n"
+                  "    mapfile -t COMPREPLY < <(compgen -W \"$words\" -- \"$word\")\n"
+                  "    [[ ${COMPREPLY[0]-} != *= ]] || compopt -o nospace\n"
+                  "  fi\n"
+                  "}\n"
+                  "complete -F %s %s\n",
+                  function, program);
+}
+
+/* -- zsh -- */
+
+void completion_zsh_begin(const char *program, FILE *out)
+{
+    (void)fprintf(out,
+                  "#compdef %s\n# SPDX-License-Identifier: Apache-2.0\n# Generated from the option "
+                  "tables; do not edit.\n",
+                  program);
+}
+
+void completion_zsh_quote(const char *text, const char *escaped, FILE *out)
+{
+    ASSERT(escaped != NULL);
+    for (; *text; text++) {
+        if (*text == '\'') {
+            (void)fputs("'\\''", out);
+            continue;
+        }
+        if (strchr(escaped, *text)) {
+            (void)fputc('\\', out);
+        }
+        (void)fputc(*text, out);
+    }
+}
+
+/* Print what to offer for a value called @value. */
+static void put_files(const char *value, FILE *out)
+{
+    ASSERT(value != NULL);
+    if (strcmp(value, "DIR") == 0) {
+        (void)fputs("_files -/", out);
+    } else if (strcmp(value, "FILE") == 0) {
+        (void)fputs("_files", out);
+    }
+}
+
+static void put_option(const struct args_option *option, FILE *out)
+{
+    bool is_flag = option->kind == ARGS_FLAG;
+    ASSERT(is_flag || option->value != NULL);
+    (void)fprintf(out, "      '%s--%s%s[", option->kind == ARGS_LIST ? "*" : "", option->name,
+                  is_flag ? "" : "=");
+    completion_zsh_quote(option->help, "[]:\\", out);
+    (void)fputc(']', out);
+    if (!is_flag) {
+        (void)fputc(':', out);
+        completion_zsh_quote(option->value, ":\\", out);
+        (void)fputc(':', out);
+    }
+    if (option->kind == ARGS_CHOICE) {
+        for (size_t index = 0; index < option->name_count; index++) {
+            (void)fprintf(out, "%s%s", index == 0 ? "(" : " ", option->names[index]);
+        }
+        (void)fputc(')', out);
+    } else if (!is_flag) {
+        put_files(option->value, out);
+    }
+    (void)fputs("' \\\n", out);
+}
+
+/* Print what to offer for operands of the given @kinds. The blank before the
+ * function keeps zsh from adding arguments of its own. */
+static void put_operands(const char *kinds, FILE *out)
+{
+    int number = 0;
+    ASSERT(kinds != NULL);
+    while (*kinds) {
+        size_t bytes = strcspn(kinds, " ");
+        bool is_last = kinds[bytes] == '\0';
+        (void)fprintf(out, " \\\n      '");
+        (void)(is_last ? fprintf(out, "*") : fprintf(out, "%d", ++number));
+        if (kinds[0] == '-') {
+            (void)fprintf(out, ":%s'", kinds[1] == 'd' ? "DIR:_files -/" : "FILE:_files");
+        } else {
+            (void)fprintf(out, ":%.*s: _pyralog_names %.*s'", (int)bytes, kinds, (int)bytes, kinds);
+        }
+        kinds += bytes + !is_last;
+    }
+}
+
+void completion_zsh_arguments(const struct args_command *command, const char *operands, FILE *out)
+{
+    ASSERT(command->words != NULL);
+    (void)fputs("    _arguments -s \\\n", out);
+    for (size_t index = 0; index < command->option_count; index++) {
+        put_option(&command->options[index], out);
+    }
+    (void)fputs("      '--help[print help]' '--version[print the version]'", out);
+    put_operands(operands, out);
+    (void)fputc('\n', out);
+}
+
+/* -- Programs without subcommands -- */
+
+bool completion_print_if_requested(const struct args_command *command, int argc, char **argv)
+{
+    const char *program = command->words;
+    if (argc == 2 && strcmp(argv[1], "--completion=zsh") == 0) {
+        completion_zsh_begin(program, stdout);
+        completion_zsh_arguments(command, command->operands_max > 0 ? "-f" : "", stdout);
+        return true;
+    }
+    if (argc != 2 || strcmp(argv[1], "--completion=bash") != 0) {
+        return false;
+    }
+    char function[32];
+    (void)snprintf(function, sizeof function, "_%s", program);
+    for (char *dash = strchr(function, '-'); dash; dash = strchr(dash, '-')) {
+        *dash = '_';
+    }
+    completion_bash_begin(function, "", stdout);
+    (void)printf("  case $option in\n");
+    completion_bash_values(command, stdout);
+    (void)printf("    '') words=\"");
+    completion_bash_options(command, stdout);
+    (void)printf("\" ;;\n  esac\n");
+    completion_bash_end(function, program, stdout);
+    return true;
+}
