@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * group/coordinator - what members ask, and what they are told.
- *
- * Each call finds the member, judges its generation, and lets rebalance.c go on with what follows.
+ * Request handling: each call finds the member, checks its generation, and leaves state changes to
+ * rebalance.c.
  */
 #include "group/coordinator.h"
 
@@ -11,7 +10,7 @@
 #include "base/mutant.h"
 #include "group/internal.h"
 
-/* What `names` has under a group's name. */
+/* The value stored in `names` for each group. */
 struct group_place {
     struct group *group;
 };
@@ -27,7 +26,7 @@ enum pyr_err coordinator_create(struct io *io,
     struct coordinator *coordinator =
         io_alloc(io, sizeof *coordinator, _Alignof(struct coordinator));
     if (!coordinator) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the members of groups");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory allocating the group coordinator");
     }
     coordinator->io = io;
     coordinator->due_ns = UINT64_MAX;
@@ -38,7 +37,6 @@ enum pyr_err coordinator_create(struct io *io,
     return PYR_OK;
 }
 
-/* Return the group @name, or NULL. */
 static struct group *group_find(const struct coordinator *coordinator, struct bytes name)
 {
     struct kv_view view;
@@ -80,7 +78,7 @@ void group_destroy(struct group *group)
     struct coordinator *coordinator = group->coordinator;
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
-        member->joining = NULL; /* They stay with who asked. */
+        member->joining = NULL; /* Pending requests belong to the caller. */
         member->syncing = NULL;
         member_remove(member, WIRE_VERDICT_NO_MEMBER);
     }
@@ -113,9 +111,8 @@ void coordinator_destroy(struct coordinator *coordinator)
     }
 }
 
-/* -- Who asks -- */
+/* -- Finding members -- */
 
-/* Return the member with @id, or NULL. */
 static struct group_member *member_find(const struct group *group, struct bytes id)
 {
     ASSERT(group->member_count <= GROUP_MEMBERS_MAX);
@@ -128,7 +125,7 @@ static struct group_member *member_find(const struct group *group, struct bytes 
     return NULL;
 }
 
-/* Return the member that keeps its place under @instance, or NULL. */
+/* Return the static member with the id @instance, or NULL. */
 static struct group_member *instance_find(const struct group *group, struct bytes instance)
 {
     ASSERT(group->member_count <= GROUP_MEMBERS_MAX);
@@ -144,7 +141,8 @@ static struct group_member *instance_find(const struct group *group, struct byte
     return NULL;
 }
 
-/* Find who asks in @group, which may be NULL. DONE: a member of the newest generation. */
+/* Find the sender of a request in @group, which may be NULL. Returns DONE if it is a member of the
+ * current generation. */
 static enum wire_verdict caller_find(const struct group *group,
                                      const struct group_caller *who,
                                      struct group_member **ret_member)
@@ -168,7 +166,7 @@ static enum wire_verdict caller_find(const struct group *group,
 
 /* -- Joining -- */
 
-/* Return why @joining, whatever the group, is none; DONE: it is one. */
+/* Validate the fields of a join request. Returns DONE if they are valid. */
 static enum wire_verdict joining_check(const struct group_joining *joining)
 {
     ASSERT(joining->protocols || joining->protocol_count == 0);
@@ -183,8 +181,8 @@ static enum wire_verdict joining_check(const struct group_joining *joining)
     return joining->who.member.count == 0 ? WIRE_VERDICT_NO_MEMBER : WIRE_VERDICT_DONE;
 }
 
-/* Return why @joining cannot be in @group, where @member is its member already or NULL; DONE: it
- * can. */
+/* Return DONE if @group can accept @joining, or else the reason why not. @member is the existing
+ * member, or NULL for a new one. */
 static enum wire_verdict group_admits(const struct group *group,
                                       const struct group_joining *joining,
                                       const struct group_member *member)
@@ -202,17 +200,18 @@ static enum wire_verdict group_admits(const struct group *group,
     return is_full ? WIRE_VERDICT_FULL : WIRE_VERDICT_DONE;
 }
 
-/* Let @wait of @member wait until its generation begins. */
+/* Park @wait until the group's record has been saved. */
 static void join_wait(struct group_member *member, struct group_wait *wait, uint64_t now_ns)
 {
     ASSERT(wait->verdict == WIRE_VERDICT_WAIT);
-    wait_end(&member->joining, WIRE_VERDICT_REJOIN); /* It has asked again since. */
+    /* The new request supersedes an earlier one. */
+    wait_end(&member->joining, WIRE_VERDICT_REJOIN);
     member->joining = wait;
     wait->member = member;
     member_touch(member, now_ns);
 }
 
-/* Take @member, who says what @joining has, into the next generation. */
+/* Add @member to the next generation, starting a rebalance if necessary. */
 static void round_join(struct group_member *member,
                        const struct group_joining *joining,
                        struct group_wait *wait)
@@ -230,7 +229,6 @@ static void round_join(struct group_member *member,
     round_look(group, now_ns);
 }
 
-/* Let a new member into @group. */
 static void member_enter(struct group *group,
                          const struct group_joining *joining,
                          struct group_wait *wait)
@@ -243,13 +241,13 @@ static void member_enter(struct group *group,
     }
     ASSERT(group->member_count > 0);
     if (group->state == GROUP_STATE_JOINING && group->wait_ns > now_ns) {
-        uint64_t wait_ns = now_ns + GROUP_DELAY_NS; /* Others may be about to start, too. */
+        uint64_t wait_ns = now_ns + GROUP_DELAY_NS; /* More members may be about to start. */
         group->wait_ns = wait_ns < group->round_ns ? wait_ns : group->round_ns;
     }
     round_join(member, joining, wait);
 }
 
-/* Let @member, who is known, join: again, anew, or as another process under the same instance. */
+/* Handle a join from a known @member: a retry, a rejoin, or a restarted static member. */
 static void member_return(struct group_member *member,
                           const struct group_joining *joining,
                           struct group_wait *wait)
@@ -270,12 +268,12 @@ static void member_return(struct group_member *member,
     bool is_settled = group->state == GROUP_STATE_STABLE && (is_other || !is_chief);
     if (is_same && is_settled && is_other) {
         join_wait(member, wait, joining->who.now_ns);
-        group_save(group); /* GRP-5: whose place it is now. */
+        group_save(group); /* GRP-5: persist the new member id. */
         return;
     }
     if (is_same && (is_settled || (group->state == GROUP_STATE_SHARING && !is_other))) {
         member_touch(member, joining->who.now_ns);
-        wait->verdict = WIRE_VERDICT_DONE; /* The answer was lost, or came while it did not wait. */
+        wait->verdict = WIRE_VERDICT_DONE; /* A retry: the member missed the earlier response. */
         return;
     }
     round_join(member, joining, wait);
@@ -318,9 +316,9 @@ bool coordinator_join(struct coordinator *coordinator,
     return true;
 }
 
-/* -- Sharing out -- */
+/* -- Assignments -- */
 
-/* Give the members of @group what the @count @shares say; who is left out gets nothing. */
+/* Store the leader's @count assignments. Members that are not listed get an empty one. */
 static enum wire_verdict shares_take(struct group *group,
                                      const struct wire_group_share *shares,
                                      uint32_t count)
@@ -336,7 +334,7 @@ static enum wire_verdict shares_take(struct group *group,
     for (uint32_t index = 0; index < count; index++) {
         struct group_member *member = member_find(group, shares[index].member);
         if (member && !member_give(member, shares[index].assignment)) {
-            return WIRE_VERDICT_FULL; /* The chief asks again. */
+            return WIRE_VERDICT_FULL; /* The group leader will retry. */
         }
     }
     return WIRE_VERDICT_DONE;
@@ -379,7 +377,7 @@ bool coordinator_sync(struct coordinator *coordinator,
     return true;
 }
 
-/* -- The rest -- */
+/* -- Other requests -- */
 
 bool coordinator_heartbeat(struct coordinator *coordinator,
                            const struct group_caller *who,
@@ -475,7 +473,7 @@ uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns)
         if (group->is_saving) {
             continue;
         }
-        if (group->state == GROUP_STATE_EMPTY) { /* Its record has what is to be known. */
+        if (group->state == GROUP_STATE_EMPTY) { /* It can be reloaded from its record. */
             group_destroy(group);
             continue;
         }
@@ -538,7 +536,7 @@ void coordinator_saved(struct coordinator *coordinator, struct group *group, uin
     group_due(group, now_ns + GROUP_LOOK_NS);
 }
 
-/* -- Looking -- */
+/* -- Queries -- */
 
 const struct group *coordinator_find(const struct coordinator *coordinator, struct bytes name)
 {
@@ -557,7 +555,6 @@ struct group_view group_look(const struct group *group)
                                .member_count = group->member_count};
 }
 
-/* Return @member as the wire has it. */
 static struct wire_group_member member_look(const struct group_member *member)
 {
     const struct group *group = member->group;

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * group/group_record - a group as the bytes of its record, and back.
+ * Encodes and decodes a group's record.
  *
- * All of it, but for who waits and for how long: so the next coordinator goes on where this one
- * stopped, and what a member has said is there to be shared out by, though it may not come back. A
- * round that is under way is not in it, since nobody was told of its end: after the record of a
- * stable group its members join anew, as they were called to.
+ * The record holds everything except pending requests and timers, so the next coordinator can
+ * continue where this one stopped, including the metadata of members that are temporarily away. A
+ * rebalance in its join phase is not recorded. After a failover, it starts again when the members
+ * retry their joins.
  */
 #include "group/group_record.h"
 
@@ -17,13 +17,14 @@
 
 enum {
     VERSION = 1,
-    HEAD_BYTES = GROUP_RECORD_HEAD_BYTES, /* Version, state, generation, members, chief. */
+    /* Version, state, generation, member count and leader index. */
+    HEAD_BYTES = GROUP_RECORD_HEAD_BYTES,
     AT_STATE = 1,
     AT_GENERATION = 2,
     AT_MEMBERS = 6,
     AT_CHIEF = 10,
-    MEMBER_HEAD_BYTES = 8, /* Time-outs. */
-    TEXTS = 5,             /* Of a member: id, instance, client, protocols, assignment. */
+    MEMBER_HEAD_BYTES = 8, /* Session timeout and rebalance timeout. */
+    TEXTS = 5, /* Strings per member: id, instance id, client id, protocols and assignment. */
 };
 
 /* -- Writing -- */
@@ -36,7 +37,7 @@ size_t group_record_bytes(const struct group *group)
     return bytes + group->bytes;
 }
 
-/* Write @text with its length to *@place, which moves on. */
+/* Write @text with a length prefix at *@place, and advance the pointer. */
 static void part_put(uint8_t **place, struct bytes text)
 {
     ASSERT(text.data || text.count == 0);
@@ -78,7 +79,7 @@ void group_record_put(const struct group *group, uint8_t *data)
 
 /* -- Reading -- */
 
-/* Take a text off @rest; false: there is none. */
+/* Consume a length-prefixed string from @rest. Returns false if it is truncated or too long. */
 static bool part_get(struct bytes *rest, size_t bytes_max, struct bytes *ret_text)
 {
     ASSERT(rest->data);
@@ -100,11 +101,14 @@ enum pyr_err group_record_head(struct bytes record,
 {
     ASSERT(record.data || record.count == 0);
     if (record.count > 0 && record.data[0] > VERSION) {
-        return err_set(reterr, PYR_ERR_VERSION, "a group in version %d, this program knows %d",
-                       record.data[0], VERSION);
+        return err_set(
+            reterr, PYR_ERR_VERSION,
+            "group record has version %d, but this build supports only up to %d; upgrade this node",
+            record.data[0], VERSION);
     }
     if (record.count < HEAD_BYTES || record.data[0] == 0) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "a group of %zu bytes", record.count);
+        return err_set(reterr, PYR_ERR_CORRUPT, "malformed group record of %zu bytes",
+                       record.count);
     }
     struct group_record_head head = {.state = record.data[AT_STATE],
                                      .generation = (int32_t)get_le32(record.data + AT_GENERATION),
@@ -117,14 +121,14 @@ enum pyr_err group_record_head(struct bytes record,
     if (!part_get(&rest, WIRE_NAME_BYTES_MAX, &head.type) || !has_state || head.generation < 0 ||
         head.members > GROUP_MEMBERS_MAX || is_empty != (head.members == 0) ||
         (!is_empty && head.chief >= head.members)) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "a group whose numbers make no sense");
+        return err_set(reterr, PYR_ERR_CORRUPT, "group record has an invalid header");
     }
     *ret_head = head;
     return PYR_OK;
 }
 
-/* Read the protocols of a member in @text to @joining, whose rows are @rows; false: they are none,
- * or @chosen is not among them. */
+/* Decode a member's protocols from @text into @joining, using @rows as storage. Returns false if
+ * they are malformed or do not include @chosen. */
 static bool protocols_get(struct bytes text,
                           struct bytes chosen,
                           struct wire_group_protocol *rows,
@@ -142,7 +146,7 @@ static bool protocols_get(struct bytes text,
     return has_chosen && text.count == 0;
 }
 
-/* Read the next member off @rest into @group. CORRUPT: it is none. */
+/* Consume the next member from @rest and add it to @group. */
 static enum pyr_err member_get(struct group *group, struct bytes *rest, uint64_t now_ns)
 {
     struct wire_group_protocol rows[WIRE_PROTOCOLS_MAX];
@@ -175,7 +179,7 @@ static enum pyr_err member_get(struct group *group, struct bytes *rest, uint64_t
     return PYR_OK;
 }
 
-/* Read what stands behind @head in @rest into @group. */
+/* Decode the part of the record that follows @head into @group. */
 static enum pyr_err body_get(struct group *group,
                              const struct group_record_head *head,
                              struct bytes rest,
@@ -218,7 +222,7 @@ enum pyr_err coordinator_load(struct coordinator *coordinator,
     }
     struct group *group = group_create(coordinator, name, now_ns);
     if (!group) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a group");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while loading a group");
     }
     group->generation = MUTANT(generations_forgotten) ? 0 : head.generation; /* GRP-3 */
     group->state = (enum group_state)head.state;
@@ -227,7 +231,7 @@ enum pyr_err coordinator_load(struct coordinator *coordinator,
     err = body_get(group, &head, rest, now_ns);
     if (err != PYR_OK) {
         group_destroy(group);
-        return err_set(reterr, err, "the record of group '%.*s' cannot be read", (int)name.count,
+        return err_set(reterr, err, "cannot load the record of group '%.*s'", (int)name.count,
                        (const char *)name.data);
     }
     group->round_ns = now_ns + group_patience_ns(group);

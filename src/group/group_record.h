@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * group/group_record - what the record of a group begins with; see coordinator.h for the rest.
+ * The header of a group's record in `__offsets`. The functions for whole records are in
+ * coordinator.h.
  */
 #ifndef GROUP_GROUP_RECORD_H
 #define GROUP_GROUP_RECORD_H
@@ -10,18 +11,18 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
-/* Before the type. */
+/* The fixed-size part, which precedes the protocol type. */
 #define GROUP_RECORD_HEAD_BYTES 14
 
 struct group_record_head {
-    uint8_t state; /* As enum group_state. */
+    uint8_t state; /* An enum group_state. */
     int32_t generation;
     uint32_t members;
-    uint32_t chief;    /* Which of them. */
-    struct bytes type; /* Of its protocols. Lies in the record. */
+    uint32_t chief;    /* The group leader's index among the members. */
+    struct bytes type; /* The protocol type. Points into the record. */
 };
 
-/** Read the head of @record. PYR_ERR_CORRUPT, PYR_ERR_VERSION. */
+/** Decode the header of @record. Fails with PYR_ERR_CORRUPT or PYR_ERR_VERSION. */
 MUST_CHECK enum pyr_err group_record_head(struct bytes record,
                                           struct group_record_head *ret_head,
                                           struct pyr_error *reterr);

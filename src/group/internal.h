@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * group/internal - the structs of a coordinator, and what its files say to each other.
- *
- *      coordinator.c      the calls of members, and what is looked up
- *      members.c          what members say, and are given
- *      rebalance.c            from one generation to the next
- *      group_record.c     a group as the bytes of its record, and back
+ * The group coordinator's structs, and the functions shared between its source files.
  */
 #ifndef GROUP_INTERNAL_H
 #define GROUP_INTERNAL_H
@@ -17,20 +12,21 @@
 #include "kv/skiplist.h"
 
 struct group_member {
-    struct list_node node; /* In the order in which they came. */
+    struct list_node node; /* In join order. */
     struct group *group;
-    uint8_t *said; /* One allocation for these four, */
+    uint8_t *said; /* One allocation that holds the next four fields. */
     struct bytes id;
     struct bytes instance;
     struct bytes client;
-    struct bytes protocols;  /* each: bytes of the name (2), name, bytes of the metadata (4), it. */
-    uint8_t *given;          /* and one for this. */
-    struct bytes assignment; /* Of the newest generation. */
+    /* For each protocol: name length (2 bytes), name, metadata length (4 bytes), metadata. */
+    struct bytes protocols;
+    uint8_t *given;          /* The allocation that holds `assignment`. */
+    struct bytes assignment; /* For the current generation. */
     uint32_t session_ms;
     uint32_t rebalance_ms;
-    uint64_t deadline_ns; /* It is to be heard until then, but while it waits for an answer. */
-    bool has_joined;      /* JOINING: for the next generation. */
-    bool has_synced;      /* SHARING: it has asked. */
+    uint64_t deadline_ns; /* When the session expires. Ignored while a request is pending. */
+    bool has_joined;      /* The member has joined the current rebalance. */
+    bool has_synced;      /* The member has sent its sync request for this generation. */
     struct group_wait *joining;
     struct group_wait *syncing;
 };
@@ -38,17 +34,17 @@ struct group_member {
 struct group {
     struct coordinator *coordinator;
     struct list_node node;
-    struct list_node unsaved; /* While its record waits for being taken. */
-    bool is_saving;           /* Its record is to be committed: nothing changes until then. */
+    struct list_node unsaved; /* Linked until coordinator_unsaved returns the group. */
+    bool is_saving; /* The group's record is being committed, and the group must not change. */
     enum group_state state;
     int32_t generation;
     struct list members;
     uint32_t member_count;
-    struct group_member *chief; /* NULL: there are no members, or it has gone. */
-    size_t bytes;               /* Of what all members say and are given. */
-    uint64_t wait_ns;           /* JOINING: more members may come until then. */
-    uint64_t round_ns;          /* JOINING, SHARING: who is late then is waited for no more. */
-    uint64_t deadline_ns;       /* Nothing is due before. */
+    struct group_member *chief; /* NULL if the group is empty or its leader has left. */
+    size_t bytes;               /* Total size of the members' metadata and assignments. */
+    uint64_t wait_ns;           /* The join phase waits for more members at least until then. */
+    uint64_t round_ns;          /* When the current rebalance phase times out. */
+    uint64_t deadline_ns;       /* No timeout expires before this time. */
     uint8_t type[WIRE_NAME_BYTES_MAX];
     uint8_t protocol[WIRE_NAME_BYTES_MAX];
     size_t type_bytes;
@@ -59,18 +55,19 @@ struct group {
 
 struct coordinator {
     struct io *io;
-    struct kv_map names; /* To the place of a struct group. */
+    struct kv_map names; /* Maps a group name to its struct group. */
     struct list groups;
     struct list unsaved;
-    uint64_t bytes;   /* Of all groups, with their structs. */
-    uint64_t due_ns;  /* Nothing is due before. */
-    bool has_decided; /* A wait, since somebody asked for that. */
+    uint64_t bytes;  /* Memory used by all groups, including their structs. */
+    uint64_t due_ns; /* No timeout expires before this time. */
+    /* A pending request has completed since coordinator_has_decided was last called. */
+    bool has_decided;
 };
 
 /* -- coordinator.c -- */
 
-/** Make the group @name, without members, for which it is freed when it is looked at next, at
- * @now_ns; NULL: no memory. */
+/** Create the empty group @name, or return NULL if out of memory. If it is still empty at the next
+ * coordinator_step, it is freed. */
 struct group *group_create(struct coordinator *coordinator, struct bytes name, uint64_t now_ns);
 
 /** Free @group and its members. */
@@ -78,74 +75,78 @@ void group_destroy(struct group *group);
 
 /* -- members.c -- */
 
-/** Return how many bytes a member takes that says what @joining has. */
+/** Return the bytes needed to store the ids and protocols of @joining. */
 size_t joining_bytes(const struct group_joining *joining);
 
-/** Return how many bytes @member takes by what it says. */
+/** Return the bytes used by the ids and protocols of @member. */
 size_t said_bytes(const struct group_member *member);
 
-/** Return whether @group, and all groups together, may have @added bytes more and @freed less. */
+/** Return whether the per-group and total memory limits allow adding @added bytes and freeing
+ * @freed. */
 bool group_has_room(const struct group *group, size_t added, size_t freed);
 
-/** Return whether @member says the same under the same protocols as @joining. */
+/** Return whether @member has exactly the protocols and metadata of @joining. */
 bool protocols_are(const struct group_member *member, const struct group_joining *joining);
 
-/** Add a member that says what @joining has; NULL: no memory. */
+/** Add a member from the request @joining. Returns NULL if out of memory. */
 struct group_member *member_add(struct group *group, const struct group_joining *joining);
 
-/** Let @member say what @joining has from now on; false: no memory, and nothing has changed. */
+/** Update the ids, protocols and timeouts of @member from @joining. If out of memory, changes
+ * nothing and returns false. */
 bool member_say(struct group_member *member, const struct group_joining *joining);
 
-/** Give @member the @assignment, which is copied; false: no memory. */
+/** Store a copy of @assignment in @member. Returns false if out of memory. */
 bool member_give(struct group_member *member, struct bytes assignment);
 
-/** Free @member, whose waits end with @verdict. */
+/** Free @member, and complete its pending requests with @verdict. */
 void member_remove(struct group_member *member, enum wire_verdict verdict);
 
-/** End @wait, which may be NULL, with @verdict, and zero the place that has it. */
+/** Complete the request *@wait, if there is one, with @verdict, and clear the pointer. */
 void wait_end(struct group_wait **wait, enum wire_verdict verdict);
 
-/** Note that @member was heard at @now_ns. */
+/** Restart the session timeout of @member at @now_ns. */
 void member_touch(struct group_member *member, uint64_t now_ns);
 
 /* -- Protocols -- */
 
-/* A protocol of a member. */
+/* An assignment protocol that a member supports. */
 struct protocol {
     struct bytes name;
     struct bytes metadata;
 };
 
-/** Take the next protocol off @rest; false: that is empty, or damaged, which leaves something in
- * it. */
+/** Consume the next protocol from @rest. Returns false at the end, or if the data is malformed, in
+ * which case @rest is not empty. */
 bool protocol_next(struct bytes *rest, struct protocol *ret_protocol);
 
-/** Find what @member says under the protocol @name and return whether it knows that. */
+/** Find the metadata of @member for the protocol @name. Returns false if the member does not
+ * support it. */
 bool protocol_find(const struct group_member *member, struct bytes name, struct bytes *ret_data);
 
-/** Return whether one of the protocols of @joining is known to all of @group but for @except. */
+/** Return whether some protocol of @joining is supported by all members of @group other than
+ * @except. */
 bool protocol_is_common(const struct group *group,
                         const struct group_joining *joining,
                         const struct group_member *except);
 
 /* -- rebalance.c -- */
 
-/** Return how long the slowest member of @group may take to join, or to sync. */
+/** Return the longest rebalance timeout of any member of @group. */
 uint64_t group_patience_ns(const struct group *group);
 
-/** Begin to share out anew, by @now_ns: all members are to join. */
+/** Start a rebalance, which all members must join. */
 void round_begin(struct group *group, uint64_t now_ns);
 
-/** Go on with the next generation if all have joined, or the time is over. */
+/** Start the next generation if all members have joined or the rebalance has timed out. */
 void round_look(struct group *group, uint64_t now_ns);
 
-/** Let go who is silent or late at @now_ns, and go on. */
+/** Remove the members that have timed out by @now_ns, and start or continue the rebalance. */
 void round_expire(struct group *group, uint64_t now_ns);
 
-/** Note that @group is to be looked at by @due_ns. */
+/** Schedule a timeout check for @group no later than @due_ns. */
 void group_due(struct group *group, uint64_t due_ns);
 
-/** Have the record of @group written. */
+/** Queue the record of @group for writing. */
 void group_save(struct group *group);
 
 #endif /* GROUP_INTERNAL_H */

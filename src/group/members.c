@@ -1,16 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * group/members - the members of a group: what they say, what they are given, and who waits.
+ * Group members: their metadata, assignments and pending requests.
  *
- * What a member says lies in one allocation, in the bytes of its record, so that the group is
- * written and read back by copying.
+ * A member's protocols are kept in their on-disk encoding, so that saving a group is a plain copy.
  */
 #include <string.h>
 
 #include "base/endian.h"
 #include "group/internal.h"
 
-/* -- Waiting -- */
+/* -- Pending requests -- */
 
 void wait_end(struct group_wait **wait, enum wire_verdict verdict)
 {
@@ -100,7 +99,6 @@ bool protocol_is_common(const struct group *group,
     return false;
 }
 
-/* Return the bytes that the protocols of @joining take in a record. */
 static size_t protocols_bytes(const struct group_joining *joining)
 {
     size_t bytes = 0;
@@ -112,7 +110,7 @@ static size_t protocols_bytes(const struct group_joining *joining)
     return bytes;
 }
 
-/* Copy @data to *@place, which moves on, and return the copy. */
+/* Copy @data to *@place, advance the pointer, and return the copy. */
 static struct bytes put_bytes(uint8_t **place, struct bytes data)
 {
     struct bytes copy = {*place, data.count};
@@ -124,7 +122,6 @@ static struct bytes put_bytes(uint8_t **place, struct bytes data)
     return copy;
 }
 
-/* Write the protocols of @joining to @place. */
 static void protocols_put(const struct group_joining *joining, uint8_t *place)
 {
     ASSERT(place);
@@ -164,7 +161,7 @@ bool group_has_room(const struct group *group, size_t added, size_t freed)
            group->coordinator->bytes - freed + added <= OFFSETS_BYTES_MAX;
 }
 
-/* Count that @member has @added bytes more and @removed less. */
+/* Update the memory accounting of the group and the coordinator. */
 static void count_bytes(struct group_member *member, size_t added, size_t removed)
 {
     struct group *group = member->group;

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * group/offsets - a table of the offsets as they were written, and two maps of their groups.
+ * The offsets state consists of the latest record for each key, and two indexes:
  *
  *     rows      1, group, 0, topic id, partition   ->  version, offset, metadata
- *               2, group                           ->  its members, as group_record.c has them
- *     groups    group                              ->  how many rows, when it last wrote one
- *     idle      that time, group                   ->  -
+ *               2, group                           ->  membership record (group_record.c)
+ *     groups    group                              ->  row count, time of the last write
+ *     idle      time of the last write, group      ->  -
  *
- * A group's time never goes back while it has rows. It only says whom the leader looks at; that a
- * group is forgotten is said by records.
+ * A group's last-write time never decreases. It only selects candidates for expiry; a group is
+ * deleted by tombstones in the log.
  */
 #include "group/offsets.h"
 
@@ -25,15 +25,16 @@ enum {
     ROW_KIND = 1,
     MEMBERS_KIND = 2,
     ROW_VERSION = 1,
-    ROW_TAIL_BYTES = 1 + TOPIC_ID_BYTES + 4, /* Behind the group's name: a zero, topic, number. */
+    /* The key bytes after the group name: a NUL, the topic id and the partition. */
+    ROW_TAIL_BYTES = 1 + TOPIC_ID_BYTES + 4,
     ROW_KEY_BYTES_MAX = 1 + GROUP_NAME_BYTES_MAX + ROW_TAIL_BYTES,
     ROW_VALUE_BYTES_MIN = 1 + 8,
     GROUP_VALUE_BYTES = 4 + 8,
     IDLE_TIME_BYTES = 8,
 };
 
-/* Above all that is ever let in, since a fold that finds no room is over for good: what there is
- * when it is full, and on top of it what is not folded yet and what members have to say. */
+/* Far above the admission limit, because running out of space while applying is fatal. The margin
+ * covers commits in flight and membership records. */
 #define MAP_BYTES_MAX (4 * OFFSETS_BYTES_MAX)
 
 struct offsets {
@@ -45,13 +46,13 @@ struct offsets {
     bool has_failed;
 };
 
-/* A key of `rows` or `idle` being made. */
+/* A key of `rows` or `idle` under construction. */
 struct row_key {
     size_t count;
     uint8_t data[ROW_KEY_BYTES_MAX];
 };
 
-/* What is known of a group as a whole. */
+/* A group's entry in `groups`. */
 struct group_state {
     uint32_t rows;
     int64_t time_ms;
@@ -63,7 +64,8 @@ static struct bytes key_bytes(const struct row_key *key)
     return (struct bytes){.data = key->data, .count = key->count};
 }
 
-/* Return the key of @group's rows up to its zero, or, with @row, that of one of them. */
+/* Return the key of @row in @group or, if @row is NULL, the prefix of all the group's offset
+ * keys. */
 static struct row_key make_key(struct bytes group, const struct group_offset *row)
 {
     ASSERT(group.count <= GROUP_NAME_BYTES_MAX);
@@ -80,7 +82,6 @@ static struct row_key make_key(struct bytes group, const struct group_offset *ro
     return key;
 }
 
-/* Return the key under which @group stands among the idle ones, since @time_ms. */
 static struct row_key make_idle_key(struct bytes group, int64_t time_ms)
 {
     ASSERT(time_ms >= 0);
@@ -90,7 +91,6 @@ static struct row_key make_idle_key(struct bytes group, int64_t time_ms)
     return key;
 }
 
-/* Return the key under which the members of @group stand. */
 static struct row_key make_members_key(struct bytes group)
 {
     ASSERT(group.count <= GROUP_NAME_BYTES_MAX);
@@ -99,7 +99,7 @@ static struct row_key make_members_key(struct bytes group)
     return key;
 }
 
-/* Return the group that the key of a row names. */
+/* Return the group name within a record's key. */
 static struct bytes group_of(struct bytes key)
 {
     ASSERT(key.count > 1);
@@ -110,7 +110,7 @@ static struct bytes group_of(struct bytes key)
     return (struct bytes){.data = key.data + 1, .count = key.count - 1 - ROW_TAIL_BYTES};
 }
 
-/* Return whether @name can be a group's: no zero in it, since that ends it in keys. */
+/* A name cannot contain a NUL, which terminates it in keys. */
 static bool is_group_name(struct bytes name)
 {
     ASSERT(name.data || name.count == 0);
@@ -118,19 +118,19 @@ static bool is_group_name(struct bytes name)
            memchr(name.data, 0, name.count) == NULL;
 }
 
-/* Return whether @record is the members of a group as we write them. */
+/* Validate a membership record. */
 static enum pyr_err check_members(const struct record_view *record, struct pyr_error *reterr)
 {
     ASSERT(record->key.data[0] == MEMBERS_KIND);
     struct group_record_head head;
     if (record->key.count < 2 || !is_group_name(group_of(record->key))) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "a key of %zu bytes that is no group's",
+        return err_set(reterr, PYR_ERR_CORRUPT, "malformed group record key of %zu bytes",
                        record->key.count);
     }
     return record_is_null(record->value) ? PYR_OK : group_record_head(record->value, &head, reterr);
 }
 
-/* Return whether @record is a row as we write them. */
+/* Validate an offset record. */
 static enum pyr_err check_row(const struct record_view *record, struct pyr_error *reterr)
 {
     ASSERT(record->key.count > 0);
@@ -138,15 +138,18 @@ static enum pyr_err check_row(const struct record_view *record, struct pyr_error
     bool has_value = !record_is_null(record->value);
     if (key->count <= 1 + ROW_TAIL_BYTES || !is_group_name(group_of(*key)) ||
         key->data[key->count - ROW_TAIL_BYTES] != 0) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "a key of %zu bytes that is no group's offset",
+        return err_set(reterr, PYR_ERR_CORRUPT, "malformed offset record key of %zu bytes",
                        key->count);
     }
     if (has_value && record->value.count > 0 && record->value.data[0] > ROW_VERSION) {
-        return err_set(reterr, PYR_ERR_VERSION, "an offset in version %d, this program knows %d",
+        return err_set(reterr, PYR_ERR_VERSION,
+                       "offset record has version %d, but this build supports only up to %d; "
+                       "upgrade this node",
                        record->value.data[0], ROW_VERSION);
     }
     if (has_value && (record->value.count < ROW_VALUE_BYTES_MIN || record->value.data[0] == 0)) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "an offset of %zu bytes", record->value.count);
+        return err_set(reterr, PYR_ERR_CORRUPT, "malformed offset record of %zu bytes",
+                       record->value.count);
     }
     return PYR_OK;
 }
@@ -165,7 +168,8 @@ enum pyr_err offsets_create(struct io *io,
     ASSERT(io);
     struct offsets *offsets = io_alloc(io, sizeof *offsets, _Alignof(struct offsets));
     if (!offsets) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the offsets of groups");
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory allocating the consumer offsets table");
     }
     offsets->io = io;
     kv_rows_init(&offsets->rows, io, seed, MAP_BYTES_MAX);
@@ -185,7 +189,7 @@ void offsets_destroy(struct offsets *offsets)
     }
 }
 
-/* Return what is known of @group; no rows if it is not there. */
+/* Return the entry of @group, which has zero rows if the group does not exist. */
 static struct group_state find_group(const struct offsets *offsets, struct bytes group)
 {
     ASSERT(group.count > 0);
@@ -198,7 +202,7 @@ static struct group_state find_group(const struct offsets *offsets, struct bytes
                                 .time_ms = (int64_t)get_le64(view.value.data + 4)};
 }
 
-/* Let @group, which was as @before says, be as @after says. */
+/* Update both indexes for a change of @group from @before to @after. */
 static enum pyr_err set_group(struct offsets *offsets,
                               struct bytes group,
                               struct group_state before,
@@ -230,7 +234,7 @@ static enum pyr_err set_group(struct offsets *offsets,
     return kv_map_put(&offsets->groups, group, (struct bytes){value, sizeof value}, 0, reterr);
 }
 
-/* Fold in @record, a row or the members of a group. */
+/* Apply an offset record or a membership record. */
 static enum pyr_err apply(struct offsets *offsets,
                           const struct record_view *record,
                           struct pyr_error *reterr)
@@ -260,7 +264,8 @@ enum pyr_err offsets_fold(struct offsets *offsets, struct bytes batches, struct 
 {
     ASSERT(offsets);
     if (offsets->has_failed) {
-        return err_set(reterr, PYR_ERR_FAILED, "the fold over the offsets of groups failed before");
+        return err_set(reterr, PYR_ERR_FAILED,
+                       "the consumer offsets table is unusable after an earlier error");
     }
     struct kv_replay replay;
     kv_replay_begin(&replay, offsets->io, batches, offsets->offset_end);
@@ -269,7 +274,7 @@ enum pyr_err offsets_fold(struct offsets *offsets, struct bytes batches, struct 
     while (err == PYR_OK && kv_replay_next(&replay, &record)) {
         uint8_t kind = record.key.count > 0 ? record.key.data[0] : 0;
         if (kind != ROW_KIND && kind != MEMBERS_KIND) {
-            continue; /* Of a newer program. */
+            continue; /* A record kind from a newer version. */
         }
         err = kind == ROW_KIND ? check_row(&record, reterr) : check_members(&record, reterr);
         if (err == PYR_OK) {
@@ -306,7 +311,6 @@ uint32_t offsets_groups(const struct offsets *offsets)
     return (uint32_t)offsets->groups.count;
 }
 
-/* Fill @ret_row from @entry. */
 static void read_row(const struct kv_entry *entry, struct group_offset *ret_row)
 {
     const struct bytes key = kv_entry_key(entry);
@@ -351,7 +355,6 @@ bool offsets_next(const struct offsets *offsets, struct bytes group, struct grou
     return true;
 }
 
-/* Check that @commit can be kept. */
 static enum pyr_err check_commit(const struct offsets *offsets,
                                  const struct group_commit *commit,
                                  struct pyr_error *reterr)
@@ -368,8 +371,8 @@ static enum pyr_err check_commit(const struct offsets *offsets,
         if (row.partition < 0 || row.offset < 0 ||
             row.metadata.count > OFFSETS_METADATA_BYTES_MAX) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "partition %" PRId32 ", offset %" PRId64
-                           " and %zu bytes beside it make no sense",
+                           "invalid offset commit: partition %" PRId32 ", offset %" PRId64
+                           ", %zu bytes of metadata",
                            row.partition, row.offset, row.metadata.count);
         }
         bool is_there = offsets_find(offsets, commit->group, &row);
@@ -377,11 +380,13 @@ static enum pyr_err check_commit(const struct offsets *offsets,
         is_more = is_more || !is_there || commit->rows[index].metadata.count > row.metadata.count;
     }
     if (find_group(offsets, commit->group).rows + new_rows > OFFSETS_GROUP_ROWS_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "a group reads at most %d partitions",
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "a group can commit offsets for at most %d partitions",
                        OFFSETS_GROUP_ROWS_MAX);
     }
     if (offsets_is_full(offsets) && is_more) {
-        return err_set(reterr, PYR_ERR_BUSY, "no room for offsets of more partitions");
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "the consumer offsets table is full; delete unused groups");
     }
     return PYR_OK;
 }
@@ -447,10 +452,11 @@ bool offsets_group_next(const struct offsets *offsets, struct bytes *group)
 enum pyr_err offsets_group_check(struct bytes group, struct pyr_error *reterr)
 {
     ASSERT(group.data || group.count == 0);
-    return is_group_name(group) ? PYR_OK
-                                : err_set(reterr, PYR_ERR_INVALID,
-                                          "a group's name has from 1 to %d letters, and no zero",
-                                          GROUP_NAME_BYTES_MAX);
+    return is_group_name(group)
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_INVALID,
+                         "a group name must be 1 to %d bytes long and contain no NUL",
+                         GROUP_NAME_BYTES_MAX);
 }
 
 bool offsets_is_full(const struct offsets *offsets)
@@ -459,7 +465,7 @@ bool offsets_is_full(const struct offsets *offsets)
     return offsets->rows.bytes > OFFSETS_BYTES_MAX;
 }
 
-/* Make the batch in @memory that says of @group's members what @value has, at @now_ms. */
+/* Build a batch in @memory that stores @value as the membership record of @group. */
 static enum pyr_err members_batch(struct bytes group,
                                   struct bytes value,
                                   int64_t now_ms,
@@ -518,7 +524,7 @@ enum pyr_err offsets_forget(const struct offsets *offsets,
         struct record record = {.timestamp = now_ms, .key = key_bytes(&key)};
         err = builder_add(&builder, &record, reterr);
     }
-    if (builder.record_count > 0) { /* Who has more than a group may: the rest comes next time. */
+    if (builder.record_count > 0) { /* If not everything fit, the next call deletes the rest. */
         batch.batch = builder_seal(&builder, &BATCH_STAMP_NONE);
     } else if (err != PYR_OK) {
         return err;
@@ -528,12 +534,11 @@ enum pyr_err offsets_forget(const struct offsets *offsets,
     return PYR_OK;
 }
 
-/* Return whether @record, of a group, has members. */
 static bool has_members(struct bytes record)
 {
     struct group_record_head head = {0};
     enum pyr_err err = group_record_head(record, &head, NULL);
-    ASSERT(err == PYR_OK); /* It was read before. */
+    ASSERT(err == PYR_OK); /* Validated when it was applied. */
     return head.members > 0;
 }
 
@@ -559,7 +564,7 @@ enum pyr_err offsets_expire(const struct offsets *offsets,
         ret_batch->group = err == PYR_OK ? group : ret_batch->group;
         return err;
     }
-    /* They are there, and have nothing to commit: the time goes on from here. */
+    /* The group has members but nothing to commit. Rewrite its record to restart the idle time. */
     struct offsets_batch batch = {.expected_end = offsets->offset_end, .group = group};
     enum pyr_err err = members_batch(group, members, now_ms, memory, &batch, reterr);
     if (err == PYR_OK) {

@@ -1,29 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * group/offsets - how far groups of consumers have read: the fold over a partition of `__offsets`.
+ * Committed consumer offsets: the state built by applying one partition of `__offsets`.
  *
- * Part of the path:  client's commit -> [offsets_commit] -> __offsets -> [offsets_fold] -> its
- * fetch
+ * A group is mapped to a partition of `__offsets` by the hash of its name. The leader of that
+ * partition appends the group's commits as records keyed by (group, topic, partition), and serves
+ * fetches from the committed state. Every replica builds the same state, so a new leader can take
+ * over at once.
  *
- * A group belongs to one partition of `__offsets`, by the hash of its name. Who leads that
- * partition takes the group's commits, as records under (group, topic, partition), and answers from
- * the fold over what is committed. Every replica folds the same, so the next leader goes on without
- * a word.
+ *     orders-app | topic 9c41.. | 5   ->   offset 1042, metadata "host 7"
  *
- *     orders-app | topic 9c41.. | 5   ->   offset 1042, "host 7"
- *
- * A group that has committed nothing for a long time is forgotten as a whole: never only some of
- * its partitions, since a quiet one may not have moved for years while the group is at work on
- * others, and would be read anew. The leader decides that, and appends the records that take the
- * offsets back only if nothing came between: a group that wakes up just then keeps them.
+ * An idle group expires as a whole, never partition by partition. Otherwise an active group would
+ * lose its position in a partition that has had no new records for a long time. The leader appends
+ * the tombstones conditionally, so a group that commits at that moment keeps its offsets.
  *
  * Invariants:
- *   GRP-1  The same records give the same offsets, however they were cut into calls
- *   GRP-2  A group is forgotten whole, and only if it has no members and committed nothing within
- *          the time set, or if somebody asks for it
+ *   GRP-1  The same records produce the same offsets, however they are split across calls.
+ *   GRP-2  A group is deleted as a whole, and only on request or when it has no members and has
+ *          committed nothing within the retention time.
  *
- * Threads: the partition's owner. No clock: times are arguments.   Memory: at most four times
- * OFFSETS_BYTES_MAX, and commits that need more are refused beyond the first quarter.
+ * Threads: the partition's owner. Reads no clock.   Memory: commits that would grow the state are
+ * rejected above OFFSETS_BYTES_MAX; the hard limit is four times that.
  * Reference: docs/reference/formats/offsets.md.
  */
 #ifndef GROUP_OFFSETS_H
@@ -32,86 +28,91 @@
 #include "kv/skiplist.h"
 #include "metadata/records.h"
 
-/* The topic that keeps them. */
+/* The internal topic that stores offsets and group records. */
 #define OFFSETS_TOPIC "__offsets"
 
-/* What a batch takes beside the keys and values of its records: at most so much, and for each
- * record. */
+/* Upper bounds on the encoding overhead per batch and per record. */
 #define OFFSETS_BATCH_HEAD_BYTES ((size_t)256)
 #define OFFSETS_ROW_HEAD_BYTES   ((size_t)64)
 
 struct offsets;
 
-/* How far a group has read one partition. */
+/* A group's committed offset for one partition. */
 struct group_offset {
     struct topic_id topic;
     int32_t partition;
-    int64_t offset;        /* What it reads next. */
-    struct bytes metadata; /* What the group wrote beside it; at most OFFSETS_METADATA_BYTES_MAX. */
+    int64_t offset;        /* The next offset to read. */
+    struct bytes metadata; /* Opaque client data, at most OFFSETS_METADATA_BYTES_MAX bytes. */
 };
 
-/* A batch for the log. */
+/* A batch to append to `__offsets`. */
 struct offsets_batch {
-    struct bytes_mut batch; /* None: there is nothing to append. */
-    int64_t expected_end;   /* Append it only if the log ends here; -1: wherever it does. */
-    struct bytes group;     /* Of offsets_expire: whose it is. Borrowed until the next fold. */
+    struct bytes_mut batch; /* Empty if there is nothing to append. */
+    int64_t expected_end;   /* Append only if the log ends at this offset; -1 for no condition. */
+    /* Set by offsets_expire to the affected group. Valid until the next offsets_fold. */
+    struct bytes group;
 };
 
-/** Return which of @partition_count partitions of `__offsets` keeps the offsets of @group. */
+/** Return which of the @partition_count partitions of `__offsets` stores @group. */
 int32_t offsets_partition(struct bytes group, int32_t partition_count);
 
-/** Make an empty fold. Gives: offsets_destroy. PYR_ERR_NO_MEMORY. */
+/** Create an empty offsets table. The caller must free it with offsets_destroy(). Fails with
+ * PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err offsets_create(struct io *io,
                                        uint64_t seed,
                                        struct offsets **ret_offsets,
                                        struct pyr_error *reterr);
 
-/** Free @offsets (NULL does nothing). */
+/** Free @offsets, which may be NULL. */
 void offsets_destroy(struct offsets *offsets);
 
-/** Fold in the committed @batches, whole ones as read from offsets_end on. Errors as kv_replay_end;
- * PYR_ERR_VERSION and PYR_ERR_CORRUPT: a record that cannot be read; PYR_ERR_NO_MEMORY. After these
- * the fold takes nothing more, PYR_ERR_FAILED, and is begun anew. */
+/**
+ * Apply committed @batches, which must be whole batches read from offsets_end onward.
+ *
+ * Fails like kv_replay_end, with PYR_ERR_VERSION or PYR_ERR_CORRUPT for an undecodable record, or
+ * with PYR_ERR_NO_MEMORY. After one of the last three, every call fails with PYR_ERR_FAILED until
+ * offsets_restart.
+ */
 MUST_CHECK enum pyr_err offsets_fold(struct offsets *offsets,
                                      struct bytes batches,
                                      struct pyr_error *reterr);
 
-/** Forget all groups, and go on at @offset, where the log begins: it has lost more than was folded,
- * and what is left says all that still counts. */
+/** Clear the table and continue at @offset, the new log start. Compaction guarantees that the rest
+ * of the log holds all live records. */
 void offsets_restart(struct offsets *offsets, int64_t offset);
 
-/** Return the offset behind the last record folded. */
+/** Return the next offset to apply. */
 int64_t offsets_end(const struct offsets *offsets);
 
-/** Return how many groups there are. */
+/** Return the number of groups. */
 uint32_t offsets_groups(const struct offsets *offsets);
 
 /**
- * Find how far @group has read @row's partition, fill that in and return whether it is known.
+ * Look up the committed offset of @group for the topic and partition in @row, and fill in the rest
+ * of @row. Returns false if there is none.
  *
- * The metadata is borrowed until the next fold.
+ * The metadata is valid until the next offsets_fold.
  */
 bool offsets_find(const struct offsets *offsets, struct bytes group, struct group_offset *row);
 
-/** Step @row to the next partition of @group, by topic id and number; begin with a zeroed one whose
- * partition is -1. As offsets_find. */
+/** Advance @row to the next partition of @group, ordered by topic id and partition. Start with a
+ * zeroed row whose partition is -1. Otherwise like offsets_find. */
 bool offsets_next(const struct offsets *offsets, struct bytes group, struct group_offset *row);
 
-/* What a group wants kept. */
+/* A request to commit offsets. */
 struct group_commit {
     struct bytes group;
     const struct group_offset *rows;
     size_t row_count;
-    int64_t now_ms; /* By the log's clock. */
+    int64_t now_ms; /* On the log's clock. */
 };
 
 /**
- * Make the batch that keeps what @commit says, in @memory.
+ * Build the batch for @commit in @memory.
  *
- * PYR_ERR_INVALID: a name or a row that makes no sense; PYR_ERR_TOO_LARGE: the group would have
- * more than OFFSETS_GROUP_ROWS_MAX partitions, or @memory is too little; PYR_ERR_BUSY: this
- * partition of
- * `__offsets` keeps as much as it can.
+ * PYR_ERR_INVALID: the group name or a row is invalid. PYR_ERR_TOO_LARGE: the group would exceed
+ * OFFSETS_GROUP_ROWS_MAX partitions, or @memory is too small. PYR_ERR_BUSY: this partition of
+ * `__offsets` is full.
  */
 MUST_CHECK enum pyr_err offsets_commit(const struct offsets *offsets,
                                        const struct group_commit *commit,
@@ -119,9 +120,10 @@ MUST_CHECK enum pyr_err offsets_commit(const struct offsets *offsets,
                                        struct offsets_batch *ret_batch,
                                        struct pyr_error *reterr);
 
-/** Make the batch that forgets the group that is idle longest, if that is for @idle_ms at @now_ms,
- * in @memory, of OFFSETS_BATCH_BYTES_MAX; or the one that says it has members still. The leader
- * asks now and then. */
+/** Build the batch that deletes the longest-idle group, if it has been idle for @idle_ms at
+ * @now_ms. If that group still has members, the batch rewrites its record to restart the idle time
+ * instead. @memory should hold OFFSETS_BATCH_BYTES_MAX bytes. The leader calls this
+ * periodically. */
 MUST_CHECK enum pyr_err offsets_expire(const struct offsets *offsets,
                                        int64_t now_ms,
                                        int64_t idle_ms,
@@ -129,9 +131,9 @@ MUST_CHECK enum pyr_err offsets_expire(const struct offsets *offsets,
                                        struct offsets_batch *ret_batch,
                                        struct pyr_error *reterr);
 
-/** Make the batch that forgets @group with all it has, in @memory, of OFFSETS_BATCH_BYTES_MAX; none
- * if there is no such group. Of one that came to more than OFFSETS_GROUP_ROWS_MAX, by commits that
- * were under way at once, as much as fits. */
+/** Build the batch that deletes @group and its offsets; it is empty if there is no such group.
+ * @memory should hold OFFSETS_BATCH_BYTES_MAX bytes. If concurrent commits have pushed the group
+ * past OFFSETS_GROUP_ROWS_MAX, the batch deletes only as much as fits. */
 MUST_CHECK enum pyr_err offsets_forget(const struct offsets *offsets,
                                        struct bytes group,
                                        int64_t now_ms,
@@ -139,24 +141,24 @@ MUST_CHECK enum pyr_err offsets_forget(const struct offsets *offsets,
                                        struct offsets_batch *ret_batch,
                                        struct pyr_error *reterr);
 
-/* -- Groups, and the records of their members (coordinator.h) -- */
+/* -- Groups and their membership records (see coordinator.h) -- */
 
-/** Check that a group may be called @group. PYR_ERR_INVALID. */
+/** Validate the group name @group. Fails with PYR_ERR_INVALID. */
 MUST_CHECK enum pyr_err offsets_group_check(struct bytes group, struct pyr_error *reterr);
 
-/** Return whether no more partitions and members can be kept. */
+/** Return whether the table is too full to accept more partitions or members. */
 bool offsets_is_full(const struct offsets *offsets);
 
-/** Step @group to the next one in the order of their names, and return whether there is one. Begin
- * with an empty name; borrowed until the next fold. */
+/** Advance @group to the next group name in order. Start with an empty name. Returns false at the
+ * end. The name is valid until the next offsets_fold. */
 bool offsets_group_next(const struct offsets *offsets, struct bytes *group);
 
-/** Find the record of @group's members and return whether there is one. Borrowed until the next
- * fold. */
+/** Find the membership record of @group. Returns false if there is none. The record is valid until
+ * the next offsets_fold. */
 bool offsets_members(const struct offsets *offsets, struct bytes group, struct bytes *ret_record);
 
-/** Make the batch that keeps @record, of the members of @group, in @memory. PYR_ERR_TOO_LARGE:
- * that is too little. */
+/** Build the batch that stores @record as the membership record of @group. PYR_ERR_TOO_LARGE:
+ * @memory is too small. */
 MUST_CHECK enum pyr_err offsets_keep_members(struct bytes group,
                                              struct bytes record,
                                              int64_t now_ms,

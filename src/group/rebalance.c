@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * group/rebalance - from one generation of a group to the next.
+ * The rebalance, which takes a group from one generation to the next.
  *
- *      round_begin     members are told to join, with their next heartbeat
- *      round_look      all have, or the time is over: a chief, a protocol, a new generation
- *      group_save      its record goes into the log; then those who wait hear of it
+ *     1. round_begin: heartbeat responses tell the members to rejoin.
+ *     2. round_look: once all have joined or the timeout expires, choose a leader and a protocol.
+ *     3. group_save: commit the group's record, then respond to the pending joins.
  *
- * A member that does not join in time is one no more. One with an instance stays until its session
- * is over: it may only be restarting, and somebody has to keep its place.
+ * A dynamic member that does not rejoin in time is removed. A static member stays until its session
+ * expires, because it may only be restarting.
  */
 #include <string.h>
 
@@ -56,7 +56,7 @@ void round_begin(struct group *group, uint64_t now_ns)
     group_due(group, group->wait_ns);
 }
 
-/* Let those go who have not joined, but for who has an instance. Return whether anybody has. */
+/* Remove the dynamic members that have not rejoined. Returns whether any member has rejoined. */
 static bool late_remove(struct group *group)
 {
     bool has_any = false;
@@ -72,7 +72,6 @@ static bool late_remove(struct group *group)
     return has_any;
 }
 
-/* Return whether all members of @group know the protocol @name. */
 static bool is_known_to_all(const struct group *group, struct bytes name)
 {
     ASSERT(group->member_count > 0);
@@ -86,7 +85,7 @@ static bool is_known_to_all(const struct group *group, struct bytes name)
     return true;
 }
 
-/* Return which of the @count @names is @name; @count: none is. */
+/* Return the index of @name among the @count @names, or @count if it is absent. */
 static uint32_t name_find(const struct bytes *names, uint32_t count, struct bytes name)
 {
     uint32_t index = 0;
@@ -97,7 +96,7 @@ static uint32_t name_find(const struct bytes *names, uint32_t count, struct byte
     return index;
 }
 
-/* Return which of the @count protocols @names, which all know, @member likes best. */
+/* Return the index of the protocol that @member prefers among the @count @names. */
 static uint32_t liked_best(const struct group_member *member,
                            const struct bytes *names,
                            uint32_t count)
@@ -114,8 +113,7 @@ static uint32_t liked_best(const struct group_member *member,
     return 0;
 }
 
-/* Choose the protocol of the next generation: of those that all know, the one that most like best.
- */
+/* Choose the protocol by vote among those that all members support. */
 static void protocol_choose(struct group *group)
 {
     struct list_node *node = list_first(&group->members);
@@ -130,7 +128,7 @@ static void protocol_choose(struct group *group)
             names[name_count++] = protocol.name;
         }
     }
-    ASSERT(name_count > 0); /* Who knows none of the others' is refused. */
+    ASSERT(name_count > 0); /* A member without a common protocol is rejected when it joins. */
     uint32_t votes[WIRE_PROTOCOLS_MAX] = {0};
     uint32_t most = 0;
     LIST_FOREACH (other, &group->members) {
@@ -145,7 +143,6 @@ static void protocol_choose(struct group *group)
     group->protocol_bytes = best.count;
 }
 
-/* Begin the next generation of @group with those who have joined. */
 static void generation_begin(struct group *group)
 {
     ASSERT(group->state == GROUP_STATE_JOINING);
@@ -161,7 +158,7 @@ static void generation_begin(struct group *group)
         bool is_chief = !group->chief || !group->chief->has_joined;
         group->chief = is_chief && member->has_joined ? member : group->chief;
         bool is_given = MUTANT(shares_kept) || member_give(member, (struct bytes){0});
-        ASSERT(is_given); /* It needs no memory. */
+        ASSERT(is_given); /* Clearing an assignment does not allocate. */
     }
     group_save(group); /* GRP-5 */
 }
@@ -189,12 +186,12 @@ void round_look(struct group *group, uint64_t now_ns)
         generation_begin(group);
         return;
     }
-    group->round_ns =
-        now_ns + group_patience_ns(group); /* Those who keep a place are waited for. */
+    /* Only absent static members remain; keep waiting for them. */
+    group->round_ns = now_ns + group_patience_ns(group);
     group_due(group, group->round_ns);
 }
 
-/* Return whether @member was silent or late by @now_ns. */
+/* Return whether the session or sync timeout of @member has expired by @now_ns. */
 static bool is_over(const struct group_member *member, uint64_t now_ns)
 {
     const struct group *group = member->group;

@@ -1,21 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Members come, go, fall silent and come back, and the coordinator changes: told as stories, and as
- * a long walk that must never give one partition to two.
+ * Tests of the group coordinator: scripted scenarios, and a random walk that must never assign a
+ * partition to two members.
  *
  * Covers group/coordinator.c, group/members.c, group/rebalance.c and group/group_record.c.
  *
- * A story is a line of words, each with the letter of a member; small letters have an instance:
+ * A scenario is a list of steps. Each letter is a member; lowercase letters are static members.
  *
- *     +A  joins, or joins again      =A  asks what it is given; the chief shares out
- *     *a  another process begins under the same instance, and joins
- *     .A  a heartbeat                !A  commits offsets          -A  leaves
- *     250 milliseconds pass          >   another coordinator takes over
- *     ^a  a heartbeat of the process before
- *     ~A  says again what it said in the generation before: a commit
+ *     +A   join or rejoin           =A  sync; the leader assigns the only partition
+ *     .A   heartbeat                !A  commit offsets
+ *     -A   leave                    ~A  commit with the previous generation
+ *     *a   restart and join         ^a  heartbeat from the process before the restart
+ *     250  let 250 ms pass          >   coordinator failover
  *
- * and so is what comes of it: A:1 is in generation 1, A:1* as its chief, A=x was given x, A!, A.
- * and A- are done; A? and a reason is a refusal.
+ * In the expected trace, A:1 means that A joined generation 1, A:1* that it is the leader, and A=x
+ * that it was assigned the partition. A!, A. and A- are successes, and A? with a reason is a
+ * rejection.
  */
 #include <ctype.h>
 #include <stdio.h>
@@ -44,10 +44,10 @@ enum asked { ASKED_NOTHING, ASKED_JOIN, ASKED_SYNC };
 struct teller {
     char letter;
     char id[8];
-    uint32_t ids; /* How many it has had. */
+    uint32_t ids; /* Number of member ids generated so far. */
     char id_old[8];
     bool has_id;
-    bool is_new; /* Nobody has answered to that id. */
+    bool is_new; /* No response has been received for this id yet. */
     int32_t generation;
     int32_t generation_old;
     bool is_chief;
@@ -60,14 +60,14 @@ struct stage {
     struct coordinator *coordinator;
     uint64_t now_ns;
     struct teller tellers[LETTERS];
-    uint8_t record[RECORD_BYTES]; /* The newest that is committed. */
+    uint8_t record[RECORD_BYTES]; /* The latest committed group record. */
     size_t record_bytes;
     char trace[TRACE_BYTES];
     size_t trace_bytes;
 
-    /* What every answer is held against. */
+    /* State for checking every response. */
     int32_t generation_most;
-    char owner[1 << 12]; /* Of the one partition, in each generation. */
+    char owner[1 << 12]; /* The owner of the only partition, by generation. */
 };
 
 static void stage_begin(struct stage *stage)
@@ -96,7 +96,7 @@ __attribute__((format(printf, 2, 3))) static void say(struct stage *stage, const
     stage->trace_bytes += (size_t)count;
 }
 
-/* -- Answers -- */
+/* -- Responses -- */
 
 static const char *reason_of(enum wire_verdict verdict)
 {
@@ -107,7 +107,7 @@ static const char *reason_of(enum wire_verdict verdict)
     return reasons[verdict];
 }
 
-/* Note the generation that @teller was told. */
+/* Record the generation in a join response. */
 static void joined(struct stage *stage, struct teller *teller)
 {
     const struct group *group = coordinator_find(stage->coordinator, GROUP);
@@ -122,7 +122,8 @@ static void joined(struct stage *stage, struct teller *teller)
     say(stage, " %c:%d%s", teller->letter, (int)view.generation, teller->is_chief ? "*" : "");
 }
 
-/* Note what @teller was given: x is the one partition, which has one owner in a generation. */
+/* Record the assignment in a sync response, and check that the partition has one owner per
+ * generation. */
 static void given(struct stage *stage, struct teller *teller)
 {
     const struct group *group = coordinator_find(stage->coordinator, GROUP);
@@ -137,7 +138,7 @@ static void given(struct stage *stage, struct teller *teller)
     say(stage, " %c=%s", teller->letter, is_owner ? "x" : "");
 }
 
-/* Tell @teller what its wait has come to. */
+/* Deliver the response to the pending request of @teller, if it has completed. */
 static void answer(struct stage *stage, struct teller *teller)
 {
     enum asked asked = teller->asked;
@@ -157,7 +158,7 @@ static void answer(struct stage *stage, struct teller *teller)
     }
 }
 
-/* Commit @group's record, and tell everybody. */
+/* Simulate committing the record of @group. */
 static void save(struct stage *stage, struct group *group)
 {
     size_t bytes = group_record_bytes(group);
@@ -168,7 +169,7 @@ static void save(struct stage *stage, struct group *group)
     coordinator_saved(stage->coordinator, group, stage->now_ns);
 }
 
-/* Do what is due until nothing is. */
+/* Run the coordinator until it is idle. */
 static void settle(struct stage *stage)
 {
     bool is_moving = true;
@@ -185,7 +186,7 @@ static void settle(struct stage *stage)
     }
 }
 
-/* -- Words -- */
+/* -- Steps -- */
 
 static struct group_caller caller_of(const struct stage *stage, const struct teller *teller)
 {
@@ -199,7 +200,7 @@ static struct group_caller caller_of(const struct stage *stage, const struct tel
     return who;
 }
 
-/* Let the coordinator know the group again, as a node does, if it has forgotten it. */
+/* Reload the group from its record if the coordinator has dropped it, as a node does. */
 static void recall(struct stage *stage)
 {
     if (stage->record_bytes > 0) {
@@ -208,7 +209,7 @@ static void recall(struct stage *stage)
     }
 }
 
-/* Give up what @teller waits for, as who asks again does. */
+/* Cancel the pending request of @teller, as a retrying client does. */
 static void give_up(struct stage *stage, struct teller *teller)
 {
     if (teller->asked != ASKED_NOTHING) {
@@ -243,7 +244,7 @@ static void join(struct stage *stage, struct teller *teller)
     teller->asked = ASKED_JOIN;
 }
 
-/* Ask what @teller is given. A chief gives the partition to the member whose id is the last. */
+/* Send a sync request. The leader assigns the partition to the last member. */
 static void sync(struct stage *stage, struct teller *teller)
 {
     struct wire_group_member members[MEMBERS];
@@ -261,14 +262,14 @@ static void sync(struct stage *stage, struct teller *teller)
     teller->asked = ASKED_SYNC;
 }
 
-/* Carry out a call of @teller that is answered at once. */
+/* Send a request that completes immediately. */
 static void call(struct stage *stage, struct teller *teller, char word)
 {
     struct group_caller who = caller_of(stage, teller);
     struct group_wait wait;
     bool is_taken = false;
     if (who.member.count == 0) {
-        return; /* It has said nothing yet. */
+        return; /* The member has never joined. */
     }
     switch (word) {
     case '^':
@@ -297,8 +298,7 @@ static void call(struct stage *stage, struct teller *teller, char word)
     }
 }
 
-/* Let another coordinator go on with what is committed. Who waits is told nothing, and asks anew.
- */
+/* Fail over to a new coordinator. Pending requests get no response. */
 static void take_over(struct stage *stage)
 {
     coordinator_clear(stage->coordinator);
@@ -308,7 +308,6 @@ static void take_over(struct stage *stage)
     recall(stage);
 }
 
-/* Carry out @word. */
 static void act(struct stage *stage, const char *word)
 {
     struct teller *teller = &stage->tellers[(unsigned char)word[1] % LETTERS];
@@ -342,44 +341,45 @@ static void act(struct stage *stage, const char *word)
     settle(stage);
 }
 
-/* -- Stories -- */
+/* -- Scenarios -- */
 
 static const struct {
     const char *title;
     const char *words;
-    const char *comes; /* Of it. */
+    const char *comes; /* The expected trace. */
 } stories[] = {
-    {"Who starts together shares out once.", "+A 100 +B 100 +C 250 =B =C =A",
+    {"Members that start together rebalance once.", "+A 100 +B 100 +C 250 =B =C =A",
      " A:1* B:1 C:1 A= B= C=x"},
-    {"Another one comes: all join again, told by their heartbeats.",
+    {"A new member makes the others rejoin, through their heartbeats.",
      "+A 250 =A .A +B .A !A +A =B =A .A", " A:1* A=x A. A?rejoin A! A:2* B:2 A= B=x A."},
-    {"One leaves, the other reads on alone.", "+A +B 250 =B =A -B .A +A =A",
+    {"When one member leaves, the other takes over its partition.", "+A +B 250 =B =A -B .A +A =A",
      " A:1* B:1 A= B=x B- A?rejoin A:2* A=x"},
-    {"The last one leaves, and the next begins behind its generations.",
-     "+A 250 =A -A 250 +B 250 =B", " A:1* A=x A- B:3* B=x"},
-    {"Who falls silent is let go, and what it commits then is refused.",
+    {"Generations keep increasing after the group was empty.", "+A 250 =A -A 250 +B 250 =B",
+     " A:1* A=x A- B:3* B=x"},
+    {"A silent member is removed, and its commits are rejected.",
      "+A +B 250 =B =A 6000 .A 6000 .A +A =A !B .B +B .A +A =B =A",
      " A:1* B:1 A= B=x A. A?rejoin A:2* A=x B?unknown B?unknown A?rejoin A:3* B:3 A= B=x"},
-    {"Who does not join again in time is let go.", "+A +B 250 =B =A +C 3000 .B +A 3000 =C =A .B",
+    {"A member that does not rejoin in time is removed.",
+     "+A +B 250 =B =A +C 3000 .B +A 3000 =C =A .B",
      " A:1* B:1 A= B=x B?rejoin A:2* C:2 A= C=x B?unknown"},
-    {"A chief that never shares out is let go.", "+A +B 250 =B 6000 +B =B",
+    {"A leader that never sends assignments is removed.", "+A +B 250 =B 6000 +B =B",
      " A:1* B:1 B?rejoin B:2* B=x"},
-    {"A commit of a generation before is refused, whoever sends it late.",
-     "+A 250 =A +B +A =B =A ~A !A", " A:1* A=x A:2* B:2 A= B=x A?old A!"},
-    {"Between two generations nothing is committed.", "+A +B 250 !A =A !A",
+    {"A commit from an earlier generation is rejected.", "+A 250 =A +B +A =B =A ~A !A",
+     " A:1* A=x A:2* B:2 A= B=x A?old A!"},
+    {"Commits are rejected until the assignments are known.", "+A +B 250 !A =A !A",
      " A:1* B:1 A?rejoin A= A!"},
-    {"Who restarts under its instance gets what it had, and nobody else notices.",
+    {"A restarted static member keeps its assignment without a rebalance.",
      "+a +B 250 =B =a *a =a .B", " B:1 a:1* B=x a= a:1* a= B."},
-    {"The process before is fenced.", "+a 250 =a *a ^a .a", " a:1* a=x a:1* a?fenced a."},
-    {"Another coordinator goes on, and nobody joins anew.", "+A +B 250 =B =A > .A .B !A =B 20000",
+    {"The previous process of a static member is fenced.", "+a 250 =a *a ^a .a",
+     " a:1* a=x a:1* a?fenced a."},
+    {"A coordinator failover causes no rebalance.", "+A +B 250 =B =A > .A .B !A =B 20000",
      " A:1* B:1 A= B=x A. B. A! B=x"},
-    {"A coordinator falls before the chief has shared out.", "+A +B 250 > =B =A",
+    {"The coordinator fails before the leader has sent assignments.", "+A +B 250 > =B =A",
      " A:1* B:1 A= B=x"},
-    {"A coordinator falls while members join: they join anew.",
+    {"The coordinator fails during a rebalance, and the members rejoin.",
      "+A +B 250 =B =A +C > +C +A +B =A =B =C", " A:1* B:1 A= B=x A:2* B:2 C:2 A= B= C=x"},
 };
 
-/* The protocol's stories come out as they are told here. */
 TEST(coordinator, tells_its_stories)
 {
     static struct stage stage;
@@ -393,7 +393,7 @@ TEST(coordinator, tells_its_stories)
             act(&stage, word);
         }
         if (strcmp(stage.trace, stories[index].comes) != 0) {
-            print_message("# %s\n# is    %s\n# not   %s\n", stories[index].title, stage.trace,
+            print_message("# %s\n# actual   %s\n# expected %s\n", stories[index].title, stage.trace,
                           stories[index].comes);
         }
         wrong += strcmp(stage.trace, stories[index].comes) != 0;
@@ -402,9 +402,8 @@ TEST(coordinator, tells_its_stories)
     CHECK_INT(wrong, 0);
 }
 
-/* -- Walks -- */
+/* -- Random walks -- */
 
-/* Take one step of those that @prng draws: what a member does next, mostly. */
 static void wander(struct stage *stage, struct prng *prng)
 {
     static const char letters[] = "ABCde";
@@ -421,9 +420,9 @@ static void wander(struct stage *stage, struct prng *prng)
     stage->trace_bytes = 0;
 }
 
-/* Whatever members and coordinators do, in whatever order: generations ascend, a partition has one
- * owner in each, and nothing of an older one is taken. That is checked at each answer. Then all
- * come and are given their partitions: nothing has got stuck. */
+/* After every response of a random walk, check that generations increase, that the partition has
+ * one owner per generation, and that stale requests are rejected. At the end, check that the group
+ * still becomes stable. */
 TEST(coordinator, never_gives_one_partition_to_two)
 {
     static struct stage stage;
@@ -451,9 +450,9 @@ TEST(coordinator, never_gives_one_partition_to_two)
     }
 }
 
-/* -- Room -- */
+/* -- Memory limits -- */
 
-/* Commit what is to be written, and return what @wait has come to. */
+/* Save all pending group records and return the verdict of @wait. */
 static enum wire_verdict saved(struct stage *stage, const struct group_wait *wait)
 {
     struct group *group = NULL;
@@ -465,7 +464,8 @@ static enum wire_verdict saved(struct stage *stage, const struct group_wait *wai
     return wait->verdict;
 }
 
-/* Let the only member of the group @name join, @said, and take @given; return how far it comes. */
+/* Join and sync as the only member of group @name, with the metadata @said and the assignment
+ * @given. Returns the last verdict. */
 static enum wire_verdict go_alone(struct stage *stage,
                                   struct bytes name,
                                   struct bytes said,
@@ -493,7 +493,7 @@ static enum wire_verdict go_alone(struct stage *stage,
     return wait.verdict == WIRE_VERDICT_WAIT ? saved(stage, &wait) : wait.verdict;
 }
 
-/* A group that fits shares out again: what its members said before makes room for what they say. */
+/* A rejoining member's old metadata does not count against the limit. */
 TEST(coordinator, has_room_for_who_is_in)
 {
     static struct stage stage;
@@ -508,7 +508,7 @@ TEST(coordinator, has_room_for_who_is_in)
     stage_end(&stage);
 }
 
-/* Each group may be given much, but not all of them: their records would find no room. */
+/* The total limit applies even when each group is within its own limit. */
 TEST(coordinator, has_an_end_for_what_all_are_given)
 {
     static struct stage stage;
@@ -527,7 +527,7 @@ TEST(coordinator, has_an_end_for_what_all_are_given)
     stage_end(&stage);
 }
 
-/* A member takes more memory than it has to say: that counts, too. */
+/* The member and group structs count against the limit too. */
 TEST(coordinator, has_an_end_for_members_without_a_word)
 {
     enum { LEAST_BYTES = 256 };
@@ -557,7 +557,7 @@ TEST(coordinator, has_an_end_for_members_without_a_word)
 
 /* -- Records -- */
 
-/* Make @stage one with a record of three members. */
+/* Set up @stage with a saved group of three members. */
 static void stage_record(struct stage *stage)
 {
     static const char *const words[] = {"+A", "+b", "+C", "250", "=A", "=b", "=C"};
@@ -568,8 +568,8 @@ static void stage_record(struct stage *stage)
     CHECK(stage->record_bytes > GROUP_RECORD_HEAD_BYTES);
 }
 
-/* A record that was damaged, or written by somebody else, is a group or an error: never a crash,
- * and what is read from it is written back as it was. */
+/* A corrupt record either loads or fails cleanly, and whatever loads is encoded back
+ * identically. */
 TEST(group_record, may_hold_anything)
 {
     static struct stage stage;
@@ -600,7 +600,7 @@ TEST(group_record, may_hold_anything)
     stage_end(&stage);
 }
 
-/* Where memory runs out a group is not there, rather than there in part. */
+/* A failed allocation must not leave a partially loaded group. */
 TEST(group_record, is_loaded_whole_or_not_at_all)
 {
     static struct stage stage;

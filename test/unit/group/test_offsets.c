@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What groups commit is what they find, on every replica; and who is idle is forgotten as a whole.
+ * Tests of committed consumer offsets (group/offsets.c): commits, lookups, limits and expiry.
  */
 #include <stdio.h>
 
@@ -15,7 +15,7 @@
 
 enum { LOG_BYTES = 8 * 1024 * 1024, GROUPS = 6, PARTITIONS = 12 };
 
-/* A partition of `__offsets`: its log, and who leads it. */
+/* A partition of `__offsets`: its log and the applied state. */
 struct desk {
     struct io *io;
     struct offsets *offsets;
@@ -44,7 +44,7 @@ static void free_desk(struct desk *desk)
     free(desk->log);
 }
 
-/* Append @batch if its condition holds, fold it, and return whether it does. */
+/* Append and apply @batch if its condition holds. Returns whether it does. */
 static bool append(struct desk *desk, const struct offsets_batch *batch)
 {
     if (!batch->batch.data) {
@@ -68,7 +68,6 @@ static struct group_offset row_of(int32_t partition, int64_t offset)
     return (struct group_offset){.topic = {{9}}, .partition = partition, .offset = offset};
 }
 
-/* Let @group commit @offset for @partition. */
 static void commit(struct desk *desk, const char *group, int32_t partition, int64_t offset)
 {
     struct group_offset row = row_of(partition, offset);
@@ -85,7 +84,7 @@ static void commit(struct desk *desk, const char *group, int32_t partition, int6
     CHECK(append(desk, &batch));
 }
 
-/* Make the batch that forgets who is idle for @idle_ms. */
+/* Build the batch that expires a group idle for @idle_ms. */
 static struct offsets_batch expire(struct desk *desk, int64_t idle_ms)
 {
     struct offsets_batch batch;
@@ -96,7 +95,7 @@ static struct offsets_batch expire(struct desk *desk, int64_t idle_ms)
     return batch;
 }
 
-/* Return what @group has committed for @partition; -1: nothing. */
+/* Return the committed offset of @group for @partition, or -1. */
 static int64_t offset_of(const struct offsets *offsets, const char *group, int32_t partition)
 {
     struct group_offset row = row_of(partition, 0);
@@ -105,7 +104,6 @@ static int64_t offset_of(const struct offsets *offsets, const char *group, int32
 
 /* -- Cases -- */
 
-/* What a group committed last is where it goes on; other groups have their own. */
 TEST(offsets, are_what_was_committed_last)
 {
     struct desk desk;
@@ -129,8 +127,7 @@ TEST(offsets, are_what_was_committed_last)
     free_desk(&desk);
 }
 
-/* A partition on which nothing happened for years must not be read anew while its group is at work.
- * GRP-2. */
+/* An active group must not lose its offset in a partition that has been idle (GRP-2). */
 TEST(offsets, are_forgotten_with_their_group_only)
 {
     struct desk desk;
@@ -155,7 +152,7 @@ TEST(offsets, are_forgotten_with_their_group_only)
     free_desk(&desk);
 }
 
-/* A group that commits just when it is being forgotten keeps its offsets. GRP-2. */
+/* A group that commits while it is being expired keeps its offsets (GRP-2). */
 TEST(offsets, of_a_group_that_wakes_up_are_kept)
 {
     struct desk desk;
@@ -176,7 +173,6 @@ TEST(offsets, of_a_group_that_wakes_up_are_kept)
     free_desk(&desk);
 }
 
-/* Whoever asks for what cannot be kept must read why. */
 TEST(offsets_commit, says_what_is_wrong)
 {
     struct desk desk;
@@ -190,11 +186,11 @@ TEST(offsets_commit, says_what_is_wrong)
         const char *message;
     } cases[] = {
         {{.group = {0}, .rows = &good, .row_count = 1},
-         "a group's name has from 1 to 255 letters, and no zero"},
+         "a group name must be 1 to 255 bytes long and contain no NUL"},
         {{.group = {zero, sizeof zero}, .rows = &good, .row_count = 1},
-         "a group's name has from 1 to 255 letters, and no zero"},
+         "a group name must be 1 to 255 bytes long and contain no NUL"},
         {{.group = bytes_of_text("a"), .rows = &bad, .row_count = 1},
-         "partition 1, offset -5 and 0 bytes beside it make no sense"},
+         "invalid offset commit: partition 1, offset -5, 0 bytes of metadata"},
     };
 
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
@@ -209,7 +205,7 @@ TEST(offsets_commit, says_what_is_wrong)
     free_desk(&desk);
 }
 
-/* Let group "large" commit @count partitions from @first on, with @metadata; return the error. */
+/* Commit @count partitions from @first on, with @metadata, for the group "large". */
 static enum pyr_err commit_many(struct desk *desk,
                                 int32_t first,
                                 int32_t count,
@@ -230,14 +226,14 @@ static enum pyr_err commit_many(struct desk *desk,
         offsets_commit(desk->offsets, &wanted,
                        (struct bytes_mut){desk->memory, OFFSETS_BATCH_BYTES_MAX}, &batch, NULL);
     if (err == PYR_OK) {
-        desk->log_bytes = 0; /* Nobody reads it again. */
+        desk->log_bytes = 0; /* The log is not read again. */
         CHECK(append(desk, &batch));
     }
     return err;
 }
 
-/* Who has written more than there is room for goes on with what it has; nothing grows, neither by
- * more partitions nor by more beside them: the fold would be over, for all groups. */
+/* A full table accepts updates, but neither new partitions nor larger metadata. Running out of
+ * space would break all groups. */
 TEST(offsets_commit, adds_nothing_where_there_is_no_room)
 {
     static const uint8_t text[OFFSETS_METADATA_BYTES_MAX];
@@ -259,8 +255,8 @@ TEST(offsets_commit, adds_nothing_where_there_is_no_room)
     free_desk(&desk);
 }
 
-/* Commits that come at once are all let in, each by what was there before, so that a group can have
- * more than one batch takes back. It is forgotten all the same: others wait behind it. */
+/* Concurrent commits are validated against the same state, so a group can grow beyond what one
+ * batch can delete. It must still expire, or it would block the expiry of other groups. */
 TEST(offsets, are_forgotten_however_many_there_are)
 {
     enum { ROWS = 16000, COMMITS = 3 };
@@ -309,7 +305,8 @@ struct model {
 
 static const char *const groups[GROUPS] = {"a", "ab", "abc", "b", "b b", "c"};
 
-/* Forget in @model who is idle for 5,000 ms, the longest first; return whether there is one. */
+/* Expire the longest-idle group in @model if it has been idle for 5,000 ms. Returns whether it
+ * did. */
 static bool forget(struct model *model, int64_t now_ms)
 {
     int32_t oldest = -1;
@@ -339,7 +336,7 @@ static void check_alike(const struct offsets *offsets, const struct model *model
     }
 }
 
-/* The next leader has folded the same log, in one piece, and must give the same answers. GRP-1. */
+/* A new leader that applies the whole log in one call must reach the same state (GRP-1). */
 TEST(offsets, are_the_same_for_all_who_fold_the_log)
 {
     struct desk desk;
@@ -378,7 +375,7 @@ TEST(offsets, are_the_same_for_all_who_fold_the_log)
     free_desk(&desk);
 }
 
-/* A record that makes no sense stops the fold: offsets that are wrong are worse than none. */
+/* Wrong offsets are worse than none. */
 TEST(offsets_fold, takes_nothing_more_after_a_bad_record)
 {
     struct desk desk;
@@ -399,9 +396,9 @@ TEST(offsets_fold, takes_nothing_more_after_a_bad_record)
     free_desk(&desk);
 }
 
-/* -- Records of members -- */
+/* -- Membership records -- */
 
-/* Keep a record of @group with @members, which has no more than its head. */
+/* Store a header-only membership record for @group with @members members. */
 static void keep_members(struct desk *desk, const char *group, uint32_t members)
 {
     uint8_t record[GROUP_RECORD_HEAD_BYTES + 8] = {1, members > 0 ? 3 : 0, 1, 0, 0,
@@ -414,8 +411,8 @@ static void keep_members(struct desk *desk, const char *group, uint32_t members)
     CHECK(append(desk, &batch));
 }
 
-/* A group that reads topics in which nothing happens commits nothing for months. It keeps its
- * offsets as long as it has members, and is forgotten with its record once it has none (GRP-2). */
+/* A group that reads idle topics may commit nothing for months. It expires only once it has no
+ * members (GRP-2). */
 TEST(offsets, stay_while_a_group_has_members)
 {
     struct desk desk;
@@ -429,7 +426,7 @@ TEST(offsets, stay_while_a_group_has_members)
     CHECK(append(&desk, &batch));
     CHECK_INT(offset_of(desk.offsets, "quiet", 1), 42);
     batch = expire(&desk, 1000);
-    CHECK(!batch.batch.data); /* It counts as used just now. */
+    CHECK(!batch.batch.data); /* Its idle time has just been restarted. */
 
     keep_members(&desk, "quiet", 0);
     desk.now_ms += 2000;
@@ -441,7 +438,7 @@ TEST(offsets, stay_while_a_group_has_members)
     free_desk(&desk);
 }
 
-/* People look through all groups, those that only commit and those that only have members. */
+/* The listing includes groups with only offsets and groups with only members. */
 TEST(offsets, name_all_groups_in_order)
 {
     struct desk desk;
