@@ -1,36 +1,36 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test/model/election.pml - election and commit of one partition, for spin to search in full.
+ * A model of leader election and commit for one partition, for exhaustive checking with spin.
  *
- * N replicas, W durable copies before a commit, E grants before a leader. Each step below is one
- * that a replica takes by itself or on one message; spin tries every order of all of them.
+ * There are N replicas. A commit needs W of them and an election E. Each step below is taken by
+ * one replica, spontaneously or on one message, and spin tries every interleaving:
  *
- *   stand     take a free epoch above the promise, make that promise durable, then ask for grants
- *   grant     promise an epoch to a candidate whose log is not behind, durably, then answer
- *   lead      with E grants: open the epoch with an entry
- *   propose   the leader appends one more entry
- *   append    a replica takes one entry of a leader's log, or cuts what conflicts with it
- *   flush     all that was journaled becomes durable; what that allows is acknowledged
- *   commit    the leader finds its highest own entry on W replicas
- *   crash     memory and whatever was not flushed are gone
+ *   campaign  durably promise an unused higher epoch, and request votes
+ *   grant     durably promise a candidate's epoch if its log is up to date, and vote for it
+ *   lead      with E votes, become leader and append the epoch's first entry
+ *   propose   as leader, append another entry
+ *   append    accept one entry from a leader, or truncate conflicting entries
+ *   flush     make the WAL durable, and acknowledge
+ *   commit    as leader, commit the highest entry of this epoch that W replicas have
+ *   crash     lose all state that was not flushed
  *
- * Messages: what the leader of an epoch ever sent is kept for ever as its log and commit point
- * (epoch_log, epoch_commit), and any part of it may arrive at any time, often, or never: so it is
- * lost, late, repeated and reordered. Grants and acknowledgements only allow something to one
- * candidate or leader, so they are noted there when sent; being late or lost is its not acting yet.
+ * Everything that an epoch's leader has sent is kept in epoch_log and epoch_commit. Any part of it
+ * may be delivered at any time, repeatedly or never, which models loss, delay, duplication and
+ * reordering. Votes and acknowledgements are recorded at the receiver at once; a delay or loss is
+ * equivalent to the receiver not acting on them yet.
  *
- * A log is a number with one octal digit an entry, lowest digit first. The digit is the entry's
- * epoch, never 0: epoch and offset identify an entry's bytes. So logs are compared as numbers.
+ * A log is a number with one octal digit per entry, lowest digit first. The digit is the entry's
+ * epoch, never 0. Epoch and offset identify an entry, so logs can be compared as numbers.
  *
  * Invariants:
- *   MODEL-1  an epoch has at most one leader
- *   MODEL-2  each leader has all that a leader of a lower epoch committed, now or later
- *   MODEL-3  no two different entries are committed at one offset
- *   MODEL-4  nothing is cut below a commit point that the replica knows
- *   MODEL-5  what a replica takes for committed is what was committed
- *   MODEL-6  logs that have an entry in common have all before it in common
+ *   MODEL-1  An epoch has at most one leader.
+ *   MODEL-2  A leader has every entry that is ever committed in a lower epoch.
+ *   MODEL-3  At most one entry is committed at each offset.
+ *   MODEL-4  No replica truncates below a commit offset that it knows.
+ *   MODEL-5  Every entry that a replica considers committed is committed.
+ *   MODEL-6  Two logs that share an entry share all entries before it.
  *
- * Defines: N, W, EPOCHS, ENTRIES, CRASHES; SYMMETRY; and the mistakes of test/model/README.md.
+ * Defines: N, W, EPOCHS, ENTRIES, CRASHES, SYMMETRY, and the bugs listed in test/model/README.md.
  * Reference: docs/internals/model.md.
  */
 #ifndef N
@@ -50,22 +50,22 @@
 #endif
 
 #ifdef MISTAKE_QUORUM
-#define E (N - W) /* The mistake: an election need not meet each commit. */
+#define E (N - W) /* Bug: election and write quorums need not intersect. */
 #else
 #define E (N - W + 1)
 #endif
 
 #define NOBODY 7
-#define FORMER 6 /* Whoever took it has it in its durable promise. */
+#define FORMER 6 /* The epoch's owner has durably promised it and cannot use it again. */
 #define FOLLOWER 0
 #define CANDIDATE 1
 #define LEADER 2
 
-/* Entry number at of a log, 0 where it has none; its first count entries; its end. */
+/* A log's entry at an offset (0 if absent), its first `count` entries, and its length. */
 #define ENTRY(log, at) (((log) >> (3 * (at))) & 7)
 #define FIRST(log, count) ((log) & ((1 << (3 * (count))) - 1))
 #define END(log) (((log) > 0) + ((log) > 7) + ((log) > 63))
-/* What a vote compares: the last entry's epoch, then the end. */
+/* Orders logs for voting: by last epoch, then by length. */
 #define RANK(log) (4 * ENTRY(log, END(log) - ((log) > 0)) + END(log))
 #define MIN(a, b) ((a) < (b) -> (a) : (b))
 
@@ -76,25 +76,25 @@ typedef replica {
     /* In memory. */
     byte promise;
     short log;
-    byte durable_end; /* So many entries of log are durable. */
+    byte durable_end; /* Number of durable entries in `log`. */
     byte role;
-    byte commit;   /* So many are known to be committed. */
-    byte votes;    /* A candidate's grants, a bit a replica. */
-    byte acked[N]; /* So much of a leader's log each replica has acknowledged, itself included. */
+    byte commit;   /* Number of entries known to be committed. */
+    byte votes;    /* Candidate: bitmask of the votes received. */
+    byte acked[N]; /* Leader: entries acknowledged by each replica, including itself. */
 };
 replica r[N];
 
-/* Per epoch: who took it, and all that its leader has sent. The log is not empty once it leads. */
+/* Per epoch: its owner and everything it has sent. The log is nonempty once it is elected. */
 byte epoch_owner[EPOCHS + 1] = NOBODY;
 short epoch_log[EPOCHS + 1];
 byte epoch_commit[EPOCHS + 1];
 byte crash_count;
 
-/* What the properties need: all that was ever committed, and the lowest epoch that committed it. */
+/* For the properties: every committed entry, and the lowest epoch that committed it. */
 short committed;
 short committed_by;
 
-/* Scratch, no part of a state; a search by breadth wants it in there, so it is 0 between steps. */
+/* Scratch variables. Breadth-first search cannot hide them, so they are 0 between steps. */
 #ifdef BREADTH
 #define SCRATCH
 #else
@@ -106,7 +106,7 @@ SCRATCH short swap;
 SCRATCH int key[N];
 #endif
 
-inline forget_role(i) {
+inline reset_role(i) {
     r[i].role = FOLLOWER;
     r[i].votes = 0;
     for (k : 0 .. N - 1) {
@@ -114,7 +114,7 @@ inline forget_role(i) {
     }
 }
 
-/* The journal is one and in order: with a promise all before it is durable. */
+/* There is a single ordered WAL, so a flush covers both the promised epoch and the log. */
 inline flush(i) {
     r[i].durable_promise = r[i].promise;
     r[i].durable_log = r[i].log;
@@ -124,13 +124,13 @@ inline flush(i) {
 inline raise(i, e) {
     if
     :: r[i].promise < e ->
-        forget_role(i);
+        reset_role(i);
         r[i].promise = e
     :: else
     fi
 }
 
-/* MODEL-2, as seen from the leader of epoch e with this log. */
+/* Check MODEL-2 for the leader of epoch e, which has this log. */
 inline check_complete(e, log_) {
     for (k : 0 .. ENTRIES - 1) {
         assert(ENTRY(committed, k) == 0 || ENTRY(committed_by, k) >= e ||
@@ -157,23 +157,23 @@ inline note_commit(i, e, end) {
 #endif
     for (j : e + 1 .. EPOCHS) {
         if
-        :: epoch_log[j] != 0 -> check_complete(j, epoch_log[j]) /* MODEL-2, elected before. */
+        :: epoch_log[j] != 0 -> check_complete(j, epoch_log[j]) /* MODEL-2: already elected. */
         :: else
         fi
     }
 }
 
 #ifdef MISTAKE_OLD_EPOCH
-#define IS_OWN(i, end) true /* The mistake: an older epoch's entry may still be cut. */
+#define IS_OWN(i, end) true /* Bug: an older epoch's entry may still be truncated. */
 #else
 #define IS_OWN(i, end) ((end) > 0 && ENTRY(r[i].log, (end) - 1) == r[i].promise)
 #endif
 
 /*
- * Send each acknowledgement as soon as it is true, and each commit point: what a replica has of its
- * leader's log is durable there. An append that shows it may have come just now.
+ * Acknowledge the durable prefix that matches the leader's log, and apply the leader's commit
+ * offset. Both happen immediately, because an append that triggers them could arrive at any time.
  */
-inline answer(i) {
+inline acknowledge(i) {
     count = 0;
     do
     :: count < ENTRIES && ENTRY(r[i].log, count) != 0 &&
@@ -209,10 +209,10 @@ inline answer(i) {
 }
 
 /*
- * Make states equal that differ in nothing that can still matter: what no replica can take any
- * more, nor after a crash; and with no crash left, when a flush ends.
+ * Merge states that differ only in ways that no longer matter: epochs that no replica can accept
+ * even after a crash and, once no crashes remain, the timing of flushes.
  */
-inline forget_dead() {
+inline prune_state() {
     low = EPOCHS + 1;
     for (k : 0 .. N - 1) {
         if
@@ -225,7 +225,7 @@ inline forget_dead() {
         fi
     }
     for (j : 0 .. N - 1) {
-        answer(j)
+        acknowledge(j)
     }
     for (k : 1 .. EPOCHS) {
         if
@@ -271,7 +271,7 @@ inline forget_dead() {
     (((((((r[i].log << 9 | r[i].durable_log) << 3 | r[i].promise) << 3 | r[i].durable_promise)     \
            << 2 | r[i].role) << 2 | r[i].commit) << 2 | r[i].durable_end))
 
-/* Exchange the replicas a and b in all that names them. */
+/* Swap replicas a and b everywhere in the state. */
 inline exchange(a, b) {
     EXCHANGE(r[a].durable_promise, r[b].durable_promise);
     EXCHANGE(r[a].durable_log, r[b].durable_log);
@@ -302,9 +302,9 @@ inline exchange(a, b) {
     swap = 0
 }
 
-/* Replicas differ by number only, so states that differ by numbering are one: sort them. */
-inline settle() {
-    forget_dead();
+/* Sort the replicas, so that states that differ only in their numbering are merged. */
+inline canonicalize() {
+    prune_state();
     for (j : 0 .. N - 1) {
         key[j] = KEY(j)
     }
@@ -331,18 +331,18 @@ inline settle() {
     count = 0
 }
 #else
-inline settle() {
-    forget_dead()
+inline canonicalize() {
+    prune_state()
 }
 #endif
 
-#define MAY_STAND(i, e)                                                                            \
+#define MAY_CAMPAIGN(i, e)                                                                         \
     (r[i].promise < e && (epoch_owner[e] == NOBODY || epoch_owner[e] == i))
 
-#define STAND(e)                                                                                   \
+#define CAMPAIGN(e)                                                                                \
     :: d_step {                                                                                    \
-        MAY_STAND(_pid, e) ->                                                                      \
-        printf("replica %d stands in epoch %d\n", _pid, e);                                        \
+        MAY_CAMPAIGN(_pid, e) ->                                                                   \
+        printf("replica %d campaigns for epoch %d\n", _pid, e);                                    \
         raise(_pid, e);                                                                            \
         flush(_pid);                                                                               \
         epoch_owner[e] = _pid;                                                                     \
@@ -352,7 +352,7 @@ inline settle() {
     }
 
 #ifdef MISTAKE_ANSWER_BEFORE_PROMISE
-#define flush_grant(i) skip /* The mistake: the next flush is soon enough. */
+#define flush_grant(i) skip /* Bug: the vote is sent before the epoch is durable. */
 #else
 #define flush_grant(i) flush(i)
 #endif
@@ -374,7 +374,7 @@ inline settle() {
         skip                                                                                       \
     }
 
-/* The mistake: an answer is an answer. */
+/* Bug: a rejection counts as a vote. */
 #define REFUSE(c)                                                                                  \
     :: d_step {                                                                                    \
         c != _pid && r[c].role == CANDIDATE && !((r[c].votes >> _pid) & 1) &&                      \
@@ -384,35 +384,35 @@ inline settle() {
         skip                                                                                       \
     }
 
-/* One message: the epoch, the end and epoch before, one entry; the commit point is in answer(). */
+/* An append of one entry, with the preceding epoch. The commit offset is handled separately. */
 #define APPEND(e, at)                                                                              \
     :: d_step {                                                                                    \
         e >= r[_pid].promise && at < END(epoch_log[e]) ->                                          \
         raise(_pid, e);                                                                            \
         if                                                                                         \
         :: at == 0 || ENTRY(r[_pid].log, at - 1) == ENTRY(epoch_log[e], at - 1) ->                 \
-            take(_pid, e, at)                                                                      \
-        :: else -> printf("replica %d lacks what is before epoch %d, %d\n", _pid, e, at)           \
+            accept_entry(_pid, e, at)                                                              \
+        :: else -> printf("replica %d lacks the entry before epoch %d, offset %d\n", _pid, e, at)  \
         fi;                                                                                        \
         skip                                                                                       \
     }
 
-/* The entry before this one agrees: take it, or make room for it. */
-inline take(i, e, at) {
+/* The preceding entry matches: append this one, or truncate a conflicting one. */
+inline accept_entry(i, e, at) {
     assert(FIRST(r[i].log, at) == FIRST(epoch_log[e], at)); /* MODEL-6 */
     if
     :: ENTRY(r[i].log, at) == ENTRY(epoch_log[e], at) ->
 #ifdef MISTAKE_CUT_BEHIND
-        r[i].log = FIRST(r[i].log, at + 1); /* The mistake: this append may be an old one. */
+        r[i].log = FIRST(r[i].log, at + 1); /* Bug: this append may be a delayed one. */
         r[i].durable_end = MIN(r[i].durable_end, at + 1)
 #else
         skip
 #endif
     :: ENTRY(r[i].log, at) == 0 ->
-        printf("replica %d takes epoch %d's entry %d\n", i, e, at);
+        printf("replica %d appends epoch %d's entry %d\n", i, e, at);
         r[i].log = r[i].log | (ENTRY(epoch_log[e], at) << (3 * (at)))
     :: else ->
-        printf("replica %d cuts at %d for epoch %d\n", i, at, e);
+        printf("replica %d truncates at %d for epoch %d\n", i, at, e);
         assert(at >= r[i].commit); /* MODEL-4 */
 #ifdef REACH_CUT
         assert(crash_count < CRASHES || r[i].durable_end <= at || r[i].commit == 0);
@@ -431,11 +431,11 @@ inline lead(i) {
     check_complete(r[i].promise, r[i].log); /* MODEL-2 */
     r[i].role = LEADER;
     r[i].votes = 0;
-    epoch_commit[r[i].promise] = r[i].commit; /* What it knew to be committed stays so. */
+    epoch_commit[r[i].promise] = r[i].commit; /* Committed entries stay committed. */
     propose(i)
 }
 
-/* A full log takes no more; its leader still leads. */
+/* A full log accepts no more entries, but the replica still leads. */
 inline propose(i) {
     if
     :: END(r[i].log) < ENTRIES ->
@@ -459,14 +459,14 @@ inline propose(i) {
         skip                                                                                       \
     }
 
-/* A crash that loses nothing of this is the same as a replica that is silent for a while. */
+/* A crash with nothing unflushed is equivalent to a pause, so it is not modeled. */
 #define UNFLUSHED(i)                                                                               \
     (r[i].durable_promise != r[i].promise || r[i].durable_log != r[i].log ||                       \
      r[i].durable_end != END(r[i].log))
 
 inline crash(i) {
     crash_count++;
-    forget_role(i);
+    reset_role(i);
     r[i].promise = r[i].durable_promise;
     r[i].log = r[i].durable_log;
     r[i].durable_end = END(r[i].log);
@@ -478,11 +478,11 @@ end:
     do
     :: atomic {
         if
-    STAND(1)
-    STAND(2)
-    STAND(3)
+    CAMPAIGN(1)
+    CAMPAIGN(2)
+    CAMPAIGN(3)
 #if EPOCHS > 3
-    STAND(4)
+    CAMPAIGN(4)
 #endif
     GRANT(0)
     GRANT(1)
@@ -543,7 +543,7 @@ end:
     }
 #ifdef MISTAKE_WIPED
     :: d_step {
-        crash_count < CRASHES -> /* The mistake: with an empty disk it is still this voter. */
+        crash_count < CRASHES -> /* Bug: it keeps its vote despite an empty disk. */
         printf("replica %d comes back with an empty disk\n", _pid);
         r[_pid].durable_promise = 0;
         r[_pid].durable_log = 0;
@@ -553,7 +553,7 @@ end:
 #endif
         fi;
         d_step {
-            settle()
+            canonicalize()
         }
     }
     od

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A cluster on paper: appending is copying a batch behind the last.
+ * Implements the fixture declared in metadata_case.h.
  */
 #include "metadata_case.h"
 
@@ -90,7 +90,7 @@ bool town_commit(struct town *town, const struct cluster_decision *decision)
 
 void town_carry(struct town *town)
 {
-    struct kv_map facts; /* The fold's change under the walk. */
+    struct kv_map facts; /* A separate copy, because the image changes during the loop. */
     struct kv_view view;
     int64_t offset_end = 0;
     kv_map_init(&facts, town->io, 1, CLUSTER_META_BYTES_MAX);

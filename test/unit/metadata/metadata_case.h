@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A cluster on paper for the tests of src/cluster: a metadata log in memory, and a controller that
- * folds it.
+ * The fixture for the tests of src/metadata: an in-memory metadata log, and the image built from
+ * it.
  */
 #ifndef METADATA_METADATA_CASE_H
 #define METADATA_METADATA_CASE_H
@@ -16,36 +16,35 @@ struct town {
     struct prng prng;
     int64_t now_ms;
     bool is_away[EPOCH_NODES];
-    uint8_t *memory; /* For decisions. */
-    uint8_t *log;    /* All batches, one behind the other. */
+    uint8_t *memory; /* The batch buffer for controller operations. */
+    uint8_t *log;    /* All batches, concatenated. */
     size_t log_bytes;
     int64_t log_end;
 };
 
-/** Make a town of @node_count nodes in @rack_count racks ("" if 0). */
+/** Create a cluster of @node_count nodes in @rack_count racks (0 for no racks). */
 struct town *town_create(uint64_t seed, int32_t node_count, int32_t rack_count);
 
-/** Free @town, and check that it left nothing behind. */
+/** Check the image's consistency, then free @town. */
 void town_destroy(struct town *town);
 
-/** Return the desk of the controller. */
+/** Return the context for a controller operation. */
 struct cluster_desk town_desk(struct town *town);
 
-/** Append the batch of @decision, if it has one and its condition holds, and fold it; return
- * whether it holds. */
+/** Append and apply the batch of @decision, if it has one. Returns false if its condition fails. */
 bool town_commit(struct town *town, const struct cluster_decision *decision);
 
-/** Create topic @name with @partitions under request @request (0: none). */
+/** Create the topic @name with @partitions partitions, using request id @request (0 for none). */
 enum pyr_err town_create_topic(struct town *town,
                                const char *name,
                                int32_t partitions,
                                uint32_t request,
                                struct cluster_topic *ret_topic);
 
-/** Append all facts once more, as the compaction of the log does, the newest first. */
+/** Re-append all live records, as compaction does, in reverse key order. */
 void town_carry(struct town *town);
 
-/** Return the request id of @number; 0: none. */
+/** Return the request id for @number; 0 gives no id. */
 struct request_id town_request(uint32_t number);
 
 #endif /* METADATA_METADATA_CASE_H */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Random histories of requests, retries, lost answers and changes of controller, against a model
- * that knows topics as a plain list. Covers metadata/topics.c and metadata/periodic.c as a whole.
+ * Runs random histories of topic requests, retries and lost batches, and compares the result with a
+ * simple list of topics. Covers metadata/topics.c and metadata/periodic.c.
  */
 #include <stdio.h>
 
@@ -21,13 +21,13 @@ struct model_topic {
     struct topic_id id;
 };
 
-/* A request that a client has sent, and may send again. */
+/* A request that a client has sent and may retry. */
 struct asked {
     enum cluster_action action;
     int32_t name;
-    uint32_t id; /* Of the request; 0: none was sent. */
+    uint32_t id; /* The request id; 0 if the slot is unused. */
     bool is_done;
-    int32_t topic; /* That it made, deleted or restored. */
+    int32_t topic; /* Index of the topic that it created, deleted or restored. */
 };
 
 struct history {
@@ -43,8 +43,7 @@ struct history {
 
 static const char *const names[NAMES] = {"a", "b", "c", "d", "e"};
 
-/* Return the newest topic of @name in @state, or -1. Of the deleted ones the last deleted counts.
- */
+/* Return the topic called @name that most recently entered @state, or -1. */
 static int32_t find(const struct history *history, int32_t name, enum model_state state)
 {
     int32_t found = -1;
@@ -58,7 +57,7 @@ static int32_t find(const struct history *history, int32_t name, enum model_stat
     return found;
 }
 
-/* Carry out @asked in the model, and return what the client must be told. */
+/* Apply @asked to the model and return the expected result. */
 static enum pyr_err expect(struct history *history, struct asked *asked)
 {
     int32_t alive = find(history, asked->name, MODEL_ALIVE);
@@ -99,7 +98,7 @@ static enum pyr_err expect(struct history *history, struct asked *asked)
     return PYR_OK;
 }
 
-/* -- The same for real -- */
+/* -- The real controller -- */
 
 static enum pyr_err decide(struct history *history,
                            const struct asked *asked,
@@ -119,8 +118,7 @@ static enum pyr_err decide(struct history *history,
     return cluster_topic_create(&desk, &creation, ret_decision, NULL);
 }
 
-/* Send a new request, or one of the last again; the controller carries it out, or loses its batch.
- */
+/* Send a new request or retry a recent one. Sometimes the controller's batch is lost. */
 static void ask(struct history *history)
 {
     struct asked *asked = &history->asked[prng_below(&history->prng, ASKED_MAX)];
@@ -136,7 +134,7 @@ static void ask(struct history *history)
     struct cluster_decision decision;
     enum pyr_err err = decide(history, asked, &decision);
     if (err == PYR_OK && prng_chance(&history->prng, 1, 10)) {
-        return; /* It led no more: nothing was committed, and the client will ask again. */
+        return; /* The controller lost leadership before committing. */
     }
 
     CHECK_INT(err, expect(history, asked));
@@ -150,7 +148,7 @@ static void ask(struct history *history)
     }
 }
 
-/* Let the controller look whose time is over, and the model, too. */
+/* Purge an expired topic, in both the controller and the model. */
 static void sweep(struct history *history)
 {
     struct cluster_desk desk = town_desk(history->town);
@@ -170,7 +168,7 @@ static void sweep(struct history *history)
     }
 }
 
-/* Check that the fold has the topics of the model. TOP-1, TOP-3. */
+/* Check that the image has the same topics as the model (TOP-1, TOP-3). */
 static void check_alike(const struct history *history)
 {
     const struct cluster_meta *meta = history->town->meta;
@@ -195,7 +193,6 @@ static void check_alike(const struct history *history)
     CHECK_INT(counts.partitions, partitions);
 }
 
-/* Let clients ask and time pass. */
 static void live(struct history *history, uint64_t seed)
 {
     memset(history, 0, sizeof *history);
@@ -214,8 +211,7 @@ static void live(struct history *history, uint64_t seed)
     }
 }
 
-/* Whatever clients ask for, and however often, topics are what a plain list says. TOP-1, TOP-2,
- * TOP-3, META-2. */
+/* Checks TOP-1, TOP-2, TOP-3 and META-2. */
 TEST(cluster_history, is_what_a_plain_list_says)
 {
     struct history *history = calloc(1, sizeof *history);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The fold over the metadata log: what a node finds in it, and what it does with bad records.
+ * Tests of the metadata image (metadata/image.c): replay, change tracking and error handling.
  */
 #include <stdio.h>
 
@@ -9,8 +9,8 @@
 #include "lib/case.h"
 #include "metadata_case.h"
 
-/* A node that reads the log later, and in other pieces, must come to the same as the controller.
- * META-1. */
+/* META-1: a node that applies the whole log in one call reaches the same state as the
+ * controller. */
 TEST(cluster_meta, is_the_same_for_all_who_fold_the_log)
 {
     struct town *town = town_create(1, 5, 2);
@@ -41,7 +41,7 @@ TEST(cluster_meta, is_the_same_for_all_who_fold_the_log)
     town_destroy(town);
 }
 
-/* A node opens and closes replicas by what changed: nothing may be missing there. */
+/* Nodes start and stop replicas based on these changes, so none may be missing. */
 TEST(cluster_meta, tells_what_changed)
 {
     struct town *town = town_create(1, 3, 0);
@@ -60,8 +60,7 @@ TEST(cluster_meta, tells_what_changed)
     town_destroy(town);
 }
 
-/* A record that makes no sense must stop the fold, not be passed over: all nodes would go on with
- * something else than the log says. */
+/* Skipping a malformed record would leave the image inconsistent with the log. */
 TEST(cluster_meta, takes_nothing_more_after_a_bad_record)
 {
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
@@ -80,15 +79,15 @@ TEST(cluster_meta, takes_nothing_more_after_a_bad_record)
 
     CHECK_INT(bad, PYR_ERR_CORRUPT);
     CHECK_TEXT(error.message,
-               "metadata at offset 5: metadata of kind 2 with 3 bytes that say nothing valid");
+               "metadata at offset 5: malformed metadata record of kind 2 (3 bytes)");
     CHECK_INT(next, PYR_ERR_FAILED);
     CHECK_INT(cluster_meta_end(meta), 0);
     cluster_meta_destroy(meta);
     io_destroy(io);
 }
 
-/* Results of requests are kept up to a number. The log says so, since it is compacted: what nobody
- * takes back there stays for ever. */
+/* Stored request results are limited in number. The excess needs tombstones, or compaction would
+ * keep it forever. */
 TEST(cluster_meta, forgets_old_requests)
 {
     struct town *town = town_create(1, 1, 0);
@@ -108,8 +107,7 @@ TEST(cluster_meta, forgets_old_requests)
     town_destroy(town);
 }
 
-/* While a client waits for an answer that was lost, the clock of whoever decides may jump, or
- * another decides, whose clock is wrong. What was carried out is known all the same (TOP-2). */
+/* TOP-2: a retry is recognized even if the controller's clock has jumped in the meantime. */
 TEST(cluster_meta, knows_requests_whatever_the_clock_says)
 {
     struct town *town = town_create(1, 1, 0);
@@ -125,8 +123,7 @@ TEST(cluster_meta, knows_requests_whatever_the_clock_says)
     town_destroy(town);
 }
 
-/* A log that was compacted says the same at its end: whoever begins there, or was behind, comes to
- * what all others have. */
+/* Replaying a compacted log from its new start produces the same image. */
 TEST(cluster_meta, begins_anew_where_the_log_begins)
 {
     struct town *town = town_create(1, 3, 0);
@@ -145,8 +142,9 @@ TEST(cluster_meta, begins_anew_where_the_log_begins)
     cluster_meta_restart(late, offset);
     CHECK_INT(cluster_meta_fold(late, carried, NULL), PYR_OK);
 
-    CHECK(seen < cluster_meta_changes_first(late));           /* It has to look at everything. */
-    CHECK_INT(cluster_meta_changes_end(town->meta), changes); /* The others have nothing new. */
+    CHECK(seen < cluster_meta_changes_first(late)); /* Readers are forced to do a full scan. */
+    /* An up-to-date image sees no changes. */
+    CHECK_INT(cluster_meta_changes_end(town->meta), changes);
     CHECK_INT(cluster_meta_end(late), cluster_meta_end(town->meta));
     CHECK_INT(cluster_meta_counts(late).partitions, 2);
     CHECK_INT(cluster_meta_counts(late).nodes, 3);
@@ -157,8 +155,8 @@ TEST(cluster_meta, begins_anew_where_the_log_begins)
     town_destroy(town);
 }
 
-/* Memory may run out at any allocation: the fold then says so, takes nothing more, and leaves
- * nothing behind. */
+/* After any failed allocation, the image reports the error, rejects further records, and leaks
+ * nothing. */
 TEST(cluster_meta, fails_whole_when_memory_runs_out)
 {
     struct town *town = town_create(1, 3, 0);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Leaderships go back one by one, and only to who has settled.
+ * Tests of the leader balancer's throttling (metadata/leader_balance.c).
  */
 #include "lib/case.h"
 #include "metadata/leader_balance.h"
@@ -19,7 +19,7 @@ static struct balance_row row_of(uint8_t log, int32_t preferred, bool is_level)
     return (struct balance_row){.log = {{log}}, .preferred = {preferred}, .is_level = is_level};
 }
 
-/* A node that has just come back may go again: it gets nothing before it has settled. BAL-2. */
+/* BAL-2: a node that has just returned may fail again. */
 TEST(balance, waits_until_a_node_has_settled)
 {
     struct balance *balance = make_balance();
@@ -28,7 +28,8 @@ TEST(balance, waits_until_a_node_has_settled)
 
     CHECK(!balance_choose(balance, rows, 1, 5000, &index));
     balance_node(balance, (struct node_id){2}, true, 5000);
-    balance_node(balance, (struct node_id){2}, true, 5900); /* Nothing new. */
+    /* A repeated report does not restart the uptime. */
+    balance_node(balance, (struct node_id){2}, true, 5900);
     CHECK(!balance_choose(balance, rows, 1, 5999, &index));
     balance_node(balance, (struct node_id){2}, false, 5999);
     balance_node(balance, (struct node_id){2}, true, 6000);
@@ -39,7 +40,7 @@ TEST(balance, waits_until_a_node_has_settled)
     free(balance);
 }
 
-/* Writers feel each hand-over: one at a time, with a rest between. BAL-1. */
+/* BAL-1: transfers run one at a time, with a pause in between. */
 TEST(balance, moves_one_at_a_time)
 {
     struct balance *balance = make_balance();
@@ -49,10 +50,11 @@ TEST(balance, moves_one_at_a_time)
     size_t second = 9;
 
     CHECK(balance_choose(balance, rows, 3, 2000, &first));
-    CHECK_INT(rows[first].log.value[0], 3); /* The first one is not level. */
+    CHECK_INT(rows[first].log.value[0], 3); /* The first replica is not caught up. */
     CHECK(!balance_choose(balance, rows, 3, 2050, &second));
     rows[1] = rows[2];
-    CHECK(!balance_choose(balance, rows, 2, 2060, &second)); /* It is gone: now a rest. */
+    /* The transfer is done, and the pause starts. */
+    CHECK(!balance_choose(balance, rows, 2, 2060, &second));
     CHECK(!balance_choose(balance, rows, 2, 2069, &second));
     CHECK(balance_choose(balance, rows, 2, 2070, &second));
 
@@ -62,7 +64,7 @@ TEST(balance, moves_one_at_a_time)
     free(balance);
 }
 
-/* A log that will not go must not keep the others from going, nor be asked all the time. */
+/* A failing transfer must neither block the others nor be retried constantly. */
 TEST(balance, tries_another_after_a_failure)
 {
     struct balance *balance = make_balance();
@@ -73,7 +75,7 @@ TEST(balance, tries_another_after_a_failure)
 
     CHECK(balance_choose(balance, rows, 2, 2000, &first));
     CHECK(!balance_choose(balance, rows, 2, 2101, &second));
-    CHECK(!balance_choose(balance, rows, 2, 2120, &second)); /* The rest is doubled. */
+    CHECK(!balance_choose(balance, rows, 2, 2120, &second)); /* The pause is doubled. */
     CHECK(balance_choose(balance, rows, 2, 2121, &second));
 
     CHECK(first != second);

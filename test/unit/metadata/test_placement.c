@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Who holds a partition: racks, spread, and how few groups there are.
+ * Tests of replica placement (metadata/placement.c): racks, balance and the number of copysets.
  */
 #include <stdio.h>
 
@@ -11,7 +11,7 @@
 
 enum { PLAN_NODES = 128 };
 
-/* Nodes on paper; node ids count from 1. */
+/* A placement under test. Node ids start at 1. */
 struct plan {
     struct io *io;
     struct placement *placement;
@@ -43,7 +43,7 @@ static void free_plan(struct plan *plan)
     io_destroy(plan->io);
 }
 
-/* Check that the @count @nodes are different ones, at most @rack_most in one of @racks. PLC-1. */
+/* Check that the @count @nodes are distinct, with at most @rack_most in any rack (PLC-1). */
 static void check_group(const struct node_id *nodes,
                         int32_t count,
                         int32_t racks,
@@ -73,7 +73,7 @@ static void place(struct plan *plan, int32_t count, int32_t racks, int32_t rack_
     }
 }
 
-/* Check that of nodes 1 to @nodes none has over @slack more than another. */
+/* Check that the counts of nodes 1 to @nodes differ by at most @slack. */
 static void check_even(const int32_t *counts, int32_t nodes, int32_t slack)
 {
     int32_t least = INT32_MAX;
@@ -87,7 +87,7 @@ static void check_even(const int32_t *counts, int32_t nodes, int32_t slack)
 
 /* -- Cases -- */
 
-/* A rack that burns takes one replica, where there are enough racks. PLC-1. */
+/* PLC-1: with enough racks, a rack failure loses only one replica. */
 TEST(placement, spreads_replicas_over_racks)
 {
     struct plan plan;
@@ -97,12 +97,11 @@ TEST(placement, spreads_replicas_over_racks)
     check_even(plan.led, 12, 2);
     free_plan(&plan);
 
-    make_plan(&plan, 9, 2, 3); /* Two racks for three replicas: two at the most in one. */
+    make_plan(&plan, 9, 2, 3); /* Three replicas in two racks: at most two in one. */
     place(&plan, 200, 2, 2);
     free_plan(&plan);
 }
 
-/* Nodes share the work equally, however many there are. */
 TEST(placement, gives_all_nodes_equally_much)
 {
     static const int32_t nodes[] = {1, 2, 3, 4, 5, 7, 20};
@@ -118,22 +117,21 @@ TEST(placement, gives_all_nodes_equally_much)
     }
 }
 
-/* The point of groups: no more of them than the scatter width needs, so that few sets of nodes can
- * lose a partition together. PLC-2. */
+/* PLC-2: there are no more copysets than the scatter width requires. */
 TEST(placement, makes_few_groups)
 {
     struct plan plan;
     make_plan(&plan, 100, 0, 3);
     place(&plan, 10000, 0, 0);
 
-    /* Each node in five groups of three has ten partners: 100 * 5 / 3 groups, and some slack. */
+    /* Ten partners need five copysets per node: 100 * 5 / 3 in total, plus some slack. */
     CHECK(placement_groups(plan.placement) >= 166);
     CHECK(placement_groups(plan.placement) <= 200);
     check_even(plan.held, 100, 3);
     free_plan(&plan);
 }
 
-/* The next topic must go into the groups that the last one made. */
+/* Existing copysets are kept only if they fit the current nodes and replication factor. */
 TEST(placement, goes_on_with_the_groups_there_are)
 {
     struct plan plan;
@@ -150,7 +148,6 @@ TEST(placement, goes_on_with_the_groups_there_are)
     free_plan(&plan);
 }
 
-/* Fewer nodes than replicas: it is said, and may be better later. */
 TEST(placement, needs_as_many_nodes_as_replicas)
 {
     struct plan plan;
@@ -163,6 +160,6 @@ TEST(placement, needs_as_many_nodes_as_replicas)
     enum pyr_err err = placement_choose(plan.placement, &plan.prng, nodes, &error);
 
     CHECK_INT(err, PYR_ERR_INVALID);
-    CHECK_TEXT(error.message, "3 replicas need as many nodes; the cluster has 2");
+    CHECK_TEXT(error.message, "3 replicas need as many nodes, but the cluster has only 2");
     free_plan(&plan);
 }

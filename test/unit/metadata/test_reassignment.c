@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Partitions go to other nodes, on paper. Covers metadata/reassignment.c and metadata/decommission.c;
- * test/sim/cluster/test_reassign.c has what nodes make of it.
+ * Tests of the controller's side of reassignment and decommissioning. Covers
+ * metadata/reassignment.c and metadata/decommission.c; test/sim/cluster/test_reassign.c tests them
+ * end to end.
  */
 #include "lib/case.h"
 #include "metadata/decommission.h"
@@ -9,7 +10,7 @@
 
 enum { NODES = 5, REPLICAS = 3 };
 
-/* A town whose only partition is held by nodes 1, 2 and 3. */
+/* A cluster whose only partition is on nodes 1, 2 and 3. */
 struct stage {
     struct town *town;
     struct log_id log;
@@ -22,7 +23,7 @@ static struct cluster_partition now(const struct stage *stage)
     return partition;
 }
 
-/* Move the partition to nodes @a, @b and @c; return what comes of it, and of its commit. */
+/* Reassign the partition to nodes @a, @b and @c, and commit the change if it is accepted. */
 static enum pyr_err move(const struct stage *stage, int32_t a, int32_t b, int32_t c)
 {
     const struct cluster_desk desk = town_desk(stage->town);
@@ -38,7 +39,7 @@ static enum pyr_err move(const struct stage *stage, int32_t a, int32_t b, int32_
     return err;
 }
 
-/* Note that the log has the members of move @number. */
+/* Report that reassignment @number is complete. */
 static void settle(const struct stage *stage, uint32_t number)
 {
     const struct cluster_desk desk = town_desk(stage->town);
@@ -59,7 +60,8 @@ static struct stage stage_make(void)
     return stage;
 }
 
-/* Return as whom node @id holds the partition, with *@ret_is_over as cluster_partition_holder. */
+/* Return the storage id of the replica on node @id. *@ret_is_over is as for
+ * cluster_partition_holder. */
 static struct storage_id name_of(const struct stage *stage, int32_t id, bool *ret_is_over)
 {
     const struct cluster_partition partition = now(stage);
@@ -68,7 +70,7 @@ static struct storage_id name_of(const struct stage *stage, int32_t id, bool *re
     return holder ? holder->storage : (struct storage_id){{0}};
 }
 
-/* Who leaves is needed until the log says that it has others, and of the newest move. MOV-1. */
+/* MOV-1: a removed replica is needed until the latest reassignment is complete. */
 TEST(cluster_moves, let_nobody_go_too_early)
 {
     const struct stage stage = stage_make();
@@ -95,7 +97,7 @@ TEST(cluster_moves, let_nobody_go_too_early)
     town_destroy(stage.town);
 }
 
-/* Who comes back before it had to go is who it was; after that it is somebody else. MOV-2. */
+/* MOV-2: a node that is added back keeps its identity only if it still has its replica. */
 TEST(cluster_moves, take_back_nobody_who_has_forgotten)
 {
     const struct stage stage = stage_make();
@@ -117,8 +119,7 @@ TEST(cluster_moves, take_back_nobody_who_has_forgotten)
     town_destroy(stage.town);
 }
 
-/* What makes no sense, or would end in a log without a quorum, is refused; what is so already, or
- * is asked for again, is not. */
+/* Invalid or unsafe reassignments are rejected; a retry is accepted and changes nothing. */
 TEST(cluster_moves, are_refused_with_a_reason)
 {
     const struct stage stage = stage_make();
@@ -139,7 +140,7 @@ TEST(cluster_moves, are_refused_with_a_reason)
               PYR_ERR_CONDITION);
     is_silent[4] = true;
     CHECK_INT(cluster_partition_move(&desk, &wanted, moves, &decision, &error), PYR_ERR_BUSY);
-    CHECK_TEXT(error.message, "'orders-0': node 4 does not answer");
+    CHECK_TEXT(error.message, "'orders-0': node 4 is not responding");
     is_silent[4] = false;
     is_silent[2] = is_silent[3] = true;
     CHECK_INT(cluster_partition_move(&desk, &wanted, moves, &decision, &error), PYR_ERR_BUSY);
@@ -155,7 +156,7 @@ TEST(cluster_moves, are_refused_with_a_reason)
     town_destroy(stage.town);
 }
 
-/* Another order of the same nodes is another preferred leader, and no move. */
+/* Reordering the same nodes changes the preferred leader without a reassignment. */
 TEST(cluster_moves, can_only_change_who_leads)
 {
     const struct stage stage = stage_make();
@@ -167,9 +168,9 @@ TEST(cluster_moves, can_only_change_who_leads)
     town_destroy(stage.town);
 }
 
-/* -- Nodes that leave -- */
+/* -- Decommissioning -- */
 
-/* Let node @id leave, or stay with @is_back, and return what comes of it. */
+/* Decommission node @id or, with @is_back, cancel that. */
 static enum pyr_err leave(const struct stage *stage,
                           int32_t id,
                           bool is_back,
@@ -184,8 +185,8 @@ static enum pyr_err leave(const struct stage *stage,
     return err;
 }
 
-/* What a node holds goes to others, who have the fewest, until it can be forgotten; but no topic
- * gets fewer copies than it says for that. DRN-1. */
+/* A node's replicas move to the least loaded nodes until it can be removed. No topic may fall below
+ * its replication factor (DRN-1). */
 TEST(cluster_drain, empties_nodes_that_leave)
 {
     const struct stage stage = stage_make();
@@ -198,21 +199,22 @@ TEST(cluster_drain, empties_nodes_that_leave)
     CHECK_INT(leave(&stage, 4, false, &error), PYR_OK);
     CHECK_INT(leave(&stage, 1, false, &error), PYR_OK);
     CHECK_INT(leave(&stage, 2, false, &error), PYR_ERR_CONDITION);
-    CHECK_TEXT(error.message,
-               "node 2 cannot leave: 2 nodes would remain, but topic 'orders' needs 3 replicas");
+    CHECK_TEXT(error.message, "node 2 cannot be decommissioned: 2 nodes would remain, but topic "
+                              "'orders' needs 3 replicas");
     CHECK_INT(leave(&stage, 9, false, &error), PYR_ERR_NOT_FOUND);
 
     cluster_drain(&desk, is_lost, &decision);
     CHECK(town_commit(stage.town, &decision));
-    CHECK_INT(now(&stage).replicas[0].node.value, 5); /* In the place of node 1. */
+    CHECK_INT(now(&stage).replicas[0].node.value, 5); /* Replaces node 1. */
     cluster_drain(&desk, is_lost, &decision);
-    CHECK_INT(decision.batch.count, 0); /* It is on its way. */
+    CHECK_INT(decision.batch.count, 0); /* The reassignment is already in progress. */
     settle(&stage, now(&stage).moves);
     CHECK_INT(cluster_meta_load(meta, (struct node_id){1}).held, 0);
 
     CHECK_INT(cluster_node_forget(&desk, seats, 4, &decision, &error), PYR_OK);
     CHECK(town_commit(stage.town, &decision));
-    CHECK_INT(cluster_meta_counts(meta).nodes, NODES - 1); /* Node 4; the first has a seat yet. */
+    /* Node 4 is removed; node 1 is still a seed node. */
+    CHECK_INT(cluster_meta_counts(meta).nodes, NODES - 1);
     CHECK_INT(leave(&stage, 1, true, &error), PYR_OK);
     CHECK_INT(cluster_nodes_staying(meta), 4);
     town_destroy(stage.town);

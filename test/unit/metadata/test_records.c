@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The records of the metadata log: their bytes, and what is refused.
+ * Tests of the encoding and validation of metadata records (metadata/records.c).
  */
 #include <stdio.h>
 
@@ -18,7 +18,6 @@ static struct bytes value_of(const struct cluster_record *record)
     return (struct bytes){record->value_bytes > 0 ? record->value : NULL, record->value_bytes};
 }
 
-/* Return @data in hexadecimal, in @text. */
 static const char *hex_of(struct bytes data, char *text, size_t text_bytes)
 {
     CHECK(2 * data.count < text_bytes);
@@ -29,7 +28,7 @@ static const char *hex_of(struct bytes data, char *text, size_t text_bytes)
     return text;
 }
 
-/* One fact of each kind, with every field set. */
+/* Return a record of @kind with every field set. */
 static struct cluster_fact sample(enum cluster_kind kind)
 {
     struct cluster_fact fact = {.kind = kind};
@@ -74,7 +73,7 @@ static struct cluster_fact sample(enum cluster_kind kind)
     return fact;
 }
 
-/* What one version of the program writes, all others must read: the bytes are fixed. FCT-1. */
+/* FCT-1: the encoding must stay the same across versions. */
 TEST(cluster_facts, have_the_bytes_that_the_format_says)
 {
     static const struct {
@@ -146,7 +145,7 @@ TEST(cluster_facts, have_the_bytes_that_the_format_says)
     }
 }
 
-/* Likewise those of a partition that went to other nodes. FCT-1. */
+/* FCT-1, for a reassigned partition. */
 TEST(cluster_facts, say_who_left)
 {
     struct cluster_fact fact = sample(CLUSTER_KIND_PARTITION);
@@ -183,7 +182,6 @@ TEST(cluster_facts, say_who_left)
     CHECK_INT(again.as.partition.left[0].node.value, 4);
 }
 
-/* A fact that is taken back says whose it was. */
 TEST(cluster_facts, can_be_taken_back)
 {
     struct cluster_fact fact = sample(CLUSTER_KIND_PARTITION);
@@ -199,8 +197,7 @@ TEST(cluster_facts, can_be_taken_back)
     CHECK(log_id_equal(&again.as.partition.log, &fact.as.partition.log));
 }
 
-/* An old program must not act on half of what a newer one said, but may pass over what it does not
- * know at all. */
+/* A newer version of a known kind is rejected, and an unknown kind is ignored. */
 TEST(cluster_facts, of_a_newer_program_are_refused_or_passed_over)
 {
     struct cluster_fact fact = sample(CLUSTER_KIND_NODE);
@@ -214,13 +211,13 @@ TEST(cluster_facts, of_a_newer_program_are_refused_or_passed_over)
     enum pyr_err unknown = cluster_fact_read(key_of(&record), value_of(&record), &fact, NULL);
 
     CHECK_INT(newer, PYR_ERR_VERSION);
-    CHECK_TEXT(error.message, "metadata of kind 2 in version 3, this program knows 2");
+    CHECK_TEXT(error.message, "metadata record of kind 2 has version 3, but this build supports "
+                              "only up to 2; upgrade this node");
     CHECK_INT(unknown, PYR_OK);
     CHECK_INT(fact.kind, CLUSTER_KIND_NONE);
 }
 
-/* Bytes that were changed are an error, or another fact that can be written again; never more than
- * the fields can hold. FCT-1. */
+/* FCT-1: a corrupted value is either rejected or decodes to a record that can be encoded again. */
 TEST(cluster_facts, read_any_bytes_safely)
 {
     struct prng prng = prng_of(5, 0);
@@ -249,7 +246,6 @@ TEST(cluster_facts, read_any_bytes_safely)
     CHECK(read_count > 0);
 }
 
-/* Whoever finds a log on its disk knows whose it was. */
 TEST(cluster_log_id, tells_topic_and_partition)
 {
     struct topic_id topic = {{1, 2, 3}};

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The controller's decisions about topics, one by one, and what is refused with which words. Covers
+ * Tests of the controller's topic operations and their error messages. Also covers
  * metadata/result.c, metadata/image.c, metadata/query.c, metadata/index.c, metadata/check.c,
- * metadata/nodes.c, metadata/partitions.c and metadata/periodic.c too.
+ * metadata/nodes.c, metadata/partitions.c and metadata/periodic.c.
  */
 #include "lib/case.h"
 #include "metadata_case.h"
 
 /* -- Creating -- */
 
-/* A topic is there with all its partitions, each on as many nodes as it says. TOP-3. */
+/* Checks TOP-3. */
 TEST(cluster_topic_create, gives_each_partition_its_replicas)
 {
     struct town *town = town_create(1, 5, 0);
@@ -32,8 +32,7 @@ TEST(cluster_topic_create, gives_each_partition_its_replicas)
     town_destroy(town);
 }
 
-/* The answer to a create may be lost: the client asks again, and must get the topic it has made.
- * TOP-2. */
+/* TOP-2: a client that retries after a lost response gets the topic that it created. */
 TEST(cluster_topic_create, gives_a_retry_the_first_result)
 {
     struct town *town = town_create(1, 3, 0);
@@ -53,8 +52,8 @@ TEST(cluster_topic_create, gives_a_retry_the_first_result)
     town_destroy(town);
 }
 
-/* A controller whose fold is old would give a name away twice: its batch must not stand. DCN-1,
- * TOP-1. */
+/* DCN-1, TOP-1: a controller with a stale image could create the same name twice, so its batch must
+ * be rejected. */
 TEST(cluster_topic_create, fails_on_an_old_fold)
 {
     struct town *town = town_create(1, 3, 0);
@@ -73,7 +72,6 @@ TEST(cluster_topic_create, fails_on_an_old_fold)
     town_destroy(town);
 }
 
-/* Who asks for what cannot be must read why. */
 TEST(cluster_topic_create, says_what_is_wrong)
 {
     static const struct {
@@ -81,30 +79,33 @@ TEST(cluster_topic_create, says_what_is_wrong)
         enum pyr_err err;
         const char *message;
     } cases[] = {
-        {{.name = ""}, PYR_ERR_INVALID, "a topic's name has from 1 to 249 letters"},
+        {{.name = ""}, PYR_ERR_INVALID, "a topic name must be 1 to 249 characters long"},
         {{.name = "a b"},
          PYR_ERR_INVALID,
-         "topic 'a b': a name has letters, digits, '.', '_' and '-' only"},
-        {{.name = ".."}, PYR_ERR_INVALID, "topic '..': a name is not dots alone"},
+         "invalid topic name 'a b': only letters, digits, '.', '_' and '-' are allowed"},
+        {{.name = ".."},
+         PYR_ERR_INVALID,
+         "invalid topic name '..': it must not consist only of dots"},
         {{.name = "__meta"},
          PYR_ERR_INVALID,
-         "topic '__meta': names in '__' are the cluster's own"},
+         "invalid topic name '__meta': the prefix '__' is reserved for internal topics"},
         {{.name = "a", .partition_count = 10001},
          PYR_ERR_INVALID,
-         "topic 'a': 10001 partitions: from 1 to 10000 are possible"},
+         "topic 'a': 10001 partitions: the count must be between 1 and 10000"},
         {{.name = "a", .rules = {3, 1, 1, false}},
          PYR_ERR_INVALID,
-         "topic 'a': write_quorum 1 and read_quorum 1 together are not above the 3 voters: raise "
-         "one of them, or set unclean_election, and a failover may lose acknowledged records"},
+         "topic 'a': write_quorum (1) + read_quorum (1) must be greater than the number of voters "
+         "(3): raise one, or set unclean_election to accept that a failover may lose acknowledged "
+         "records"},
         {{.name = "a", .rules = {8, 5, 5, false}},
          PYR_ERR_INVALID,
-         "topic 'a': 8 replicas: at most 7 are possible"},
+         "topic 'a': 8 replicas: at most 7 are supported"},
         {{.name = "a", .rules = {5, 3, 3, false}},
          PYR_ERR_INVALID,
-         "topic 'a': 5 replicas need as many nodes; the cluster has 3"},
+         "topic 'a': 5 replicas need as many nodes, but the cluster has only 3"},
         {{.name = "a", .settings.segment_bytes = 1},
          PYR_ERR_INVALID,
-         "topic 'a': segment_bytes 1 is not from 4096 to 2147483647"},
+         "topic 'a': segment_bytes 1 must be between 4096 and 2147483647"},
     };
     struct town *town = town_create(1, 3, 0);
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
@@ -118,7 +119,6 @@ TEST(cluster_topic_create, says_what_is_wrong)
     town_destroy(town);
 }
 
-/* The cluster keeps offsets and the like in topics of its own: users must not take them away. */
 TEST(cluster_topic_create, makes_topics_that_are_the_clusters_own)
 {
     struct town *town = town_create(1, 3, 0);
@@ -135,7 +135,7 @@ TEST(cluster_topic_create, makes_topics_that_are_the_clusters_own)
     enum pyr_err err = cluster_topic_delete(&desk, &choice, &decision, &error);
 
     CHECK_INT(err, PYR_ERR_INVALID);
-    CHECK_TEXT(error.message, "topic '__offsets' is the cluster's own");
+    CHECK_TEXT(error.message, "topic '__offsets' is internal and cannot be changed");
     struct cluster_topic topic;
     CHECK(cluster_meta_topic_named(town->meta, "__offsets", &topic));
     CHECK_INT(topic.settings.interval_ms, SYNC_INTERVAL_MS_DEFAULT);
@@ -144,8 +144,8 @@ TEST(cluster_topic_create, makes_topics_that_are_the_clusters_own)
 
 /* -- Altering -- */
 
-/* What needs a change of the partitions' members is refused by its name; the rest is changed,
- * unless somebody else did so meanwhile. */
+/* Unsupported changes are rejected with a reason. Others are applied, unless the topic was modified
+ * concurrently. */
 TEST(cluster_topic_alter, changes_what_it_can)
 {
     struct town *town = town_create(1, 3, 0);
@@ -165,10 +165,10 @@ TEST(cluster_topic_alter, changes_what_it_can)
     refused[3].rules.voter_count = 8;
     good.settings.policy = PARTITION_POLICY_BATCH;
     static const char *const messages[] = {
-        "topic 'orders': it has 2 partitions, and can only get more",
-        "topic 'orders': unclean_election cannot be changed yet: make another topic",
+        "topic 'orders': it has 2 partitions, and the partition count cannot be reduced",
+        "topic 'orders': changing unclean_election is not supported; create a new topic instead",
         "topic 'orders': not enough live nodes for 5 replicas: found 3",
-        "topic 'orders': 8 replicas: at most 7 are possible",
+        "topic 'orders': 8 replicas: at most 7 are supported",
     };
 
     struct cluster_decision decision;
@@ -192,7 +192,7 @@ TEST(cluster_topic_alter, changes_what_it_can)
     town_destroy(town);
 }
 
-/* Return the partitions of @topic, all of which have as many replicas as it says. */
+/* Check the replica count of each partition of @topic, and return the number of partitions. */
 static int32_t partitions_of(const struct town *town, const struct cluster_topic *topic)
 {
     struct cluster_partition partition = {.topic = topic->id, .number = -1};
@@ -206,8 +206,8 @@ static int32_t partitions_of(const struct town *town, const struct cluster_topic
     return count;
 }
 
-/* A topic gets more partitions, also one that had more or fewer copies when it was made: all logs
- * of a topic begin with the same rules, and are led on from there. TOP-3. */
+/* TOP-3: partitions can be added even after the replication factor has changed. They start with the
+ * topic's initial quorums. */
 TEST(cluster_topic_alter, adds_partitions)
 {
     for (int32_t copies = 2; copies <= 4; copies++) {
@@ -237,8 +237,7 @@ TEST(cluster_topic_alter, adds_partitions)
     }
 }
 
-/* Other quorums are decided, and what its logs were made with stays on record: a replica that has
- * nothing yet begins with that. */
+/* The initial quorums stay on record, because an empty replica starts with them. */
 TEST(cluster_topic_alter, changes_quorums_and_remembers_the_first)
 {
     struct town *town = town_create(1, 3, 0);
@@ -267,7 +266,7 @@ TEST(cluster_topic_alter, changes_quorums_and_remembers_the_first)
 
 /* -- Deleting and restoring -- */
 
-/* Delete or restore topic @name under request @request, and return what came of it. */
+/* Delete or restore the topic @name, using request id @request. */
 static enum pyr_err carry_out(struct town *town,
                               enum cluster_action action,
                               const char *name,
@@ -285,8 +284,7 @@ static enum pyr_err carry_out(struct town *town,
     return err;
 }
 
-/* A script deletes and creates; the answer to the delete was lost, and it is tried again: the new
- * topic must stay. TOP-2. */
+/* TOP-2: a retried delete must not remove a newer topic of the same name. */
 TEST(cluster_topic_delete, tried_again_spares_the_namesake)
 {
     struct town *town = town_create(1, 3, 0);
@@ -305,8 +303,8 @@ TEST(cluster_topic_delete, tried_again_spares_the_namesake)
     town_destroy(town);
 }
 
-/* Of several topics of one name the one that was deleted last comes back, also while the clock
- * stands still: it does until a jump is made up for (DCN-2). */
+/* DCN-2: the most recently deleted topic of a name is restored, even if the clock has not
+ * advanced. */
 TEST(cluster_topic_restore, takes_the_last_though_the_clock_stands)
 {
     struct town *town = town_create(1, 3, 0);
@@ -323,8 +321,8 @@ TEST(cluster_topic_restore, takes_the_last_though_the_clock_stands)
     town_destroy(town);
 }
 
-/* A delete can be undone within its grace, not after; then the data may go, and long after the
- * topic is forgotten. */
+/* A delete can be undone only during the grace period. The topic is then purged, and much later its
+ * record is dropped. */
 TEST(cluster_topic_restore, works_until_the_grace_is_over)
 {
     struct town *town = town_create(1, 3, 0);
@@ -338,7 +336,7 @@ TEST(cluster_topic_restore, works_until_the_grace_is_over)
     CHECK(topic_id_equal(&found.id, &topic.id));
     CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
 
-    town->now_ms = cluster_meta_time_ms(town->meta); /* It is a little ahead (DCN-2). */
+    town->now_ms = cluster_meta_time_ms(town->meta); /* The log's time is slightly ahead (DCN-2). */
 
     static const struct {
         int64_t wait_ms;
@@ -363,7 +361,7 @@ TEST(cluster_topic_restore, works_until_the_grace_is_over)
     }
     CHECK_INT(carry_out(town, CLUSTER_ACTION_RESTORE, "orders", 0), PYR_ERR_NOT_FOUND);
 
-    /* The request that made it, if it comes once more, makes no other (TOP-2). */
+    /* A late retry of the create request does not create another topic (TOP-2). */
     CHECK_INT(town_create_topic(town, "orders", 5, 1, &found), PYR_OK);
     CHECK(topic_id_equal(&found.id, &topic.id));
     CHECK_INT(cluster_meta_counts(town->meta).topics, 0);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Voters as letters; what quorums are, by looking at every set there is.
+ * Implements the helpers declared in generate.h.
  */
 #include "generate.h"
 
@@ -78,8 +78,8 @@ uint32_t draw_bit(const struct quorum_set *set, int32_t member)
     return UINT32_C(1) << (set->members[member].node.value - 1);
 }
 
-/* Return whether @mask has a voter of each set of voters of configuration @half for which @is_one
- * holds. */
+/* Return whether @mask intersects every voter set of configuration @half that is marked in
+ * @is_one. */
 static bool meets_each(const struct slow *slow, int32_t half, uint32_t mask, const bool *is_one)
 {
     uint32_t voters = slow->voters[half];
@@ -122,7 +122,7 @@ void slow_fill(struct slow *slow)
     }
 }
 
-/* Draw a configuration out of @letter_count letters that passes the check. */
+/* Return a random valid configuration from the first @letter_count letters. */
 static struct quorum_config draw_one(struct prng *prng, int32_t letter_count)
 {
     for (int32_t tries = 0; tries < RULES_TRIES_MAX; tries++) {
@@ -138,7 +138,7 @@ static struct quorum_config draw_one(struct prng *prng, int32_t letter_count)
             return config;
         }
     }
-    abort(); /* Of so many some pass. */
+    abort(); /* Practically unreachable. */
 }
 
 void slow_draw(struct prng *prng, int32_t letter_count, struct slow *slow, struct quorum_set *set)

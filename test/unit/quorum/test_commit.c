@@ -1,49 +1,50 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The commit point: drawn cases, and a search over all write quorums.
+ * Tests of the commit offset (quorum/commit.c): hand-written cases, and comparison with a
+ * brute-force search.
  */
 #include "generate.h"
 #include "lib/case.h"
 #include "quorum/commit.h"
 
-/* Drawn cases: `-` is a voter of which nothing is known, a digit its durable end. */
+/* In `ends`, a digit is a voter's durable offset and `-` means unknown. */
 TEST(quorum_commit_end, is_what_the_pictures_say)
 {
     static const struct {
-        const char *voters, *next; /* next: the second configuration of a change. */
+        const char *voters, *next; /* `next` is the target of a membership change. */
         int32_t write, write_next;
-        const char *ends; /* By letter, from A. */
+        const char *ends; /* One character per voter, starting with A. */
         int64_t own_first, commit_end, expected;
     } cases[] = {
-        /* A alone is all there is. */
+        /* A sole voter. */
         {"A", NULL, 1, 0, "7", 0, 0, 7},
-        /* A 7  B 5  C 9: A and C have 7. */
+        /* A and C have both reached 7. */
         {"ABC", NULL, 2, 0, "759", 0, 0, 7},
-        /* The leader's own disk lags behind, B and C have 6: committed without it. */
+        /* B and C commit 6 without the leader's lagging disk. */
         {"ABC", NULL, 2, 0, "266", 0, 2, 6},
-        /* One acknowledgement is enough, or all are needed. */
+        /* W = 1 and W = N. */
         {"ABC", NULL, 1, 0, "759", 0, 0, 9},
         {"ABC", NULL, 3, 0, "759", 0, 0, 5},
-        /* Nothing is known of two of three. */
+        /* Two of three voters are unknown. */
         {"ABC", NULL, 2, 0, "9--", 0, 0, 0},
         /* W = 4 of 5 waits for the fourth. */
         {"ABCDE", NULL, 4, 0, "98652", 0, 0, 5},
-        /* Only entries from 6 on are the leader's own: 5 on two voters is an old epoch's. */
+        /* The leader's epoch starts at 6, so offset 5 belongs to an older epoch. */
         {"ABC", NULL, 2, 0, "955", 6, 3, 3},
-        /* The end 6 is the end of the last old entry: still nothing own on two voters. */
+        /* End offset 6 still covers only older entries. */
         {"ABC", NULL, 2, 0, "966", 6, 3, 3},
-        /* The first own entry is on two voters: it takes with it what lies below. */
+        /* The first entry of the leader's epoch commits, and everything before it. */
         {"ABC", NULL, 2, 0, "967", 6, 3, 7},
-        /* A voter with a lower end than before (a new epoch begins): never back. */
+        /* The commit offset never decreases. */
         {"ABC", NULL, 2, 0, "444", 0, 6, 6},
-        /* A change ABC -> CDE: old has 7 (A, C), new has 2 (C, D or E): the slower decides. */
+        /* During the change ABC -> CDE, the slower configuration sets the limit. */
         {"ABC", "CDE", 2, 2, "75921", 0, 0, 2},
         {"ABC", "CDE", 2, 2, "75981", 0, 0, 7},
         {"ABC", "CDE", 2, 2, "11999", 0, 0, 1},
-        /* The same voters with another W: both hold. */
+        /* When only W changes, both values apply. */
         {"ABC", "ABC", 1, 3, "759", 0, 0, 5},
         {"ABC", "ABC", 3, 1, "759", 0, 0, 5},
-        /* The new ones know nothing yet: nothing moves. */
+        /* The new voters have acknowledged nothing yet. */
         {"ABC", "DEF", 2, 2, "999---", 0, 4, 4},
     };
 
@@ -62,8 +63,8 @@ TEST(quorum_commit_end, is_what_the_pictures_say)
 
 enum { END_MAX = 9, CASES_PER_SET = 500 };
 
-/* Return the highest end at which a quorum of each configuration stands, by trying each end; what a
- * quorum is says @is_one. */
+/* Return the highest offset reached by a quorum of each configuration, by trying every offset.
+ * @is_one marks the quorums. */
 static int64_t end_slow(const struct slow *slow,
                         const int64_t *ends_by_letter,
                         bool (*is_one)[DRAW_MASKS_MAX])
@@ -80,7 +81,7 @@ static int64_t end_slow(const struct slow *slow,
     return QUORUM_END_UNKNOWN;
 }
 
-/* Compare @count random tables of ends with the slow answer, voters out of @letter_count. */
+/* Compare @count random cases with the reference. */
 static void compare(struct prng *prng, int32_t letter_count, uint64_t count)
 {
     static struct slow slow;
@@ -108,8 +109,7 @@ static void compare(struct prng *prng, int32_t letter_count, uint64_t count)
     }
 }
 
-/* QUO-7, QUO-9, QUO-10, QUO-15: against a search over every write quorum, and over every set that
- * meets all election quorums. */
+/* Checks QUO-7, QUO-9, QUO-10 and QUO-15. */
 TEST(quorum_commit_end, is_what_a_search_over_all_write_quorums_finds)
 {
     struct prng prng = prng_of(draw_seed("quorum_commit_end"), 1);
@@ -118,8 +118,8 @@ TEST(quorum_commit_end, is_what_a_search_over_all_write_quorums_finds)
     compare(&prng, DRAW_LETTERS_MAX, case_scale(10000));
 }
 
-/* QUO-15: W = 1 of 3 with unclean elections acknowledges what one voter has, and commits what two
- * have. */
+/* QUO-15: with W = 1 of 3 and unclean elections, one voter is enough to acknowledge, but a commit
+ * needs two. */
 TEST(quorum_commit_end, commits_what_no_election_misses)
 {
     struct quorum_config config = draw_config("ABC", 1);
@@ -133,7 +133,6 @@ TEST(quorum_commit_end, commits_what_no_election_misses)
     CHECK_INT(quorum_commit_end(&set, (int64_t[]){9, 7, 5}, 0, 0), 7);
 }
 
-/* Offsets near the end of their range do not wrap around. */
 TEST(quorum_commit_end, takes_the_highest_offset_there_is)
 {
     struct quorum_config config = draw_config("ABC", 2);

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Configurations: who may stand in one.
+ * Tests of configuration validation (quorum/config.c).
  */
 #include "generate.h"
 #include "lib/case.h"
 #include "quorum/config.h"
 
-/* Return what the check says of @config. */
+/* Return the validation error message for @config, or "". */
 static const char *verdict(const struct quorum_config *config)
 {
     static struct pyr_error error;
@@ -16,35 +16,34 @@ static const char *verdict(const struct quorum_config *config)
     return error.message;
 }
 
-/* QUO-6: a quorum counts what fails apart. One node, or one disk, in two places would be counted
- * twice. */
+/* QUO-6: a node or disk that is listed twice would be counted twice. */
 TEST(quorum_config_check, refuses_whoever_stands_there_twice)
 {
     struct quorum_config config = draw_config("ABC", 2);
     CHECK_TEXT(verdict(&config), "");
 
     config = draw_config("ABA", 2);
-    CHECK_TEXT(verdict(&config), "voters: node 1 stands there twice");
+    CHECK_TEXT(verdict(&config), "voters: node 1 is listed twice");
 
     config = draw_config("ABa", 2); /* The same node with another disk. */
-    CHECK_TEXT(verdict(&config), "voters: node 1 stands there twice");
+    CHECK_TEXT(verdict(&config), "voters: node 1 is listed twice");
 
     config = draw_config("ABC", 2);
     config.voters[2].storage = config.voters[0].storage;
-    CHECK_TEXT(verdict(&config), "voters: nodes 1 and 3 have the same storage identity");
+    CHECK_TEXT(verdict(&config), "voters: nodes 1 and 3 have the same storage id");
 
     config = draw_config("ABC", 2);
     config.learner_count = 1;
     config.learners[0] = draw_member('C');
-    CHECK_TEXT(verdict(&config), "learners: nodes 3 and 3 have the same storage identity");
+    CHECK_TEXT(verdict(&config), "learners: nodes 3 and 3 have the same storage id");
 
     config.learner_count = 2;
     config.learners[0] = draw_member('D');
     config.learners[1] = draw_member('d');
-    CHECK_TEXT(verdict(&config), "learners: node 4 stands there twice");
+    CHECK_TEXT(verdict(&config), "learners: node 4 is listed twice");
 }
 
-/* A node with a new disk learns while its dead self is still in the list. */
+/* A node with a new disk catches up as a learner while its old disk is still a voter. */
 TEST(quorum_config_check, lets_a_voters_node_learn_under_another_storage)
 {
     struct quorum_config config = draw_config("ABC", 2);
@@ -59,27 +58,27 @@ TEST(quorum_config_check, says_what_is_wrong_with_a_member)
 {
     struct quorum_config config = draw_config("ABC", 2);
     config.voters[1].node.value = 0;
-    CHECK_TEXT(verdict(&config), "voter 0: a node id is from 1 to 1023");
+    CHECK_TEXT(verdict(&config), "voter 0: node id must be between 1 and 1023");
 
     config.voters[1].node.value = 1024;
-    CHECK_TEXT(verdict(&config), "voter 1024: a node id is from 1 to 1023");
+    CHECK_TEXT(verdict(&config), "voter 1024: node id must be between 1 and 1023");
 
     config = draw_config("ABC", 2);
     config.voters[2].storage = (struct storage_id){{0}};
-    CHECK_TEXT(verdict(&config), "voter 3 has no storage identity");
+    CHECK_TEXT(verdict(&config), "voter 3 has no storage id");
 
     config = draw_config("ABC", 2);
     config.learner_count = 1;
-    CHECK_TEXT(verdict(&config), "learner 0: a node id is from 1 to 1023");
+    CHECK_TEXT(verdict(&config), "learner 0: node id must be between 1 and 1023");
 
     config.learner_count = QUORUM_LEARNERS_MAX + 1;
-    CHECK_TEXT(verdict(&config), "10 learners: from 0 to 9 are possible");
+    CHECK_TEXT(verdict(&config), "10 learners: the count must be between 0 and 9");
 
     config.learner_count = -1;
-    CHECK_TEXT(verdict(&config), "-1 learners: from 0 to 9 are possible");
+    CHECK_TEXT(verdict(&config), "-1 learners: the count must be between 0 and 9");
 
     config = draw_config("", 1);
-    CHECK_TEXT(verdict(&config), "0 voters: at least 1 is needed");
+    CHECK_TEXT(verdict(&config), "0 voters: at least 1 is required");
 }
 
 TEST(quorum_member_equal, wants_node_and_storage)

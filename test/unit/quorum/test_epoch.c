@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Epochs: whose they are, which comes next, and which are too far off.
+ * Tests of epoch encoding, succession and plausibility checks (quorum/epoch.c).
  */
 #include "base/limits.h"
 #include "lib/case.h"
@@ -10,7 +10,7 @@
 
 static const int32_t last_round = EPOCH_ROUNDS_MAX;
 
-/* QUO-1: two nodes that stand at the same time never share an epoch, whatever both have seen. */
+/* QUO-1: two concurrent candidates never choose the same epoch. */
 TEST(epoch_next, is_above_what_was_seen_and_belongs_to_one_node)
 {
     static const int32_t nodes[] = {1, 2, 511, 1022, 1023};
@@ -32,7 +32,7 @@ TEST(epoch_next, is_above_what_was_seen_and_belongs_to_one_node)
     }
 }
 
-/* A new log has seen none. What Kafka's formats call no epoch, -1, is none either. */
+/* Kafka's "no epoch", -1, is treated like EPOCH_NONE. */
 TEST(epoch_next, begins_with_round_one)
 {
     int32_t epoch = 0;
@@ -43,7 +43,7 @@ TEST(epoch_next, begins_with_round_one)
     CHECK_INT(epoch, EPOCH_NODES + 3);
 }
 
-/* At the end of the range it stops; it does not begin anew below what was promised. */
+/* Epochs must not wrap around. */
 TEST(epoch_next, refuses_when_the_rounds_are_used_up)
 {
     int32_t epoch = 77;
@@ -80,7 +80,7 @@ TEST(epoch_is_valid, wants_a_round_and_a_node)
     }
 }
 
-/* QUO-2: one forged or damaged number must not carry a whole cluster to the end of the range. */
+/* QUO-2: one forged or corrupt epoch must not exhaust the range for the whole cluster. */
 TEST(epoch_is_credible, refuses_a_round_far_above_the_receivers)
 {
     int32_t own = epoch_of(10, NODE(5));
@@ -92,7 +92,8 @@ TEST(epoch_is_credible, refuses_a_round_far_above_the_receivers)
     CHECK(!epoch_is_credible(INT32_MAX, own));
     CHECK(!epoch_is_credible(-1, own));
     CHECK(!epoch_is_credible(EPOCH_NONE, own));
-    /* What is lower is credible; the promise refuses it, with an answer that helps. */
+    /* A lower epoch is plausible. It is rejected later, with a response that tells the sender the
+     * newer one. */
     CHECK(epoch_is_credible(epoch_of(1, NODE(1)), own));
     CHECK(epoch_is_credible(epoch_of(1, NODE(1)), epoch_of(last_round, NODE(1))));
 }

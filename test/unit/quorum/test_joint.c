@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The numbering of voters over one or two configurations.
+ * Tests of voter indexes across one or two configurations (quorum/joint.c).
  */
 #include "generate.h"
 #include "lib/case.h"
 #include "quorum/joint.h"
 
-/* Return the letters of @set's members in their order. */
+/* Return the voters of @set as letters, in index order. */
 static const char *letters_of(const struct quorum_set *set)
 {
     static char letters[QUORUM_MEMBERS_MAX + 1];
@@ -17,7 +17,7 @@ static const char *letters_of(const struct quorum_set *set)
     return letters;
 }
 
-/* The leader's tables go by this numbering, so it must be the one that the header says. */
+/* The leader's per-peer arrays depend on this order. */
 TEST(quorum_set_init, numbers_the_old_voters_first_and_then_the_new)
 {
     struct quorum_config from = draw_config("BAC", 2);
@@ -36,7 +36,7 @@ TEST(quorum_set_init, numbers_the_old_voters_first_and_then_the_new)
     CHECK_INT(set.halves[1].write_quorum, 3);
 }
 
-/* QUO-8: a voter whose disk was exchanged has forgotten what it promised. */
+/* QUO-8: a voter whose disk was replaced has lost its promised epoch. */
 TEST(quorum_set_find, knows_only_voters_by_node_and_storage)
 {
     struct quorum_config config = draw_config("ABC", 2);
@@ -53,7 +53,7 @@ TEST(quorum_set_find, knows_only_voters_by_node_and_storage)
     CHECK_INT(quorum_set_find(&set, &learner), QUORUM_NO_MEMBER);
 }
 
-/* Nine that are replaced by nine others are the most there can be. */
+/* The largest case: nine voters are replaced by nine others. */
 TEST(quorum_set_init, has_room_for_two_whole_configurations)
 {
     struct quorum_config from = draw_config("ABCDEFGHI", 5);
@@ -66,7 +66,7 @@ TEST(quorum_set_init, has_room_for_two_whole_configurations)
     CHECK_INT(set.halves[1].members[8], 17);
 }
 
-/* QUO-4: reads need R + W > N on both sides. */
+/* QUO-4: quorum reads need R + W > N in both configurations. */
 TEST(quorum_set_reads_allowed, only_if_both_configurations_allow_them)
 {
     struct quorum_config good = draw_config("ABC", 2);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Leases and reach: drawn cases, and a search over all election quorums.
+ * Tests of leases and check-quorum (quorum/lease.c): hand-written cases, and comparison with a
+ * brute-force search.
  */
 #include "generate.h"
 #include "lib/case.h"
@@ -8,8 +9,8 @@
 
 enum { CASES_PER_SET = 500, CASES_PER_WIDE_SET = 10000, TIME_MAX = 9 };
 
-/* Drawn cases: when the last round was sent that each voter, from A, has confirmed; 0 none. A is
- * the leader, and it is 9 now. */
+/* In `times`, each digit is the send time of the last round that a voter confirmed, or 0. A is the
+ * leader, and the current time is 9. */
 TEST(quorum_lease_since_ns, is_what_the_pictures_say)
 {
     static const struct {
@@ -18,20 +19,20 @@ TEST(quorum_lease_since_ns, is_what_the_pictures_say)
         const char *times;
         uint64_t lease, reach;
     } cases[] = {
-        /* Alone. */
+        /* A sole voter. */
         {"A", NULL, 1, 0, "9", 9, 9},
-        /* W 2, E 2 of 3: one other beside the leader. */
+        /* W = 2, E = 2 of 3: the leader and one other voter. */
         {"ABC", NULL, 2, 0, "900", 0, 0},
         {"ABC", NULL, 2, 0, "950", 5, 5},
         {"ABC", NULL, 2, 0, "957", 7, 7},
-        /* W 1, E 3 of 3: nobody is elected without the leader. */
+        /* W = 1, E = 3 of 3: no election can succeed without the leader. */
         {"ABC", NULL, 1, 0, "900", 9, 9},
-        /* W 3, E 1 of 3: anybody may be elected, so all must have confirmed. */
+        /* W = 3, E = 1 of 3: any voter could be elected alone, so all must confirm. */
         {"ABC", NULL, 3, 0, "957", 5, 5},
         {"ABC", NULL, 3, 0, "950", 0, 0},
-        /* W 2, E 4 of 5. */
+        /* W = 2, E = 4 of 5. */
         {"ABCDE", NULL, 2, 0, "90700", 7, 7},
-        /* A change ABC -> CDE, led by A: both, and A counts only in the old. */
+        /* The change ABC -> CDE needs both configurations, and A counts only in the old one. */
         {"ABC", "CDE", 2, 2, "97000", 0, 0},
         {"ABC", "CDE", 2, 2, "97530", 3, 3},
         {"ABC", "CDE", 2, 2, "97058", 5, 5},
@@ -50,7 +51,6 @@ TEST(quorum_lease_since_ns, is_what_the_pictures_say)
     }
 }
 
-/* A leader of W = 1 with unclean elections is not content with itself. */
 TEST(quorum_reach_since_ns, is_a_majority_under_one_write_and_unclean_elections)
 {
     struct quorum_config config = draw_config("ABCD", 1);
@@ -63,8 +63,8 @@ TEST(quorum_reach_since_ns, is_a_majority_under_one_write_and_unclean_elections)
     CHECK_INT(quorum_lease_since_ns(&set, (uint64_t[]){9, 7, 5, 0}), 7);
 }
 
-/* Return the latest time since which those confirmed for whom @is_one holds in every configuration,
- * by trying each time. */
+/* Return the latest time confirmed by a quorum of each configuration, by trying every time. @is_one
+ * marks the quorums. */
 static uint64_t since_slow(const struct slow *slow,
                            const uint64_t *by_letter,
                            bool (*is_one)[DRAW_MASKS_MAX])
@@ -81,8 +81,8 @@ static uint64_t since_slow(const struct slow *slow,
     return 0;
 }
 
-/* QUO-5, QUO-7, QUO-14: those who confirmed meet every election quorum, found by enumeration, and
- * at no later time do they. */
+/* QUO-5, QUO-7, QUO-14: the result is the latest time at which the confirming voters intersect
+ * every election quorum. */
 TEST(quorum_lease_since_ns, is_the_latest_time_at_which_no_other_can_be_elected)
 {
     static struct slow slow;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The order of logs, and the target of quorum reads.
+ * Tests of log ordering and of the target of quorum reads (quorum/log_position.c).
  */
 #include "base/limits.h"
 #include "generate.h"
@@ -11,7 +11,7 @@
 
 enum { CASES_PER_SET = 500, EPOCHS = 3, ENDS = 5, ANSWERS_IN = 4, LETTERS = 5 };
 
-/* The epoch of the last entry comes first: a longer log of an older epoch is behind. */
+/* A longer log of an older epoch is behind. */
 TEST(quorum_position_compare, goes_by_epoch_then_by_end)
 {
     static const struct {
@@ -31,7 +31,6 @@ TEST(quorum_position_compare, goes_by_epoch_then_by_end)
     }
 }
 
-/* Two of three answer: the furthest of them, by epoch first. */
 TEST(quorum_read_target, is_the_furthest_of_enough_answers)
 {
     struct quorum_config config = draw_config("ABC", 2);
@@ -50,12 +49,13 @@ TEST(quorum_read_target, is_the_furthest_of_enough_answers)
     CHECK_INT(target.epoch, 3073);
     CHECK_INT(target.end, 6);
 
-    answers[0] = answers[2] = (struct quorum_position){-1, 0}; /* Empty logs are answers. */
+    /* An empty log is a valid response. */
+    answers[0] = answers[2] = (struct quorum_position){-1, 0};
     CHECK(quorum_read_target(&set, answers, &target));
     CHECK_INT(target.end, 0);
 }
 
-/* Return whether @target is what a plain look at the answers of the letters says. */
+/* Return whether @target is the highest of the voters' responses in @by_letter. */
 static bool is_target(const struct slow *slow,
                       const struct quorum_position *by_letter,
                       const struct quorum_position *target)
@@ -76,7 +76,7 @@ static bool is_target(const struct slow *slow,
     return is_there;
 }
 
-/* Draw an answer for each letter of @slow into @by_letter; return who has answered. */
+/* Fill @by_letter with random responses. Returns a bitmask of the voters that responded. */
 static uint32_t answers_draw(struct prng *prng,
                              const struct slow *slow,
                              struct quorum_position *by_letter)
@@ -91,7 +91,7 @@ static uint32_t answers_draw(struct prng *prng,
     return answered;
 }
 
-/* Draw a case that allows quorum reads. */
+/* Generate random configurations that allow quorum reads. */
 static void draw_readable(struct prng *prng, struct slow *slow, struct quorum_set *set)
 {
     do {
@@ -99,8 +99,8 @@ static void draw_readable(struct prng *prng, struct slow *slow, struct quorum_se
     } while (!quorum_set_reads_allowed(set));
 }
 
-/* QUO-4, QUO-13: with random answers; and if there is a target, no write quorum is among those who
- * have not answered. */
+/* QUO-4, QUO-13: whenever there is a target, the voters that have not responded contain no write
+ * quorum. */
 TEST(quorum_read_target, is_the_furthest_when_each_write_quorum_was_asked)
 {
     static struct slow slow;

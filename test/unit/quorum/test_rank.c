@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The k-th largest against sorting (quorum/rank.h).
+ * Compares the k-th largest selection (quorum/rank.h) with sorting.
  */
 #include <stdlib.h>
 
@@ -15,7 +15,7 @@ static int descending(const void *left, const void *right)
     return (first < second) - (first > second);
 }
 
-/* Equal values, zeros and the largest number there is: what sorting says. */
+/* The inputs include duplicates, zeros and UINT64_MAX. */
 TEST(quorum_ranked, is_the_kth_of_the_sorted_values)
 {
     struct prng prng = prng_of(draw_seed("quorum_ranked"), 5);

@@ -1,33 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The numbers of a topic: which are refused and why, and what the others come to.
+ * Tests of quorum settings (quorum/sizes.c): validation and derived sizes.
  */
 #include "generate.h"
 #include "lib/case.h"
 #include "quorum/sizes.h"
 
-/* A person who chose wrong numbers must read what is wrong with them. */
 TEST(quorum_rules_check, says_what_is_wrong)
 {
     static const struct {
         struct quorum_rules rules;
-        const char *message; /* NULL: they are fine. */
+        const char *message; /* NULL if the settings are valid. */
     } cases[] = {
-        {{0, 1, 1, false}, "0 voters: at least 1 is needed"},
-        {{-1, 1, 1, false}, "-1 voters: at least 1 is needed"},
-        {{10, 5, 6, false}, "10 voters: at most 9 are possible"},
-        {{3, 0, 3, false}, "write_quorum 0 is below 1"},
-        {{3, 4, 1, false}, "write_quorum 4 is above the number of voters, 3"},
-        {{3, 2, 0, false}, "read_quorum 0 is below 1"},
-        {{3, 2, 4, true}, "read_quorum 4 is above the number of voters, 3"},
+        {{0, 1, 1, false}, "0 voters: at least 1 is required"},
+        {{-1, 1, 1, false}, "-1 voters: at least 1 is required"},
+        {{10, 5, 6, false}, "10 voters: at most 9 are supported"},
+        {{3, 0, 3, false}, "write_quorum 0 must be at least 1"},
+        {{3, 4, 1, false}, "write_quorum 4 must not exceed the number of voters, 3"},
+        {{3, 2, 0, false}, "read_quorum 0 must be at least 1"},
+        {{3, 2, 4, true}, "read_quorum 4 must not exceed the number of voters, 3"},
         {{3, INT32_MAX, INT32_MAX, true},
-         "write_quorum 2147483647 is above the number of voters, 3"},
+         "write_quorum 2147483647 must not exceed the number of voters, 3"},
         {{3, 1, 1, false},
-         "write_quorum 1 and read_quorum 1 together are not above the 3 voters: raise one of them, "
-         "or set unclean_election, and a failover may lose acknowledged records"},
+         "write_quorum (1) + read_quorum (1) must be greater than the number of voters (3): raise "
+         "one, or set unclean_election to accept that a failover may lose acknowledged records"},
         {{4, 2, 2, false},
-         "write_quorum 2 and read_quorum 2 together are not above the 4 voters: raise one of them, "
-         "or set unclean_election, and a failover may lose acknowledged records"},
+         "write_quorum (2) + read_quorum (2) must be greater than the number of voters (4): raise "
+         "one, or set unclean_election to accept that a failover may lose acknowledged records"},
         {{3, 1, 1, true}, NULL},
         {{1, 1, 1, false}, NULL},
         {{3, 2, 2, false}, NULL},
@@ -44,7 +43,7 @@ TEST(quorum_rules_check, says_what_is_wrong)
     }
 }
 
-/* The table of docs/internals/quorum.md, by hand. */
+/* The table in docs/internals/quorum.md. */
 TEST(quorum_rules, come_to_the_numbers_that_the_table_says)
 {
     static const struct {
@@ -56,7 +55,8 @@ TEST(quorum_rules, come_to_the_numbers_that_the_table_says)
         bool may_lose;
         bool reads_allowed;
     } cases[] = {
-        /* N  W  R  unclean       E  pre lease reach loses reads */
+        /* Columns: {N, W, R, unclean}, E, pre-vote, lease, check-quorum, may lose, reads
+         * allowed. */
         {{1, 1, 1, false}, 1, 1, 1, 1, false, true},
         {{2, 1, 2, false}, 2, 2, 1, 1, false, true},
         {{2, 2, 1, false}, 1, 2, 2, 2, false, true},
@@ -67,14 +67,14 @@ TEST(quorum_rules, come_to_the_numbers_that_the_table_says)
         {{5, 3, 3, false}, 3, 3, 3, 3, false, true},
         {{5, 4, 2, false}, 2, 4, 4, 4, false, true},
         {{5, 2, 4, false}, 4, 4, 2, 2, false, true},
-        /* Unclean: E is at most a majority, and a leader under W = 1 reaches one. */
+        /* Unclean: E is at most a majority, and with W = 1 check-quorum needs a majority. */
         {{3, 1, 1, true}, 2, 2, 2, 2, true, false},
         {{4, 1, 1, true}, 3, 3, 2, 3, true, false},
         {{5, 2, 1, true}, 3, 3, 3, 3, true, false},
         {{6, 2, 1, true}, 4, 4, 3, 3, true, false},
-        /* Permitted, and nothing is lost: E is N - W + 1 already. */
+        /* Unclean elections are allowed, but E is already N - W + 1. */
         {{5, 3, 1, true}, 3, 3, 3, 3, false, false},
-        /* Permitted but not used: W + R > N. */
+        /* The setting has no effect, because W + R > N. */
         {{3, 1, 3, true}, 3, 3, 1, 1, false, true},
     };
 
@@ -89,7 +89,7 @@ TEST(quorum_rules, come_to_the_numbers_that_the_table_says)
     }
 }
 
-/* Return the fewest voters of @slow, all of one configuration, for which @is_one holds. */
+/* Return the size of the smallest voter set that is marked in @is_one. */
 static int32_t fewest(const struct slow *slow, const bool *is_one)
 {
     int32_t least = QUORUM_VOTERS_MAX + 1;
@@ -100,7 +100,7 @@ static int32_t fewest(const struct slow *slow, const bool *is_one)
     return least;
 }
 
-/* Hold the numbers of @rules against enumeration. */
+/* Compare the sizes derived from @rules with the brute-force reference. */
 static void check_numbers(const struct quorum_rules *rules)
 {
     static struct slow slow;
@@ -116,8 +116,8 @@ static void check_numbers(const struct quorum_rules *rules)
     CHECK(quorum_prevote(rules) >= quorum_election(rules));
 }
 
-/* QUO-3, QUO-5: each number is the least that meets what it has to meet, found by looking at every
- * set of voters, for all N, W and R that there are. */
+/* QUO-3, QUO-5: for all N, W and R, each size is the smallest that gives the required
+ * intersections. */
 TEST(quorum_rules, are_the_least_numbers_that_enumeration_finds)
 {
     enum { MOST = QUORUM_VOTERS_MAX, CHOICES = MOST * MOST * MOST * 2 };
@@ -143,8 +143,6 @@ static void ask_with_no_voters(void *ctx)
     *(int32_t *)ctx = quorum_election(&rules);
 }
 
-/* Rules that were never checked are a mistake of ours, and counting with them would be a worse one.
- */
 TEST(quorum_rules, that_were_not_checked_end_the_process)
 {
     int32_t election = 0;

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The two theorems that all safety rests on, by enumeration over every set of voters, with the
- * code's own decisions as what a quorum is (quorum/commit.c, quorum/votes.c, quorum/joint.c).
+ * Checks the two intersection theorems behind the protocol's safety by enumerating every set of
+ * voters. The code under test (quorum/commit.c, quorum/votes.c, quorum/joint.c) decides which sets
+ * are quorums.
  *
- *   1. Every write quorum meets every election quorum, W + E > N; with E one less it does not.
- *   2. In a change from one configuration to another, every write quorum of the joint set meets
- * every election quorum of the old, the joint and the new; those of the old and the new alone do
- * not meet each other.
+ *   1. Every write quorum intersects every election quorum (W + E > N). With E - 1 it does not.
+ *   2. During a membership change, every joint write quorum intersects every election quorum
+ *      of the old, the joint and the new configuration. The old and the new alone need not.
  */
 #include "generate.h"
 #include "lib/case.h"
@@ -15,14 +15,14 @@
 
 enum { NODES = 5, MASKS = 1 << NODES, CHOICES_MAX = 80 };
 
-/* Which sets of nodes are quorums, by the code's own decision. */
+/* Which sets of nodes the code accepts as quorums. */
 struct quorums {
     bool acknowledges[MASKS];
     bool commits[MASKS];
     bool elects[MASKS];
 };
 
-/* Ask the code about every set of nodes under @set. */
+/* Evaluate every set of nodes against @set. */
 static void quorums_of(const struct quorum_set *set, struct quorums *quorums)
 {
     for (uint32_t mask = 0; mask < MASKS; mask++) {
@@ -39,7 +39,7 @@ static void quorums_of(const struct quorum_set *set, struct quorums *quorums)
     }
 }
 
-/* Return whether every set in @left meets every set in @right. */
+/* Return whether every set in @left intersects every set in @right. */
 static bool all_meet(const bool *left, const bool *right)
 {
     for (uint32_t pair = 0; pair < MASKS * MASKS; pair++) {
@@ -52,7 +52,7 @@ static bool all_meet(const bool *left, const bool *right)
     return true;
 }
 
-/* Fill @configs with each choice of voters out of the nodes and of W; return how many. */
+/* Fill @configs with every combination of voters and W. Returns their number. */
 static size_t choices_fill(struct quorum_config *configs)
 {
     size_t count = 0;
@@ -65,7 +65,7 @@ static size_t choices_fill(struct quorum_config *configs)
     return count;
 }
 
-/* QUO-3: and one vote less is one too few, for every N up to five and every W. */
+/* QUO-3, for every N up to five and every W. Also checks that E - 1 votes would not suffice. */
 TEST(quorum_theorem, every_write_quorum_meets_every_election_quorum)
 {
     static struct quorum_config configs[CHOICES_MAX];
@@ -81,7 +81,7 @@ TEST(quorum_theorem, every_write_quorum_meets_every_election_quorum)
         CHECK(all_meet(quorums.commits, quorums.elects));
 
         if (set.halves[0].election == 1) {
-            continue; /* W = N: without any vote nobody is elected. */
+            continue; /* W = N: E cannot be reduced. */
         }
         set.halves[0].election--; /* W + E = N. */
         quorums_of(&set, &quorums);
@@ -89,8 +89,8 @@ TEST(quorum_theorem, every_write_quorum_meets_every_election_quorum)
     }
 }
 
-/* QUO-15: an unclean election is one that may miss what W voters have: the flag says neither more
- * nor less. What is committed it never misses. */
+/* QUO-15: quorum_may_lose is true exactly if an election can miss an acknowledged record. No
+ * election misses a committed one. */
 TEST(quorum_theorem, fails_exactly_where_records_may_be_lost)
 {
     static struct quorum_config configs[CHOICES_MAX];
@@ -110,7 +110,7 @@ TEST(quorum_theorem, fails_exactly_where_records_may_be_lost)
     }
 }
 
-/* QUO-3, QUO-7: over all 6,400 changes between configurations of five nodes. */
+/* QUO-3, QUO-7: covers all 6,400 changes between configurations of up to five nodes. */
 TEST(quorum_theorem, holds_across_every_change_of_members)
 {
     static struct quorum_config configs[CHOICES_MAX];
@@ -122,7 +122,7 @@ TEST(quorum_theorem, holds_across_every_change_of_members)
         quorums_of(&set, &alone[index]);
     }
 
-    size_t apart = 0; /* Changes for which a switch at once would not be safe. */
+    size_t apart = 0; /* Counts the changes that would be unsafe without joint consensus. */
     for (size_t pair = 0; pair < count * count; pair++) {
         size_t from = pair / count;
         size_t to = pair % count;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What answers decide: drawn cases, and all that the missing answers could still be.
+ * Tests of vote tallies (quorum/votes.c): hand-written cases, and comparison with a brute-force
+ * search.
  */
 #include "generate.h"
 #include "lib/case.h"
@@ -8,7 +9,7 @@
 
 enum { CASES_PER_SET = 500, CASES_PER_WIDE_SET = 10000, ANSWER_KINDS = 4 };
 
-/* Return the answer of the letter @drawn: + yes, - no, ? cannot tell, . none yet. */
+/* Decode a response symbol: + yes, - no, ? unreadable, . none yet. */
 static enum quorum_answer answer_of(char drawn, bool is_vote)
 {
     switch (drawn) {
@@ -23,14 +24,13 @@ static enum quorum_answer answer_of(char drawn, bool is_vote)
     }
 }
 
-/* Return a decision as one letter. */
 static char letter_of(enum quorum_decision decision)
 {
     return "oyns"[decision];
 }
 
-/* Drawn cases: what each voter, from A, has answered, and what pre-vote, election and absence come
- * to: y yes, n no, s stuck, o open. */
+/* `answers` has one response per voter. `expected` has the results of the pre-vote, the election
+ * and the absence query: y yes, n no, s stuck, o open. */
 TEST(quorum_decide, is_what_the_pictures_say)
 {
     static const struct {
@@ -38,34 +38,34 @@ TEST(quorum_decide, is_what_the_pictures_say)
         int32_t write, write_next;
         const char *answers, *expected;
     } cases[] = {
-        /* 3 voters, W 2, E 2: two decide either way. */
+        /* W = 2, E = 2 of 3: two responses decide either way. */
         {"ABC", NULL, 2, 0, "...", "ooo"},
         {"ABC", NULL, 2, 0, "+..", "ooo"},
         {"ABC", NULL, 2, 0, "+.+", "yyy"},
         {"ABC", NULL, 2, 0, "+-.", "ooo"},
         {"ABC", NULL, 2, 0, "--.", "nnn"},
         {"ABC", NULL, 2, 0, "+--", "nnn"},
-        /* One cannot tell: the others can still decide, or not. */
+        /* One voter is unreadable. */
         {"ABC", NULL, 2, 0, "+?.", "ooo"},
         {"ABC", NULL, 2, 0, "+?-", "sss"},
         {"ABC", NULL, 2, 0, "??+", "sss"},
         {"ABC", NULL, 2, 0, "?--", "nnn"},
         {"ABC", NULL, 2, 0, "++?", "yyy"},
-        /* W 4 of 5, E 2: a pre-vote wants four to be there, two of them in favour. */
+        /* W = 4, E = 2 of 5: a pre-vote needs four responses, two of them grants. */
         {"ABCDE", NULL, 4, 0, "++...", "oyy"},
         {"ABCDE", NULL, 4, 0, "++-..", "oyy"},
         {"ABCDE", NULL, 4, 0, "++--.", "yyy"},
         {"ABCDE", NULL, 4, 0, "++-?.", "yyy"},
         {"ABCDE", NULL, 4, 0, "+---.", "ooo"},
         {"ABCDE", NULL, 4, 0, "+----", "nnn"},
-        /* W 1 of 3, E 3: one refusal ends it. */
+        /* W = 1, E = 3 of 3: one rejection decides. */
         {"ABC", NULL, 1, 0, "++.", "ooo"},
         {"ABC", NULL, 1, 0, "++-", "nnn"},
         {"ABC", NULL, 1, 0, "++?", "sss"},
-        /* W 3 of 3, E 1: one grant elects. */
+        /* W = 3, E = 1 of 3: one grant elects. */
         {"ABC", NULL, 3, 0, "+..", "oyy"},
         {"ABC", NULL, 3, 0, "+--", "yyy"},
-        /* A change ABC -> CDE: both must be in favour; C counts in both. */
+        /* The change ABC -> CDE needs both configurations; C counts in both. */
         {"ABC", "CDE", 2, 2, "++...", "ooo"},
         {"ABC", "CDE", 2, 2, "+.+..", "ooo"},
         {"ABC", "CDE", 2, 2, "+.++.", "yyy"},
@@ -95,7 +95,7 @@ TEST(quorum_decide, is_what_the_pictures_say)
     }
 }
 
-/* Random answers by letter, as masks. */
+/* Bitmasks of the voters that gave each response. */
 struct answers {
     uint32_t yes;
     uint32_t no;
@@ -103,8 +103,7 @@ struct answers {
     uint32_t open;
 };
 
-/* Return whether some way to fill in the answers of @missing gives each configuration of @slow an
- * election quorum beside @yes. */
+/* Return whether @yes plus some subset of @missing is an election quorum of each configuration. */
 static bool can_be(const struct slow *slow, uint32_t yes, uint32_t missing)
 {
     uint32_t more = missing;
@@ -121,7 +120,6 @@ static bool can_be(const struct slow *slow, uint32_t yes, uint32_t missing)
     }
 }
 
-/* Return what is decided, by definition. */
 static enum quorum_decision decide_slow(const struct slow *slow,
                                         const struct answers *answers,
                                         bool is_prevote)
@@ -141,7 +139,6 @@ static enum quorum_decision decide_slow(const struct slow *slow,
     return is_enough ? QUORUM_DECISION_YES : QUORUM_DECISION_OPEN;
 }
 
-/* Draw an answer for each of @letter_count letters. */
 static struct answers answers_draw(struct prng *prng, int32_t letter_count)
 {
     struct answers answers = {0};
@@ -153,7 +150,7 @@ static struct answers answers_draw(struct prng *prng, int32_t letter_count)
     return answers;
 }
 
-/* Put @answers into @table, through the public call and in the members' order. */
+/* Record @answers in @table through the public API. */
 static void answers_put(const struct quorum_set *set,
                         const struct answers *answers,
                         bool is_vote,
@@ -171,8 +168,8 @@ static void answers_put(const struct quorum_set *set,
     }
 }
 
-/* QUO-7, QUO-11, QUO-12: against every completion of the answers, with election quorums found by
- * looking at every write quorum; and once decided, no further answer changes it. */
+/* QUO-7, QUO-11, QUO-12: compare with all possible outstanding responses, and check that a yes or
+ * no is final. */
 TEST(quorum_decide, is_what_all_completions_of_the_answers_allow)
 {
     static struct slow slow;
@@ -210,7 +207,7 @@ TEST(quorum_decide, is_what_all_completions_of_the_answers_allow)
     }
 }
 
-/* QUO-11: answers to one question say nothing about another. */
+/* QUO-11: a grant is not a denial, and a denial is not a grant. */
 TEST(quorum_decide, takes_no_answer_to_another_question_for_a_yes)
 {
     struct quorum_config config = draw_config("ABC", 2);
@@ -227,8 +224,8 @@ TEST(quorum_decide, takes_no_answer_to_another_question_for_a_yes)
     CHECK_INT(quorum_decide_election(&set, denials), QUORUM_DECISION_NO);
 }
 
-/* A repeated answer counts once, "cannot tell" may be mended, and a voter that contradicts itself
- * does not get its way. */
+/* A duplicate counts once, "unreadable" can be superseded, and a contradiction counts as
+ * negative. */
 TEST(quorum_answer_put, keeps_what_withholds_the_decision)
 {
     struct quorum_config config = draw_config("ABC", 2);
@@ -260,7 +257,7 @@ static void put_stranger(void *ctx)
     (void)quorum_answer_put(set, answers, quorum_set_find(set, &stranger), QUORUM_ANSWER_GRANTED);
 }
 
-/* QUO-8: there is no place for whoever is no voter. */
+/* QUO-8: only voters have an index. */
 TEST(quorum_answer_put, ends_the_process_over_a_strangers_vote)
 {
     struct quorum_config config = draw_config("ABC", 2);
@@ -270,7 +267,7 @@ TEST(quorum_answer_put, ends_the_process_over_a_strangers_vote)
     EXPECT_ABORT(put_stranger, &set);
 }
 
-/* `pyralog why` must be able to say that all have spoken and it is still undecided. */
+/* `pyralog why` uses this to report that all voters have responded without a decision. */
 TEST(quorum_all_answered, counts_every_voter_of_both_configurations)
 {
     struct quorum_config from = draw_config("AB", 2);
@@ -286,7 +283,8 @@ TEST(quorum_all_answered, counts_every_voter_of_both_configurations)
     CHECK(quorum_all_answered(&set, answers));
 }
 
-/* A node whose disk was put back must meet somebody who remembers before it votes. */
+/* A replica with a rolled-back disk must reach a peer that remembers its earlier state before it
+ * votes. */
 TEST(quorum_enough_heard, wants_the_larger_quorum_and_somebody_else)
 {
     static const struct {
@@ -295,18 +293,18 @@ TEST(quorum_enough_heard, wants_the_larger_quorum_and_somebody_else)
         const char *answers;
         bool expected;
     } cases[] = {
-        /* A asks: itself and one other of three. */
+        /* A needs itself and one other of three. */
         {"ABC", NULL, 2, 0, "+..", false},
         {"ABC", NULL, 2, 0, "+-.", true},
         {"ABC", NULL, 2, 0, "+.?", true},
-        /* W 4 of 5: four. W 1 of 3: E is all three. */
+        /* W = 4 of 5 needs four; W = 1 of 3 needs E = 3. */
         {"ABCDE", NULL, 4, 0, "+++..", false},
         {"ABCDE", NULL, 4, 0, "++++.", true},
         {"ABC", NULL, 1, 0, "++.", false},
-        /* Alone there is nobody else to ask. */
+        /* A sole voter needs only itself. */
         {"A", NULL, 1, 0, ".", false},
         {"A", NULL, 1, 0, "+", true},
-        /* Both configurations of a change. */
+        /* A membership change needs both configurations. */
         {"ABC", "CDE", 2, 2, "++...", false},
         {"ABC", "CDE", 2, 2, "+.++.", true},
     };
