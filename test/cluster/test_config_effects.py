@@ -156,7 +156,9 @@ def has_more_files(cluster):
 
 @key("storage.wal.file_bytes", 2 * MIB)
 def has_larger_files(cluster):
-    return cluster.start() or (lambda: next(cluster.nodes[1].data.glob("wal/*/*.wal")).stat().st_size == 2 * MIB)
+    node = begin(cluster)  # WAL files start small and reach their full size under load.
+    return lambda: append(cluster, 8 * KIB) and any(
+        file.stat().st_size == 2 * MIB for file in node.data.glob("wal/*/*.wal"))
 
 
 @key("storage.cache_config.enabled", False, beside=UNHURRIED)
