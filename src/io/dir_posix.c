@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/dir_posix - blocking calls on a real kernel that name a path: folders, names, devices.
+ * Blocking directory and path operations on a real kernel. Declared in io/file_posix.h.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -18,7 +18,7 @@
 
 enum {
     FOLDER_MODE = 0700,
-    ROWS_FIRST = 32, /* Entries that a listing has room for before it grows. */
+    ROWS_FIRST = 32, /* Initial capacity of a listing. */
 };
 
 /* -- Names -- */
@@ -38,7 +38,7 @@ int file_posix_remove(struct io *io, const char *path)
         return 0;
     }
     int error = errno;
-    /* Linux says EISDIR for a folder, POSIX EPERM. */
+    /* For a directory, Linux returns EISDIR and POSIX specifies EPERM. */
     if (error != EISDIR && error != EPERM) {
         return error;
     }
@@ -55,10 +55,10 @@ int file_posix_make_folder(struct io *io, const char *path)
     if (mkdir(path, FOLDER_MODE) != 0) {
         return errno;
     }
-    /* The umask may have taken bits away. */
+    /* The umask may have cleared permission bits. */
     if (chmod(path, FOLDER_MODE) != 0) {
         int error = errno;
-        (void)rmdir(path); /* Made by us a moment ago; the first error counts. */
+        (void)rmdir(path); /* Undo the mkdir; report the first error. */
         return error;
     }
     return 0;
@@ -81,7 +81,7 @@ int file_posix_sync_folder(struct io *io, const char *path)
     } while (result != 0 && errno == EINTR); /* Any other error is final. IO-4 */
     int error = result == 0 ? 0 : errno;
     (void)close(fd);
-    /* A file system that has nothing to sync for a folder says EINVAL. */
+    /* File systems that do not need a directory fsync return EINVAL. */
     return error == EINVAL ? 0 : error;
 }
 
@@ -95,7 +95,7 @@ static enum io_kind kind_of_mode(uint32_t mode)
     return S_ISDIR(mode) ? IO_KIND_FOLDER : IO_KIND_OTHER;
 }
 
-/* Some file systems do not tell the kind with the name. */
+/* Some file systems do not fill in d_type. */
 static enum io_kind kind_of_entry(int fd, const struct dirent *found)
 {
     struct stat info;
@@ -113,8 +113,7 @@ static enum io_kind kind_of_entry(int fd, const struct dirent *found)
     return kind_of_mode(info.st_mode);
 }
 
-/* Make room for one more row, where *room rows have room: twice as many if all are taken. Return
- * false, with the rows kept, without memory. */
+/* Make space for one more row, doubling the capacity if needed. Return false if out of memory. */
 static bool rows_grow(struct io *io, struct io_entries *entries, size_t *room)
 {
     if (entries->count < *room) {
@@ -139,8 +138,7 @@ static int compare_rows(const void *left, const void *right)
     return strcmp(((const struct io_entry *)left)->name, ((const struct io_entry *)right)->name);
 }
 
-/* Read all entries of `folder` into `entries`, whose rows are the caller's to free on failure too.
- */
+/* The caller must free the rows of `entries`, even after a failure. */
 static int list_rows(struct io *io, DIR *folder, struct io_entries *entries)
 {
     size_t room = 0;
@@ -176,7 +174,7 @@ int file_posix_list(struct io *io, const char *path, struct io_entries *ret_entr
 
     struct io_entries entries = {0};
     int error = list_rows(io, folder, &entries);
-    (void)closedir(folder); /* Opened for reading: nothing can be lost. */
+    (void)closedir(folder); /* Read-only, so an error loses nothing. */
     if (error != 0) {
         io_free(io, entries.rows);
         return error;
@@ -205,7 +203,7 @@ static uint32_t number_in_file(const char *path)
     return number <= UINT32_MAX ? (uint32_t)number : 0;
 }
 
-/* Ask sysfs for the physical block of `device`; for a partition its disk answers, one folder up. */
+/* Read the physical block size from sysfs. For a disk partition it is in the parent directory. */
 static uint32_t block_bytes_ask(uint64_t device)
 {
     static const char *const places[] = {"queue", "../queue"};
@@ -222,8 +220,8 @@ static uint32_t block_bytes_ask(uint64_t device)
     return BLOCK_BYTES;
 }
 
-/* Return the physical block below `device`. A data folder lies on one device, so the last answer is
- * nearly always the right one. */
+/* Return the physical block size of `device`. The last result is cached, since a data directory is
+ * on one device. */
 static uint32_t block_bytes_of(struct kernel *kernel, uint64_t device)
 {
     if (kernel->block_bytes != 0) {

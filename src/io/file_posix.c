@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * io/file_posix - blocking file calls on a real kernel: data. Names and folders: io/dir_posix.
- */
 #include "io/file_posix.h"
 
 #include <errno.h>
@@ -21,10 +18,10 @@
 
 enum {
     FILE_MODE = 0600,
-    OPEN_TRIES_MAX = 8,            /* Rounds of "missing, make it, somebody else made it". */
-    LOCK_TEXT_BYTES = 32,          /* Room for a process id in text. */
-    RESIDENT_PAGES_MAX = 256,      /* Pages that one mincore call is asked about. */
-    SYNC_PIECE_BYTES = 512 * 1024, /* What a sync gives the device at once. */
+    OPEN_TRIES_MAX = 8,            /* Attempts when racing with another creator of the file. */
+    LOCK_TEXT_BYTES = 32,          /* Holds a process ID as text. */
+    RESIDENT_PAGES_MAX = 256,      /* Pages per mincore call. */
+    SYNC_PIECE_BYTES = 512 * 1024, /* A sync writes back this much at a time. */
 };
 
 void file_posix_limit_refresh(struct io *io)
@@ -46,8 +43,8 @@ bool file_posix_is_above_limit(struct io *io, int64_t end)
 
 /* -- Opening -- */
 
-/* Open `path` once. A file made here gets its mode by fchmod, since the umask may take away bits
- * from what open() is told. */
+/* A new file gets its mode from fchmod, since the umask may clear bits of the mode passed to
+ * open(). */
 static int open_once(const char *path, int flags, bool make, int *ret_fd)
 {
     int fd = open(path, flags | (make ? O_CREAT | O_EXCL : 0), FILE_MODE);
@@ -56,7 +53,7 @@ static int open_once(const char *path, int flags, bool make, int *ret_fd)
     }
     if (make && fchmod(fd, FILE_MODE) != 0) {
         int error = errno;
-        (void)unlink(path); /* Made by us a moment ago; the error that counts is the first. */
+        (void)unlink(path); /* Undo the creation; report the first error. */
         (void)close(fd);
         return error;
     }
@@ -64,7 +61,7 @@ static int open_once(const char *path, int flags, bool make, int *ret_fd)
     return 0;
 }
 
-/* Open `path` and say whether it was made now. */
+/* Open `path` and report whether this call created it. */
 static int open_or_make(const char *path, int flags, uint32_t wanted, int *ret_fd, bool *ret_made)
 {
     bool may_make = (wanted & IO_OPEN_CREATE) != 0;
@@ -87,11 +84,10 @@ static int open_or_make(const char *path, int flags, uint32_t wanted, int *ret_f
     return error;
 }
 
-/* Check that `fd` is a plain file, and set its lasting flags. O_DIRECT is added only now: open()
- * with it makes the file before it finds that the file system cannot do it. O_NONBLOCK, which kept
- * open() from waiting for a FIFO's other end, goes: io_uring would take it for "do not wait for the
- * disk".
- */
+/* Check that `fd` is a regular file and set its final flags. O_DIRECT is added only now, because
+ * open() creates the file before it finds O_DIRECT unsupported. O_NONBLOCK kept open() from
+ * blocking on a FIFO. It is cleared because io_uring would read it as "do not wait for the
+ * disk". */
 static int open_finish(int fd, uint32_t wanted)
 {
     struct stat info;
@@ -143,7 +139,7 @@ int file_posix_open(struct io *io, const char *path, uint32_t flags, struct io_f
 
 fail_close_fd:
     if (was_made) {
-        (void)unlink(path); /* Leave nothing behind; the first error is the one that counts. */
+        (void)unlink(path); /* Undo the creation; report the first error. */
     }
     (void)close(fd);
 fail_free_file:
@@ -155,7 +151,7 @@ void file_posix_close(struct io *io, struct io_file *file)
 {
     ASSERT(file_posix_fd(file) >= 0);
 
-    /* An error of close() says nothing that a sync would not have said. */
+    /* A sync would already have reported any error that close() can. */
     (void)close(file_posix_fd(file));
     io_free(io, container_of(file, struct file_posix, base));
 }
@@ -194,7 +190,7 @@ int file_posix_read_resident(struct io *io,
         struct iovec row = {.iov_base = span.data + done, .iov_len = span.count - done};
         ssize_t count = preadv2(file_posix_fd(file), &row, 1, position + (int64_t)done, RWF_NOWAIT);
         if (count < 0) {
-            /* Some file systems cannot say, and some kernels do not know the flag. */
+            /* Some file systems and kernels do not support RWF_NOWAIT. */
             bool is_unknown = errno == EOPNOTSUPP || errno == ENOSYS || errno == EINTR;
             return is_unknown ? EAGAIN : errno;
         }
@@ -202,7 +198,7 @@ int file_posix_read_resident(struct io *io,
             break;
         }
         done +=
-            (size_t)count; /* Short where the next page is not there: asked again, it says so. */
+            (size_t)count; /* After a short read, the next call fails if the page is not cached. */
     }
     *ret_count = done;
     return 0;
@@ -286,21 +282,21 @@ int file_posix_write_back(struct io *io, struct io_file *file, int64_t position,
     return is_harmless ? 0 : errno;
 }
 
-/* Dirty pages go piece by piece, each awaited. A device that is given hundreds of MiB at once does
- * nothing else until it is through, and the journal's next write waits behind them all. */
+/* Write back dirty pages in chunks and wait for each. Submitting hundreds of MiB at once would make
+ * the next WAL write queue behind all of them. */
 int file_posix_sync(struct io *io, struct io_file *file)
 {
     int64_t bytes = 0;
     int error = file_posix_bytes(io, file, &bytes);
 
-    int64_t pieces_end = bytes - SYNC_PIECE_BYTES; /* The last one is the sync's. */
+    int64_t pieces_end = bytes - SYNC_PIECE_BYTES; /* fdatasync writes the last chunk. */
     for (int64_t position = 0; error == 0 && position < pieces_end; position += SYNC_PIECE_BYTES) {
         error = file_posix_write_back(io, file, position, SYNC_PIECE_BYTES);
     }
     return error != 0 ? error : sync_once(file_posix_fd(file));
 }
 
-/* -- Shape -- */
+/* -- File length -- */
 
 int file_posix_allocate(struct io *io, struct io_file *file, int64_t bytes)
 {
@@ -403,7 +399,7 @@ bool file_posix_map_is_resident(struct io *io, struct bytes span)
 
 /* -- The lock -- */
 
-/* Read the process id that stands in the lock file, 0 if there is none. */
+/* Return the process ID in the lock file, or 0 if there is none. */
 static int64_t lock_holder(int fd)
 {
     char text[LOCK_TEXT_BYTES] = {0};
@@ -415,7 +411,7 @@ static int64_t lock_holder(int fd)
     return holder > 0 ? holder : 0;
 }
 
-/* Write our process id into the lock file. It is for people; the lock holds without it. */
+/* Write this process's ID into the lock file, for diagnostics only. */
 static void lock_sign(struct io *io, int fd)
 {
     char text[LOCK_TEXT_BYTES];
@@ -427,8 +423,8 @@ static void lock_sign(struct io *io, int fd)
     }
 }
 
-/* flock belongs to the open file, not to the process, so that it also keeps out a second handle of
- * this process, and a close() elsewhere in it does not drop it, as it would with fcntl's locks. */
+/* Unlike fcntl locks, flock belongs to the open file. It therefore excludes a second handle in this
+ * process too, and an unrelated close() does not release it. */
 int file_posix_lock(struct io *io, const char *path, int64_t *ret_holder, struct io_file **ret_file)
 {
     struct io_file *file = NULL;

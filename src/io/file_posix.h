@@ -1,20 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/file_posix - files of a real kernel: the blocking calls of both real backends.
+ * Blocking file operations on a real kernel, shared by the posix and io_uring backends.
  *
- * Everything is made with its exact mode, 0600 or 0700, whatever the umask, and without touching
- * the umask, which belongs to the whole process. Every descriptor is closed on exec. EINTR is
- * retried, other errors never.
+ * Files get mode 0600 and directories 0700, without changing the process-wide umask. Every
+ * descriptor is close-on-exec. Only EINTR is retried.
  *
- * A durable write is one pwritev2 with RWF_DSYNC; where that is refused (old kernels, some file
- * systems, io_options.without_dsync), a write followed by fdatasync.
+ * A durable write is one pwritev2 with RWF_DSYNC. Where that is unsupported (old kernels, some file
+ * systems, io_options.without_dsync), it is a write followed by fdatasync.
  *
- * RLIMIT_FSIZE is a full disk and not a signal: a call that the kernel would answer with SIGXFSZ is
- * answered with EFBIG here, before it is made. The limit is asked for whenever a file is opened or
- * grown, not at every write, which would cost a tenth of a write to the page cache: a program that
- * lowers it below what it has already written finds out at the next file.
+ * A call that would exceed RLIMIT_FSIZE returns EFBIG, like a full disk, instead of raising
+ * SIGXFSZ. The limit is read when a file is opened or grown. Reading it for every write would add a
+ * tenth to the cost of a buffered write.
  *
- * Threads: any; a file has no state that changes after it was opened.
+ * Threads: any; an open file has no mutable state.
  */
 #ifndef IO_FILE_POSIX_H
 #define IO_FILE_POSIX_H
@@ -32,36 +30,36 @@ static inline int file_posix_fd(struct io_file *file)
     return container_of(file, struct file_posix, base)->fd;
 }
 
-/** Return whether a write or a new length that ends at @end is above this process's RLIMIT_FSIZE;
- * writes that begin below it are merely cut short by the kernel, so pass their begin + 1. */
+/** Return whether the file offset @end exceeds RLIMIT_FSIZE. For a write, pass its start + 1: the
+ * kernel only shortens a write that starts below the limit. */
 bool file_posix_is_above_limit(struct io *io, int64_t end);
 
-/** Ask for this process's RLIMIT_FSIZE. */
+/** Refresh the cached RLIMIT_FSIZE. */
 void file_posix_limit_refresh(struct io *io);
 
-/* -- The slots of struct io_ops; threads, blocking and errors are documented there. -- */
+/* -- Implementations of struct io_ops; see io/ops.h for their contracts. -- */
 
-/** Open the file at @path: slot `open`. Gives: file_posix_close. */
+/** Open the file at @path. The caller must close it with file_posix_close(). */
 int file_posix_open(struct io *io, const char *path, uint32_t flags, struct io_file **ret_file);
 
-/** Close @file: slot `close`. */
+/** Close @file. */
 void file_posix_close(struct io *io, struct io_file *file);
 
-/** Read once at @position: slot `read_at`. */
+/** Read at @position with one system call. */
 int file_posix_read_at(struct io *io,
                        struct io_file *file,
                        struct bytes_mut span,
                        int64_t position,
                        size_t *ret_count);
 
-/** Read with RWF_NOWAIT: slot `read_resident`. */
+/** Read from the page cache only, with RWF_NOWAIT. */
 int file_posix_read_resident(struct io *io,
                              struct io_file *file,
                              struct bytes_mut span,
                              int64_t position,
                              size_t *ret_count);
 
-/** Write once at @position, durably if asked: slot `write_at`. IO-2 */
+/** Write at @position with one system call, durably if requested (IO-2). */
 int file_posix_write_at(struct io *io,
                         struct io_file *file,
                         struct bytes span,
@@ -69,58 +67,58 @@ int file_posix_write_at(struct io *io,
                         bool is_durable,
                         size_t *ret_count);
 
-/** Sync @file with fdatasync: slot `sync`. IO-4 */
+/** Sync @file with fdatasync (IO-4). */
 int file_posix_sync(struct io *io, struct io_file *file);
 
-/** Write a range back with sync_file_range, where there is that call: slot `write_back`. IO-4 */
+/** Write back a range with sync_file_range, where supported (IO-4). */
 int file_posix_write_back(struct io *io, struct io_file *file, int64_t position, int64_t bytes);
 
-/** Reserve space with fallocate: slot `allocate`. */
+/** Reserve space with fallocate. */
 int file_posix_allocate(struct io *io, struct io_file *file, int64_t bytes);
 
-/** Set the length: slot `truncate`. */
+/** Set the length of @file. */
 int file_posix_truncate(struct io *io, struct io_file *file, int64_t bytes);
 
-/** Return the length: slot `bytes`. */
+/** Return the length of @file. */
 int file_posix_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes);
 
-/** Map @file: slot `map`. Gives: file_posix_unmap. */
+/** Map @file. The caller must unmap it with file_posix_unmap(). */
 int file_posix_map(struct io *io, struct io_file *file, size_t count, const uint8_t **ret_data);
 
-/** Undo file_posix_map: slot `unmap`. */
+/** Undo file_posix_map(). */
 void file_posix_unmap(struct io *io, const uint8_t *data, size_t count);
 
-/** Ask mincore: slot `map_is_resident`. */
+/** Check with mincore whether @span is in memory. */
 bool file_posix_map_is_resident(struct io *io, struct bytes span);
 
-/** Rename: slot `rename`. */
+/** Rename @from to @to. */
 int file_posix_rename(struct io *io, const char *from, const char *to);
 
-/** Remove a file or an empty folder: slot `remove`. */
+/** Remove a file or an empty directory. */
 int file_posix_remove(struct io *io, const char *path);
 
-/** Make a folder with mode 0700: slot `make_folder`. */
+/** Create a directory with mode 0700. */
 int file_posix_make_folder(struct io *io, const char *path);
 
-/** Sync the folder @path with fsync: slot `sync_folder`. IO-4 */
+/** Sync the directory @path with fsync (IO-4). */
 int file_posix_sync_folder(struct io *io, const char *path);
 
-/** List a folder: slot `list`. Gives: io_entries_free. */
+/** List a directory. The caller must free the result with io_entries_free(). */
 int file_posix_list(struct io *io, const char *path, struct io_entries *ret_entries);
 
-/** Describe @path: slot `stat`. */
+/** Return the type, length and mode of @path. */
 int file_posix_stat(struct io *io, const char *path, struct io_stat *ret_stat);
 
-/** Return the free bytes: slot `space`. */
+/** Return the free bytes of the file system at @path. */
 int file_posix_space(struct io *io, const char *path, uint64_t *ret_bytes);
 
-/** Take the lock file at @path with flock: slot `lock`. Gives: file_posix_close. */
+/** Lock the file at @path with flock. Release it with file_posix_close(). */
 int file_posix_lock(struct io *io,
                     const char *path,
                     int64_t *ret_holder,
                     struct io_file **ret_file);
 
-/* The file slots of a table, for the initialisers of both backends. */
+/* The file operations of struct io_ops, for the initializers of both backends. */
 #define FILE_POSIX_SLOTS                                                                           \
     .open = file_posix_open, .close = file_posix_close, .read_at = file_posix_read_at,             \
     .read_resident = file_posix_read_resident, .write_at = file_posix_write_at,                    \

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * io/fork_guard - one page, wiped by a fork.
- */
 #include "io/fork_guard.h"
 
 #include <errno.h>
@@ -19,10 +16,11 @@ enum pyr_err fork_mark_make(const uint8_t **ret_mark, struct pyr_error *reterr)
     void *page =
         mmap(NULL, FORK_MARK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (page == MAP_FAILED) {
-        return err_set_errno(reterr, errno, "map a page");
+        return err_set_errno(reterr, errno, "map a page for fork detection");
     }
     *(uint8_t *)page = 1;
-    (void)madvise(page, FORK_MARK_BYTES, MADV_WIPEONFORK); /* Without it a fork is not noticed. */
+    /* If unsupported, forks go undetected. */
+    (void)madvise(page, FORK_MARK_BYTES, MADV_WIPEONFORK);
     *ret_mark = page;
     ASSERT(fork_mark_holds(*ret_mark));
     return PYR_OK;

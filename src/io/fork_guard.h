@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/fork_guard - tells a process from its forked children, without a system call.
+ * Detects, without a system call, that a handle is being used in a forked child.
  *
- * A child has a copy of all memory, but none of the threads: who uses a parent's handle there would
- * wait for ever, or write into the parent's files. So a handle has a page that the kernel wipes in
- * children, and looks at it at the beginning of each call.
+ * A child inherits memory but no threads, so using the parent's handle would hang or write into the
+ * parent's files. Each handle therefore owns a page that the kernel zeroes in children, and checks
+ * it at the start of every call.
  *
- * Threads: any, but for making and freeing it.
+ * Threads: any thread may check a guard.
  */
 #ifndef IO_FORK_GUARD_H
 #define IO_FORK_GUARD_H
@@ -17,13 +17,13 @@
 #include "base/assert.h"
 #include "base/err.h"
 
-/** Make a mark of this process. Gives: fork_mark_free. PYR_ERR_NO_MEMORY and the like. */
+/** Create a guard for this process. The caller must free it with fork_mark_free(). */
 MUST_CHECK enum pyr_err fork_mark_make(const uint8_t **ret_mark, struct pyr_error *reterr);
 
-/** Free @mark (NULL does nothing). */
+/** Free @mark, which may be NULL. */
 void fork_mark_free(const uint8_t *mark);
 
-/** Return whether this is the process that made @mark, and not a child of it. */
+/** Return true in the process that created @mark, and false in a forked child. */
 static inline bool fork_mark_holds(const uint8_t *mark)
 {
     ASSERT(mark);

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * io/full_io - resuming short transfers.
- */
 #include "io/full_io.h"
 
 #include <errno.h>
@@ -12,11 +9,11 @@
 #include "io/ops.h"
 
 enum {
-    TRIES_STUCK_MAX = 4, /* Pieces in a row that may gain no whole block. */
+    TRIES_STUCK_MAX = 4, /* Limit on consecutive pieces that make no progress. */
 };
 
-/* Return from where a transfer that reached `count_done` goes on: the last block boundary of the
- * file, but never before its own start. */
+/* Return the offset at which to resume: the last block boundary reached, but not before the
+ * transfer's start. */
 static size_t resume_at(int64_t position, size_t count_done)
 {
     uint64_t reached = (uint64_t)position + count_done;
@@ -46,15 +43,13 @@ static void finish(struct io_transfer *transfer, int error)
     transfer->complete(transfer);
 }
 
-/* What to do after a piece. */
 enum next_step {
     STEP_DONE,
-    STEP_AGAIN, /* From resume_at(). */
+    STEP_AGAIN, /* Resubmit from resume_at(). */
 };
 
-/* Decide what follows a piece of a transfer of `kind` that began at `from` and reached `reached` of
- * `count` bytes. Counts pieces without gain in *tries_stuck. Return 0, or the errno value with
- * which the transfer ends. */
+/* Decide whether the transfer is done after a piece that covered [`from`, `reached`). Return 0, or
+ * the errno value that ends the transfer. */
 static int step_after(const struct io_transfer *transfer,
                       size_t from,
                       size_t reached,
@@ -129,7 +124,6 @@ void io_transfer_start(struct io_loop *loop, struct io_transfer *transfer)
     submit_rest(transfer, 0);
 }
 
-/* Carry out `transfer` with blocking calls. Return 0 or an errno value. */
 static int transfer_blocking(struct io *io, struct io_transfer *transfer)
 {
     size_t from = 0;
@@ -193,7 +187,7 @@ int io_write_whole(struct io *io,
     struct io_transfer transfer = {.kind = IO_OP_WRITE,
                                    .is_durable = is_durable,
                                    .file = file,
-                                   .data = bytes_unconst(span.data), /* Only read. */
+                                   .data = bytes_unconst(span.data), /* Never modified. */
                                    .count = span.count,
                                    .position = position};
     int error = transfer_blocking(io, &transfer);

@@ -1,25 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/full_io - whole reads and writes out of operations that may be short.
+ * Complete reads and writes, built on operations that may be short.
  *
- * Part of the path:  wal, segment -> [io_transfer] -> io_submit -> ... -> complete, short or whole
+ * After a short transfer the rest is resubmitted from the last block boundary reached, as direct
+ * I/O requires, and only the final completion is reported. Each piece of a durable transfer is
+ * itself durable, so there is no linked write and sync that a short write could break.
  *
- * The kernel may move fewer bytes than asked. What is left is submitted again from the last block
- * boundary that was reached, since direct I/O takes nothing else, and only the end of the last
- * piece is reported. A durable transfer's pieces are each durable, so the whole is durable when it
- * is reported, and not before; there is no write-then-sync chain that a short write could break.
- *
- *      wanted    |----------------------------|
+ *      requested |----------------------------|
  *      piece 1   |-----------x                     short, in the middle of a block
- *      piece 2           |--------------------|    again from that block's start
+ *      piece 2           |--------------------|    resumes at the start of that block
  *
- * A write that gains no whole block is an error (EIO): repeating it for ever would hide a device
- * that takes no more. A read that gets nothing has met the end of the file.
+ * A transfer that repeatedly fails to advance by a block ends with EIO, so that a stuck device is
+ * reported. A read stops at the end of the file.
  *
  * Invariants:
- *   IO-10  a transfer without an error has moved every byte; a read, every byte that the file has
+ *   IO-10  A successful transfer has moved every byte, or for a read every byte up to the end of
+ *          the file.
  *
- * Threads: as io_submit; complete() runs inside io_loop_dispatch.
+ * Threads: as for io_submit(); complete() runs inside io_loop_dispatch().
  */
 #ifndef IO_FULL_IO_H
 #define IO_FULL_IO_H
@@ -38,8 +36,8 @@ struct io_transfer {
     size_t count_done; /* Result: below `count` only after an error, or for a read at the end. */
     void (*complete)(struct io_transfer *transfer);
     void *ctx;
-    struct io_loop *loop; /* For the transfer, like the rest. */
-    uint32_t tries_stuck; /* Pieces in a row that gained no block. */
+    struct io_loop *loop; /* This and the following fields are private. */
+    uint32_t tries_stuck; /* Consecutive pieces that did not advance by a block. */
     struct io_op op;
 };
 
@@ -54,8 +52,8 @@ MUST_CHECK int io_read_whole(struct io *io,
                              int64_t position,
                              size_t *ret_count);
 
-/** Write all of @span at @position, blocking, durably if @is_durable. Return 0 or an errno value;
- * after an error nothing is known about the bytes. */
+/** Write all of @span at @position, durably if @is_durable. Return 0 or an errno value; after an
+ * error the contents of the range are undefined. Blocks. */
 MUST_CHECK int io_write_whole(struct io *io,
                               struct io_file *file,
                               struct bytes span,

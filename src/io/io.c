@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/io - the calls of io.h: checks that hold for every implementation, then the table.
- *
- * What is the same everywhere is done here: choosing the backend, memory, seeds. The rest of the
- * calls on loops are in io/loop.c.
+ * The backend-independent part of io.h: argument checks, memory and seeds. The event loop calls are
+ * in io/loop.c.
  */
 #include "io/io.h"
 
@@ -19,8 +17,7 @@
 #include "io/system.h"
 #include "io/testing.h"
 
-/* One step of splitmix64: a full-period generator that needs no warm-up, so that neighbouring seeds
- * give unrelated streams. */
+/* The splitmix64 increment. That generator gives unrelated streams for adjacent seeds. */
 #define SEED_STEP UINT64_C(0x9e3779b97f4a7c15)
 
 static uint64_t seed_mix(uint64_t value)
@@ -35,7 +32,7 @@ static uint64_t seed_draw(void)
     uint64_t seed = 0;
 
     if (getrandom(&seed, sizeof seed, GRND_NONBLOCK) != (ssize_t)sizeof seed) {
-        /* Early in a machine's life there is no entropy yet; the clock is good enough for seeds. */
+        /* There is no entropy early in boot; the clock is good enough for a seed. */
         struct timespec now = {0};
         (void)clock_gettime(CLOCK_MONOTONIC, &now);
         seed = (uint64_t)now.tv_sec * SEED_STEP + (uint64_t)now.tv_nsec;
@@ -72,11 +69,11 @@ enum pyr_err io_create(const struct io_options *options,
     ASSERT(ret_io);
 
     if (options->job_threads > IO_JOB_THREADS_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "%u job threads: the most are %d",
+        return err_set(reterr, PYR_ERR_INVALID, "job_threads is %u, but must be at most %d",
                        options->job_threads, IO_JOB_THREADS_MAX);
     }
     if (options->block_bytes != 0 && (options->block_bytes & (options->block_bytes - 1)) != 0) {
-        return err_set(reterr, PYR_ERR_INVALID, "a block of %u bytes is not a power of two",
+        return err_set(reterr, PYR_ERR_INVALID, "block_bytes is %u, but must be a power of two",
                        options->block_bytes);
     }
     return kernel_create(options, ret_io, reterr);
@@ -134,7 +131,7 @@ void *io_alloc_raw(struct io *io, size_t count, size_t alignment)
     void *memory = memory_take(io, count, alignment, false);
     bool is_large = alignment >= IO_LARGE_PAGE_BYTES && count >= IO_LARGE_PAGE_BYTES;
     if (memory && is_large) {
-        /* A wish: where it is refused, the pages are small ones. */
+        /* Best effort: normal pages work too. */
         (void)madvise(memory, count - count % IO_LARGE_PAGE_BYTES, MADV_HUGEPAGE);
     }
     return memory;

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * io/job_pool - job threads: take the oldest job, run it, hand it to its loop.
- */
 #include "io/job_pool.h"
 
 #include <errno.h>
@@ -31,7 +28,7 @@ static void *pool_run(void *ctx)
 {
     struct pool *pool = ctx;
 
-    kernel_turns_ask(false); /* Jobs take long, and give way to who has a request to answer. */
+    kernel_turns_ask(false); /* Let request-handling threads preempt long jobs. */
     for (struct io_job *job = pool_take(pool); job; job = pool_take(pool)) {
         job->run(job);
         loop_job_finished(job->loop, job);

@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/job_pool - the threads that run jobs.
+ * The thread pool that runs background jobs.
  *
- * Part of the path:  io_job_start -> [queue] -> a pool thread: job->run() -> the loop: job->done()
+ * Jobs are taken from one FIFO queue. A pool thread calls job->run(), then the job's loop calls
+ * job->done(). Pool threads block all signals. The pool is stopped only after all loops are
+ * drained, so its queue is empty by then.
  *
- * One queue in order of arrival, a few threads. They block all signals. A pool that is stopped has
- * no job left: each loop is drained before it is destroyed, and the pool is stopped after the
- * loops.
- *
- * Threads: pool_push from any thread. Memory: jobs belong to their submitter.
+ * Threads: any thread may call pool_push(). Memory: jobs belong to their submitter.
  */
 #ifndef IO_JOB_POOL_H
 #define IO_JOB_POOL_H
@@ -34,7 +32,7 @@ MUST_CHECK int pool_start(struct pool *pool, uint32_t thread_count);
 /** Stop @pool when its queue is empty, and join its threads. */
 void pool_stop(struct pool *pool);
 
-/** Queue @job, which the pool keeps until its loop has it back. */
+/** Queue @job. It must stay valid until its done() callback runs. */
 void pool_push(struct pool *pool, struct io_job *job);
 
 #endif /* IO_JOB_POOL_H */

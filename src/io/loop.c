@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * io/loop - delivery, timers and sleep, common to all loops; and the calls of io.h on loops.
- */
 #include "io/loop.h"
 
 #include <errno.h>
@@ -24,7 +21,7 @@ void loop_init(struct io_loop *loop, struct io *io)
 
 void loop_deinit(struct io_loop *loop)
 {
-    /* They are past the publishing, a few instructions from the end. */
+    /* They have published their events and are a few instructions from done. */
     while (atomic_load(&loop->bringers) > 0) {
         (void)sched_yield();
     }
@@ -35,14 +32,14 @@ void loop_deinit(struct io_loop *loop)
     ASSERT(!loop->is_dispatching);
 }
 
-/* -- News -- */
+/* -- Notification -- */
 
 void loop_notify(struct io_loop *loop)
 {
-    /* The news was published before, in the one order of all these operations; so either the waiter
-     * saw it before it slept, or it is seen here as a sleeper. IO-5 */
+    /* The event was published first, with sequential consistency. So either the waiter saw it
+     * before sleeping, or this thread sees the waiter asleep. IO-5 */
     if (atomic_load(&loop->sleeper) != 0 && atomic_exchange(&loop->sleeper, 0) != 0) {
-        int errno_before = errno; /* A signal handler must leave it as it was. */
+        int errno_before = errno; /* A signal handler must preserve errno. */
         loop->io->ops->kick(loop);
         errno = errno_before;
     }
@@ -186,7 +183,7 @@ void io_loop_wait(struct io_loop *loop, uint64_t deadline_ns)
     ASSERT(!was_waiting);
 
     loop->io->ops->wait(loop, deadline_ns);
-    /* An exchange only when there is something to take back: the line is otherwise shared. */
+    /* Store only when needed, to keep the cache line shared. */
     if (atomic_load_explicit(&loop->is_woken, memory_order_relaxed)) {
         atomic_store(&loop->is_woken, false);
     }
@@ -300,7 +297,7 @@ static size_t deliver_completed(struct io_loop *loop)
         ASSERT(loop->pending > 0); /* IO-1 */
         loop->pending--;
         count++;
-        op->complete(op); /* From here on the operation is its submitter's, who may free it. */
+        op->complete(op); /* The submitter may free the operation from here on. */
     }
     return count;
 }
@@ -333,8 +330,8 @@ static size_t deliver_jobs(struct io_loop *loop)
     return count;
 }
 
-/* Fire what is due. A timer that is started again while we fire waits for the next dispatch, so
- * that one which is always due cannot keep us here. */
+/* Fire due timers. A timer restarted from a callback waits for the next dispatch, so that an
+ * always-due timer cannot cause an endless loop. */
 static size_t deliver_timers(struct io_loop *loop)
 {
     if (!loop->timers) {
@@ -361,7 +358,7 @@ static size_t deliver_mail(struct io_loop *loop)
         return 0;
     }
 
-    /* Taken back before the boxes are looked into: a letter posted from now on says so again. */
+    /* Clear the flag before draining, so that a concurrent post sets it again. */
     atomic_store(&loop->has_mail, false);
     size_t count = 0;
     for (struct io_mailbox *mailbox = loop->mailboxes; mailbox; mailbox = mailbox->next) {

@@ -1,35 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/loop - the part of a loop that all implementations share: delivery, timers, mail, sleep.
+ * The event loop code that all backends share: completion delivery, timers, mailboxes and sleeping.
  *
- * Part of the path:  io_submit -> backend -> [completed list] -> io_loop_dispatch -> op->complete()
+ * A loop has two roles. The owner (one thread at a time, under the caller's lock) submits
+ * operations, starts timers and dispatches. The waiter (one thread at a time, without that lock)
+ * sleeps in io_loop_wait(). Other threads signal events through four atomic words. The waiter sets
+ * `sleeper` and then checks all four; a notifying thread publishes its event and then checks
+ * `sleeper`. So no wake-up is lost, and none costs a system call while the loop is awake:
  *
- * Two roles meet in a loop. The owner (one thread at a time, under a lock above) submits, starts
- * timers and dispatches. The waiter (one thread at a time, without that lock) sleeps in
- * io_loop_wait until there is news. Everything that any thread may tell the loop is one of four
- * atomic words; the waiter sleeps only after it has raised `sleeper` and seen all four empty, and
- * who brings news looks at `sleeper` afterwards, so that no wake-up is lost and none is paid for
- * while the loop is awake:
- *
- *      waiter                               bringer of news
+ *      waiter                               notifier
  *      sleeper = 1                          completed = op + completed
- *      any news? -> yes: do not sleep       sleeper was 1? -> sleeper = 0, kick
+ *      any events? -> yes: do not sleep     sleeper was 1? -> sleeper = 0, kick
  *      sleep until sleeper is 0
  *
- * The completed list and the list of finished jobs are stacks that are pushed one by one and taken
- * whole (which is why no address can come back unnoticed between), and reversed at delivery.
+ * Completed operations and finished jobs are lock-free stacks. They are taken whole, which avoids
+ * the ABA problem, and reversed at delivery.
  *
- * Who brings news has published it before it looks at `sleeper`. By then the owner may have taken
- * it and want to destroy the loop, so threads that are nobody's to join are counted in `bringers`
- * meanwhile, and destroying waits for them.
- *
- * Timers stand in a pairing heap threaded through them: no limit, and nothing is allocated.
+ * The owner may consume an event and destroy the loop while the notifier is still checking
+ * `sleeper`. Notifiers that the loop does not join are therefore counted in `bringers`, and
+ * destruction waits for them.
  *
  * Invariants:
- *   IO-5  a waiter never sleeps past news that arrived before or during its sleep
- *   IO-6  a timer fires never before its deadline, at most once per start, and never after its stop
+ *   IO-5  A waiter never sleeps through an event that arrives before or during its sleep.
+ *   IO-6  A timer never fires before its deadline or after it is stopped, and fires at most once
+ *         per start.
  *
- * Threads: each field says. Memory: the backend's struct embeds this one as its first member.
+ * Memory: each backend's loop embeds this struct as its first member.
  */
 #ifndef IO_LOOP_H
 #define IO_LOOP_H
@@ -46,60 +42,57 @@ struct io_loop {
     /* Any thread. */
     _Atomic(struct io_op *) completed;      /* Newest first. */
     _Atomic(struct io_job *) jobs_finished; /* Newest first. */
-    atomic_bool has_mail;                   /* Some mailbox of the loop may hold a letter. */
+    atomic_bool has_mail;                   /* A mailbox of the loop may hold an item. */
     atomic_bool is_woken;                   /* io_loop_wake was called since the last wait. */
     _Atomic uint32_t sleeper;               /* 1 while the waiter sleeps, or is about to. */
-    _Atomic uint32_t bringers;              /* Threads between publishing news and leaving. */
+    _Atomic uint32_t bringers;              /* Threads that are notifying the loop right now. */
 
     /* Written by the owner, read by the waiter. */
     _Atomic uint64_t timer_next_ns; /* The earliest deadline; IO_TIME_NEVER without timers. */
 
-    /* The owner's. */
+    /* Owner only. */
     struct io_timer *timers; /* Root of the heap. */
-    uint64_t timer_order;    /* Starts so far. */
+    uint64_t timer_order;    /* Number of timer starts so far. */
     struct io_mailbox *mailboxes;
     size_t pending; /* Operations and jobs that were started and not delivered. */
     bool is_dispatching;
 
-    /* The waiter's. */
+    /* Waiter only. */
     atomic_bool is_waiting; /* A thread is inside io_loop_wait. */
 };
 
 /** Set up the common part @loop for @io. */
 void loop_init(struct io_loop *loop, struct io *io);
 
-/** Check that nothing is left on @loop, and wait for the last bringers of news to leave. */
+/** Assert that @loop is idle, and wait until no thread is still notifying it. */
 void loop_deinit(struct io_loop *loop);
 
-/** Put @op with its result on the list of completed operations, and end the waiter's sleep. Any
- * thread. */
+/** Add @op with its result to the completed operations, and wake the waiter. Thread-safe. */
 void loop_op_completed(struct io_loop *loop, struct io_op *op, int error, size_t count_done);
 
-/** Put @job on the list of finished jobs, and end the waiter's sleep. Any thread. */
+/** Add @job to the finished jobs, and wake the waiter. Thread-safe. */
 void loop_job_finished(struct io_loop *loop, struct io_job *job);
 
-/** Announce that this thread will publish news, so that @loop stays until loop_bring_end. Any
- * thread.
- */
+/** Keep @loop from being destroyed until loop_bring_end(). Thread-safe. */
 void loop_bring_begin(struct io_loop *loop);
 
-/** Take the announcement back: this thread touches @loop no more. */
+/** Undo loop_bring_begin(). The calling thread must not touch @loop afterward. */
 void loop_bring_end(struct io_loop *loop);
 
-/** Say that a mailbox of @loop holds a letter, and end the waiter's sleep. Any thread. */
+/** Record that a mailbox of @loop holds an item, and wake the waiter. Thread-safe. */
 void loop_mail_arrived(struct io_loop *loop);
 
-/** End the waiter's sleep, if it sleeps. Any thread; async-signal-safe. */
+/** Wake the waiter if it is asleep. Thread-safe and async-signal-safe. */
 void loop_notify(struct io_loop *loop);
 
-/** Announce the waiter's sleep. Return false, and take the announcement back, if there is news or
- * @deadline_ns or a timer is due: then it must not sleep. The waiter only. */
+/** Mark the waiter as sleeping. Return false instead if an event is pending, or if @deadline_ns or
+ * a timer is due. Waiter only. */
 MUST_CHECK bool loop_sleep_begin(struct io_loop *loop, uint64_t deadline_ns);
 
 /** Return until when the waiter may sleep: @deadline_ns or the earliest timer. */
 uint64_t loop_sleep_deadline_ns(struct io_loop *loop, uint64_t deadline_ns);
 
-/** Take the announcement back after the sleep. The waiter only. */
+/** Mark the waiter as awake again. Waiter only. */
 void loop_sleep_end(struct io_loop *loop);
 
 /** Return whether a dispatch would deliver something. Any thread. */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * io/mailbox - posting into the ring and delivering from it.
- */
 #include "io/mailbox.h"
 
 #include <errno.h>
@@ -63,7 +60,7 @@ bool io_mailbox_post(struct io_mailbox *mailbox, void *letter)
 
     loop_bring_begin(loop);
     bool has_room = ring_push(&mailbox->ring, letter, &must_wake); /* IO-8 */
-    /* From here on the letter may be delivered, and with the last one the mailbox may go. */
+    /* The item may now be delivered and the mailbox freed, so do not touch it again. */
     if (has_room) {
         loop_mail_arrived(loop);
     }
@@ -79,13 +76,13 @@ size_t mailbox_deliver(struct io_mailbox *mailbox)
     while (count < mailbox->cell_count) {
         void *letter = ring_pop(&mailbox->ring);
         if (!letter) {
-            return count; /* Empty, or its poster is not done and will say so. */
+            return count; /* Empty, or a sender is mid-post and will notify the loop. */
         }
         count++;
         mailbox->receive(mailbox, letter); /* IO-7 */
     }
 
-    /* A whole round: let the others have their turn, and come back. */
+    /* Yield to other events, and continue at the next dispatch. */
     loop_mail_arrived(mailbox->loop);
     return count;
 }

@@ -1,19 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/mailbox - a bounded queue from many threads into one loop, with a wake-up.
+ * A bounded queue from many threads into one event loop.
  *
- * Part of the path:  any thread: io_mailbox_post -> [ring] -> io_loop_dispatch -> receive(letter)
- *
- * A letter is a pointer whose meaning is the user's; posting one gives it away, receiving takes it.
- * The queue is base/mpsc_queue; its own wake flag is not used, since a loop sleeps for other reasons too
- * and has one flag for all of them (io/loop.h). A full box refuses (back-pressure); nothing is
- * dropped. The loop is woken only if it sleeps.
+ * An item is an opaque pointer whose ownership passes from the sender to receive(). A full mailbox
+ * rejects the post (backpressure); nothing is dropped. The queue is base/mpsc_queue, but wake-ups
+ * use the loop's flag (io/loop.h) instead of the queue's own.
  *
  * Invariants:
- *   IO-7  each posted letter is received exactly once, letters of one poster in their order
- *   IO-8  a box never holds more letters than it has places
+ *   IO-7  Each posted item is received exactly once, and one sender's items arrive in order.
+ *   IO-8  A mailbox never holds more items than its capacity.
  *
- * Threads: io_mailbox_post any; the rest, and receive(), the loop's owner.
+ * Threads: any thread may call io_mailbox_post(); everything else runs on the loop's owner.
  */
 #ifndef IO_MAILBOX_H
 #define IO_MAILBOX_H
@@ -32,10 +29,10 @@ struct io_mailbox {
 };
 
 /**
- * Set up @mailbox with room for @letters_max letters (raised to a power of two) and let @loop empty
- * it. Its loop, receive and ctx are set here; @receive runs inside io_loop_dispatch.
+ * Initialize @mailbox for @letters_max items (rounded up to a power of two) and attach it to @loop.
+ * @receive runs inside io_loop_dispatch().
  *
- * Return 0 or ENOMEM. Undone by io_mailbox_deinit.
+ * Return 0 or ENOMEM. Release it with io_mailbox_deinit().
  */
 MUST_CHECK int io_mailbox_init(struct io_mailbox *mailbox,
                                struct io_loop *loop,
@@ -43,16 +40,15 @@ MUST_CHECK int io_mailbox_init(struct io_mailbox *mailbox,
                                void (*receive)(struct io_mailbox *mailbox, void *letter),
                                void *ctx);
 
-/** Release @mailbox, which is empty; nobody begins to post any more, and no dispatch is running.
- * Accepts a zeroed one. */
+/** Release @mailbox, which must be empty or zeroed. No new post or dispatch may be running. */
 void io_mailbox_deinit(struct io_mailbox *mailbox);
 
-/** Post @letter (not NULL) and wake the loop if it sleeps. Return false, with the letter still the
- * caller's, if the box is full. Any thread; never blocks. */
+/** Post the non-NULL @letter and wake the loop. Return false if the mailbox is full; the caller
+ * then still owns the item. Thread-safe; never blocks. */
 MUST_CHECK bool io_mailbox_post(struct io_mailbox *mailbox, void *letter);
 
-/** Hand what is in @mailbox to its receive(), at most one round of the ring. Return how many. For
- * io/loop. */
+/** Pass queued items to receive(), at most the mailbox's capacity, and return how many. Called by
+ * io/loop.c. */
 size_t mailbox_deliver(struct io_mailbox *mailbox);
 
 #endif /* IO_MAILBOX_H */

@@ -1,17 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/ops - the table behind io.h: what an implementation of the seam supplies.
+ * The function table that an I/O backend (posix, uring or the simulator) implements.
  *
- * Part of the path:  io.h calls -> io.c -> [struct io_ops] -> posix, uring, test/sim
+ * Only backends and io.c include this header. A backend embeds `struct io`, `struct io_file` and
+ * `struct io_loop` (io/loop.h) as the first member of its own structs. Memory, timers, mailboxes
+ * and completion delivery are shared code and not in the table.
  *
- * Only implementations and io.c include this header. An implementation embeds `struct io`,
- * `struct io_file` and `struct io_loop` (io/loop.h) as the first member of its own structs. Memory,
- * timers, mailboxes and the delivery of completions are common to all and not in the table.
- *
- * Each slot says when it is called, by which thread, whether it may block, whether it is idempotent
- * and which errors it gives. "blocking" in a slot's comment stands for: any thread, may block,
- * never on the hot path; the result is 0 or an errno value, out-parameters are untouched on
- * failure.
+ * Each function's comment gives its calling thread, whether it blocks, whether it is idempotent,
+ * and its errors. "blocking" means: any thread, may block, never on the hot path, returns 0 or an
+ * errno value, and leaves out-parameters untouched on failure.
  */
 #ifndef IO_OPS_H
 #define IO_OPS_H
@@ -30,7 +27,7 @@ struct io_ops {
     /* Any time, any thread, never blocks, no errors. Never goes backwards. */
     uint64_t (*now_mono_ns)(struct io *io);
 
-    /* Any time, any thread, never blocks, no errors. How long now_mono_ns stood still, in all. */
+    /* Any thread; never blocks or fails. Total time spent in system suspend. */
     uint64_t (*slept_ns)(struct io *io);
 
     /* Any time, any thread, never blocks, no errors. May step. */
@@ -88,7 +85,7 @@ struct io_ops {
     /* blocking. ENOMEM, ENODEV. Touching the mapping may block and may raise SIGBUS. */
     int (*map)(struct io *io, struct io_file *file, size_t count, const uint8_t **ret_data);
 
-    /* Any thread; once per mapping; nobody touches it any more. No errors. */
+    /* Any thread; once per mapping, after its last use. No errors. */
     void (*unmap)(struct io *io, const uint8_t *data, size_t count);
 
     /* Any thread, never waits for the disk. Idempotent. On doubt: false. */
@@ -115,8 +112,8 @@ struct io_ops {
     /* blocking. Idempotent. ENOENT, EIO. */
     int (*space)(struct io *io, const char *path, uint64_t *ret_bytes);
 
-    /* blocking. Not idempotent: a second call gives EWOULDBLOCK, and only then the holder is set
-     * too. Also what open gives. */
+    /* blocking. Returns EWOULDBLOCK and sets the holder if already locked. Otherwise fails like
+     * open. */
     int (*lock)(struct io *io, const char *path, int64_t *ret_holder, struct io_file **ret_file);
 
     /* -- Loops -- */
@@ -126,7 +123,7 @@ struct io_ops {
                        const struct io_loop_options *options,
                        struct io_loop **ret_loop);
 
-    /* Once per loop, with nothing pending and nobody waiting; joins the loop's threads. */
+    /* Once per loop, with nothing pending and no thread waiting; joins the loop's threads. */
     void (*loop_destroy)(struct io_loop *loop);
 
     /* Owner, also while another thread waits. Never blocks. Each op once until it completed.
@@ -147,7 +144,7 @@ struct io_ops {
      * sleep. Never blocks. Idempotent. */
     void (*kick)(struct io_loop *loop);
 
-    /* Owner, while nobody waits. Never blocks. Idempotent. ENOTSUP. */
+    /* Owner, while no thread waits. Never blocks. Idempotent. ENOTSUP. */
     int (*watch)(struct io_loop *loop, int fd);
 
     /* Owner. Never blocks. Each job once until it is done. */
@@ -159,7 +156,7 @@ struct io {
     const struct io_ops *ops;
     _Atomic uint64_t seed_state;         /* State of the generator of seeds. */
     _Atomic uint64_t allocations;        /* Calls of io_alloc so far. */
-    _Atomic uint64_t allocations_live;   /* Given and not yet freed. */
+    _Atomic uint64_t allocations_live;   /* Allocations not yet freed. */
     _Atomic uint64_t allocation_fail_at; /* The call that fails; 0 is none. See io/testing.h. */
     char description[IO_DESCRIPTION_BYTES_MAX];
 };
@@ -172,7 +169,7 @@ struct io_file {
 /** Set up the common part @io for @ops; @seed 0 draws one from the system. */
 void io_init(struct io *io, const struct io_ops *ops, uint64_t seed);
 
-/** Check that all memory was given back. The implementation's destroy calls it last. */
+/** Assert that all memory was freed. A backend's destroy function calls this last. */
 void io_deinit(struct io *io);
 
 #endif /* IO_OPS_H */

@@ -1,26 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/posix - the loop backend of plain threads and pwritev2: runs wherever Linux does.
+ * The portable event loop backend: worker threads that call pread and pwritev2.
  *
- * Part of the path:  io_submit -> [queue] -> a worker, or the waiter itself -> completed list
+ * Each loop has one FIFO queue and a few workers. With `helps_while_waiting`, the thread that calls
+ * io_loop_wait() executes the oldest operation itself. A single appender's durable write is then
+ * one system call on its own thread. That saves two context switches, which cost about as much as
+ * the write on a fast device.
  *
- * One queue per loop, in order of arrival, and a few worker threads. With `helps_while_waiting` a
- * thread that comes to wait takes the oldest operation and carries it out itself: for a single
- * appender the whole durable write is then one system call in its own thread, without a hop to a
- * worker and back (two context switches, of the order of the write's own cost on a fast device).
+ *      thread in io_loop_wait()    what io_submit() does with helps_while_waiting
+ *      none                        nothing: the submitter is about to wait and will execute it
+ *      busy with an operation      signals a worker
+ *      asleep                      wakes the thread, which executes the operation
  *
- *      who is in io_loop_wait?     what io_submit does with a helping loop
- *      nobody                      nothing: the submitter is about to wait, and will carry it out
- *      a thread, busy helping      signals a worker
- *      a thread, asleep            ends its sleep: it will carry the operation out
+ * Errors are reported in the operation; only EINTR is retried.
  *
- * Without helping, the workers get each operation at once.
- *
- * Happy path:      1. submit queues.  2. wait takes it, pwritev2.  3. dispatch delivers.
- * Failure modes:   the operation's error is in the operation; nothing is retried but EINTR.
- *
- * Threads: the queue has its own lock, held for a few instructions, since submitter and waiter need
- * not be the same thread.   Memory: operations belong to their submitters.
+ * Threads: the queue has its own lock, since the submitter and the waiter may be different threads.
  */
 #include <errno.h>
 #include <limits.h>
@@ -40,9 +34,9 @@
 
 /* What the thread in io_loop_wait is doing. */
 enum waiter_state {
-    WAITER_NONE,   /* There is none. */
-    WAITER_BUSY,   /* It carries out an operation, or is on its way in or out. */
-    WAITER_ASLEEP, /* It sleeps, or is about to and will look at the queue once more. */
+    WAITER_NONE,   /* No thread is waiting. */
+    WAITER_BUSY,   /* Executing an operation, or entering or leaving the wait. */
+    WAITER_ASLEEP, /* Asleep, or about to check the queue once more and sleep. */
 };
 
 struct posix_loop {
@@ -53,7 +47,7 @@ struct posix_loop {
 
     pthread_mutex_t lock; /* Guards all below. */
     pthread_cond_t arrived;
-    struct io_op *first; /* Operations that nobody has taken, oldest first. */
+    struct io_op *first; /* Queued operations, oldest first. */
     struct io_op *last;
     enum waiter_state waiter;
     uint32_t workers_idle;
@@ -67,7 +61,7 @@ static struct posix_loop *posix_of(struct io_loop *loop)
     return container_of(loop, struct posix_loop, base);
 }
 
-/* -- Carrying out -- */
+/* -- Execution -- */
 
 static void execute(struct posix_loop *loop, struct io_op *op)
 {
@@ -106,7 +100,7 @@ static struct io_op *queue_pop(struct posix_loop *loop)
     return op;
 }
 
-/* Let workers take what is in the queue. The lock is held. */
+/* Wake a worker if the queue is not empty. The lock is held. */
 static void queue_hand_over(struct posix_loop *loop)
 {
     if (loop->first && loop->workers_idle > 0) {
@@ -127,7 +121,7 @@ static void *worker_run(void *ctx)
             loop->workers_idle--;
             continue;
         }
-        queue_hand_over(loop); /* One signal wakes one worker; it passes the rest on. */
+        queue_hand_over(loop); /* Each woken worker wakes the next if work remains. */
         (void)pthread_mutex_unlock(&loop->lock);
         execute(loop, op);
         (void)pthread_mutex_lock(&loop->lock);
@@ -221,7 +215,7 @@ static void posix_flush(struct io_loop *base)
 
 /* -- Waiting -- */
 
-/* Sleep until the watched descriptor can be read, too. */
+/* Sleep until woken, timed out, or the watched descriptor is readable. */
 static void sleep_watching(struct posix_loop *loop, uint64_t until_ns)
 {
     uint64_t now_ns = io_now_mono_ns(loop->base.io);
@@ -229,17 +223,17 @@ static void sleep_watching(struct posix_loop *loop, uint64_t until_ns)
     struct timespec left = {.tv_sec = (time_t)(left_ns / NS_PER_S),
                             .tv_nsec = (long)(left_ns % NS_PER_S)};
     struct pollfd rows[] = {{.fd = loop->wake_fd, .events = POLLIN},
-                            {.fd = loop->watched_fd, .events = POLLIN}}; /* -1 is passed over. */
+                            {.fd = loop->watched_fd, .events = POLLIN}}; /* poll ignores -1. */
     uint64_t value = 0;
     ASSERT(loop->wake_fd >= 0);
 
     if (ppoll(rows, 2, until_ns == IO_TIME_NEVER ? NULL : &left, NULL) > 0 && rows[0].revents) {
-        (void)!read(loop->wake_fd, &value, sizeof value); /* It holds something: poll said so. */
+        (void)!read(loop->wake_fd, &value, sizeof value); /* Readable, according to poll. */
     }
 }
 
-/* Sleep until `sleeper` is taken back, or the time has come. A futex rather than a condition
- * variable, since io_loop_wake may be called in a signal handler. */
+/* Sleep until `sleeper` is cleared or the deadline passes. This uses a futex instead of a condition
+ * variable because io_loop_wake() may run in a signal handler. */
 static void sleep_until(struct io_loop *loop, uint64_t until_ns)
 {
     if (posix_of(loop)->wake_fd >= 0) {
@@ -250,7 +244,7 @@ static void sleep_until(struct io_loop *loop, uint64_t until_ns)
     struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_S),
                              .tv_nsec = (long)(until_ns % NS_PER_S)};
 
-    /* EINTR, EAGAIN and the time-out all mean the same: look again. */
+    /* The caller checks again after EINTR, EAGAIN or a timeout. */
     (void)syscall(SYS_futex, &loop->sleeper, FUTEX_WAIT_BITSET_PRIVATE, 1,
                   until_ns == IO_TIME_NEVER ? NULL : &until, NULL, FUTEX_BITSET_MATCH_ANY);
 }
@@ -261,14 +255,14 @@ static void posix_kick(struct io_loop *loop)
     uint64_t one = 1;
 
     if (wake_fd >= 0) {
-        (void)!write(wake_fd, &one, sizeof one); /* If it is full, somebody is being woken. */
+        (void)!write(wake_fd, &one, sizeof one); /* If the counter is full, a wake-up is pending. */
         return;
     }
     (void)syscall(SYS_futex, &loop->sleeper, FUTEX_WAKE_PRIVATE, INT_MAX, NULL, NULL, 0);
 }
 
-/* Carry out the oldest operation here, unless there is news to deliver first or no time. Return
- * whether one was carried out. */
+/* Execute the oldest operation on this thread, unless events are pending or the deadline has
+ * passed. Return whether one was executed. */
 static bool help(struct posix_loop *loop, uint64_t deadline_ns)
 {
     if (!loop->helps || loop_has_news(&loop->base) ||
@@ -328,7 +322,7 @@ static int posix_watch(struct io_loop *base, int fd)
 
 static void posix_reap(struct io_loop *loop)
 {
-    (void)loop; /* Who carries an operation out also puts it on the completed list. */
+    (void)loop; /* execute() has already added each operation to the completed list. */
 }
 
 const struct io_ops posix_ops = {

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * io/system - choosing the backend, the two clocks, and threads that take no signals.
- */
 #include "io/system.h"
 
 #include <errno.h>
@@ -16,7 +13,7 @@
 #include "base/assert.h"
 #include "base/time_units.h"
 
-/* Below the usual of two cores or more, and that is what counts: still less is no better. */
+/* Only needs to be below the default slice on two or more cores; shorter is no better. */
 #define TURN_SHORT_NS UINT64_C(1000000)
 
 /* The first version of the kernel's struct sched_attr, which only new C libraries declare. */
@@ -26,12 +23,12 @@ struct turns {
     uint64_t flags;
     int32_t nice;
     uint32_t priority;
-    uint64_t turn_ns; /* 0: the usual. */
+    uint64_t turn_ns; /* 0: the default. */
     uint64_t deadline_ns;
     uint64_t period_ns;
 };
 
-/* -- Slots -- */
+/* -- Backend operations -- */
 
 uint64_t kernel_now_mono_ns(struct io *io)
 {
@@ -47,7 +44,7 @@ uint64_t kernel_slept_ns(struct io *io)
 {
     struct timespec now;
 
-    uint64_t mono_ns = kernel_now_mono_ns(io); /* First: so it is never less than it was. */
+    uint64_t mono_ns = kernel_now_mono_ns(io); /* Read first, so the result is never too low. */
     int result = clock_gettime(CLOCK_BOOTTIME, &now);
     ASSERT(result == 0);
     uint64_t boot_ns = ((uint64_t)now.tv_sec * NS_PER_S) + (uint64_t)now.tv_nsec;
@@ -74,7 +71,7 @@ int kernel_thread_start(pthread_t *ret_thread, const char *name, void *(*run)(vo
     ASSERT(ret_thread);
     ASSERT(run);
 
-    /* A new thread inherits the mask of its maker, so that no signal can slip in at its start. */
+    /* A new thread inherits this mask, so it can never receive a signal. */
     sigset_t all;
     sigset_t before;
     (void)sigfillset(&all);
@@ -83,7 +80,7 @@ int kernel_thread_start(pthread_t *ret_thread, const char *name, void *(*run)(vo
     error = pthread_create(ret_thread, NULL, run, ctx);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (error == 0) {
-        (void)pthread_setname_np(*ret_thread, name); /* A name is a convenience. */
+        (void)pthread_setname_np(*ret_thread, name); /* Best effort. */
     }
     return error;
 }
@@ -104,7 +101,7 @@ void kernel_turns_ask(bool is_short)
 
 /* -- Creating and destroying -- */
 
-/* Choose the table for the backend asked for, and say which and why in `description`. */
+/* Return the function table for `backend`, and describe the choice in `description`. */
 static const struct io_ops *backend_choose(enum io_backend backend,
                                            char description[IO_DESCRIPTION_BYTES_MAX],
                                            int *ret_refusal)
@@ -136,12 +133,13 @@ enum pyr_err kernel_create(const struct io_options *options,
     const struct io_ops *ops = backend_choose(options->backend, description, &refusal);
     if (refusal != 0 && options->backend == IO_BACKEND_URING) {
         (void)err_set_errno(reterr, refusal, "use io_uring");
-        return err_recode(reterr, PYR_ERR_UNSUPPORTED); /* Whatever the reason: not on this host. */
+        return err_recode(reterr, PYR_ERR_UNSUPPORTED); /* The same code for every cause. */
     }
 
     struct kernel *kernel = calloc(1, sizeof *kernel);
     if (!kernel) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "create the environment: out of memory");
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "cannot create the I/O environment: out of memory");
     }
     io_init(&kernel->base, ops, options->seed);
     memcpy(kernel->base.description, description, sizeof description);

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/system - the environment on a real kernel: what the backends posix and uring share.
+ * The I/O environment on a real kernel: the state that the posix and io_uring backends share.
  *
- * Both carry out blocking calls in the same way (io/file_posix) and run jobs on the same pool
- * (io/job_pool); they differ only in how a loop's operations reach the disk.
+ * Both use the same blocking calls (io/file_posix.h) and job pool (io/job_pool.h). They differ only
+ * in how asynchronous operations reach the disk.
  */
 #ifndef IO_SYSTEM_H
 #define IO_SYSTEM_H
@@ -16,13 +16,13 @@
 struct kernel {
     struct io base;
     struct pool pool;
-    bool without_direct;       /* Refuse direct I/O, as asked by the options. */
-    atomic_bool without_dsync; /* RWF_DSYNC is not to be had: asked so, or the kernel refused. */
+    bool without_direct;             /* Refuse direct I/O, as asked by the options. */
+    atomic_bool without_dsync;       /* RWF_DSYNC is disabled by an option or unsupported. */
     _Atomic uint64_t file_bytes_max; /* RLIMIT_FSIZE when a file was last opened or grown. */
-    uint32_t block_bytes;            /* Claimed physical block; 0 asks the device. */
+    uint32_t block_bytes;            /* Block size override; 0 queries the device. */
     pthread_mutex_t probe_lock;      /* Guards the two below. */
-    uint64_t probe_device;           /* The device that was asked last; 0 is none. */
-    uint32_t probe_block_bytes;      /* What it said. */
+    uint64_t probe_device;           /* The device queried last; 0 if none. */
+    uint32_t probe_block_bytes;      /* Its physical block size. */
 };
 
 /** Create an environment of the backend that @options asks for. As io_create. */
@@ -30,19 +30,19 @@ MUST_CHECK enum pyr_err kernel_create(const struct io_options *options,
                                       struct io **ret_io,
                                       struct pyr_error *reterr);
 
-/** Destroy @io: the slot of both backends. */
+/** Destroy @io. */
 void kernel_destroy(struct io *io);
 
-/** Return the monotonic clock: the slot of both backends. */
+/** Return the monotonic clock. */
 uint64_t kernel_now_mono_ns(struct io *io);
 
-/** Return how long the machine was suspended: the slot of both backends. */
+/** Return how long the machine has been suspended in total. */
 uint64_t kernel_slept_ns(struct io *io);
 
-/** Return the wall clock: the slot of both backends. */
+/** Return the wall clock. */
 int64_t kernel_now_wall_ms(struct io *io);
 
-/** Start @job on the pool: the slot of both backends. */
+/** Start @job on the pool. */
 void kernel_job_start(struct io_loop *loop, struct io_job *job);
 
 /** Return the kernel environment around @io. */
@@ -58,17 +58,17 @@ MUST_CHECK int kernel_thread_start(pthread_t *ret_thread,
                                    void *(*run)(void *ctx),
                                    void *ctx);
 
-/** Ask for turns on a processor that are short (@is_short), or as usual again, for the calling
- * thread and those that it starts. Who wakes with a shorter turn takes the processor from who has a
- * longer one, instead of waiting for its end; nobody's share changes. A wish: kernels before 6.12
- * do not hear it, and a policy that somebody else has chosen stays. */
+/** Request a short scheduler time slice (@is_short) or the default one, for the calling thread and
+ * threads that it starts. A waking thread with a shorter slice preempts one with a longer slice;
+ * CPU shares do not change. This has no effect before Linux 6.12 or under a non-default scheduling
+ * policy. */
 void kernel_turns_ask(bool is_short);
 
 /* The tables of the two backends. */
 extern const struct io_ops posix_ops;
 extern const struct io_ops uring_ops;
 
-/** Return 0 if this host lets us use io_uring, else the errno value that says why not. */
+/** Return 0 if io_uring is usable on this host, or else an errno value. */
 MUST_CHECK int uring_probe(void);
 
 #endif /* IO_SYSTEM_H */

@@ -1,17 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/testing - hooks for tests on one environment: the n-th allocation fails.
+ * Allocation failure injection for tests.
  *
- * A test runs its workload once, reads how many allocations there were, then runs it again for each
- * n with the n-th one failing, and checks that nothing broke and nothing leaked. The hook belongs
- * to one environment, so that tests in one process do not disturb each other.
+ * A test runs its workload once to count the allocations, then reruns it with the n-th one failing,
+ * for every n. The setting is per environment, so tests in one process do not affect each other.
  */
 #ifndef IO_TESTING_H
 #define IO_TESTING_H
 
 #include "io/io.h"
 
-/** Let the @nth allocation from now on fail, once (1 is the next one; 0 takes the order back). */
+/** Make the @nth allocation from now fail, once. 1 is the next allocation; 0 cancels. */
 void io_testing_fail_allocation(struct io *io, uint64_t nth);
 
 /** Return how many allocations @io was asked for so far. */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * io/timers - adding to and removing from the pairing heap.
- */
 #include "io/timers.h"
 
 #include "base/assert.h"

@@ -1,19 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/timers - the heap of a loop's timers.
+ * The timer heap of an event loop.
  *
- * A pairing heap threaded through the timers themselves: adding is O(1), taking the first or any
- * other one O(log n) on average. A heap in an array would need memory, and starting a timer must
- * not be able to fail; a sorted list is slow with a thousand partitions, each with a timer of its
- * own.
+ * It is an intrusive pairing heap: O(1) to add, amortized O(log n) to remove. An array heap would
+ * allocate, and starting a timer must not fail. A sorted list is slow with a timer for each of a
+ * thousand partitions.
  *
- *      root (earliest)            `child` goes down to the first child, `sibling` right,
- *        |                        `back` to the left sibling, or up from a first child.
+ *      root (earliest)            `child` points to the first child, `sibling` to the right,
+ *        |                        `back` to the left sibling, or from a first child to its parent.
  *       [a] - [b] - [c]           No timer is later than its children.
  *        |           |
  *       [d]         [e]
  *
- * Order is by deadline, then by the order of starting, so that equal deadlines replay alike.
+ * Ties are broken by start order, which keeps simulations deterministic.
  */
 #ifndef IO_TIMERS_H
 #define IO_TIMERS_H

@@ -1,36 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/uring - the loop backend of io_uring.
+ * The io_uring event loop backend.
  *
- * Part of the path:  io_submit -> [submission ring] -> kernel -> [completion ring] -> completed
- * list
+ * Each loop has one ring. Each operation in flight has a slot, whose index is its user_data.
+ * Operations beyond ops_max wait in a list, and both ring queues are larger than ops_max, so
+ * neither can overflow. One lock guards the ring, slots and list; the waiter sleeps without it.
+ * Submission is a separate system call before the wait, which is free because the disk works in the
+ * meantime. Wake-ups complete an eventfd read that is always in the ring.
  *
- * One ring per loop. Each operation in flight has a slot; its number travels through the kernel as
- * user_data. There are at most ops_max slots, the rest waits in a list, and both rings are larger
- * than that: neither can overflow. One lock guards rings, slots and list, since the submitter and
- * the waiter need not be one thread; the waiter sleeps in the kernel without it. Submission is a
- * system call of its own, before the one that waits: it costs nothing, as the disk works meanwhile.
+ * Error handling:
+ *   short transfer          reported; io/full_io.h resumes it at a block boundary
+ *   ECANCELED               the submitting thread has exited; resubmitted
+ *   EAGAIN, EINTR           resubmitted a bounded number of times
+ *   EAGAIN, EBUSY on enter  stays in the submission queue; retried within a millisecond
+ *   EOPNOTSUPP (RWF_DSYNC)  all durable writes become a write and then an fdatasync; the two are
+ *                           not linked, because a short write would break the link
+ *   other errors on enter   the ring is unusable; all current and later operations fail with EIO
  *
- * A wake-up is a read of an eventfd that is always in the ring, answered when somebody writes to
- * it.
- *
- * What the kernel may do to us, and what happens then:
- *   short transfer        -> reported as such; io/full_io resumes it at a block boundary
- *   ECANCELED             -> the thread that submitted has ended and took its operations along, or
- *                            the ring is shared with one that did; nothing was reported, and the
- *                            same bytes go to the same place: issued again
- *   EAGAIN, EINTR         -> the kernel was short of something: issued again, a bounded number of
- *                            times
- *   EAGAIN, EBUSY on enter-> stays in the submission ring; tried again at the next wait, which
- *                            sleeps for a millisecond at most meanwhile
- *   EOPNOTSUPP on a flag  -> durable writes become write, then fdatasync, for good. The sync is
- *                            issued when the write has completed: no links, as a short write breaks
- *                            a chain and what is resubmitted would land behind the sync
- *   any other on enter    -> the ring is dead: everything in flight and all that follows fails with
- *                            EIO
- *
- * Threads: as io/loop says.   Memory: slots are made with the loop; operations and buffers stay
- * their submitters' and pinned until completion. Reference: io_uring_enter(2), io_uring_setup(2).
+ * Threads: see io/loop.h. Memory: operations and buffers stay pinned until completion.
  */
 #include <errno.h>
 #include <liburing.h>
@@ -49,21 +36,21 @@
 /* The user_data of the read that waits for wake-ups. */
 #define WAKE_SLOT UINT64_MAX
 
-/* And of the poll that waits until the watched descriptor can be read. */
+/* The user_data of the poll on the watched descriptor. */
 #define WATCH_SLOT (UINT64_MAX - 1)
 
 /* The most that one operation moves; the kernel's own limit is just below 2 GiB. */
 #define TRANSFER_BYTES_MAX (1U << 30)
 
 enum {
-    REISSUES_MAX = 64, /* How often the kernel may be short of something for one operation. */
+    REISSUES_MAX = 64, /* Retries of one operation after transient errors. */
     CQES_BATCH = 32,   /* Completions taken at once. */
     SLOT_NONE = -1,
 };
 
 struct slot {
     struct io_op *op;  /* NULL while the slot is free. */
-    bool has_flag;     /* The durable flag was given to the kernel. */
+    bool has_flag;     /* Submitted with RWF_DSYNC. */
     bool is_syncing;   /* The write is done; its fdatasync is in flight. */
     uint32_t reissues; /* How often it was issued again. */
     size_t count;      /* Bytes written, while is_syncing. */
@@ -80,7 +67,7 @@ struct uring_loop {
     struct io_op *waiting_last;
     int32_t slot_free; /* The first free slot, or SLOT_NONE. */
     bool is_wake_armed;
-    uint64_t wake_value; /* Where the kernel puts what the eventfd held. */
+    uint64_t wake_value; /* Target of the eventfd read. */
     int wake_fd;
     int watched_fd; /* -1: none. */
     bool is_watch_armed;
@@ -104,7 +91,7 @@ int uring_probe(void)
     if (result < 0) {
         return -result;
     }
-    /* Waiting with a time-out in one call came with 5.11; what is older counts as absent. */
+    /* Waiting with a timeout needs Linux 5.11; treat older kernels as unsupported. */
     bool is_good = (ring.features & IORING_FEAT_EXT_ARG) != 0;
     struct io_uring_probe *probe = io_uring_get_probe_ring(&ring);
     is_good = is_good && probe;
@@ -138,7 +125,7 @@ static void slot_issue(struct uring_loop *loop, uint32_t index)
     const struct io_op *op = slot->op;
     ASSERT(op); /* IO-1 */
     struct io_uring_sqe *sqe = io_uring_get_sqe(&loop->ring);
-    ASSERT(sqe); /* The ring has room for every slot and the wake-up. */
+    ASSERT(sqe); /* The ring has space for every slot and the wake-up. */
 
     int fd = file_posix_fd(op->file);
     unsigned count = op->count < TRANSFER_BYTES_MAX ? (unsigned)op->count : TRANSFER_BYTES_MAX;
@@ -237,7 +224,6 @@ static void slot_result(struct uring_loop *loop, uint32_t index, int32_t result)
     slot_complete(loop, index, 0, slot->is_syncing ? slot->count : (size_t)result);
 }
 
-/* Take one completion: of an operation, or of the wait for a kick. */
 static void reap_one(struct uring_loop *loop, const struct io_uring_cqe *cqe)
 {
     if (cqe->user_data == WAKE_SLOT) {
@@ -266,11 +252,11 @@ static void reap(struct uring_loop *loop)
 
 /* -- Submissions -- */
 
-/* Give waiting operations slots, and the ring to the kernel. The lock is held. */
+/* Assign slots to waiting operations and submit the ring. The lock is held. */
 static void flush(struct uring_loop *loop)
 {
     if (loop->is_dead) {
-        die(loop); /* For what was submitted since. */
+        die(loop); /* Fail operations submitted since the ring died. */
         return;
     }
     while (loop->waiting_first && loop->slot_free != SLOT_NONE) {
@@ -310,8 +296,8 @@ static void uring_submit(struct io_loop *base, struct io_op *op)
         loop->waiting_first = op;
     }
     loop->waiting_last = op;
-    /* A thread that waits took the lock after it said so, and what is queued: either it sees this
-     * operation, or we see it here. */
+    /* A waiter sets is_waiting before it takes the lock. So either it sees this operation, or this
+     * thread sees the waiter. */
     if (atomic_load(&base->is_waiting)) {
         flush(loop);
     }
@@ -327,8 +313,7 @@ static void uring_flush(struct io_loop *base)
     (void)pthread_mutex_unlock(&loop->lock);
 }
 
-/* Take all completions, and start what they made room for or what is to be issued again. The lock
- * is held. */
+/* Reap completions, then submit waiting and retried operations. The lock is held. */
 static void reap_and_refill(struct uring_loop *loop)
 {
     reap(loop);
@@ -343,8 +328,7 @@ static void uring_reap(struct io_loop *base)
     struct uring_loop *loop = uring_of(base);
 
     (void)pthread_mutex_lock(&loop->lock);
-    /* While a thread waits, completions are its own: taking one from under it, above all a wake-up,
-     * would leave it asleep. IO-5 */
+    /* Leave completions to a waiting thread: consuming its wake-up would leave it asleep. IO-5 */
     if (!atomic_load(&base->is_waiting)) {
         reap_and_refill(loop);
     }
@@ -378,17 +362,17 @@ static int sleep_in_ring(struct uring_loop *loop, uint64_t until_ns)
     return is_fine ? 0 : -result;
 }
 
-/* Sleep without a ring: timers, mail and jobs go on. */
+/* Sleep after the ring has failed; timers, mailboxes and jobs still work. */
 static void sleep_without_ring(struct uring_loop *loop, uint64_t until_ns)
 {
     struct __kernel_timespec left = time_left(loop->base.io, until_ns);
     struct timespec timeout = {.tv_sec = left.tv_sec, .tv_nsec = (long)left.tv_nsec};
     struct pollfd rows[] = {{.fd = loop->wake_fd, .events = POLLIN},
-                            {.fd = loop->watched_fd, .events = POLLIN}}; /* -1 is passed over. */
+                            {.fd = loop->watched_fd, .events = POLLIN}}; /* poll ignores -1. */
     uint64_t value = 0;
 
     if (ppoll(rows, 2, until_ns == IO_TIME_NEVER ? NULL : &timeout, NULL) > 0 && rows[0].revents) {
-        (void)!read(loop->wake_fd, &value, sizeof value); /* It holds something: poll said so. */
+        (void)!read(loop->wake_fd, &value, sizeof value); /* Readable, according to poll. */
     }
 }
 
@@ -433,7 +417,7 @@ static void uring_kick(struct io_loop *loop)
 {
     uint64_t one = 1;
 
-    /* It can fail only when the counter is full, and then somebody is being woken already. */
+    /* This fails only if the counter is full, and then a wake-up is already pending. */
     (void)!write(uring_of(loop)->wake_fd, &one, sizeof one);
 }
 
@@ -452,8 +436,8 @@ static int uring_watch(struct io_loop *base, int fd)
 
 static int ring_create(struct uring_loop *loop)
 {
-    /* Newest first; a kernel that does not know a flag says EINVAL. SUBMIT_ALL: one bad operation
-     * does not hold up those behind it. */
+    /* Try the newest flags first; old kernels return EINVAL. With SUBMIT_ALL, one bad operation
+     * does not block later ones. */
     static const unsigned flags[] = {IORING_SETUP_SUBMIT_ALL, 0};
     int result = -EINVAL;
 
@@ -466,8 +450,7 @@ static int ring_create(struct uring_loop *loop)
     }
     ASSERT(*loop->ring.sq.kring_entries > loop->slot_count + 1);
     ASSERT(*loop->ring.cq.kring_entries > loop->slot_count + 1); /* It cannot overflow. */
-    /* A forked child must not share the rings. Where that cannot be had, it still must not touch
-     * the log; that is checked above. */
+    /* Keep forked children from sharing the ring. Best effort: io/fork_guard.h also stops them. */
     (void)io_uring_ring_dontfork(&loop->ring);
     return 0;
 }
@@ -511,7 +494,7 @@ fail_free_loop:
     return error;
 }
 
-/* Let the read that waits for wake-ups come back: the kernel holds a pointer to this loop. */
+/* Complete the pending eventfd read, because the kernel holds a pointer into this loop. */
 static void wake_disarm(struct uring_loop *loop)
 {
     while (loop->is_wake_armed && !loop->is_dead) {
