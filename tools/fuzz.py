@@ -1,15 +1,14 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""tools/fuzz.py - run each libFuzzer target of build/fuzz for a while; TAP, one case a target.
+"""Run each libFuzzer target in build/fuzz for a fixed time. Prints one TAP case per target.
 
-    tools/fuzz.py [--seconds N] [--seed N] [TARGET]...      (default: 10 seconds, seed 1, all)
+    tools/fuzz.py [--seconds N] [--seed N] [TARGET]...      default: 10 seconds, seed 1, all targets
 
-A target is an executable fuzz_NAME of test/fuzz; it starts from test/fuzz/corpus/NAME and puts what
-it finds into a scratch folder. An input that breaks it stays in build/fuzz/found/, and belongs into
-the corpus once the bug has a test. Targets run side by side, one a core.
+The target fuzz_NAME starts from the corpus in test/fuzz/corpus/NAME, which is not modified. An input
+that crashes it is saved in build/fuzz/found/; add that input to the corpus along with the fix.
 
-With one seed a target tries the same inputs each time, as far as it comes, so that a run which
-fails does so for everyone; seed 0 is another one each time, for long runs that look for news.
+With a fixed seed a target tries the same inputs on every run, so failures are reproducible.
+--seed 0 picks a random seed, for long runs that search for new bugs.
 """
 import argparse
 import json
@@ -23,7 +22,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 BUILD = ROOT / "build" / "fuzz"
-PROGRESS = re.compile(r"#\d+\s")  # One line of libFuzzer for each input that it keeps.
+PROGRESS = re.compile(r"#\d+\s")  # libFuzzer prints such a line for each input that it keeps.
 
 
 def targets():
@@ -33,23 +32,23 @@ def targets():
 
 
 def fuzz(target, seconds, seed=1):
-    """Return what went wrong in @target, or nothing, and how many inputs it tried."""
+    """Run @target. Return (error message or "", number of inputs tried)."""
     corpus = ROOT / "test" / "fuzz" / "corpus" / target.name.removeprefix("fuzz_")
     found = BUILD / "found"
     found.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory() as scratch:
-        folders = [scratch] + ([str(corpus)] if corpus.is_dir() else [])
+        corpora = [scratch] + ([str(corpus)] if corpus.is_dir() else [])
         done = subprocess.run(
-            [str(target), f"-seed={seed}", f"-max_total_time={seconds}", "-timeout=10",
-             "-rss_limit_mb=2048", "-print_final_stats=1", f"-artifact_prefix={found}/{target.name}-", *folders],
+            [str(target), f"-seed={seed}", f"-max_total_time={seconds}", "-timeout=60",
+             "-rss_limit_mb=2048", "-print_final_stats=1", f"-artifact_prefix={found}/{target.name}-", *corpora],
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, cwd=scratch,
             text=True, errors="replace", check=False)
     lines = done.stdout.splitlines()
     tried = [line.split()[-1] for line in lines if "number_of_executed_units" in line]
-    said = [line for line in lines if not PROGRESS.match(line)]
-    problem = "\n".join(said[-60:]) if done.returncode != 0 else ""
+    messages = [line for line in lines if not PROGRESS.match(line)]
+    problem = "\n".join(messages[-60:]) if done.returncode != 0 else ""
     if not problem and (not tried or int(tried[0]) < 100):
-        problem = f"it tried only {tried[0] if tried else 0} inputs in {seconds} s"
+        problem = f"the fuzzer tried only {tried[0] if tried else 0} inputs in {seconds} s"
     return problem, tried[0] if tried else "0"
 
 

@@ -1,16 +1,16 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""tools/lint.py - the checks that need a compiler's or a linker's eyes; TAP, one case a file.
+"""Run one of the checks that need a compiler or a linter. Prints one TAP case per file.
 
     tools/lint.py format       clang-format 14 would change nothing
-    tools/lint.py clang-tidy   the checks of .clang-tidy, with build/release's compile commands
-    tools/lint.py analyzer     the same, and the analyzer goes down all paths that it can: 2.5 times as long
-    tools/lint.py cppcheck     a second opinion on src/
-    tools/lint.py headers      each header compiles alone; the public one also as C99 and as C++
-    tools/lint.py symbols      no mutable state, no exported name but pyr_, no mutant in a release
+    tools/lint.py clang-tidy   the checks in .clang-tidy, using the compile commands of build/release
+    tools/lint.py analyzer     the same with the static analyzer's full path budget (2.5 times slower)
+    tools/lint.py cppcheck     cppcheck on src/
+    tools/lint.py headers      each header compiles alone, and the public header also as C99 and C++
+    tools/lint.py symbols      the release build has no mutable globals, stray exports or mutants
 
-clang-tidy is slow, so that its verdicts are kept in build/cache under a hash of all it reads: the
-file, the project's headers it includes, the command and the checks.
+clang-tidy is slow, so its results are cached in build/cache. The cache key covers the file, the
+project headers that it includes, the compile command and the enabled checks.
 """
 import hashlib
 import json
@@ -22,20 +22,17 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-C_FOLDERS = ("include", "src", "test", "bench", "examples")
+C_DIRECTORIES = ("include", "src", "test", "bench", "examples")
 RELEASE = ROOT / "build" / "release"
 CACHE = ROOT / "build" / "cache" / "clang-tidy"
 CLANG_TIDY = "clang-tidy-14"
 CLANG_FORMAT = "clang-format-14"
-TIDY_NODES = 50000  # States of a function that the analyzer looks at; 225,000 if it is left alone.
-FORMAT_CHUNK = 20  # Files a call: starting the program takes as long as formatting one.
-
-# R39: the only mutable file-scope state. Key: object's source file, value: the symbols.
-MUTABLE_ALLOWED = {"src/server/signal.c": {"signal_flag"}}
+TIDY_NODES = 50000  # The analyzer's budget of states per function. Its default is 225,000.
+FORMAT_CHUNK = 20  # Files per clang-format call. Starting it takes as long as checking one file.
 
 
 class Tap:
-    """Prints one line a case, and remembers whether one failed."""
+    """Prints one TAP line per case and counts the failures."""
 
     def __init__(self):
         self.count, self.failed = 0, 0
@@ -53,8 +50,8 @@ class Tap:
         return 1 if self.failed else 0
 
 
-def files(*suffixes, folders=C_FOLDERS):
-    found = [path for folder in folders for path in (ROOT / folder).rglob("*")
+def files(*suffixes, directories=C_DIRECTORIES):
+    found = [path for directory in directories for path in (ROOT / directory).rglob("*")
              if path.suffix in suffixes and path.is_file()]
     return sorted(found)
 
@@ -63,14 +60,14 @@ def name_of(path):
     return str(path.relative_to(ROOT))
 
 
-def run(words, **options):
-    done = subprocess.run([str(word) for word in words], stdin=subprocess.DEVNULL, cwd=ROOT,
+def run(command, **options):
+    done = subprocess.run([str(argument) for argument in command], stdin=subprocess.DEVNULL, cwd=ROOT,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                           errors="replace", check=False, **options)
     return done.returncode, done.stdout
 
 
-def side_by_side(function, items):
+def parallel_map(function, items):
     with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
         return list(pool.map(function, items))
 
@@ -81,7 +78,7 @@ def check_format(tap):
 
     paths = files(".c", ".h")
     chunks = [paths[first:first + FORMAT_CHUNK] for first in range(0, len(paths), FORMAT_CHUNK)]
-    for chunk, (status, _) in zip(chunks, side_by_side(check, chunks)):
+    for chunk, (status, _) in zip(chunks, parallel_map(check, chunks)):
         for path in chunk:
             own_status, output = check([path]) if status != 0 else (0, "")
             advice = f"{output}\nrun {CLANG_FORMAT} -i on it"
@@ -91,8 +88,8 @@ def check_format(tap):
 INCLUDE = re.compile(r'^\s*#\s*include\s*"([^"]+)"', re.M)
 
 
-def digest_of(path, seen):
-    """Add the contents of @path and of the project's headers below it to @seen, by path."""
+def collect_sources(path, seen):
+    """Add the text of @path, and of all project headers that it includes, to the dict @seen."""
     if path in seen:
         return
     text = path.read_text(errors="replace")
@@ -100,13 +97,13 @@ def digest_of(path, seen):
     for name in INCLUDE.findall(text):
         for base in (path.parent, ROOT / "src", ROOT / "include", ROOT / "test", ROOT / "bench"):
             if (base / name).is_file():
-                digest_of((base / name).resolve(), seen)
+                collect_sources((base / name).resolve(), seen)
                 break
 
 
 def tidy_key(path, command):
     seen = {}
-    digest_of(path, seen)
+    collect_sources(path, seen)
     state = hashlib.sha256()
     for part in (run([CLANG_TIDY, "--version"])[1], (ROOT / ".clang-tidy").read_text(), command):
         state.update(part.encode() + b"\0")
@@ -127,31 +124,31 @@ def check_clang_tidy(tap, nodes=TIDY_NODES):
 
     def check(item):
         path, command = item
-        # The analyzer takes most of the time; what it looks for in tests, asan and ubsan find too.
+        # The analyzer is slow, so it skips test code. ASan and UBSan find the same bugs there.
         checks = ["--checks=-clang-analyzer-*"]
         if (ROOT / "src") in path.parents:
             options = ("-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={nodes}") if nodes else ()
             checks = [f"--extra-arg={option}" for option in options]
         key = tidy_key(path, command + " ".join(checks))
         used.add(key)
-        kept = CACHE / key
-        if kept.exists():
-            return kept.read_text()
+        cache_entry = CACHE / key
+        if cache_entry.exists():
+            return cache_entry.read_text()
         status, output = run([CLANG_TIDY, "-p", RELEASE, "--quiet", *checks,
                               "--extra-arg=-Wno-unknown-warning-option", path])
         lines = [line for line in output.splitlines()
                  if not re.match(r"\d+ warnings? (generated|treated)|Suppressed|Use -header", line)]
         problem = "" if status == 0 else "\n".join(lines) or f"exit status {status}"
         if not problem:
-            kept.write_text(problem)  # Only a clean verdict is kept: a bad one is shown again.
+            cache_entry.write_text(problem)  # Only clean results are cached.
         return problem
 
     items = sorted(commands.items())
-    for (path, _), problem in zip(items, side_by_side(check, items)):
+    for (path, _), problem in zip(items, parallel_map(check, items)):
         tap.case(name_of(path), problem)
-    for kept in CACHE.iterdir():
-        if kept.name not in used:
-            kept.unlink()
+    for cache_entry in CACHE.iterdir():
+        if cache_entry.name not in used:
+            cache_entry.unlink()
 
 
 def check_analyzer(tap):
@@ -159,20 +156,20 @@ def check_analyzer(tap):
 
 
 def check_cppcheck(tap):
-    def check(room):
+    def check(module):
         status, output = run(["cppcheck", "--enable=warning,portability", "--inline-suppr",
                               "--std=c11", "--quiet", "--error-exitcode=1", "-D_GNU_SOURCE",
                               "--suppress=missingInclude", "--suppress=unknownMacro",
-                              # Both compilers define it as the arithmetic shift that is meant.
+                              # gcc and clang both define this as an arithmetic shift, as intended.
                               "--suppress=shiftTooManyBitsSigned",
-                              # It does not see that ASSERT ends the program; clang's analyzer does.
+                              # cppcheck does not know that ASSERT aborts. clang-tidy covers this.
                               "--suppress=nullPointer",
-                              "-Iinclude", "-Isrc", room])
+                              "-Iinclude", "-Isrc", module])
         return output if status != 0 else ""
 
-    rooms = sorted(path for path in (ROOT / "src").iterdir() if any(path.glob("*.c")))
-    for room, problem in zip(rooms, side_by_side(check, rooms)):
-        tap.case(name_of(room), problem)
+    modules = sorted(path for path in (ROOT / "src").iterdir() if any(path.glob("*.c")))
+    for module, problem in zip(modules, parallel_map(check, modules)):
+        tap.case(name_of(module), problem)
 
 
 def check_headers(tap):
@@ -186,13 +183,13 @@ def check_headers(tap):
 
     def check(job):
         path, compiler = job
-        # Included twice from a file of its own: alone, first, and guarded.
+        # Including the header twice also checks its include guard.
         include = f'#include "{path}"\n#include "{path}"\nint header_is_included;\n'
         done = subprocess.run([*compiler, *flags, "-"], input=include, cwd=ROOT, text=True,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
         return done.stdout if done.returncode != 0 else ""
 
-    for (path, compiler), problem in zip(jobs, side_by_side(check, jobs)):
+    for (path, compiler), problem in zip(jobs, parallel_map(check, jobs)):
         tap.case(f"{name_of(path)} as {compiler[3][5:]}", problem)
 
 
@@ -214,27 +211,26 @@ def check_state(tap):
         if (ROOT / "src") not in path.parents:
             continue
         names = mutable_symbols(RELEASE / row["output"])
-        names -= MUTABLE_ALLOWED.get(name_of(path), set())
         tap.case(f"{name_of(path)} has no mutable state",
                  f"{name_of(path)}:1: rule R39: mutable state at file scope: "
                  f"{', '.join(sorted(names))}; pass a context instead" if names else "")
 
 
 def check_exports(tap):
-    """R16: what the libraries export begins with pyr_."""
+    """R16: every symbol that the libraries export starts with pyr_."""
     shared = [path for path in RELEASE.rglob("libpyralog.so*") if path.is_file()
               and not path.is_symlink() and not path.name.endswith((".p", ".symbols"))]
     static = list(RELEASE.rglob("libpyralog.a"))
     for path in shared + static:
-        words = ["nm", "-D", "--defined-only"] if path in shared else ["nm", "-g", "--defined-only"]
-        bad = [line for line in run([*words, path])[1].splitlines()
+        command = ["nm", "-D", "--defined-only"] if path in shared else ["nm", "-g", "--defined-only"]
+        bad = [line for line in run([*command, path])[1].splitlines()
                if re.match(r"[0-9a-f]+ [B-TV-Z] ", line) and not re.search(r" pyr_\w+(@.*)?$", line)]
         bad = [line for line in bad if " A PYRALOG_" not in line]
         tap.case(f"{path.name} exports pyr_ only", "\n".join(bad))
 
 
 def check_mutants(tap):
-    """No deliberate mistake is in what users run, not even its name."""
+    """The release binaries contain no mutant, not even its name."""
     table = ROOT / "src" / "base" / "mutant.def"
     names = re.findall(r"^X\((\w+)", table.read_text(), re.M) if table.exists() else []
     targets = json.loads((RELEASE / "meson-info" / "intro-targets.json").read_text())
@@ -250,7 +246,7 @@ def check_mutants(tap):
         text = stripped.read_bytes()
         stripped.unlink()
         found = [name for name in names if re.search(rb"\b" + name.encode() + rb"\b", text)]
-        tap.case(f"{path.name} holds no mutant's name", ", ".join(found))
+        tap.case(f"{path.name} contains no mutant name", ", ".join(found))
 
 
 def check_symbols(tap):

@@ -1,14 +1,17 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""tools/model.py - search the model of election and commit in full with spin; TAP, a case a search.
+"""Check the election and commit model exhaustively with Spin. Prints one TAP case per search.
 
-    tools/model.py [CASE]...         (default: all that this length of run includes)
-    tools/model.py --trace CASE      print a shortest way to a mistake's counterexample
+    tools/model.py [CASE]...         default: all cases; PYRALOG_TEST_LENGTH=long adds larger bounds
+    tools/model.py --trace CASE      print the shortest counterexample of a case
 
-A `safe` case must end with no error and nothing left out: a search cut short by depth or memory has
-failed. A `mistake` case has one rule of the protocol broken and must find a counterexample; a
-`reach` case names a situation that the search must meet, since a model in which nothing happens is
-safe too. PYRALOG_TEST_LENGTH=long adds larger bounds. docs/internals/model.md says how to read it all.
+There are three kinds of case:
+
+    safe      must find no error. A search cut short by the depth or memory limit fails.
+    mistake   breaks one protocol rule on purpose, and must find a counterexample.
+    reach     must reach a given state, which shows that the model is not trivially safe.
+
+docs/internals/model.md describes the model.
 """
 import argparse
 import os
@@ -22,32 +25,32 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 MODEL = ROOT / "test" / "model" / "election.pml"
-# A step of the model is three of spin's: the choice, the step, the tidying of the state.
+# One model step is three Spin steps: choose an action, run it, normalize the state.
 SPIN_STEPS = 3
 DEPTH_MAX = 100000
 MEMORY_MIB = 3900
 SECONDS_MAX = 900
-# The lines of spin's that tell the story and the state at its end.
+# The prefixes of the lines of Spin's output that show the steps and the final state.
 SHOWN = ("replica", "spin: text", "r[", "epoch_", "committed")
 BOUNDS = {"EPOCHS": 4, "ENTRIES": 2, "CRASHES": 2}
 
-# Breaks one rule each; all within the bounds of `safe 3 2`.
+# Each entry breaks one rule, and is found within the bounds of safe-3-2.
 MISTAKES = {
     "QUORUM": "W + E = N",
     "OLD_EPOCH": "a commit counts an entry of an older epoch",
-    "ANSWER_BEFORE_PROMISE": "a grant is answered before the promise is durable",
-    "ACK_BEFORE_FLUSH": "an acknowledgement before the flush",
-    "WIPED": "a wiped node votes",
-    "REFUSAL": "a refusal is counted as a grant",
-    "VOTE_WITHOUT_LOG": "a vote without the look at the log",
-    "CUT_BEHIND": "an old, shorter append cuts a longer log that agrees",
-    "ACK_OWN_LENGTH": "an acknowledgement of the own length, not of the length that agrees",
-    "NOTICE_BEFORE_MATCH": "a commit notice is taken beyond what agrees",
+    "ANSWER_BEFORE_PROMISE": "a vote is granted before the promised epoch is durable",
+    "ACK_BEFORE_FLUSH": "an append is acknowledged before it is flushed",
+    "WIPED": "a node that lost its disk votes",
+    "REFUSAL": "a rejected vote is counted as granted",
+    "VOTE_WITHOUT_LOG": "a vote is granted without comparing logs",
+    "CUT_BEHIND": "a stale, shorter append truncates a longer matching log",
+    "ACK_OWN_LENGTH": "a follower acknowledges its log end instead of the matching prefix",
+    "NOTICE_BEFORE_MATCH": "a follower commits beyond the matching prefix",
 }
 
 
 class Case:
-    """One search: its kind, the model's defines, and what is expected of it."""
+    """One search. The first word of its name is its kind, which decides the expected result."""
 
     def __init__(self, name, title, replicas, write_quorum, **defines):
         self.name, self.title = name, title
@@ -55,7 +58,7 @@ class Case:
         self.replicas, self.write_quorum = replicas, write_quorum
         self.defines = {"N": replicas, "W": write_quorum, **BOUNDS, **defines}
 
-    def words(self):
+    def arguments(self):
         return [f"-D{key}" if value is None else f"-D{key}={value}"
                 for key, value in self.defines.items()]
 
@@ -69,7 +72,7 @@ def safe(replicas, write_quorum, suffix="", **defines):
 
 
 def cases(length):
-    """Return the searches of a run of this length, those that take longest first."""
+    """Return the searches for this test mode, longest first."""
     found = []
     if length == "long":
         found.append(safe(3, 2, "-entries", ENTRIES=3))
@@ -81,17 +84,17 @@ def cases(length):
                           **{"MISTAKE_" + name: None}))
     for replicas, write_quorum, epochs in ((3, 2, 4), (3, 3, 3), (4, 3, 3), (3, 1, 4)):
         of = f"{replicas}-{write_quorum}"
-        found.append(Case(f"reach-end-{of}", "all bounds are used up, by commits of two epochs",
+        found.append(Case(f"reach-end-{of}", "all bounds are reached, with commits in two epochs",
                           replicas, write_quorum, SYMMETRY=None, REACH_END=None, EPOCHS=epochs))
-        if write_quorum > 1:  # With one copy enough each vote is unanimous: nothing durable is cut.
-            found.append(Case(f"reach-cut-{of}", "a durable entry is cut above a commit point",
+        if write_quorum > 1:  # With W = 1, elections are unanimous and no durable entry is truncated.
+            found.append(Case(f"reach-cut-{of}", "a durable but uncommitted entry is truncated",
                               replicas, write_quorum, SYMMETRY=None, REACH_CUT=None,
                               EPOCHS=epochs))
     return found
 
 
-def compile_search(case, folder, is_shortest):
-    """Make the program folder/pan that searches this case; return what went wrong, or nothing."""
+def compile_search(case, directory, is_shortest):
+    """Generate and compile the verifier for @case as @directory/pan. Return an error message, or ""."""
     defines = dict(case.defines)
     flags = ["-O2", "-w", "-DSAFETY", "-DNOREDUCE", f"-DMEMLIM={MEMORY_MIB}"]
     if is_shortest:
@@ -99,24 +102,24 @@ def compile_search(case, folder, is_shortest):
         defines["BREADTH"] = None
         flags.append("-DBFS")
     case = Case(case.name, case.title, case.replicas, case.write_quorum, **defines)
-    for words in (["spin", "-a", *case.words(), str(MODEL)],
+    for arguments in (["spin", "-a", *case.arguments(), str(MODEL)],
                   ["gcc", *flags, "-o", "pan", "pan.c"]):
         try:
-            done = subprocess.run(words, cwd=folder, stdin=subprocess.DEVNULL, text=True,
+            done = subprocess.run(arguments, cwd=directory, stdin=subprocess.DEVNULL, text=True,
                                   stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False,
                                   timeout=SECONDS_MAX)
         except FileNotFoundError:
-            return f"{words[0]} is not installed: tools/setup.sh test installs it"
+            return f"{arguments[0]} is not installed: tools/setup.sh test installs it"
         except subprocess.TimeoutExpired:
-            return f"{words[0]} took over {SECONDS_MAX} s"
-        if done.returncode != 0 or not (folder / "pan.c").exists():
-            return f"{words[0]} ended with status {done.returncode}\n{done.stdout}"
+            return f"{arguments[0]} took over {SECONDS_MAX} s"
+        if done.returncode != 0 or not (directory / "pan.c").exists():
+            return f"{arguments[0]} ended with status {done.returncode}\n{done.stdout}"
     return ""
 
 
-def run_search(folder, seconds_max):
+def run_search(directory, seconds_max):
     try:
-        done = subprocess.run(["./pan", f"-m{DEPTH_MAX}", "-w24"], cwd=folder, text=True,
+        done = subprocess.run(["./pan", f"-m{DEPTH_MAX}", "-w24"], cwd=directory, text=True,
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, check=False, timeout=seconds_max)
     except subprocess.TimeoutExpired:
@@ -124,12 +127,12 @@ def run_search(folder, seconds_max):
     return done.stdout + (f"pan ended with status {done.returncode}\n" if done.returncode else "")
 
 
-def judge(kind, output):
-    """Return (problem or nothing, states, depth in the model's steps, verdict) of a search."""
+def parse_result(kind, output):
+    """Parse a search's output. Return (error message or "", states, depth in model steps, result)."""
     errors = re.search(r"depth reached (\d+), errors: (\d+)", output)
     states = re.search(r"^\s*([\d.e+]+) states, stored", output, re.M)
     if not errors or not states:
-        return "the search did not end:\n" + output, 0, 0, "no verdict"
+        return "the search did not end:\n" + output, 0, 0, "no result"
     depth = int(errors[1]) // SPIN_STEPS
     count = int(float(states[1]))
     at = re.search(r"assertion violated .*\(at depth (\d+)\)", output)
@@ -147,39 +150,39 @@ def judge(kind, output):
 
 
 def search(case):
-    """Return (problem or nothing, the line that tells this case's result)."""
+    """Run one search. Return (error message or "", summary line)."""
     start = time.monotonic()
     with tempfile.TemporaryDirectory() as scratch:
         problem = compile_search(case, Path(scratch), False)
         compiled = time.monotonic()
         output = "" if problem else run_search(Path(scratch), SECONDS_MAX)
     states = depth = 0
-    verdict = "not run"
+    result = "not run"
     if not problem:
-        problem, states, depth, verdict = judge(case.kind, output)
+        problem, states, depth, result = parse_result(case.kind, output)
     title = f" ({case.title})" if case.title else ""
     seconds = f"{time.monotonic() - compiled:.1f} + {compiled - start:.1f} s to compile"
     return problem, (f"{case.name}{title}: N {case.replicas}, W {case.write_quorum}, "
-                     f"{case.bounds()}: {states} states, depth {depth}, {seconds}, {verdict}")
+                     f"{case.bounds()}: {states} states, depth {depth}, {seconds}, {result}")
 
 
 def entries_of(match):
-    """Write a log, a number with one octal digit an entry, as the epochs of its entries."""
+    """Format a log, which the model stores as one octal digit per entry, as a list of epochs."""
     return match[1] + " ".join(f"{int(match[2]):o}"[::-1])
 
 
 def trace(case):
-    """Print the shortest way to the error; the search by breadth takes longer and does not sort."""
+    """Print the shortest counterexample, using a breadth-first search without symmetry reduction."""
     with tempfile.TemporaryDirectory() as scratch:
         problem = compile_search(case, Path(scratch), True)
         output = "" if problem else run_search(Path(scratch), SECONDS_MAX)
-        problem = problem or judge("mistake", output)[0]
+        problem = problem or parse_result("mistake", output)[0]
         if problem:
             print(problem, file=sys.stderr)
             return 1
-        words = [word for word in case.words() if word != "-DSYMMETRY"]
+        arguments = [argument for argument in case.arguments() if argument != "-DSYMMETRY"]
         trail = next(Path(scratch).glob("*.trail"))
-        shown = subprocess.run(["spin", "-t", "-k", str(trail), "-DBREADTH", *words, str(MODEL)],
+        shown = subprocess.run(["spin", "-t", "-k", str(trail), "-DBREADTH", *arguments, str(MODEL)],
                                cwd=scratch, stdin=subprocess.DEVNULL, text=True,
                                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
     for line in map(str.strip, shown.stdout.splitlines()):
@@ -197,14 +200,14 @@ def main():
     if options.trace:
         chosen = [case for case in known if case.name == options.trace and case.kind != "safe"]
         if not chosen:
-            parser.error("no such case, or one that finds nothing: " + options.trace)
+            parser.error("unknown case, or a case without a counterexample: " + options.trace)
         return trace(chosen[0])
     chosen = [case for case in known if not options.case or case.name in options.case]
     if {case.name for case in chosen} < set(options.case):
         parser.error("the cases are: " + " ".join(case.name for case in known))
     print(f"1..{len(chosen)}")
     is_bad = False
-    # Two at a time: each may take almost 4 GiB.
+    # At most two searches at a time, because each may use almost 4 GiB.
     with ThreadPoolExecutor(min(2, os.cpu_count() or 1)) as pool:
         for number, (problem, line) in enumerate(pool.map(search, chosen), 1):
             for text in problem.splitlines()[-60:]:

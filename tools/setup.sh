@@ -1,20 +1,23 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# tools/setup.sh - install the Debian packages that a level of work needs, or say how.
+# Install the Debian packages that Pyralog needs.
 #
-#   tools/setup.sh [run|test|peers|long]    install what is missing for that level (default: test)
-#   tools/setup.sh --list LEVEL             print the level's packages, one a line, and change nothing
+#   tools/setup.sh [LEVEL]          install the missing packages (default level: test)
+#   tools/setup.sh --list LEVEL     print the packages, one per line, and change nothing
 #
-# run builds and runs Pyralog; test adds what the test suite uses; peers adds to that the systems it
-# is measured against, and long what only `tools/test.sh --long` uses: other file systems, compilers
-# and an emulator for foreign machines (their libraries: tools/sysroot.py). As root it calls apt-get, as another user
-# `sudo -n`; where neither works it prints the command to run, changes nothing and exits 2. When
-# nothing is missing it calls nothing, so it works without network, terminal, input or rights.
-# Services that a package brings are not started. Two set-ups at once wait for each other.
+# The levels are:
+#   run     build and run Pyralog
+#   test    run, plus the test suite
+#   peers   test, plus the systems that the benchmarks compare against
+#   long    test, plus the file systems, cross compilers and emulator for `tools/test.sh --long`
+#
+# The script runs apt-get as root or through `sudo -n`. If neither is possible, it prints the command
+# to run and exits with status 2. If nothing is missing, it needs no network or privileges. It does
+# not start the services of installed packages, and concurrent runs wait for each other.
 set -euo pipefail
 export LC_ALL=C
-# The tests of this script put another folder in front of the two system files it touches.
+# This script's tests set PYRALOG_SETUP_ROOT to redirect the two system files that it writes.
 policy=${PYRALOG_SETUP_ROOT-}/usr/sbin/policy-rc.d
 lock=${PYRALOG_SETUP_ROOT-}/run/pyralog-setup.lock
 
@@ -57,7 +60,7 @@ missing_of() {
     done
 }
 
-# Install the given packages as root, with no question asked and no service started.
+# Install the given packages as root, without prompting and without starting services.
 install_as_root() {
     local has_made_policy=false
     local apt=(apt-get -o DPkg::Lock::Timeout=900 -o Acquire::Retries=3 -o Dpkg::Use-Pty=0 -q)
@@ -68,7 +71,7 @@ install_as_root() {
         trap 'rm -f "$policy"' EXIT
     fi
     export DEBIAN_FRONTEND=noninteractive
-    # The lists may be absent or stale: refresh them only when the install fails without that.
+    # The package lists may be missing or stale. Refresh them only if the installation fails.
     if ! "${apt[@]}" install -y --no-install-recommends "$@" </dev/null; then
         "${apt[@]}" update </dev/null
         "${apt[@]}" install -y --no-install-recommends "$@" </dev/null
@@ -115,7 +118,7 @@ main() {
     fi
 
     printf 'setup: installing %s\n' "${missing[*]}" >&2
-    # One set-up at a time on this machine; the second finds nothing missing when its turn comes.
+    # Check again after taking the lock: a concurrent run may have installed the packages.
     exec 9>"$lock"
     flock 9
     mapfile -t missing < <(missing_of "${wanted[@]}")

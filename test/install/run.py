@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""test/install/run.py - what a user of the library meets: pages, examples, the installed tree.
+"""Run one test module of this directory and print TAP.
 
-    run.py MODULE BUILD      run the tests of test_MODULE.py against the build folder; prints TAP
+    run.py MODULE BUILD      run test_MODULE.py against the build directory BUILD
 """
 import os
 import sys

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the tests of this folder share: the folders, running a program, a folder that goes away."""
+"""Paths and helpers that the tests in this directory share."""
 import os
 import re
 import subprocess
@@ -9,36 +9,36 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 BUILD = Path(os.environ["PYRALOG_BUILD"])
-# The public header with its chapters.
+# The public header and the headers that it includes.
 HEADERS = [ROOT / "include" / "pyralog.h", *sorted((ROOT / "include" / "pyralog").glob("*.h"))]
 HEADER = "\n".join(path.read_text() for path in HEADERS)
 SECONDS_MAX = 120
-# Both languages read the header and the examples; C++ knows designated initialisers since C++20.
+# The header and the examples must compile as both. Designated initializers require C++20.
 C99 = ["cc", "-std=c99", "-pedantic", "-Wall", "-Wextra", "-Werror"]
 CXX = ["g++", "-x", "c++", "-std=c++20", "-pedantic", "-Wall", "-Wextra", "-Werror",
        "-Wno-missing-field-initializers"]
 
 
 class Case(unittest.TestCase):
-    """A test with a folder of its own."""
+    """A test with its own temporary directory."""
 
     maxDiff = None
 
     def setUp(self):
-        holder = tempfile.TemporaryDirectory(prefix="pyralog-install-")
-        self.addCleanup(holder.cleanup)
-        self.folder = Path(holder.name)
+        temporary = tempfile.TemporaryDirectory(prefix="pyralog-install-")
+        self.addCleanup(temporary.cleanup)
+        self.directory = Path(temporary.name)
 
     def run_program(self, words, status=0, **options):
-        """Run a program that has to end with @status; return what it printed."""
+        """Run a program, check that it exits with @status, and return its output."""
         options.setdefault("stdin", subprocess.DEVNULL)
         if "input" in options:
             del options["stdin"]
         done = subprocess.run([str(word) for word in words], stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True, errors="replace",
                               timeout=SECONDS_MAX, check=False, **options)
-        shown = " ".join(str(word) for word in words)
-        self.assertEqual(done.returncode, status, f"{shown}\n{done.stdout}")
+        command = " ".join(str(word) for word in words)
+        self.assertEqual(done.returncode, status, f"{command}\n{done.stdout}")
         return done.stdout
 
 

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Programs against a real cluster: the examples, those in the headers and in docs/guides/client.md; also while the leader
-falls."""
+"""Run the client examples, and the code in the headers and the client guide, against a real cluster."""
 import re
 import subprocess
 import sys
@@ -12,14 +11,14 @@ import harness  # noqa: E402
 
 EXAMPLES = BUILD / "examples"
 LIBRARY = BUILD / "src" / "lib"
-ADDRESS = "127.0.0.1:9192"  # As pages and headers have it.
+ADDRESS = "127.0.0.1:9192"  # The address used in the documentation and the headers.
 OPENED = f"""    struct pyr_error error;
     struct pyr_client *client = NULL;
     if (pyr_client_open("{ADDRESS}", NULL, &client, &error) != PYR_OK) {{
         return 1;
     }}
 """
-# What the pieces of docs/guides/client.md print, in their order.
+# The expected output of each code block in docs/guides/client.md, in order.
 PRINTED = [
     "hello, with 2 copies\n",
     "",
@@ -27,7 +26,7 @@ PRINTED = [
     "PYR_OK\nPYR_ERR_FENCED\ngreetings-0: the log has a higher fencing token: another writer took over\n",
     "PYR_OK\n",
     "0 members, from offset 0 on\n"]
-# What those of the headers do.
+# Text that the example of each header section must print.
 SECTIONS = {"Client": "3 nodes, ", "Topics": "deleted\n", "Copies": "node 2 lacks ",
             "Producer": "2 copies on stable storage\n",
             "Consumer": ": begin\n", "Group": "PYR_OK\n",
@@ -36,7 +35,7 @@ LINES = 20000
 
 
 class Client(Case):
-    """Three nodes, and programs of all kinds."""
+    """All tests share one three-node cluster."""
 
     @classmethod
     def setUpClass(cls):
@@ -49,21 +48,21 @@ class Client(Case):
         return self.run_program([EXAMPLES / f"example_{name}", self.address, *arguments], **options)
 
     def build_and_run(self, text, compiler):
-        """Run the whole program or the piece of one that @text is."""
+        """Compile and run @text, which is a whole program or a snippet. Return its output."""
         if "int main" not in text:
             text = ("#include <pyralog.h>\n#include <stdio.h>\n\nint main(void)\n{\n" +
                     (text if "pyr_client_open" in text else OPENED + text + "    pyr_client_close(client);\n") +
                     "    return 0;\n}\n")
-        source = self.folder / "piece.c"
+        source = self.directory / "piece.c"
         source.write_text(text.replace(ADDRESS, self.address))
-        program = self.folder / "piece"
+        program = self.directory / "piece"
         self.run_program([*compiler, f"-I{ROOT / 'include'}", source, "-o", program, f"-L{LIBRARY}", "-lpyralog",
                           f"-Wl,-rpath,{LIBRARY}"])
-        # A third copy may be there already when the second is.
+        # The third replica may already have the record when the second acknowledges it.
         return self.run_program([program]).replace("3 copies", "2 copies")
 
     def test_guide_shows_code_that_runs(self):
-        """client: each piece of C in docs/guides/client.md compiles, runs and does what the page says"""
+        """client: each C block in docs/guides/client.md compiles and prints the expected output"""
         pieces = re.findall(r"^```c\n(.*?)^```$", (ROOT / "docs" / "guides" / "client.md").read_text(), re.M | re.S)
         self.assertEqual(len(pieces), len(PRINTED))
         for piece, expected in zip(pieces, PRINTED):
@@ -78,7 +77,7 @@ class Client(Case):
                 self.assertIn(expected, self.build_and_run(text, compiler), section)
 
     def test_account_is_never_overdrawn(self):
-        """client: of several programs that append on a condition, one at a time gets through"""
+        """client: concurrent conditional appends never overdraw the example account"""
         self.assertEqual(self.example("account", "100"), "done: there are 100 now\n")
         programs = [subprocess.Popen([EXAMPLES / "example_account", self.address, "-30"], text=True,
                                      stdout=subprocess.PIPE) for _ in range(5)]
@@ -87,15 +86,15 @@ class Client(Case):
                          2 * ["refused: there are only 10\n"])
 
     def leader(self):
-        """Return who leads the topic of the test; 0: nobody, or it is not known yet."""
+        """Return the node ID of the test topic's leader, or 0 if there is none yet."""
         with self.cluster.connect(1) as client:
             try:
                 return client.partition("numbers", 0)["leader"]
             except harness.wire.WireError:
                 return 0
 
-    def test_leader_falls_under_a_producer(self):
-        """client: the leader is killed with -9 under a producer: nothing is lost, nothing there twice"""
+    def test_leader_is_killed_during_produce(self):
+        """client: killing the leader during a produce neither loses nor duplicates records"""
         self.example("produce", "numbers", input="")
         leader = harness.wait_for("a leader of the topic", self.leader)
         producer = subprocess.Popen([EXAMPLES / "example_produce", self.address, "numbers"], text=True,
@@ -105,26 +104,26 @@ class Client(Case):
             if number == LINES // 2:
                 producer.stdin.flush()
                 self.cluster.kill(leader)
-        said = producer.communicate(timeout=SECONDS_MAX)[0]
-        self.assertEqual(producer.returncode, 0, said)
+        output = producer.communicate(timeout=SECONDS_MAX)[0]
+        self.assertEqual(producer.returncode, 0, output)
         self.cluster.launch(leader)
         values = self.example("consume", "numbers", str(LINES + 2)).split()
         self.assertEqual(values, ["begin", "begin", *map(str, range(LINES))])
 
-    def test_group_goes_on_where_it_was(self):
-        """client: a member of a group reads on behind what the one before it has printed"""
+    def test_group_resumes_at_committed_offset(self):
+        """client: a new group member resumes at the committed offset"""
         self.example("produce", "jobs", input="1\n2\n")
         self.assertIn("begin\n1\n2\n", self.example("group", "jobs", "3"))
         self.example("produce", "jobs", input="3\n")
-        shown = self.example("group", "jobs", "2")
-        self.assertIn("begin\n3\n", shown)
-        self.assertIn("mine: jobs-0, from offset ", shown)
-        self.assertNotIn("1\n2\n", shown)
+        output = self.example("group", "jobs", "2")
+        self.assertIn("begin\n3\n", output)
+        self.assertIn("mine: jobs-0, from offset ", output)
+        self.assertNotIn("1\n2\n", output)
         self.assertIn("printers: 0 records left, members: 0\n", self.example("lag"))
 
-    def test_what_is_wrong_is_said_in_a_sentence(self):
+    def test_errors_are_one_line(self):
         """client: a missing topic and a wrong address give one clear line and exit status 1"""
         self.assertEqual(self.example("consume", "nothing", status=1), "there is no topic 'nothing'\n")
-        shown = self.run_program([EXAMPLES / "example_consume", "no where", "numbers"], status=1)
-        self.assertEqual(shown, "the host of 'no where:9192' is neither a name nor a number "
-                                "such as 127.0.0.1 or [::1]\n")
+        output = self.run_program([EXAMPLES / "example_consume", "no where", "numbers"], status=1)
+        self.assertEqual(output, "the host of 'no where:9192' is neither a name nor a number "
+                                 "such as 127.0.0.1 or [::1]\n")

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The pages say what the header says, the README shows code that runs, and the libraries export what
-they promise."""
+"""Check the man pages, the README and the libraries' exports against the public header."""
 import re
 import subprocess
 from pathlib import Path
@@ -9,30 +8,30 @@ from shared import BUILD, HEADER, ROOT, Case, functions
 
 PAGES = sorted((ROOT / "docs" / "man").glob("*.[1-8]"))
 CALLS = sorted((ROOT / "docs" / "man").glob("*.3"))
-# What mandoc says of the machine it runs on and not of the page.
-NOT_OF_THE_PAGE = re.compile(r"mandoc\.db|referenced manual not found")
+# mandoc warnings that concern the host system and not the page.
+HOST_WARNINGS = re.compile(r"mandoc\.db|referenced manual not found")
 
 
 def dedented(text):
     return [line.strip() for line in text.splitlines() if line.strip()]
 
 
-def holds(lines, part):
+def contains(lines, part):
     return any(lines[at:at + len(part)] == part for at in range(len(lines)))
 
 
 class Pages(Case):
     def test_manual_pages_pass_the_linter(self):
-        """pages: mandoc's linter has nothing to say"""
+        """pages: the man pages pass mandoc's linter"""
         self.assertTrue(PAGES)
         for page in PAGES:
             done = subprocess.run(["mandoc", "-T", "lint", str(page)], stdout=subprocess.PIPE,
                                   stderr=subprocess.STDOUT, text=True, check=False)
-            found = [line for line in done.stdout.splitlines() if not NOT_OF_THE_PAGE.search(line)]
+            found = [line for line in done.stdout.splitlines() if not HOST_WARNINGS.search(line)]
             self.assertEqual(found, [])
 
     def test_every_function_is_documented(self):
-        """pages: each function of the header has its prototype and a sentence in a manual page"""
+        """pages: each public function has a prototype and a description in a man page"""
         found = set()
         for page in map(Path.read_text, CALLS):
             synopsis, _, rest = page.partition(".Sh DESCRIPTION")
@@ -44,7 +43,7 @@ class Pages(Case):
         self.assertEqual(sorted(found), functions())
 
     def test_every_error_and_option_is_documented(self):
-        """pages: each error code and each option stands in a manual page"""
+        """pages: each error code and each option is listed in a man page"""
         pages = "\n".join(map(Path.read_text, CALLS))
         for struct in re.findall(r"^struct pyr_\w+_options \{(.*?)\n\};", HEADER, re.S | re.M):
             code = re.sub(r"/\*.*?\*/", "", struct, flags=re.S)
@@ -60,12 +59,12 @@ class Pages(Case):
             self.assertIn(f"'{name}'", build)
 
     def test_readme_shows_code_that_runs(self):
-        """pages: each piece of C in README.md stands in an example, line for line"""
+        """pages: each C block in README.md is an exact excerpt of an example"""
         examples = [dedented(path.read_text()) for path in (ROOT / "examples").glob("*.c")]
         pieces = re.findall(r"^```c\n(.*?)^```", (ROOT / "README.md").read_text(), re.M | re.S)
         self.assertTrue(pieces)
         for piece in pieces:
-            self.assertTrue(any(holds(lines, dedented(piece)) for lines in examples), piece)
+            self.assertTrue(any(contains(lines, dedented(piece)) for lines in examples), piece)
 
     def test_durability_page_names_every_policy(self):
         """pages: docs/guides/durability.md has a row for each policy of the header"""
@@ -81,17 +80,17 @@ class Libraries(Case):
                       if re.match(r"[0-9a-f]+ [B-TV-Z] ", line) and " A PYRALOG_" not in line)
 
     def test_shared_library_exports_the_header(self):
-        """libraries: the shared one exports the header's functions and nothing else"""
+        """libraries: the shared library exports exactly the public functions"""
         path = BUILD / "src" / "lib" / "libpyralog.so"
         self.assertEqual(self.names_of(["-D", path]), functions())
 
     def test_static_library_exports_the_header(self):
-        """libraries: the static one shows the header's functions and nothing else"""
+        """libraries: the static library exports exactly the public functions"""
         path = BUILD / "src" / "lib" / "libpyralog.a"
         self.assertEqual(self.names_of(["-g", path]), functions())
 
-    def test_soname_has_the_number_of_the_interface(self):
-        """libraries: programs ask for libpyralog.so.0, with symbols of version PYRALOG_0"""
+    def test_soname_has_the_abi_version(self):
+        """libraries: the soname is libpyralog.so.0 and the symbol version is PYRALOG_0"""
         path = BUILD / "src" / "lib" / "libpyralog.so"
         self.assertIn("[libpyralog.so.0]", self.run_program(["readelf", "-d", path]))
         self.assertIn("pyr_log_open@@PYRALOG_0", self.run_program(["nm", "-D", path]))

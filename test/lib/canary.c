@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * lib/canary - the mistakes that a sanitizer must see, one chosen by the first argument.
+ * Planted bugs that a sanitizer must detect. The first argument selects one.
  *
- * A sanitizer build that finds nothing may be one that looks at nothing. tools/canary.py runs each
- * mistake in the build that should end it.
+ * A misconfigured sanitizer build would pass every test. To rule that out, tools/canary.py runs
+ * each bug in the build that should report it.
  */
 #include <pthread.h>
 #include <stdio.h>
@@ -19,7 +19,7 @@ static int overflow(int count)
     return value;
 }
 
-/* Add past the largest int. */
+/* Overflow a signed integer. */
 static int undefined(int count)
 {
     volatile int large = 0x7fffffff;
@@ -34,7 +34,7 @@ static void *write_unguarded(void *ctx)
     return NULL;
 }
 
-/* Let two threads write one number without an order between them. */
+/* Write one variable from two threads without synchronization. */
 static int race(int count)
 {
     int number = count;
@@ -52,18 +52,18 @@ static int race(int count)
 
 int main(int argument_count, char **arguments)
 {
-    const char *mistake = argument_count > 1 ? arguments[1] : "";
+    const char *bug = argument_count > 1 ? arguments[1] : "";
     int value = 0;
-    if (strcmp(mistake, "overflow") == 0) {
+    if (strcmp(bug, "overflow") == 0) {
         value = overflow(argument_count * 8);
-    } else if (strcmp(mistake, "undefined") == 0) {
+    } else if (strcmp(bug, "undefined") == 0) {
         value = undefined(argument_count);
-    } else if (strcmp(mistake, "race") == 0) {
+    } else if (strcmp(bug, "race") == 0) {
         value = race(argument_count);
     } else {
         (void)fprintf(stderr, "usage: canary overflow | undefined | race\n");
         return 2;
     }
-    (void)printf("nobody noticed: %d\n", value);
+    (void)printf("the bug was not detected: %d\n", value);
     return 0;
 }

@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * lib/case - the runner behind case.h: it runs the registered tests one by one and prints TAP.
+ * The test runner: runs the registered tests one by one and prints TAP.
  *
- *   usage: PROGRAM [--list] [PART-OF-NAME]
+ *   usage: PROGRAM [--list] [NAME-FILTER]
  *
- * cmocka runs each test as a group of its own, and what it and the test print meanwhile is caught
- * in a memory file. So the runner can write the lines that TAP asks for, where cmocka's own say
- * "not ok" for a skipped test and name no reason:
+ * cmocka's own TAP output reports a skipped test as "not ok" and omits the reason. Each test
+ * therefore runs as a separate cmocka group with stdout captured, and the runner prints the result:
  *
  *   1..3
  *   # run 1 - wal_append_keeps_order          (so that a crash names its test)
@@ -15,7 +14,7 @@
  *   # 0x2 != 0x3, test_wal.c:17: error: Failure!
  *   not ok 3 - wal_append_counts_bytes
  *
- * Exit: 0 all passed or skipped, 1 some failed, 2 no such test.
+ * The exit status is 0 if no test failed, 1 if any failed, and 2 if no test matches the filter.
  */
 #include "lib/case.h"
 
@@ -29,14 +28,14 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { FOLDERS_MAX = 256, LINE_BYTES_MAX = 4096 };
+enum { DIRS_MAX = 256, LINE_BYTES_MAX = 4096 };
 
 #define SKIP_MARK "# SKIP "
 
 static struct case_entry *entries_first;
 static struct case_entry **entries_end = &entries_first;
-static char *folders[FOLDERS_MAX];
-static size_t folder_count;
+static char *dirs[DIRS_MAX];
+static size_t dir_count;
 
 void case_register(struct case_entry *entry)
 {
@@ -74,26 +73,26 @@ static int remove_entry(const char *path, const struct stat *info, int kind, str
     return remove(path);
 }
 
-static void remove_folders(void)
+static void remove_dirs(void)
 {
-    for (size_t index = 0; index < folder_count; index++) {
-        (void)nftw(folders[index], remove_entry, 16, FTW_DEPTH | FTW_PHYS);
-        free(folders[index]);
+    for (size_t index = 0; index < dir_count; index++) {
+        (void)nftw(dirs[index], remove_entry, 16, FTW_DEPTH | FTW_PHYS);
+        free(dirs[index]);
     }
-    folder_count = 0;
+    dir_count = 0;
 }
 
 const char *case_folder(void)
 {
-    assert_true(folder_count < FOLDERS_MAX);
+    assert_true(dir_count < DIRS_MAX);
     const char *base = getenv("TMPDIR");
     char path[512];
     int count = snprintf(path, sizeof path, "%s/pyralog-test-XXXXXX", base ? base : "/tmp");
     assert_true(count > 0 && (size_t)count < sizeof path);
     assert_non_null(mkdtemp(path));
-    folders[folder_count] = strdup(path);
-    assert_non_null(folders[folder_count]);
-    return folders[folder_count++];
+    dirs[dir_count] = strdup(path);
+    assert_non_null(dirs[dir_count]);
+    return dirs[dir_count++];
 }
 
 static unsigned long percent_wanted(void)
@@ -139,29 +138,28 @@ _Noreturn void case_skip(const char *reason)
     abort();
 }
 
-/* Send stdout into @memory_fd and return where it went before. */
-static int catch_output(int memory_fd)
+/* Redirect stdout to @memory_fd. Return a duplicate of the original stdout. */
+static int capture_output(int memory_fd)
 {
     (void)fflush(stdout);
-    int kept_fd = dup(STDOUT_FILENO);
-    if (kept_fd < 0 || ftruncate(memory_fd, 0) != 0 || lseek(memory_fd, 0, SEEK_SET) != 0 ||
+    int saved_fd = dup(STDOUT_FILENO);
+    if (saved_fd < 0 || ftruncate(memory_fd, 0) != 0 || lseek(memory_fd, 0, SEEK_SET) != 0 ||
         dup2(memory_fd, STDOUT_FILENO) < 0) {
         abort();
     }
-    return kept_fd;
+    return saved_fd;
 }
 
-/* Undo catch_output. */
-static void release_output(int kept_fd)
+static void restore_output(int saved_fd)
 {
     (void)fflush(stdout);
-    if (dup2(kept_fd, STDOUT_FILENO) < 0) {
+    if (dup2(saved_fd, STDOUT_FILENO) < 0) {
         abort();
     }
-    (void)close(kept_fd);
+    (void)close(saved_fd);
 }
 
-/* Return whether @line is one that cmocka prints about its group of one test. */
+/* Return whether @line is part of cmocka's own TAP output. */
 static bool is_group_line(const char *line)
 {
     return strcmp(line, "1..1\n") == 0 || strncmp(line, "ok 1 ", 5) == 0 ||
@@ -169,17 +167,17 @@ static bool is_group_line(const char *line)
            strcmp(line, "not ok - case\n") == 0;
 }
 
-/* Print what the test wrote, as TAP comments, and keep the reason of a skip in @reason. */
-static bool print_caught(int memory_fd, char *reason, size_t reason_bytes_max)
+/* Print the captured output as TAP comments. Return whether the test skipped, and set @reason. */
+static bool print_captured(int memory_fd, char *reason, size_t reason_bytes_max)
 {
     bool is_skipped = false;
     int copy_fd = dup(memory_fd);
-    FILE *caught = copy_fd >= 0 && lseek(copy_fd, 0, SEEK_SET) == 0 ? fdopen(copy_fd, "r") : NULL;
-    if (!caught) {
+    FILE *captured = copy_fd >= 0 && lseek(copy_fd, 0, SEEK_SET) == 0 ? fdopen(copy_fd, "r") : NULL;
+    if (!captured) {
         abort();
     }
     static char line[LINE_BYTES_MAX];
-    while (fgets(line, sizeof line, caught)) {
+    while (fgets(line, sizeof line, captured)) {
         if (strncmp(line, SKIP_MARK, strlen(SKIP_MARK)) == 0) {
             is_skipped = true;
             line[strcspn(line, "\n")] = '\0';
@@ -189,23 +187,23 @@ static bool print_caught(int memory_fd, char *reason, size_t reason_bytes_max)
             (void)printf("%s%s%s", line[0] == '#' ? "" : "# ", line, end);
         }
     }
-    (void)fclose(caught);
+    (void)fclose(captured);
     return is_skipped;
 }
 
-/* Run one test and print its line; return whether it did not fail. */
+/* Run one test and print its result. Return false if it failed. */
 static bool run_case(const struct case_entry *entry, size_t number, int memory_fd)
 {
     char reason[256] = "";
     const struct CMUnitTest test = {.name = entry->name, .test_func = entry->run};
     (void)printf("# run %zu - %s\n", number, entry->name);
 
-    int kept_fd = catch_output(memory_fd);
+    int saved_fd = capture_output(memory_fd);
     int failed = _cmocka_run_group_tests("case", &test, 1, NULL, NULL);
-    release_output(kept_fd);
-    remove_folders();
+    restore_output(saved_fd);
+    remove_dirs();
 
-    bool is_skipped = print_caught(memory_fd, reason, sizeof reason);
+    bool is_skipped = print_captured(memory_fd, reason, sizeof reason);
     (void)printf("%sok %zu - %s%s%s\n", failed == 0 ? "" : "not ", number, entry->name,
                  failed == 0 && is_skipped ? " # SKIP " : "",
                  failed == 0 && is_skipped ? reason : "");
@@ -242,7 +240,7 @@ int main(int argument_count, char **arguments)
         return 0;
     }
 
-    int memory_fd = memfd_create("caught", MFD_CLOEXEC);
+    int memory_fd = memfd_create("captured", MFD_CLOEXEC);
     if (memory_fd < 0) {
         perror("memfd_create");
         return 1;

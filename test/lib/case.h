@@ -1,23 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * lib/case - how a test is written: TEST, table cases and EXPECT_ABORT, on top of cmocka.
+ * The test framework: a thin layer on top of cmocka.
  *
- * The only header of the test framework that a test program includes. cmocka's headers must come in
- * their own order, which is why they are here. TEST(subject, behaviour) defines a test and
- * registers it in its runner; one runner program per folder links all test files of that folder
- * with lib/case.c.
+ * Tests include this header and no cmocka header. TEST(subject, behavior) defines a test case and
+ * registers it. A test program links any number of test files with lib/case.c, which has main().
  *
  *   TEST(codec, puts_big_endian_numbers_most_significant_byte_first)
  *   {
  *       ...arrange, act, check...
  *   }
  *
- * Assertions run on the main thread of the test.
+ * Use the CHECK macros only on the test's main thread.
  */
 #ifndef LIB_CASE_H
 #define LIB_CASE_H
 
-/* cmocka's headers need this order. */
+/* cmocka requires this include order. */
 /* clang-format off */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -40,40 +38,38 @@ struct case_entry {
 /** Register @entry with this program's runner. Called before main by TEST. */
 void case_register(struct case_entry *entry);
 
-/** Run @body with @ctx in a forked child and return whether it ended by abort(); the child's stderr
- * is dropped. */
+/** Run @body(@ctx) in a forked child with stderr discarded. Return whether the child aborted. */
 bool case_aborts(void (*body)(void *ctx), void *ctx);
 
-/** Return a fresh folder for this test, removed when the test ends. It lies below $TMPDIR, and the
- * runner owns the string. */
+/** Return a new directory under $TMPDIR. The directory and the string last until the test ends. */
 const char *case_folder(void);
 
 /** Return the disk space that the directory tree at @path takes, as du(1) counts it. */
 uint64_t case_disk_bytes(const char *path);
 
-/** Return @count times the percentage in $PYRALOG_TEST_PERCENT (100 if unset), at least 1: how many
- * seeds, images or flips a test that could go on for ever tries in this build and length of run. */
+/**
+ * Return the number of iterations that a randomized test should run: @count scaled by
+ * $PYRALOG_TEST_PERCENT (default 100), and at least 1.
+ */
 uint64_t case_scale(uint64_t count);
 
-/** Return which step of a loop over many that are alike to take next: 1, or ten where
- * $PYRALOG_TEST_PERCENT is ten, and so on. */
+/** Return the stride for an exhaustive loop: 1 normally, 10 if $PYRALOG_TEST_PERCENT is 10. */
 uint64_t case_step(void);
 
-/** Leave this test and count it as skipped, with the reason printed. */
+/** End the current test and report it as skipped, with @reason. */
 _Noreturn void case_skip(const char *reason);
 
-#define TEST(subject, behaviour)                                                                 \
-    static void subject##_##behaviour(void **state);                                             \
-    __attribute__((constructor)) static void subject##_##behaviour##_register(void)              \
-    {                                                                                            \
-        static struct case_entry entry = {#subject "_" #behaviour, subject##_##behaviour, NULL}; \
-        case_register(&entry);                                                                   \
-    }                                                                                            \
-    static void subject##_##behaviour(void **state __attribute__((unused)))
+#define TEST(subject, behavior)                                                                \
+    static void subject##_##behavior(void **state);                                            \
+    __attribute__((constructor)) static void subject##_##behavior##_register(void)             \
+    {                                                                                          \
+        static struct case_entry entry = {#subject "_" #behavior, subject##_##behavior, NULL}; \
+        case_register(&entry);                                                                 \
+    }                                                                                          \
+    static void subject##_##behavior(void **state __attribute__((unused)))
 
 #define EXPECT_ABORT(body, ctx) assert_true(case_aborts(body, ctx))
 
-/* What the checks of a test are called; the names say what is compared. */
 #define CHECK(condition)                     assert_true(condition)
 #define CHECK_INT(actual, expected)          assert_int_equal(actual, expected)
 #define CHECK_TEXT(actual, expected)         assert_string_equal(actual, expected)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The arithmetic of bench/run: a promise must not be met by a mistake in a ratio."""
+"""Tests of the arithmetic in bench/run, so that a wrong ratio cannot make a target look met."""
 import importlib.machinery
 import importlib.util
 import re
@@ -13,7 +13,7 @@ SPEC = importlib.util.spec_from_loader("bench_run", LOADER)
 bench = importlib.util.module_from_spec(SPEC)
 LOADER.exec_module(bench)
 
-# A figure of a promise: a rate, a time or a share of something.
+# A numeric target: a rate, a duration or a ratio.
 FIGURE = re.compile(r"\d (us|ms|s)\b|\d[^|]*/s\b|\dx of")
 ENTRY = {"row": "N2", "case": "c", "program": "p", "aim": "<=1.25"}
 
@@ -23,7 +23,7 @@ def figure(value, unit="records/s", **more):
 
 
 def source_of(program):
-    """Return the source of @program, with that of its cases where several programs share them."""
+    """Return the source of @program, including the cases that it shares with other programs."""
     source = (ROOT / "bench" / f"{program}.c").read_text(encoding="utf-8")
     shared = ROOT / "bench" / "contender.c"
     return source + (shared.read_text(encoding="utf-8") if "contender_main" in source else "")
@@ -31,12 +31,12 @@ def source_of(program):
 
 class TestBench(unittest.TestCase):
     def test_median(self):
-        """the value is the median, with the least and the most beside it"""
+        """a result is the median of its runs, reported with their minimum and maximum"""
         line = bench.median_line(ENTRY, [(figure(value), None) for value in (9, 1, 5, 2, 7)])
         self.assertEqual((line["value"], line["min"], line["max"], line["runs"]), (5, 1, 9, 5))
 
     def test_table(self):
-        """a kept run is shown row by row, with what was missed in bold"""
+        """saved results are shown as a table, with missed targets in bold"""
         line = bench.median_line({**ENTRY, "aim": "value>=2000000"},
                                  [(figure(1234567, p50=0.123, against="raw", against_value=2e6),
                                    None)])
@@ -48,7 +48,7 @@ class TestBench(unittest.TestCase):
         self.assertIn(r"| \<=1.25 | **missed** |", bench.table([slow])[2])
 
     def test_slower(self):
-        """an upper bound is about how many times slower we are, whatever the unit"""
+        """an upper bound limits how many times slower Pyralog is, for rates and durations"""
         rate = bench.median_line(ENTRY, [(figure(80, against="raw", against_value=100), None)])
         late = figure(125, "us", against="raw", against_value=100)
         time = bench.median_line(ENTRY, [(late, None)])
@@ -58,7 +58,7 @@ class TestBench(unittest.TestCase):
         self.assertFalse(worse["met"])
 
     def test_faster(self):
-        """a lower bound is about how many times faster we are"""
+        """a lower bound says how many times faster Pyralog must be"""
         entry = {**ENTRY, "aim": "value>120000 and ratio>=2", "against": "RocksDB"}
         line = bench.median_line(entry, [(figure(130000), figure(60000))])
         self.assertEqual((line["ratio"], line["met"], line["against"]), (2.167, True, "RocksDB"))
@@ -66,37 +66,37 @@ class TestBench(unittest.TestCase):
         self.assertFalse(bench.median_line(entry, [(figure(119000), figure(1))])["met"])
 
     def test_ratio_of_runs(self):
-        """the ratio is the median of the runs' ratios, since a run's two halves share its mood"""
+        """the ratio is the median of the per-run ratios, because both sides of a run share its noise"""
         runs = [(figure(7), figure(1)), (figure(10), figure(5)), (figure(100), figure(50))]
         line = bench.median_line({**ENTRY, "aim": "ratio>=2"}, runs)
         self.assertEqual((line["ratio"], line["against_value"]), (2.0, 5))
 
-    def test_nothing_to_judge(self):
-        """without the peer that the aim is about, the aim is neither met nor missed"""
+    def test_no_comparison(self):
+        """without the system to compare against, a target is neither met nor missed"""
         line = bench.median_line({**ENTRY, "aim": "value>1 and ratio>=2"}, [(figure(5), None)])
         self.assertIsNone(line["met"])
         self.assertIsNone(bench.median_line({**ENTRY, "aim": ""}, [(figure(5), None)])["met"])
 
     def test_latency(self):
-        """an aim can be about latencies, in microseconds"""
+        """a target can limit latency percentiles, in microseconds"""
         entry = {**ENTRY, "aim": "p50<1 and p99<10"}
         good = bench.median_line(entry, [(figure(1, p50=0.9, p99=9.9), None)])
         bad = bench.median_line(entry, [(figure(1, p50=0.9, p99=10), None)])
         self.assertEqual((good["met"], bad["met"]), (True, False))
 
     def test_bad_aim(self):
-        """an aim that cannot be read is an error, not an aim that is met"""
+        """a malformed target is an error and does not count as met"""
         for aim in ("fast", "<=1.25x", "value>1 or ratio>2", "p98<1"):
             with self.assertRaises(bench.Failure):
                 bench.is_met(aim, {"value": 1})
 
     def test_figure_missing(self):
-        """a program that prints another figure is an error"""
+        """a benchmark that does not print the expected result is an error"""
         with self.assertRaises(bench.Failure):
             bench.pick_figure([figure(1)], "another")
 
     def test_rows(self):
-        """every entry can be read: its aim, its program's source, and its case in that source"""
+        """every entry has a valid target, and names a case that exists in its program"""
         for entry in bench.ROWS:
             bench.read_aim(entry["aim"])
             source = source_of(entry["program"])
@@ -110,7 +110,7 @@ class TestBench(unittest.TestCase):
                     self.assertIn(f'"{name}"', source_of(program))
 
     def test_promises(self):
-        """every promise that has a figure is measured, and no aim of one has a number of its own"""
+        """every documented numeric target is measured, against the documented number"""
         promises = {}
         for text in (ROOT / "docs" / "promises.md").read_text(encoding="utf-8").splitlines():
             cells = [cell.strip() for cell in text.strip("|").split("|")]
@@ -129,25 +129,25 @@ class TestBench(unittest.TestCase):
                     self.assertTrue(any(form in promises[entry["row"]] for form in forms), entry)
 
     def test_group(self):
-        """figures of one case are measured by one series of runs"""
+        """all results of one case come from the same runs"""
         rows = [{**ENTRY, "figure": "a"}, {**ENTRY, "figure": "b"}, {**ENTRY, "peer": ("q", "c")}, {**ENTRY, "nodes": 3}]
         self.assertEqual([len(group) for group in bench.group_entries(rows)], [3, 1])
 
     def test_merged(self):
-        """what is measured again replaces what was kept of it, and a case that is no more goes"""
+        """a new result replaces the saved one, and results of removed cases are dropped"""
         first, second = bench.ROWS[:2]
         lines = bench.merged([{**second, "value": 1}, {**first, "value": 2}, {**ENTRY, "value": 3}], [{**second, "value": 4}])
         self.assertEqual([line["value"] for line in lines], [2, 4])
         self.assertEqual(len({(entry["row"], entry["case"]) for entry in bench.ROWS}), len(bench.ROWS))
 
     def test_ratios(self):
-        """rivals of one figure stand side by side"""
+        """comparisons of one result with several systems share a table row"""
         lines = [bench.median_line({**ENTRY, "aim": "", "case": f"get: beside {name}"}, [(figure(6), figure(theirs))])
                  for name, theirs in (("A", 3), ("B", 12))]
         self.assertEqual(bench.ratios(lines)[3:], ["| N2 | get | 6 records/s | **2** (3) | **0.5** (12) | 1 |"])
 
     def test_usage(self):
-        """a row that does not exist is a usage error that names those that do"""
+        """an unknown row is a usage error that lists the known rows"""
         words = [str(ROOT / "bench" / "run"), "--row=Z9"]
         done = subprocess.run(words, capture_output=True, text=True, check=False)
         self.assertEqual(done.returncode, 2)

@@ -8,7 +8,7 @@ BODY = "\n\nA batch in two files could be half lost.\n"
 
 
 class CommitCheck(unittest.TestCase):
-    def refused(self, message, part):
+    def check_rejected(self, message, part):
         self.assertTrue(any(part in text for text in commit_check.problems(message)),
                         commit_check.problems(message))
 
@@ -17,22 +17,22 @@ class CommitCheck(unittest.TestCase):
         self.assertEqual(commit_check.problems("wal: refuse a batch that spans two files" + BODY), [])
 
     def test_title(self):
-        """a bad title is refused"""
-        self.refused("refuse a batch" + BODY, "component")
-        self.refused("wal: refused a batch" + BODY, "imperative")
-        self.refused("wal: refuses a batch" + BODY, "imperative")
-        self.refused("wal: Refuse a batch" + BODY, "capital")
-        self.refused("wal: refuse a batch." + BODY, "full stop")
-        self.refused("wal: fix typo" + BODY, "says nothing")
-        self.refused("wal: " + "refuse " * 12 + BODY, "columns")
+        """a malformed title is rejected"""
+        self.check_rejected("refuse a batch" + BODY, "component")
+        self.check_rejected("wal: refused a batch" + BODY, "imperative")
+        self.check_rejected("wal: refuses a batch" + BODY, "imperative")
+        self.check_rejected("wal: Refuse a batch" + BODY, "capital")
+        self.check_rejected("wal: refuse a batch." + BODY, "period")
+        self.check_rejected("wal: fix typo" + BODY, "too vague")
+        self.check_rejected("wal: " + "refuse " * 12 + BODY, "columns")
 
     def test_body(self):
-        """a message without a reason is refused"""
-        self.refused("wal: refuse a batch", "no body")
-        self.refused("wal: refuse a batch\nwhy", "no body")
+        """a message without a body is rejected"""
+        self.check_rejected("wal: refuse a batch", "no body")
+        self.check_rejected("wal: refuse a batch\nwhy", "no body")
 
     def test_fixes(self):
-        """a repair names the commit and its title"""
-        self.refused("wal: refuse a batch" + BODY + "\nFixes: the last one\n", "Fixes")
-        good = "wal: refuse a batch" + BODY + '\nFixes: 0123abc ("wal: add the journal")\n'
+        """a Fixes line must give the commit's hash and title"""
+        self.check_rejected("wal: refuse a batch" + BODY + "\nFixes: the last one\n", "Fixes")
+        good = "wal: refuse a batch" + BODY + '\nFixes: 0123abc ("wal: add replay")\n'
         self.assertEqual(commit_check.problems(good), [])

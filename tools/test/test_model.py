@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of tools/model.py: which end of a search counts as what."""
+"""Tests of how tools/model.py interprets the result of a search."""
 import tempfile
 import unittest
 from pathlib import Path
@@ -19,30 +19,30 @@ State-vector 100 byte, depth reached 101, errors: 1
 """
 
 
-class Judge(unittest.TestCase):
+class Results(unittest.TestCase):
     def test_safe(self):
-        """a full search without an error is the only good end of a safe case"""
-        self.assertEqual(model.judge("safe", DONE), ("", 886748, 36, "no error"))
-        self.assertIn("counterexample", model.judge("safe", FOUND)[0])
+        """a safe case passes only if the search completes without an error"""
+        self.assertEqual(model.parse_result("safe", DONE), ("", 886748, 36, "no error"))
+        self.assertIn("counterexample", model.parse_result("safe", FOUND)[0])
 
     def test_cut_short(self):
-        """a search that depth, memory or a signal cut short has failed, though it found nothing"""
+        """a search cut short by depth, memory or a signal fails even if it found no error"""
         for line in ("error: max search depth too small\n", "pan: out of memory\n",
                      "pan: reached -DMEMLIM bound\n", "Warning: Search not completed\n",
                      "pan ended with status -9\n"):
-            self.assertIn("cut short", model.judge("safe", line + DONE)[0], line)
-        self.assertIn("did not end", model.judge("safe", "the search took over 1 s")[0])
+            self.assertIn("cut short", model.parse_result("safe", line + DONE)[0], line)
+        self.assertIn("did not end", model.parse_result("safe", "the search took over 1 s")[0])
 
     def test_mistake(self):
-        """a mistake that no counterexample shows has failed"""
-        self.assertEqual(model.judge("mistake", FOUND), ("", 6477, 33, "found in 20 steps"))
-        self.assertIn("no counterexample", model.judge("mistake", DONE)[0])
-        self.assertIn("no counterexample", model.judge("reach", DONE)[0])
+        """a broken rule without a counterexample is a failure"""
+        self.assertEqual(model.parse_result("mistake", FOUND), ("", 6477, 33, "found in 20 steps"))
+        self.assertIn("no counterexample", model.parse_result("mistake", DONE)[0])
+        self.assertIn("no counterexample", model.parse_result("reach", DONE)[0])
 
 
 class Cases(unittest.TestCase):
     def test_all(self):
-        """each pair that is promised is searched, and each mistake of the model is a case"""
+        """every documented (N, W) pair is searched, and the model implements every broken rule"""
         found = model.cases("default")
         pairs = {(case.replicas, case.write_quorum) for case in found if case.kind == "safe"}
         self.assertEqual(pairs, {(3, 1), (3, 2), (3, 3), (4, 3)})
@@ -56,9 +56,9 @@ class Cases(unittest.TestCase):
 
     def test_no_spin(self):
         """without spin a case fails and says what to install"""
-        with tempfile.TemporaryDirectory() as folder, \
+        with tempfile.TemporaryDirectory() as directory, \
                 mock.patch("subprocess.run", side_effect=FileNotFoundError):
-            problem = model.compile_search(model.cases("default")[0], Path(folder), False)
+            problem = model.compile_search(model.cases("default")[0], Path(directory), False)
         self.assertIn("spin is not installed: tools/setup.sh test", problem)
 
 

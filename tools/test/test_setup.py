@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of tools/setup.sh, with stand-ins for dpkg-query, apt-get, sudo and id."""
+"""Tests of tools/setup.sh, with fake dpkg-query, apt-get, sudo and id programs."""
 import os
 import subprocess
 import tempfile
@@ -7,8 +7,8 @@ import unittest
 from pathlib import Path
 
 SETUP = Path(__file__).resolve().parent.parent / "setup.sh"
-STAND_INS = {
-    # Everything is installed but what the file `missing` lists.
+FAKES = {
+    # Every package is installed except those listed in the file `missing`.
     "dpkg-query": """shift 2
 for package; do grep -qx "$package" "$STATE/missing" || echo "ii  $package"; done; exit 1""",
     "apt-get": """echo "$*" >>"$STATE/apt"
@@ -25,13 +25,13 @@ echo 0 >"$STATE/id"; shift; exec "$@" """,
 
 class Setup(unittest.TestCase):
     def setUp(self):
-        holder = tempfile.TemporaryDirectory(prefix="set up ")
-        self.addCleanup(holder.cleanup)
-        self.state = Path(holder.name)
-        folder = self.state / "bin"
-        folder.mkdir()
-        for name, text in STAND_INS.items():
-            path = folder / name
+        temporary = tempfile.TemporaryDirectory(prefix="set up ")
+        self.addCleanup(temporary.cleanup)
+        self.state = Path(temporary.name)
+        directory = self.state / "bin"
+        directory.mkdir()
+        for name, text in FAKES.items():
+            path = directory / name
             path.write_text("#!/bin/sh\n" + text + "\n")
             path.chmod(0o755)
         (self.state / "usr/sbin").mkdir(parents=True)
@@ -55,12 +55,12 @@ class Setup(unittest.TestCase):
         return path.read_text().splitlines() if path.exists() else []
 
     def test_nothing_missing(self):
-        """nothing is called, nor printed, when nothing is missing"""
+        """if no package is missing, nothing is installed or printed"""
         self.assertEqual(self.run_setup("peers"), (0, ""))
         self.assertEqual(self.apt(), [])
 
     def test_installs(self):
-        """root installs what is missing, and only that"""
+        """as root, only the missing packages are installed"""
         self.put("missing", "meson\n")
         self.assertEqual(self.run_setup("run")[0], 0)
         self.assertEqual(len(self.apt()), 1)
@@ -68,14 +68,14 @@ class Setup(unittest.TestCase):
         self.assertIn("DPkg::Lock::Timeout", self.apt()[0])
 
     def test_no_service(self):
-        """while packages are installed no service may start; afterwards the policy is gone"""
+        """services cannot start during the installation, and policy-rc.d is removed afterward"""
         self.put("missing", "meson\n")
         self.assertEqual(self.run_setup("run")[0], 0)
         self.assertEqual((self.state / "policy").read_text(), "101\n")
         self.assertFalse((self.state / "usr/sbin/policy-rc.d").exists())
 
     def test_still_missing(self):
-        """an install that leaves something out is a failure"""
+        """a package that is still missing after the installation is a failure"""
         self.put("missing", "meson\n")
         (self.state / "bin/apt-get").write_text("#!/bin/sh\nexit 0\n")
         self.assertEqual(self.run_setup("run")[0], 1)
@@ -88,7 +88,7 @@ class Setup(unittest.TestCase):
         self.assertEqual([" update" in line for line in self.apt()], [False, True, False])
 
     def test_levels(self):
-        """running needs no clang, no cmocka and no peer"""
+        """each level extends the one below, and running needs no test or benchmark packages"""
         _, run = self.run_setup("--list", "run")
         _, test = self.run_setup("--list", "test")
         _, peers = self.run_setup("--list", "peers")
@@ -103,7 +103,7 @@ class Setup(unittest.TestCase):
         self.assertNotIn("qemu", test + peers)
 
     def test_plain_user(self):
-        """without rights it prints the command, changes nothing and exits 2"""
+        """without privileges, the script prints the command and exits with status 2"""
         self.put("missing", "meson\nkcat\n")
         self.put("id", "1000\n")
         status, output = self.run_setup("test")
