@@ -160,10 +160,10 @@ TEST(topic, lives_and_comes_back)
     check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=3", "orders", server),
                  "replicas    1; an append is acknowledged when 1 of them is on stable storage");
     check_failed(PROGRAM("pyralog", "topic", "create", "orders", server), 1,
-                 "pyralog: topic create: topic 'orders' exists\n");
+                 "pyralog: topic create: topic 'orders' already exists\n");
     check_failed(PROGRAM("pyralog", "topic", "create", "--replicas=2", "more", server), 2,
-                 "pyralog: topic create: topic 'more': 2 replicas need as many nodes; the cluster "
-                 "has 1\n");
+                 "pyralog: topic create: topic 'more': 2 replicas need as many nodes, but the "
+                 "cluster has only 1\n");
     check_prints(PROGRAM("pyralog", "topic", "alter", "--segment-size=8MiB", "orders", server),
                  "files       of 8.0 MiB");
     check_prints(PROGRAM("pyralog", "topic", "alter", "--retention=2h", "--retention-size=1GiB",
@@ -186,7 +186,8 @@ TEST(topic, lives_and_comes_back)
                  "partitions  4");
     check_failed(
         PROGRAM("pyralog", "topic", "alter", "--partitions=3", "orders", server), 1,
-        "pyralog: topic alter: topic 'orders': it has 4 partitions, and can only get more\n");
+        "pyralog: topic alter: topic 'orders': it has 4 partitions, and the partition count "
+        "cannot be reduced\n");
     check_prints(PROGRAM("pyralog", "topic", "list", "--json", server), "\"partition_count\":4");
 
     check_out(PROGRAM("pyralog", "topic", "delete", "orders", server), "deleted topic 'orders'\n");
@@ -422,7 +423,8 @@ TEST(care, of_one_node)
     check_prints(PROGRAM("pyralog", "cluster", "elect", "--without=2,3", "--accept-loss", server),
                  "nothing to do: each has a leader");
     check_failed(PROGRAM("pyralog", "cluster", "remove", "1", server), 1,
-                 "pyralog: cluster remove: node 1 cannot leave: 0 nodes would remain, but topic "
+                 "pyralog: cluster remove: node 1 cannot be decommissioned: "
+                 "0 nodes would remain, but topic "
                  "'orders' needs 1 replica\n");
     check_failed(PROGRAM("pyralog", "cluster", "remove", "one", server), 2,
                  "pyralog: cluster remove: NODE: 'one' is not a whole number\n");

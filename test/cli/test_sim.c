@@ -105,7 +105,7 @@ TEST(sim, refuses_what_makes_no_sense)
               "--write-quorum is above --nodes");
     check_end(
         PROGRAM("pyralog-sim", "--seed=1", "--nodes=3", "--write-quorum=1", "--read-quorum=1"), 2,
-        "raise one of them");
+        "raise one, or set");
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--link-min=1s", "--link-max=1ms"), 2,
               "--link-min is above --link-max");
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--timeout=10"), 2, "'10' has no unit");

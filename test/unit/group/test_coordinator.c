@@ -5,7 +5,7 @@
  *
  * Covers group/coordinator.c, group/members.c, group/rebalance.c and group/group_record.c.
  *
- * A scenario is a list of steps. Each letter is a member; lowercase letters are static members.
+ * A scenario is a list of steps. Each label is a member; lowercase labels are static members.
  *
  *     +A   join or rejoin           =A  sync; the leader assigns the only partition
  *     .A   heartbeat                !A  commit offsets
@@ -29,7 +29,7 @@
 /* -- Fixture -- */
 
 enum {
-    LETTERS = 128,
+    LABELS = 128,
     MEMBERS = 16,
     RECORD_BYTES = 64 * 1024,
     TRACE_BYTES = 4096,
@@ -42,7 +42,7 @@ enum {
 enum asked { ASKED_NOTHING, ASKED_JOIN, ASKED_SYNC };
 
 struct teller {
-    char letter;
+    char label;
     char id[8];
     uint32_t ids; /* Number of member ids generated so far. */
     char id_old[8];
@@ -59,7 +59,7 @@ struct stage {
     struct io *io;
     struct coordinator *coordinator;
     uint64_t now_ns;
-    struct teller tellers[LETTERS];
+    struct teller tellers[LABELS];
     uint8_t record[RECORD_BYTES]; /* The latest committed group record. */
     size_t record_bytes;
     char trace[TRACE_BYTES];
@@ -119,7 +119,7 @@ static void joined(struct stage *stage, struct teller *teller)
     teller->is_chief = bytes_equal(view.chief, bytes_of_text(teller->id));
     CHECK(view.generation >= stage->generation_most); /* GRP-3 */
     stage->generation_most = view.generation;
-    say(stage, " %c:%d%s", teller->letter, (int)view.generation, teller->is_chief ? "*" : "");
+    say(stage, " %c:%d%s", teller->label, (int)view.generation, teller->is_chief ? "*" : "");
 }
 
 /* Record the assignment in a sync response, and check that the partition has one owner per
@@ -132,10 +132,10 @@ static void given(struct stage *stage, struct teller *teller)
     bool is_owner = member.assignment.count > 0;
     char *owner = &stage->owner[(size_t)teller->generation % sizeof stage->owner];
     if (is_owner) {
-        CHECK(*owner == 0 || *owner == teller->letter);
-        *owner = teller->letter;
+        CHECK(*owner == 0 || *owner == teller->label);
+        *owner = teller->label;
     }
-    say(stage, " %c=%s", teller->letter, is_owner ? "x" : "");
+    say(stage, " %c=%s", teller->label, is_owner ? "x" : "");
 }
 
 /* Deliver the response to the pending request of @teller, if it has completed. */
@@ -149,7 +149,7 @@ static void answer(struct stage *stage, struct teller *teller)
     teller->asked = ASKED_NOTHING;
     teller->is_new = false;
     if (verdict != WIRE_VERDICT_DONE) {
-        say(stage, " %c?%s", teller->letter, reason_of(verdict));
+        say(stage, " %c?%s", teller->label, reason_of(verdict));
         teller->has_id = teller->has_id && verdict != WIRE_VERDICT_NO_MEMBER;
     } else if (asked == ASKED_JOIN) {
         joined(stage, teller);
@@ -180,7 +180,7 @@ static void settle(struct stage *stage)
         if (group) {
             save(stage, group);
         }
-        for (uint32_t index = 0; index < LETTERS; index++) {
+        for (uint32_t index = 0; index < LABELS; index++) {
             answer(stage, &stage->tellers[index]);
         }
     }
@@ -194,8 +194,8 @@ static struct group_caller caller_of(const struct stage *stage, const struct tel
                                .member = bytes_of_text(teller->id),
                                .generation = teller->generation,
                                .now_ns = stage->now_ns};
-    if (islower((unsigned char)teller->letter)) {
-        who.instance = (struct bytes){(const uint8_t *)&teller->letter, 1};
+    if (islower((unsigned char)teller->label)) {
+        who.instance = (struct bytes){(const uint8_t *)&teller->label, 1};
     }
     return who;
 }
@@ -225,7 +225,7 @@ static void join(struct stage *stage, struct teller *teller)
         {bytes_of_text("range"), bytes_of_text("")}};
     if (!teller->has_id) {
         memcpy(teller->id_old, teller->id, sizeof teller->id);
-        (void)snprintf(teller->id, sizeof teller->id, "%c%u", teller->letter, teller->ids++ % 100);
+        (void)snprintf(teller->id, sizeof teller->id, "%c%u", teller->label, teller->ids++ % 100);
         teller->has_id = true;
         teller->is_new = true;
     }
@@ -236,8 +236,8 @@ static void join(struct stage *stage, struct teller *teller)
         .session_ms = SESSION_MS,
         .rebalance_ms = SESSION_MS / 2,
         .type = bytes_of_text("consumer"),
-        .protocols = islower((unsigned char)teller->letter) ? &protocols[1] : protocols,
-        .protocol_count = islower((unsigned char)teller->letter) ? 1 : 2};
+        .protocols = islower((unsigned char)teller->label) ? &protocols[1] : protocols,
+        .protocol_count = islower((unsigned char)teller->label) ? 1 : 2};
     give_up(stage, teller);
     recall(stage);
     CHECK(coordinator_join(stage->coordinator, &joining, &teller->wait));
@@ -291,9 +291,9 @@ static void call(struct stage *stage, struct teller *teller, char word)
     }
     CHECK(is_taken);
     if (wait.verdict == WIRE_VERDICT_DONE) {
-        say(stage, " %c%c", teller->letter, word);
+        say(stage, " %c%c", teller->label, word);
     } else {
-        say(stage, " %c?%s", teller->letter, reason_of(wait.verdict));
+        say(stage, " %c?%s", teller->label, reason_of(wait.verdict));
         teller->has_id = teller->has_id && wait.verdict != WIRE_VERDICT_NO_MEMBER;
     }
 }
@@ -302,7 +302,7 @@ static void call(struct stage *stage, struct teller *teller, char word)
 static void take_over(struct stage *stage)
 {
     coordinator_clear(stage->coordinator);
-    for (uint32_t index = 0; index < LETTERS; index++) {
+    for (uint32_t index = 0; index < LABELS; index++) {
         stage->tellers[index].asked = ASKED_NOTHING;
     }
     recall(stage);
@@ -310,8 +310,8 @@ static void take_over(struct stage *stage)
 
 static void act(struct stage *stage, const char *word)
 {
-    struct teller *teller = &stage->tellers[(unsigned char)word[1] % LETTERS];
-    teller->letter = word[1];
+    struct teller *teller = &stage->tellers[(unsigned char)word[1] % LABELS];
+    teller->label = word[1];
     switch (word[0]) {
     case '+':
         join(stage, teller);
@@ -406,10 +406,10 @@ TEST(coordinator, tells_its_stories)
 
 static void wander(struct stage *stage, struct prng *prng)
 {
-    static const char letters[] = "ABCde";
+    static const char labels[] = "ABCde";
     static const char words[] = "+++===..!!~~^*-";
     char word[8] = {words[prng_below(prng, sizeof words - 1)],
-                    letters[prng_below(prng, sizeof letters - 1)]};
+                    labels[prng_below(prng, sizeof labels - 1)]};
     uint64_t chance = prng_below(prng, 20);
     if (chance < 5) {
         (void)snprintf(word, sizeof word, "%u", (unsigned)prng_below(prng, SESSION_MS / 2));
@@ -434,7 +434,7 @@ TEST(coordinator, never_gives_one_partition_to_two)
         for (int step = 0; step < 300; step++) {
             wander(&stage, &prng);
         }
-        for (uint32_t index = 0; index < LETTERS; index++) {
+        for (uint32_t index = 0; index < LABELS; index++) {
             give_up(&stage, &stage.tellers[index]);
         }
         for (size_t index = 0; index < sizeof end / sizeof *end; index++) {

@@ -448,10 +448,10 @@ TEST(offsets, name_all_groups_in_order)
     commit(&desk, "c", 1, 1);
     commit(&desk, "a", 1, 1);
 
-    for (const char *letter = "abc"; *letter; letter++) {
+    for (const char *label = "abc"; *label; label++) {
         CHECK(offsets_group_next(desk.offsets, &name));
         CHECK_INT(name.count, 1);
-        CHECK_INT(name.data[0], *letter);
+        CHECK_INT(name.data[0], *label);
     }
     CHECK(!offsets_group_next(desk.offsets, &name));
     free_desk(&desk);

@@ -11,11 +11,11 @@
 
 enum { SEED_BASE = 10, RULES_TRIES_MAX = 1000, UNCLEAN_IN = 8 };
 
-struct quorum_member draw_member(char letter)
+struct quorum_member draw_member(char label)
 {
-    bool is_other = letter >= 'a';
-    struct quorum_member member = {.node = {letter - (is_other ? 'a' : 'A') + 1}};
-    memset(member.storage.value, letter, sizeof member.storage.value);
+    bool is_other = label >= 'a';
+    struct quorum_member member = {.node = {label - (is_other ? 'a' : 'A') + 1}};
+    memset(member.storage.value, label, sizeof member.storage.value);
     return member;
 }
 
@@ -39,11 +39,11 @@ struct quorum_config draw_config(const char *voters, int32_t write_quorum)
 
 struct quorum_config draw_mask(uint32_t mask, int32_t write_quorum)
 {
-    char voters[DRAW_LETTERS_MAX + 1] = "";
+    char voters[DRAW_LABELS_MAX + 1] = "";
     int32_t count = 0;
-    for (int32_t letter = 0; letter < DRAW_LETTERS_MAX; letter++) {
-        if (mask >> letter & 1) {
-            voters[count++] = (char)('A' + letter);
+    for (int32_t label = 0; label < DRAW_LABELS_MAX; label++) {
+        if (mask >> label & 1) {
+            voters[count++] = (char)('A' + label);
         }
     }
     return draw_config(voters, write_quorum);
@@ -99,7 +99,7 @@ static bool is_majority(const struct slow *slow, int32_t half, uint32_t mask)
 
 void slow_fill(struct slow *slow)
 {
-    uint32_t mask_end = UINT32_C(1) << slow->letter_count;
+    uint32_t mask_end = UINT32_C(1) << slow->label_count;
     for (int32_t half = 0; half < slow->half_count; half++) {
         const struct quorum_rules *rules = &slow->configs[half].rules;
         bool is_unclean = rules->unclean_election &&
@@ -122,11 +122,11 @@ void slow_fill(struct slow *slow)
     }
 }
 
-/* Return a random valid configuration from the first @letter_count letters. */
-static struct quorum_config draw_one(struct prng *prng, int32_t letter_count)
+/* Return a random valid configuration from the first @label_count labels. */
+static struct quorum_config draw_one(struct prng *prng, int32_t label_count)
 {
     for (int32_t tries = 0; tries < RULES_TRIES_MAX; tries++) {
-        uint32_t mask = 1 + (uint32_t)prng_below(prng, (UINT64_C(1) << letter_count) - 1);
+        uint32_t mask = 1 + (uint32_t)prng_below(prng, (UINT64_C(1) << label_count) - 1);
         int32_t count = __builtin_popcount(mask);
         if (count > QUORUM_VOTERS_MAX) {
             continue;
@@ -141,12 +141,12 @@ static struct quorum_config draw_one(struct prng *prng, int32_t letter_count)
     abort(); /* Practically unreachable. */
 }
 
-void slow_draw(struct prng *prng, int32_t letter_count, struct slow *slow, struct quorum_set *set)
+void slow_draw(struct prng *prng, int32_t label_count, struct slow *slow, struct quorum_set *set)
 {
-    slow->letter_count = letter_count;
+    slow->label_count = label_count;
     slow->half_count = prng_chance(prng, 1, 2) ? 2 : 1;
     for (int32_t half = 0; half < slow->half_count; half++) {
-        slow->configs[half] = draw_one(prng, letter_count);
+        slow->configs[half] = draw_one(prng, label_count);
     }
     slow_fill(slow);
     quorum_set_init(set, &slow->configs[0], slow->half_count == 2 ? &slow->configs[1] : NULL);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Test helpers: voters written as letters, and a brute-force reference for quorums.
+ * Test helpers: voters written as one-character labels, and a brute-force reference for quorums.
  *
- * In "ABC", A is node 1, B node 2, and so on. A lowercase letter is the same node with a different
+ * In "ABC", A is node 1, B node 2, and so on. A lowercase label is the same node with a different
  * storage id. A set of voters is a bitmask in which bit 0 is A.
  *
  * The reference derives all quorums from W by enumeration. For example, an election quorum is any
@@ -17,12 +17,12 @@
 #include "base/prng.h"
 #include "quorum/joint.h"
 
-enum { DRAW_LETTERS_MAX = 10, DRAW_MASKS_MAX = 1 << DRAW_LETTERS_MAX };
+enum { DRAW_LABELS_MAX = 10, DRAW_MASKS_MAX = 1 << DRAW_LABELS_MAX };
 
 /* One or two configurations, with tables that say which voter masks are quorums. */
 struct slow {
     int32_t half_count;
-    int32_t letter_count;
+    int32_t label_count;
     uint32_t voters[2];
     struct quorum_config configs[2];
     bool is_write[2][DRAW_MASKS_MAX]; /* Contains W voters. */
@@ -34,10 +34,10 @@ struct slow {
     bool is_reach[2][DRAW_MASKS_MAX];
 };
 
-/** Return the member that @letter denotes. */
-struct quorum_member draw_member(char letter);
+/** Return the member that @label denotes. */
+struct quorum_member draw_member(char label);
 
-/** Return a configuration of @voters, one letter each, with @write_quorum and the smallest valid
+/** Return a configuration of @voters, one label each, with @write_quorum and the smallest valid
  * read quorum. */
 struct quorum_config draw_config(const char *voters, int32_t write_quorum);
 
@@ -57,9 +57,9 @@ struct quorum_set draw_set(const char *voters,
 /** Return the voters of @config as a bitmask. */
 uint32_t draw_voters(const struct quorum_config *config);
 
-/** Generate random configurations from the first @letter_count letters, and fill in @slow and
+/** Generate random configurations from the first @label_count labels, and fill in @slow and
  * @set. */
-void slow_draw(struct prng *prng, int32_t letter_count, struct slow *slow, struct quorum_set *set);
+void slow_draw(struct prng *prng, int32_t label_count, struct slow *slow, struct quorum_set *set);
 
 /** Compute the tables of @slow from its configurations. */
 void slow_fill(struct slow *slow);

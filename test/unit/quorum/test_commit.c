@@ -66,13 +66,13 @@ enum { END_MAX = 9, CASES_PER_SET = 500 };
 /* Return the highest offset reached by a quorum of each configuration, by trying every offset.
  * @is_one marks the quorums. */
 static int64_t end_slow(const struct slow *slow,
-                        const int64_t *ends_by_letter,
+                        const int64_t *ends_by_label,
                         bool (*is_one)[DRAW_MASKS_MAX])
 {
     for (int64_t end = END_MAX; end >= 0; end--) {
         uint32_t there = 0;
-        for (int32_t letter = 0; letter < slow->letter_count; letter++) {
-            there |= (uint32_t)(ends_by_letter[letter] >= end) << letter;
+        for (int32_t label = 0; label < slow->label_count; label++) {
+            there |= (uint32_t)(ends_by_label[label] >= end) << label;
         }
         if (is_one[0][there] && (slow->half_count == 1 || is_one[1][there])) {
             return end;
@@ -82,27 +82,27 @@ static int64_t end_slow(const struct slow *slow,
 }
 
 /* Compare @count random cases with the reference. */
-static void compare(struct prng *prng, int32_t letter_count, uint64_t count)
+static void compare(struct prng *prng, int32_t label_count, uint64_t count)
 {
     static struct slow slow;
     struct quorum_set set;
     for (uint64_t round = 0; round < count; round++) {
         if (round % CASES_PER_SET == 0) {
-            slow_draw(prng, letter_count, &slow, &set);
+            slow_draw(prng, label_count, &slow, &set);
         }
-        int64_t by_letter[DRAW_LETTERS_MAX];
+        int64_t by_label[DRAW_LABELS_MAX];
         int64_t ends[QUORUM_MEMBERS_MAX] = {0};
-        for (int32_t letter = 0; letter < letter_count; letter++) {
-            by_letter[letter] = prng_between(prng, -1, END_MAX);
+        for (int32_t label = 0; label < label_count; label++) {
+            by_label[label] = prng_between(prng, -1, END_MAX);
         }
         for (int32_t member = 0; member < set.member_count; member++) {
-            ends[member] = by_letter[set.members[member].node.value - 1];
+            ends[member] = by_label[set.members[member].node.value - 1];
         }
         int64_t own_first = prng_between(prng, 0, END_MAX);
         int64_t before = prng_between(prng, 0, END_MAX);
 
-        int64_t durable_end = end_slow(&slow, by_letter, slow.is_write);
-        int64_t settled_end = end_slow(&slow, by_letter, slow.is_lease);
+        int64_t durable_end = end_slow(&slow, by_label, slow.is_write);
+        int64_t settled_end = end_slow(&slow, by_label, slow.is_lease);
         int64_t expected = settled_end > own_first && settled_end > before ? settled_end : before;
         CHECK_INT(quorum_durable_end(&set, ends), durable_end);
         CHECK_INT(quorum_commit_end(&set, ends, own_first, before), expected);
@@ -115,7 +115,7 @@ TEST(quorum_commit_end, is_what_a_search_over_all_write_quorums_finds)
     struct prng prng = prng_of(draw_seed("quorum_commit_end"), 1);
 
     compare(&prng, 5, case_scale(400000));
-    compare(&prng, DRAW_LETTERS_MAX, case_scale(10000));
+    compare(&prng, DRAW_LABELS_MAX, case_scale(10000));
 }
 
 /* QUO-15: with W = 1 of 3 and unclean elections, one voter is enough to acknowledge, but a commit

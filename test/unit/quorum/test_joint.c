@@ -6,15 +6,15 @@
 #include "lib/case.h"
 #include "quorum/joint.h"
 
-/* Return the voters of @set as letters, in index order. */
-static const char *letters_of(const struct quorum_set *set)
+/* Return the voters of @set as labels, in index order. */
+static const char *labels_of(const struct quorum_set *set)
 {
-    static char letters[QUORUM_MEMBERS_MAX + 1];
+    static char labels[QUORUM_MEMBERS_MAX + 1];
     for (int32_t member = 0; member < set->member_count; member++) {
-        letters[member] = (char)set->members[member].storage.value[0];
+        labels[member] = (char)set->members[member].storage.value[0];
     }
-    letters[set->member_count] = 0;
-    return letters;
+    labels[set->member_count] = 0;
+    return labels;
 }
 
 /* The leader's per-peer arrays depend on this order. */
@@ -25,11 +25,11 @@ TEST(quorum_set_init, numbers_the_old_voters_first_and_then_the_new)
     struct quorum_set set;
 
     quorum_set_init(&set, &from, NULL);
-    CHECK_TEXT(letters_of(&set), "BAC");
+    CHECK_TEXT(labels_of(&set), "BAC");
     CHECK_INT(set.half_count, 1);
 
     quorum_set_init(&set, &from, &to);
-    CHECK_TEXT(letters_of(&set), "BACDb");
+    CHECK_TEXT(labels_of(&set), "BACDb");
     CHECK_INT(set.half_count, 2);
     CHECK_INT(set.halves[1].voter_count, 4);
     CHECK_BYTES(set.halves[1].members, ((uint8_t[]){3, 2, 4, 1}), 4);

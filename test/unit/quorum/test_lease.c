@@ -66,13 +66,13 @@ TEST(quorum_reach_since_ns, is_a_majority_under_one_write_and_unclean_elections)
 /* Return the latest time confirmed by a quorum of each configuration, by trying every time. @is_one
  * marks the quorums. */
 static uint64_t since_slow(const struct slow *slow,
-                           const uint64_t *by_letter,
+                           const uint64_t *by_label,
                            bool (*is_one)[DRAW_MASKS_MAX])
 {
     for (uint64_t time = TIME_MAX; time > 0; time--) {
         uint32_t confirmed = 0;
-        for (int32_t letter = 0; letter < slow->letter_count; letter++) {
-            confirmed |= (uint32_t)(by_letter[letter] >= time) << letter;
+        for (int32_t label = 0; label < slow->label_count; label++) {
+            confirmed |= (uint32_t)(by_label[label] >= time) << label;
         }
         if (is_one[0][confirmed] && (slow->half_count == 1 || is_one[1][confirmed])) {
             return time;
@@ -92,17 +92,17 @@ TEST(quorum_lease_since_ns, is_the_latest_time_at_which_no_other_can_be_elected)
 
     for (uint64_t round = 0; round < count; round++) {
         if (round % CASES_PER_SET == 0) {
-            slow_draw(&prng, round % CASES_PER_WIDE_SET == 0 ? DRAW_LETTERS_MAX : 5, &slow, &set);
+            slow_draw(&prng, round % CASES_PER_WIDE_SET == 0 ? DRAW_LABELS_MAX : 5, &slow, &set);
         }
-        uint64_t by_letter[DRAW_LETTERS_MAX];
+        uint64_t by_label[DRAW_LABELS_MAX];
         uint64_t times[QUORUM_MEMBERS_MAX] = {0};
-        for (int32_t letter = 0; letter < slow.letter_count; letter++) {
-            by_letter[letter] = prng_below(&prng, TIME_MAX + 1);
+        for (int32_t label = 0; label < slow.label_count; label++) {
+            by_label[label] = prng_below(&prng, TIME_MAX + 1);
         }
         for (int32_t member = 0; member < set.member_count; member++) {
-            times[member] = by_letter[set.members[member].node.value - 1];
+            times[member] = by_label[set.members[member].node.value - 1];
         }
-        CHECK_INT(quorum_lease_since_ns(&set, times), since_slow(&slow, by_letter, slow.is_lease));
-        CHECK_INT(quorum_reach_since_ns(&set, times), since_slow(&slow, by_letter, slow.is_reach));
+        CHECK_INT(quorum_lease_since_ns(&set, times), since_slow(&slow, by_label, slow.is_lease));
+        CHECK_INT(quorum_reach_since_ns(&set, times), since_slow(&slow, by_label, slow.is_reach));
     }
 }

@@ -9,7 +9,7 @@
 #include "quorum/epoch.h"
 #include "quorum/log_position.h"
 
-enum { CASES_PER_SET = 500, EPOCHS = 3, ENDS = 5, ANSWERS_IN = 4, LETTERS = 5 };
+enum { CASES_PER_SET = 500, EPOCHS = 3, ENDS = 5, ANSWERS_IN = 4, LABELS = 5 };
 
 /* A longer log of an older epoch is behind. */
 TEST(quorum_position_compare, goes_by_epoch_then_by_end)
@@ -55,16 +55,16 @@ TEST(quorum_read_target, is_the_furthest_of_enough_answers)
     CHECK_INT(target.end, 0);
 }
 
-/* Return whether @target is the highest of the voters' responses in @by_letter. */
+/* Return whether @target is the highest of the voters' responses in @by_label. */
 static bool is_target(const struct slow *slow,
-                      const struct quorum_position *by_letter,
+                      const struct quorum_position *by_label,
                       const struct quorum_position *target)
 {
     uint32_t voters = slow->voters[0] | (slow->half_count == 2 ? slow->voters[1] : 0);
     bool is_there = false;
-    for (int32_t letter = 0; letter < slow->letter_count; letter++) {
-        const struct quorum_position *answer = &by_letter[letter];
-        if (!(voters >> letter & 1) || answer->end == QUORUM_END_UNKNOWN) {
+    for (int32_t label = 0; label < slow->label_count; label++) {
+        const struct quorum_position *answer = &by_label[label];
+        if (!(voters >> label & 1) || answer->end == QUORUM_END_UNKNOWN) {
             continue;
         }
         bool is_same_epoch = answer->epoch == target->epoch;
@@ -76,17 +76,17 @@ static bool is_target(const struct slow *slow,
     return is_there;
 }
 
-/* Fill @by_letter with random responses. Returns a bitmask of the voters that responded. */
+/* Fill @by_label with random responses. Returns a bitmask of the voters that responded. */
 static uint32_t answers_draw(struct prng *prng,
                              const struct slow *slow,
-                             struct quorum_position *by_letter)
+                             struct quorum_position *by_label)
 {
     uint32_t answered = 0;
-    for (int32_t letter = 0; letter < slow->letter_count; letter++) {
+    for (int32_t label = 0; label < slow->label_count; label++) {
         bool is_there = prng_chance(prng, ANSWERS_IN - 1, ANSWERS_IN);
-        by_letter[letter].epoch = (int32_t)prng_below(prng, EPOCHS);
-        by_letter[letter].end = is_there ? (int64_t)prng_below(prng, ENDS) : QUORUM_END_UNKNOWN;
-        answered |= (uint32_t)is_there << letter;
+        by_label[label].epoch = (int32_t)prng_below(prng, EPOCHS);
+        by_label[label].end = is_there ? (int64_t)prng_below(prng, ENDS) : QUORUM_END_UNKNOWN;
+        answered |= (uint32_t)is_there << label;
     }
     return answered;
 }
@@ -95,7 +95,7 @@ static uint32_t answers_draw(struct prng *prng,
 static void draw_readable(struct prng *prng, struct slow *slow, struct quorum_set *set)
 {
     do {
-        slow_draw(prng, LETTERS, slow, set);
+        slow_draw(prng, LABELS, slow, set);
     } while (!quorum_set_reads_allowed(set));
 }
 
@@ -112,11 +112,11 @@ TEST(quorum_read_target, is_the_furthest_when_each_write_quorum_was_asked)
         if (round % CASES_PER_SET == 0) {
             draw_readable(&prng, &slow, &set);
         }
-        struct quorum_position by_letter[DRAW_LETTERS_MAX];
+        struct quorum_position by_label[DRAW_LABELS_MAX];
         struct quorum_position answers[QUORUM_MEMBERS_MAX] = {{0}};
-        uint32_t answered = answers_draw(&prng, &slow, by_letter);
+        uint32_t answered = answers_draw(&prng, &slow, by_label);
         for (int32_t member = 0; member < set.member_count; member++) {
-            answers[member] = by_letter[set.members[member].node.value - 1];
+            answers[member] = by_label[set.members[member].node.value - 1];
         }
         bool is_enough = true;
         bool is_all_met = true;
@@ -128,7 +128,7 @@ TEST(quorum_read_target, is_the_furthest_when_each_write_quorum_was_asked)
 
         struct quorum_position target = {0};
         CHECK_INT(quorum_read_target(&set, answers, &target), is_enough);
-        CHECK(!is_enough || is_target(&slow, by_letter, &target));
+        CHECK(!is_enough || is_target(&slow, by_label, &target));
         CHECK(!is_enough || is_all_met);
     }
 }

@@ -106,7 +106,7 @@ static void check_numbers(const struct quorum_rules *rules)
     static struct slow slow;
     struct quorum_config config = draw_mask((UINT32_C(1) << rules->voter_count) - 1, 1);
     config.rules = *rules;
-    slow = (struct slow){.half_count = 1, .letter_count = rules->voter_count, .configs = {config}};
+    slow = (struct slow){.half_count = 1, .label_count = rules->voter_count, .configs = {config}};
     slow_fill(&slow);
 
     CHECK_INT(quorum_election(rules), fewest(&slow, slow.is_election[0]));

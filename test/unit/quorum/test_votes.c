@@ -24,7 +24,7 @@ static enum quorum_answer answer_of(char drawn, bool is_vote)
     }
 }
 
-static char letter_of(enum quorum_decision decision)
+static char label_of(enum quorum_decision decision)
 {
     return "oyns"[decision];
 }
@@ -88,9 +88,9 @@ TEST(quorum_decide, is_what_the_pictures_say)
             votes[member] = answer_of(drawn, true);
             denials[member] = answer_of(drawn, false);
         }
-        char decided[] = {letter_of(quorum_decide_prevote(&set, votes)),
-                          letter_of(quorum_decide_election(&set, votes)),
-                          letter_of(quorum_decide_absence(&set, denials)), 0};
+        char decided[] = {label_of(quorum_decide_prevote(&set, votes)),
+                          label_of(quorum_decide_election(&set, votes)),
+                          label_of(quorum_decide_absence(&set, denials)), 0};
         CHECK_TEXT(decided, cases[index].expected);
     }
 }
@@ -139,13 +139,13 @@ static enum quorum_decision decide_slow(const struct slow *slow,
     return is_enough ? QUORUM_DECISION_YES : QUORUM_DECISION_OPEN;
 }
 
-static struct answers answers_draw(struct prng *prng, int32_t letter_count)
+static struct answers answers_draw(struct prng *prng, int32_t label_count)
 {
     struct answers answers = {0};
     uint32_t *const kinds[ANSWER_KINDS] = {&answers.yes, &answers.no, &answers.unreadable,
                                            &answers.open};
-    for (int32_t letter = 0; letter < letter_count; letter++) {
-        *kinds[prng_below(prng, ANSWER_KINDS)] |= UINT32_C(1) << letter;
+    for (int32_t label = 0; label < label_count; label++) {
+        *kinds[prng_below(prng, ANSWER_KINDS)] |= UINT32_C(1) << label;
     }
     return answers;
 }
@@ -179,9 +179,9 @@ TEST(quorum_decide, is_what_all_completions_of_the_answers_allow)
 
     for (uint64_t round = 0; round < count; round++) {
         if (round % CASES_PER_SET == 0) {
-            slow_draw(&prng, round % CASES_PER_WIDE_SET == 0 ? DRAW_LETTERS_MAX : 5, &slow, &set);
+            slow_draw(&prng, round % CASES_PER_WIDE_SET == 0 ? DRAW_LABELS_MAX : 5, &slow, &set);
         }
-        struct answers answers = answers_draw(&prng, slow.letter_count);
+        struct answers answers = answers_draw(&prng, slow.label_count);
 
         enum quorum_answer votes[QUORUM_MEMBERS_MAX] = {QUORUM_ANSWER_NONE};
 
@@ -195,7 +195,7 @@ TEST(quorum_decide, is_what_all_completions_of_the_answers_allow)
         CHECK_INT(election, decide_slow(&slow, &answers, false));
         CHECK_INT(quorum_decide_absence(&set, denials), election);
 
-        struct answers more = answers_draw(&prng, slow.letter_count);
+        struct answers more = answers_draw(&prng, slow.label_count);
         uint32_t pending = answers.open | answers.unreadable;
         more = (struct answers){.yes = more.yes & pending,
                                 .no = more.no & pending,

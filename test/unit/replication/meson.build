@@ -22,7 +22,7 @@ test('replication', executable('test_replication', files(
   'test_voter.c'),
   dependencies: model_dep), protocol: 'tap', suite: 'unit', timeout: 120)
 
-# Twenty seconds of walks through all weathers: not in the inner loop.
+# The random walks take about 20 seconds, so they are not in the unit suite.
 test('replication_walk', executable('test_replication_walk',
   'test_walk.c',
   dependencies: model_dep), protocol: 'tap', suite: 'fault', timeout: 600)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/paper - nodes, journals, messages, and the carrying out of effects.
+ * The model cluster's nodes, WALs and network, and the execution of effects.
  */
 #include "model.h"
 
@@ -13,7 +13,7 @@ static void violate(struct paper *paper, const char *what)
     }
 }
 
-/* -- Journals -- */
+/* -- WAL -- */
 
 static void log_apply(struct paper_log *log, const struct paper_op *op)
 {
@@ -35,13 +35,13 @@ static void journal(struct paper *paper, struct paper_node *node, struct paper_o
 {
     log_apply(&node->log, &op);
     if (node->op_count == PAPER_OPS_MAX) {
-        violate(paper, "the paper journal is too short");
+        violate(paper, "the model's WAL queue is full");
         return;
     }
     node->ops[node->op_count++] = op;
 }
 
-/* How much of the log in memory the image has. */
+/* Return the offset up to which the disk image matches the in-memory log. */
 static int64_t durable_end(const struct paper_node *node)
 {
     int64_t end = node->image.offset_end;
@@ -84,7 +84,7 @@ struct paper_message *paper_post(struct paper *paper,
                                  int32_t from,
                                  int32_t to)
 {
-    if (paper->message_count == PAPER_MESSAGES_MAX) { /* A full link loses what it likes. */
+    if (paper->message_count == PAPER_MESSAGES_MAX) { /* The pool is full: drop a random message. */
         uint64_t lost = prng_below(&paper->prng, PAPER_MESSAGES_MAX);
         paper->messages[lost] = paper->messages[--paper->message_count];
     }
@@ -99,7 +99,7 @@ struct paper_message *paper_post(struct paper *paper,
 
 /* -- Checks -- */
 
-/* Check that W voters of configuration @index have what is committed in their images. */
+/* Check that W voters of configuration @index have the committed range on disk. */
 static void check_copies(struct paper *paper,
                          const struct replica *replica,
                          int32_t index,
@@ -119,7 +119,7 @@ static void check_copies(struct paper *paper,
         copies += has_all;
     }
     if (copies < half->write_quorum) {
-        violate(paper, "committed with fewer than W copies on disk");
+        violate(paper, "committed with fewer than W replicas on disk");
     }
 }
 
@@ -155,12 +155,12 @@ static void check_opening(struct paper *paper, int32_t number)
         if (offset >= node->log.offset_end ||
             node->log.records[offset].epoch != paper->committed[offset].epoch ||
             node->log.records[offset].value != paper->committed[offset].value) {
-            violate(paper, "a leader lacks what is committed");
+            violate(paper, "a new leader lacks committed records");
         }
     }
     for (uint32_t index = 0; index < paper->epoch_count; index++) {
         if (paper->epochs_opened[index] == node->replica.promise) {
-            violate(paper, "an epoch was opened twice");
+            violate(paper, "an epoch has two leaders");
         }
     }
     if (paper->epoch_count < PAPER_EPOCHS_MAX) {
@@ -173,7 +173,7 @@ static void check_opening(struct paper *paper, int32_t number)
         }
         paper->counts.rivals++;
         if (replica_lease_holds(&old->replica, paper->now_ns)) {
-            violate(paper, "an epoch was opened under another's lease");
+            violate(paper, "a leader was elected during another leader's lease");
         }
     }
     paper->counts.openings++;
@@ -181,17 +181,17 @@ static void check_opening(struct paper *paper, int32_t number)
 
 /* -- Effects -- */
 
-/* Return which node peer @peer of node @number is. */
+/* Return the node that node @number knows by the peer index @peer. */
 static int32_t node_of(const struct paper *paper, int32_t number, int32_t peer)
 {
     return replica_peer(&paper->nodes[number].replica, peer)->node.value - 1;
 }
 
-/* Tell node @number @event as soon as the effects of this step are carried out. */
+/* Queue @event for node @number until the effects of the current step have been executed. */
 static void later(struct paper *paper, int32_t number, int32_t peer, struct replica_event event)
 {
     if (paper->told_count == PAPER_TOLD_MAX) {
-        violate(paper, "too many steps follow from one");
+        violate(paper, "too many follow-up events");
         return;
     }
     paper->told[paper->told_count++] = (struct paper_told){number, peer, event};
@@ -279,7 +279,7 @@ static void carry_out(struct paper *paper,
         if (message) {
             take_batches(paper, node, effect, message);
         } else {
-            violate(paper, "batches of no message");
+            violate(paper, "an APPEND effect without a message");
         }
         return;
     case REPLICA_EFFECT_OPEN:
@@ -299,10 +299,10 @@ static void carry_out(struct paper *paper,
         return;
     case REPLICA_EFFECT_STOP:
         paper->counts.stops++;
-        violate(paper, "told to cut what is committed");
+        violate(paper, "asked to truncate committed records");
         return;
     case REPLICA_EFFECT_FORGOTTEN:
-        violate(paper, "said to have forgotten what it has");
+        violate(paper, "a healthy disk was reported as rolled back");
         return;
     case REPLICA_EFFECT_CONFIG:
         if (paper_change_end(paper, number)) {
@@ -311,13 +311,13 @@ static void carry_out(struct paper *paper,
                                          .offset_end = node->log.offset_end});
         }
         return;
-    case REPLICA_EFFECT_RESTART: /* On paper no log loses its begin. */
+    case REPLICA_EFFECT_RESTART: /* The model never advances the log start. */
     case REPLICA_EFFECT_ROLE:
         return;
     }
 }
 
-/* Let node @number take one step. Return whether it has promised. */
+/* Run one step on node @number. Returns whether it promised a new epoch. */
 static bool step_one(struct paper *paper,
                      int32_t number,
                      const struct replica_event *event,
@@ -328,7 +328,7 @@ static bool step_one(struct paper *paper,
     paper_twin_step(&paper->twin, node, event);
     replica_step(&node->replica, event);
     if (!paper_twin_is_alike(&paper->twin, node)) {
-        violate(paper, "a step that does not do the same by its short way as by its long one");
+        violate(paper, "the fast path and the general path disagree");
     }
     bool has_promised = false;
     for (uint32_t index = 0; index < node->replica.effect_count; index++) {
@@ -348,7 +348,8 @@ static void step(struct paper *paper,
     bool has_promised = step_one(paper, number, &event, message);
     struct replica_event change;
     const struct paper_node *node = &paper->nodes[number];
-    bool is_told = node->log.offset_end == node->replica.epochs.offset_end; /* APPENDED, that is. */
+    /* No APPENDED event is outstanding. */
+    bool is_told = node->log.offset_end == node->replica.epochs.offset_end;
     if (is_told && paper_config_event(paper, number, &change)) {
         (void)step_one(paper, number, &change, NULL);
     }
@@ -357,7 +358,6 @@ static void step(struct paper *paper,
     }
 }
 
-/* Tell node @number @event, and all nodes what follows from it. */
 void paper_tell(struct paper *paper,
                 int32_t number,
                 struct replica_event event,
@@ -388,7 +388,7 @@ void paper_tell(struct paper *paper,
     }
 }
 
-/* -- What happens -- */
+/* -- Events -- */
 
 void paper_append(struct paper *paper, int32_t number, struct paper_record record)
 {
@@ -418,7 +418,8 @@ void paper_start(struct paper *paper, int32_t number)
         .timeout_ns = PAPER_TIMEOUT_NS,
         .seed = prng_next(&paper->prng),
         .now_ns = paper->now_ns,
-        .asks_first = paper->seed % 2 == 0, /* Stories are told with seed 1. */
+        /* Scripted scenarios use seed 1, and so skip the rollback check. */
+        .asks_first = paper->seed % 2 == 0,
         .effects = paper->effects,
         .progress = node->progress,
         .progress_max = PAPER_NODES_MAX,

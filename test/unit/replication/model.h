@@ -1,21 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/paper - a cluster on paper: the core of each replica is real, all else is an array.
+ * A model cluster for testing the consensus core. The core is real; storage and network are arrays.
  *
- * A record is one number. A node has a log in memory and an image of what would survive a crash;
- * between them stands its journal, a queue of things done that become durable in their order. The
- * network is a bag of messages, of which any may be taken next, twice or never. One seed decides
- * all of it. What the protocol promises is checked as it happens:
+ * A record is a single number. Each node has an in-memory log, a disk image that survives crashes,
+ * and a WAL queue of operations that become durable in order. The network is an unordered pool of
+ * messages, each of which may be delivered next, twice or never. One seed determines the whole run.
+ * These properties are checked at every step:
  *
- *   - an offset that was committed anywhere holds the same record everywhere it is committed
- *   - whoever opens an epoch has all that was committed, and nobody else opened it
- *   - at a leader's commit, W voters of each configuration have the record in their images
- *   - no replica is ever told to cut what is committed
- *   - while a lease holds, nobody else opens an epoch
- *   - a step does the same by its short way and by its long one
- *   - a read, by lease, barrier or quorum, has all that was committed anywhere when it began
+ *   - A committed offset holds the same record on every replica.
+ *   - A new leader has all committed records, and no epoch has two leaders.
+ *   - When a leader commits, W voters of each configuration have the record on disk.
+ *   - No replica is asked to truncate committed records.
+ *   - No leader is elected while another holds a lease.
+ *   - The fast path and the general path of a step give the same result.
+ *   - Every lease, barrier or quorum read sees all that was committed before it began.
  *
- * A violation ends the test with the seed, and the history of the last steps.
+ * A violation fails the test and reports the seed.
  */
 #ifndef REPLICATION_MODEL_H
 #define REPLICATION_MODEL_H
@@ -35,39 +35,39 @@ enum {
     PAPER_TOLD_MAX = 64,
     PAPER_READS_MAX = 8,
     PAPER_CONFIGS_MAX = 256,
-    PAPER_CONFIG_VALUE = 1000000, /* A record with this value or more is a configuration. */
+    PAPER_CONFIG_VALUE = 1000000, /* Records with this value or higher are configurations. */
 };
 
-/* What may happen, each in so many of a thousand steps; what is left is delivery of messages. */
+/* The probability of each event, per thousand steps. The remaining steps deliver messages. */
 struct paper_weights {
     uint32_t time;
     uint32_t propose;
     uint32_t flush;
-    uint32_t restart; /* Of a node that is down. */
+    uint32_t restart; /* Restart a node that is down. */
     uint32_t lose;
     uint32_t repeat;
     uint32_t crash;
-    uint32_t crash_promise; /* Of a node that has just promised. */
+    uint32_t crash_promise; /* Crash a node that has just promised an epoch. */
     uint32_t crash_leader;
-    uint32_t cut; /* A link, one way. */
+    uint32_t cut; /* Break a link in one direction. */
     uint32_t heal;
     uint32_t hand_over;
     uint32_t read;
     uint32_t change;
 };
 
-/* What has happened. */
+/* Statistics of a run. */
 struct paper_counts {
     uint64_t steps;
-    uint64_t commits; /* Records, once each. */
+    uint64_t commits; /* Distinct committed records. */
     uint64_t openings;
     uint64_t truncations;
     uint64_t crashes;
-    uint64_t rivals;   /* Openings while some other believed itself the leader. */
-    uint64_t leases;   /* Times that a leader looked, and held one. */
-    uint64_t reads;    /* That were answered, */
-    uint64_t barriers; /* and of them through a barrier. */
-    uint64_t changes;  /* Of members that were begun, */
+    uint64_t rivals;   /* Elections won while another node still considered itself leader. */
+    uint64_t leases;   /* Times that a leader was found to hold a lease. */
+    uint64_t reads;    /* Completed reads. */
+    uint64_t barriers; /* Completed reads that used a read barrier. */
+    uint64_t changes;  /* Membership changes started. */
     uint64_t changes_ended;
     uint64_t stops;
 };
@@ -85,7 +85,7 @@ struct paper_log {
 
 enum paper_op_kind { PAPER_OP_PROMISE, PAPER_OP_TRUNCATE, PAPER_OP_APPEND };
 
-/* One entry of a journal. */
+/* One WAL entry. */
 struct paper_op {
     enum paper_op_kind kind;
     int64_t offset;
@@ -100,13 +100,13 @@ struct paper_node {
     struct paper_log image;
     struct paper_op ops[PAPER_OPS_MAX];
     uint32_t op_count;
-    int32_t config_index; /* That the core goes by, */
-    int64_t config_end;   /* and where it ends in the log. */
+    int32_t config_index; /* The configuration that the core is using. */
+    int64_t config_end;   /* Its end offset in the log. */
     bool is_up;
     uint64_t starts;
 };
 
-/* A copy of a node's replica that takes the long way, see model_twin.c. */
+/* A copy of a node's consensus state that always takes the general path; see model_twin.c. */
 struct paper_twin {
     struct replica replica;
     struct epoch_row rows[PAPER_OFFSETS_MAX];
@@ -118,7 +118,7 @@ enum paper_kind { PAPER_MESSAGE, PAPER_LIVE, PAPER_CONFIRM };
 
 struct paper_message {
     enum paper_kind kind;
-    uint64_t number; /* In the order of sending. */
+    uint64_t number; /* Increases in send order. */
     int32_t from;
     int32_t to;
     struct replica_envelope envelope;
@@ -129,33 +129,33 @@ struct paper_message {
     uint64_t sent_ns;
 };
 
-/* A configuration that was written: a joint one leads to `next`. */
+/* A configuration that was appended. A joint one has the target `next`. */
 struct paper_config {
     struct quorum_config config;
     struct quorum_config next;
     bool is_joint;
 };
 
-/* A read that was begun. */
+/* A read in progress. */
 struct paper_read {
-    int32_t number; /* Of the node. */
+    int32_t number; /* The node that serves it. */
     bool is_barrier;
     uint64_t since_ns;
     struct quorum_read quorum;
-    int64_t floor; /* What was committed anywhere at its begin. */
+    int64_t floor; /* The highest offset committed anywhere when it began. */
 };
 
-/* A step that follows from another. */
+/* An event queued as a consequence of a step's effects. */
 struct paper_told {
     int32_t number;
-    int32_t peer; /* SENT: to which node. */
+    int32_t peer; /* SENT: the destination node. */
     struct replica_event event;
 };
 
 struct paper {
     uint64_t seed;
     struct prng prng;
-    struct paper_config configs[PAPER_CONFIGS_MAX]; /* The first is that of the begin. */
+    struct paper_config configs[PAPER_CONFIGS_MAX]; /* The first is the initial configuration. */
     uint32_t config_count;
     struct paper_weights weights;
     struct paper_counts counts;
@@ -180,14 +180,14 @@ struct paper {
     int32_t epochs_opened[PAPER_EPOCHS_MAX];
     uint32_t epoch_count;
     bool is_settling;
-    bool is_scripted;      /* Nothing is drawn that a reader would have to guess. */
-    const char *violation; /* NULL: none. */
+    bool is_scripted;      /* Avoid random choices, so that scripted scenarios are predictable. */
+    const char *violation; /* The first violation, or NULL. */
 };
 
-/** Set up a cluster of blank nodes, all up: the voters of @rules. */
+/** Set up a cluster of empty, running nodes: the voters of @rules. */
 void paper_begin(struct paper *paper, uint64_t seed, const struct quorum_rules *rules);
 
-/** Likewise with @learner_count learners behind them. */
+/** Set up a cluster like paper_begin, with @learner_count learners after the voters. */
 void paper_begin_with(struct paper *paper,
                       uint64_t seed,
                       const struct quorum_rules *rules,
@@ -196,112 +196,115 @@ void paper_begin_with(struct paper *paper,
 /** Add @count nodes that are in no configuration yet. */
 void paper_spare(struct paper *paper, int32_t count);
 
-/* -- What can happen -- */
+/* -- Events -- */
 
-/** Tell node @number @event, and all nodes what follows from it. @message: whose batches it takes,
- * or NULL. */
+/** Deliver @event to node @number, followed by all events that result from it. @message supplies
+ * the batches of an APPEND, and may be NULL. */
 void paper_tell(struct paper *paper,
                 int32_t number,
                 struct replica_event event,
                 const struct paper_message *message);
 
-/** Start node @number, which is down, from its image. */
+/** Restart node @number from its disk image. */
 void paper_start(struct paper *paper, int32_t number);
 
-/** Let node @number fall, when the first @op_count entries of its journal had got to its image. */
+/** Crash node @number after the first @op_count queued WAL entries have reached its disk. */
 void paper_crash(struct paper *paper, int32_t number, uint32_t op_count);
 
-/** Let the first @op_count entries of node @number's journal become durable, and tell it. */
+/** Make the first @op_count queued WAL entries of node @number durable, and notify its core. */
 void paper_flush(struct paper *paper, int32_t number, uint32_t op_count);
 
-/** Deliver message @index, which stays in the bag if it @is_kept. */
+/** Deliver message @index. With @is_kept it stays in the pool, to be delivered again. */
 void paper_deliver(struct paper *paper, uint64_t index, bool is_kept);
 
-/** Let node @number, which leads, tell everybody that it is alive. */
+/** Send a heartbeat from the leader @number to all other nodes. */
 void paper_beat(struct paper *paper, int32_t number);
 
-/** Let node @number begin a change of members to @next. False: it may not. */
+/** Start a membership change to @next on node @number. Returns false if it cannot start one. */
 bool paper_change(struct paper *paper, int32_t number, const struct quorum_config *next);
 
-/** Begin a read at node @number, which is up: through a barrier or by a quorum. */
+/** Start a barrier read or a quorum read on the running node @number. */
 void paper_read_begin(struct paper *paper, int32_t number, bool is_barrier);
 
-/** Propose a record to node @number. False: it is not taken. */
+/** Propose a record to node @number. Returns false if it is rejected. */
 bool paper_propose(struct paper *paper, int32_t number);
 
-/* -- For the files of the paper -- */
+/* -- Shared between the model's source files -- */
 
-/** Return who node @number is. */
+/** Return the identity of node @number. */
 struct quorum_member paper_member(int32_t number);
 
-/** Let @twin take @event, which @node has not taken yet. */
+/** Copy the state of @node to @twin and process @event there. Call this before @node processes
+ * it. */
 void paper_twin_step(struct paper_twin *twin,
                      const struct paper_node *node,
                      const struct replica_event *event);
 
-/** Return whether @node, which has taken it, is like @twin. */
+/** Return whether @node and @twin have the same state and effects after the event. */
 bool paper_twin_is_alike(struct paper_twin *twin, const struct paper_node *node);
 
 /** Append @record to the log of node @number. */
 void paper_append(struct paper *paper, int32_t number, struct paper_record record);
 
-/** Return the newest configuration of @records up to @end, and where its record ends. */
+/** Return the index of the newest configuration in @records below @end, and set *@ret_end to its
+ * end offset. */
 int32_t paper_config_newest(const struct paper_record *records, int64_t end, int64_t *ret_end);
 
-/** Find out whether the newest configuration of node @number has changed, and what to tell it. */
+/** Return whether the newest configuration of node @number has changed, and if so fill in the
+ * CONFIG event. */
 bool paper_config_event(struct paper *paper, int32_t number, struct replica_event *ret_event);
 
-/** Append the final configuration at node @number. False: there is no room. */
+/** Append the final configuration on node @number. Returns false if the model is out of space. */
 bool paper_change_end(struct paper *paper, int32_t number);
 
 /** Return the newest configuration that was committed anywhere. */
 const struct paper_config *paper_config_committed(const struct paper *paper);
 
-/** Return whether node @number votes or learns in @config. */
+/** Return whether node @number is a voter or learner in @config. */
 bool paper_is_peer(const struct quorum_config *config, int32_t number);
 
-/** Draw a configuration with the voters that node @number knows, and other learners. */
+/** Generate a configuration with the current voters of node @number and random learners. */
 void paper_config_draw_learners(struct paper *paper,
                                 int32_t number,
                                 struct quorum_config *ret_config);
 
-/** Draw a configuration of the nodes that there are. */
+/** Generate a random configuration of the existing nodes. */
 void paper_config_draw(struct paper *paper, struct quorum_config *ret_config);
 
-/** Put a message into the bag. */
+/** Add a message to the pool, and return it for the caller to fill in. */
 struct paper_message *paper_post(struct paper *paper,
                                  enum paper_kind kind,
                                  int32_t from,
                                  int32_t to);
 
-/** Give @message, a TAIL_ANSWER that arrived, to the reads under way. */
+/** Pass @message, a GET_LOG_END response, to the reads in progress. */
 void paper_reads_answer(struct paper *paper, const struct paper_message *message);
 
-/** Forget the reads of node @number. */
+/** Discard the reads of node @number. */
 void paper_reads_drop(struct paper *paper, int32_t number);
 
-/** Forget the reads that are over. Return what is wrong with one of them, or NULL. */
+/** Check and remove the finished reads. Returns a violation, or NULL. */
 const char *paper_reads_check(struct paper *paper);
 
-/** Return what is wrong with the leases that hold, or NULL. */
+/** Check that every lease holder has all committed records. Returns a violation, or NULL. */
 const char *paper_leases_check(const struct paper *paper);
 
 /* -- Random walks: model_walk.c -- */
 
-/** Return whether what happens @weight times of a thousand happens now. */
+/** Return true with a probability of @weight per thousand. */
 bool paper_chance(struct paper *paper, uint32_t weight);
 
-/** Return weights of a world without faults. */
+/** Return event weights without faults. */
 struct paper_weights paper_calm(void);
 
-/** Return weights drawn for @seed: some of the kinds of trouble, each more or less. */
+/** Return random event weights for @seed, with a random subset of the faults enabled. */
 struct paper_weights paper_drawn(uint64_t seed);
 
-/** Let one thing happen. */
+/** Run one random step. */
 void paper_step(struct paper *paper);
 
-/** End all faults, and let things happen until everybody has all that is committed and one more
- * record is. False if that did not come in @steps. */
+/** Stop all faults, and run until one more record has committed and all members have caught up.
+ * Returns false if that takes more than @steps. */
 bool paper_settle(struct paper *paper, uint64_t steps);
 
 #endif /* REPLICATION_MODEL_H */

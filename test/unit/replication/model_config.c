@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/paper - configurations: records of the log that say who decides.
+ * Membership changes in the model cluster.
  *
- * A record whose value is PAPER_CONFIG_VALUE or more is a configuration, the one at that place of
- * the list of all that were ever written. A node goes by the newest in its log.
+ * A record with the value PAPER_CONFIG_VALUE + i stands for the i-th configuration ever appended.
+ * Each node uses the newest one in its log.
  */
 #include <string.h>
 
@@ -45,7 +45,7 @@ bool paper_config_event(struct paper *paper, int32_t number, struct replica_even
     return true;
 }
 
-/* Return the record of a new configuration, or false if there are too many. */
+/* Register a new configuration and build its record. Returns false if the model is out of space. */
 static bool config_add(struct paper *paper,
                        int32_t number,
                        const struct paper_config *config,

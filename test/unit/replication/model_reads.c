@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/paper - reads under way: what was committed anywhere when one began is not missing.
+ * Reads in the model cluster, and the check that each sees everything committed before it began.
  */
 #include "model.h"
 
@@ -76,8 +76,8 @@ const char *paper_reads_check(struct paper *paper)
             paper->counts.barriers += read.is_barrier;
         }
         if (state == READS_DONE && is_behind) { /* QRD-2, RPL-8 */
-            violation = read.is_barrier ? "a read through a barrier missed what was committed"
-                                        : "a quorum read missed what was committed";
+            violation = read.is_barrier ? "a barrier read missed committed records"
+                                        : "a quorum read missed committed records";
         }
         if (state == READS_ASKING || state == READS_WAITING) {
             paper->reads[kept++] = read;
@@ -93,7 +93,7 @@ const char *paper_leases_check(const struct paper *paper)
         const struct paper_node *node = &paper->nodes[number];
         if (node->is_up && replica_lease_holds(&node->replica, paper->now_ns) &&
             node->replica.committed < paper->committed_end) {
-            return "a read under a lease missed what was committed";
+            return "a lease read missed committed records";
         }
     }
     return NULL;

@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/paper_twin - the short way of a step beside the long one.
+ * Checks that the fast path of a step (replication/step.c) is equivalent to the general path.
  *
- * What nearly all steps are is done by a shorter way than what may come at all
- * (replication/step.c), and both must do the same. So before each step on paper a twin of the
- * replica takes the same event the long way; afterwards the two are held against each other, byte
- * by byte but for their memory, and effect by effect.
+ * Before each step, a copy of the replica processes the same event on the general path. Afterward
+ * the two are compared byte by byte, except for pointers, and effect by effect.
  */
 #include <string.h>
 
@@ -33,7 +31,7 @@ static bool positions_equal(struct quorum_position left, struct quorum_position 
     return left.epoch == right.epoch && left.end == right.end;
 }
 
-/* Only two kinds of message leave on the short way. */
+/* The fast path sends only APPENDs and their responses. */
 static bool messages_equal(const struct replica_message *left, const struct replica_message *right)
 {
     bool is_alike = left->kind == right->kind && left->epoch == right->epoch &&
@@ -68,7 +66,7 @@ static bool effects_equal(const struct replica_effect *left, const struct replic
     return is_alike;
 }
 
-/* Whatever lies between the members of a struct was copied with it. */
+/* Padding bytes are safe to compare, because they were copied too. */
 static bool bytes_alike(const void *left, const void *right, size_t count)
 {
     return memcmp(left, right, count) == 0;
@@ -81,7 +79,7 @@ bool paper_twin_is_alike(struct paper_twin *twin, const struct paper_node *node)
     for (uint32_t index = 0; is_alike && index < replica->effect_count; index++) {
         is_alike = effects_equal(&twin->effects[index], &replica->effects[index]);
     }
-    /* What somebody has promised is only of interest above the own promise. */
+    /* epoch_seen matters only when it is above the promised epoch. */
     bool is_below = twin->replica.epoch_seen <= replica->promise;
     twin->replica.epoch_seen = is_below ? replica->epoch_seen : twin->replica.epoch_seen;
     twin->replica.epochs.rows = replica->epochs.rows;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/paper - choosing what happens next.
+ * Random walks over the model cluster.
  */
 #include <string.h>
 

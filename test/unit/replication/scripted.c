@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/scripted - steps of a table, and how a replica looks in it.
+ * Executes scenario tables and formats replica states; see scripted.h.
  */
 #include "scripted.h"
 
@@ -14,33 +14,33 @@ enum {
     LINE_BYTES = 256,
     TRACE_BYTES = 16384,
     LATE_MAX = 16,
-    ROUNDS_MAX = 1000, /* Of a talk. More: it never ends. */
+    ROUNDS_MAX = 1000, /* A `talk` step that needs more rounds is assumed not to terminate. */
 };
 
 struct scripted {
     struct paper paper;
-    char cells[PAPER_NODES_MAX][CELL_BYTES]; /* As last shown. */
+    char cells[PAPER_NODES_MAX][CELL_BYTES]; /* Each node's last printed state. */
     struct paper_message late[LATE_MAX];
     uint32_t late_count;
     char trace[TRACE_BYTES];
     size_t trace_bytes;
 };
 
-/* What a step names. */
+/* The arguments of a step. */
 struct scripted_step {
     int32_t from; /* The first node. */
     int32_t to;   /* The second. */
     uint32_t nodes;
     uint64_t number;
-    char letter;
+    char label;
 };
 
-/* -- How a replica looks -- */
+/* -- Formatting a replica's state -- */
 
-static size_t put_char(char *text, size_t bytes, char letter)
+static size_t put_char(char *text, size_t bytes, char label)
 {
     CHECK(bytes + 1 < CELL_BYTES);
-    text[bytes] = letter;
+    text[bytes] = label;
     text[bytes + 1] = '\0';
     return bytes + 1;
 }
@@ -56,16 +56,16 @@ static size_t put_epoch(char *text, size_t bytes, int32_t epoch)
     return bytes + (size_t)count;
 }
 
-/* Of an opening batch, and of the records as they come. */
-static const char letters[] = "oabcdefghijklmn";
+/* Symbols for the epoch-start batch and then for each record. */
+static const char labels[] = "oabcdefghijklmn";
 
-static char letter_of(const struct scripted *scripted, const struct paper_record *record)
+static char label_of(const struct scripted *scripted, const struct paper_record *record)
 {
     if (record->value >= PAPER_CONFIG_VALUE) {
         return scripted->paper.configs[record->value - PAPER_CONFIG_VALUE].is_joint ? '&' : '=';
     }
-    CHECK(record->value < sizeof letters - 1);
-    return letters[record->value];
+    CHECK(record->value < sizeof labels - 1);
+    return labels[record->value];
 }
 
 static size_t put_log(const struct scripted *scripted,
@@ -85,7 +85,7 @@ static size_t put_log(const struct scripted *scripted,
         const struct paper_record *record = &log->records[offset];
         bytes = record->epoch == epoch ? bytes : put_epoch(text, bytes, record->epoch);
         epoch = record->epoch;
-        bytes = put_char(text, bytes, letter_of(scripted, record));
+        bytes = put_char(text, bytes, label_of(scripted, record));
     }
     return bytes;
 }
@@ -124,7 +124,8 @@ static void look(const struct scripted *scripted, int32_t number, char *text)
 
 /* -- Messages -- */
 
-/* Return the place of the oldest message from @from to @to in the bag, or the count of the bag. */
+/* Return the index of the oldest message from @from to @to, or the message count if there is
+ * none. */
 static uint32_t oldest(const struct paper *paper, int32_t from, int32_t to)
 {
     uint32_t found = paper->message_count;
@@ -217,11 +218,11 @@ static void do_late(struct scripted *scripted, const struct scripted_step *step)
         paper_deliver(paper, paper->message_count - 1, false);
         return;
     }
-    fail_msg("nothing is late from %c to %c", 'A' + step->from, 'A' + step->to);
+    fail_msg("there is no delayed message from %c to %c", 'A' + step->from, 'A' + step->to);
 }
 
-/* Let node @from flush, and let what it told those of @nodes arrive, one message each. False: there
- * was nothing to do. */
+/* Flush node @from and deliver one of its messages to each of @nodes. Returns false if there was
+ * nothing to do. */
 static bool talk_one(struct paper *paper, int32_t from, uint32_t nodes)
 {
     struct paper_node *node = &paper->nodes[from];
@@ -263,7 +264,7 @@ static void do_talk(struct scripted *scripted, const struct scripted_step *step)
 static void do_append(struct scripted *scripted, const struct scripted_step *step)
 {
     CHECK(paper_propose(&scripted->paper, step->from));
-    CHECK_INT(step->letter, 'a' + (int32_t)scripted->paper.value_last - 1);
+    CHECK_INT(step->label, 'a' + (int32_t)scripted->paper.value_last - 1);
 }
 
 static void do_refuse(struct scripted *scripted, const struct scripted_step *step)
@@ -353,7 +354,7 @@ static void do_heal(struct scripted *scripted, const struct scripted_step *step)
     memset(scripted->paper.cuts, 0, sizeof scripted->paper.cuts);
 }
 
-/* Tell node @number the time if it wants to know, and let it tell all that it lives if it leads. */
+/* Tick node @number if its deadline has passed, and send heartbeats if it is leader. */
 static void run_one(struct scripted *scripted, int32_t number)
 {
     const struct paper *paper = &scripted->paper;
@@ -394,7 +395,7 @@ static const struct scripted_verb {
     {"run", do_run},
 };
 
-/* Read the nodes, the number and the letter of a step. */
+/* Parse the nodes, the number and the record label of a step. */
 static struct scripted_step step_read(const char *text)
 {
     struct scripted_step step = {.from = -1, .to = -1};
@@ -407,7 +408,7 @@ static struct scripted_step step_read(const char *text)
         } else if (*text >= '0' && *text <= '9') {
             step.number = step.number * 10 + (uint64_t)(*text - '0');
         } else if (*text >= 'a' && *text <= 'z') {
-            step.letter = *text;
+            step.label = *text;
         }
     }
     return step;
@@ -415,7 +416,7 @@ static struct scripted_step step_read(const char *text)
 
 static void step_do(struct scripted *scripted, const char *text)
 {
-    size_t length = strcspn(text, " "); /* Of the verb. */
+    size_t length = strcspn(text, " "); /* Length of the verb. */
     struct scripted_step step = step_read(text + (text[0] < 'a' ? 0 : length));
     if (text[0] < 'a') {
         (strchr(text, '>')[1] == '>' ? do_all : do_one)(scripted, &step);
@@ -428,10 +429,11 @@ static void step_do(struct scripted *scripted, const char *text)
             return;
         }
     }
-    fail_msg("there is no step '%s'", text);
+    fail_msg("unknown step '%s'", text);
 }
 
-/* Return where the column of node @number begins in @head, past its end if there is none. */
+/* Return the column of node @number in the header line @head, or the line's length if it has
+ * none. */
 static size_t column_of(const char *head, int32_t number)
 {
     const char *column = strchr(head, 'A' + number);
@@ -447,7 +449,7 @@ static void trace_put(struct scripted *scripted, const char *text, size_t width)
     scripted->trace_bytes += (size_t)count;
 }
 
-/* Show what has changed, in columns that begin where those of @head do. */
+/* Append the changed states to the trace, aligned with the columns of @head. */
 static void cells_put(struct scripted *scripted, const char *head)
 {
     int32_t count = scripted->paper.node_count;
@@ -529,6 +531,6 @@ void scripted_play_with(int32_t voter_count,
     }
     if (strcmp(scripted.trace, table) != 0) {
         (void)fputs(scripted.trace, stderr);
-        fail_msg("the cluster did not do what the table says");
+        fail_msg("the trace above differs from the expected table");
     }
 }

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/epoch_cache, held against logs that are plain arrays of epochs, one for each offset.
+ * Compares replication/epoch_cache.c with a reference that stores the epoch of every offset.
  *
- * The logs are made as leaders make them: each takes a log of those before it up to a batch's end,
- * and goes on under an epoch of its own. Two logs are then alike as far as their epochs are
- * (EPT-2).
+ * Logs are generated as leaders would write them: each copies a prefix of an earlier log and
+ * continues in a new epoch. Two logs are then identical as far as their epochs are (EPT-2).
  */
 #include "base/prng.h"
 #include "lib/case.h"
@@ -12,7 +11,7 @@
 
 enum { LOG_OFFSETS_MAX = 64, LOGS = 6, ROUNDS = 20000 };
 
-/* A log, and the slow truth about it. */
+/* An epoch table and its reference array. */
 struct drawn {
     int32_t epochs[LOG_OFFSETS_MAX];
     struct epoch_row rows[LOG_OFFSETS_MAX];
@@ -31,7 +30,7 @@ static void drawn_append(struct drawn *log, int32_t epoch, int64_t count)
     }
 }
 
-/* Fill @logs as six leaders, one after the other, would leave them. */
+/* Fill @logs with the logs of six successive leaders. */
 static void draw(struct prng *prng, struct drawn logs[LOGS])
 {
     for (int index = 0; index < LOGS; index++) {
@@ -108,7 +107,7 @@ TEST(epochs, say_where_an_epoch_ends)
     }
 }
 
-/* What a leader and a follower say to each other until an append would be taken. */
+/* Simulates the probes between a leader and a follower until an append would succeed. */
 TEST(epochs, lead_to_the_fork_in_few_steps)
 {
     struct prng prng = prng_of(3, 1);

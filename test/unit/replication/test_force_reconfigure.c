@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/force_reconfigure: one replica of three is left, and an operator says so.
+ * Tests of replication/force_reconfigure.c: one replica of three survives, and an operator declares
+ * the others lost.
  */
 #include "lib/case.h"
 #include "quorum/epoch.h"
@@ -13,7 +14,7 @@ enum { END = 10, HAD = 15 };
 static const struct node_id others[] = {{2}, {3}, {4}, {5}};
 static const struct replica_order both = {.nodes = others, .node_count = 2};
 
-/* A, the first of A, B, C, which has had five records more. */
+/* Replica A of A, B, C. It has lost its last five records. */
 struct left {
     struct quorum_config config;
     struct epoch_row rows[8];
@@ -66,7 +67,8 @@ TEST(bury, lets_the_last_one_lead_and_says_what_is_missing)
     int64_t missing = 0;
     left_begin(&left);
     pass(&left);
-    CHECK_INT(left.replica.role, REPLICA_FOLLOWER); /* It has less than it had. */
+    /* It does not campaign, because it has lost records. */
+    CHECK_INT(left.replica.role, REPLICA_FOLLOWER);
 
     CHECK_INT(replica_bury(&left.replica, &both, left.now_ns, &missing, NULL), PYR_OK);
     CHECK_INT(missing, HAD - END);
@@ -77,7 +79,7 @@ TEST(bury, lets_the_last_one_lead_and_says_what_is_missing)
               PYR_ERR_CONDITION); /* There is a leader. */
 }
 
-/* An order that is not needed would only let fewer copies do. */
+/* An unnecessary exclusion would only reduce durability. */
 TEST(bury, refuses_where_enough_are_left)
 {
     static struct left left;
@@ -94,7 +96,7 @@ TEST(bury, refuses_where_enough_are_left)
     CHECK_INT(left.replica.had.end, HAD);
 }
 
-/* The node of a buried disk may come back with another one, and counts like any other then. */
+/* A node that returns with a new disk counts like any other voter. */
 TEST(bury, is_about_disks_and_not_their_nodes)
 {
     static struct left left;
@@ -113,7 +115,7 @@ TEST(bury, is_about_disks_and_not_their_nodes)
     CHECK_INT(left.replica.set.halves[0].voter_count, 3);
 }
 
-/* Tell @left that its members are on their way to others: B and C on new disks. */
+/* Start a membership change that moves B and C to new disks. */
 static void disks_change(struct left *left)
 {
     struct quorum_config next = left->config;
@@ -136,9 +138,10 @@ TEST(bury, means_all_disks_of_a_node_but_the_one_that_answers)
     const struct replica_order order = {.nodes = others, .node_count = 2, .alive = 1U << 3};
     CHECK_INT(replica_bury(&left.replica, &order, left.now_ns, &missing, NULL), PYR_OK);
     CHECK_INT(left.replica.set.halves[0].voter_count, 1);
-    CHECK_INT(left.replica.set.halves[1].voter_count, 3); /* Two of the next are enough. */
+    /* The new configuration still has a quorum. */
+    CHECK_INT(left.replica.set.halves[1].voter_count, 3);
 
-    /* The last new one goes as well. That the others were gone is remembered. */
+    /* Exclude the last new disk too. The earlier exclusions remain in effect. */
     CHECK_INT(replica_bury(&left.replica, &(struct replica_order){others, 1, 0}, left.now_ns,
                            &missing, NULL),
               PYR_OK);
@@ -146,7 +149,7 @@ TEST(bury, means_all_disks_of_a_node_but_the_one_that_answers)
     CHECK_INT(replica_bury(&left.replica, &both, left.now_ns, &missing, NULL), PYR_OK);
 }
 
-/* New disks learn first, while who is left leads alone. */
+/* New disks join as learners while the survivor leads alone. */
 TEST(bury, lets_the_last_one_take_learners)
 {
     static struct left left;
@@ -177,7 +180,7 @@ TEST(bury, lets_the_last_one_take_learners)
     CHECK_INT(left.replica.set.halves[0].voter_count, 1);
 }
 
-/* Let @node, whom @left does not know, ask for its vote with a log that reaches to @end. */
+/* Deliver a pre-vote from the non-member @node, whose log ends at @end. */
 static void stranger_ask(struct left *left, int32_t node, int64_t end)
 {
     const struct replica_envelope stranger = {
@@ -194,7 +197,7 @@ static void stranger_ask(struct left *left, int32_t node, int64_t end)
                                                          .message = &prevote});
 }
 
-/* D and E became voters while A was away. */
+/* D and E became voters while A was offline. */
 TEST(bury, leaves_the_lead_to_a_stranger_who_has_more)
 {
     static struct left left;
@@ -204,7 +207,7 @@ TEST(bury, leaves_the_lead_to_a_stranger_who_has_more)
     stranger_ask(&left, 4, HAD);
     stranger_ask(&left, 5, END + 1);
     stranger_ask(&left, 6, END);
-    stranger_ask(&left, 7, -1); /* Anything may come. */
+    stranger_ask(&left, 7, -1); /* An invalid position must be tolerated. */
 
     struct replica_order order = both;
     for (; order.node_count < 4; order.node_count++) {

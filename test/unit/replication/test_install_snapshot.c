@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/follower: one replica of three is told that what it lacks is gone.
+ * Tests how a follower (replication/follower.c) handles INSTALL_SNAPSHOT.
  */
 #include "lib/case.h"
 #include "quorum/epoch.h"
@@ -10,7 +10,7 @@
 
 enum { OWN_END = 10, COMMITTED = 5, FLOOR = 4711 };
 
-/* B, the second of A, B, C. Its log is 10 offsets of epoch 1.1, of which 5 are committed. */
+/* Replica B of A, B, C. Its log has 10 records of epoch 1.1, of which 5 are committed. */
 struct lagging {
     struct quorum_config config;
     struct epoch_row rows[8];
@@ -48,7 +48,8 @@ static void lagging_begin(struct lagging *lagging)
     replica_init(&lagging->replica, &start);
 }
 
-/* A, which leads epoch 3.1, says that its log begins at @end behind a batch of epoch 2.1. */
+/* Deliver an INSTALL_SNAPSHOT from A, the leader of epoch 3.1, for a log that starts at @end after
+ * a batch of epoch 2.1. */
 static void tell_head(struct lagging *lagging, int64_t end)
 {
     struct replica_envelope envelope = {.from = lagging->config.voters[0]};
@@ -69,7 +70,7 @@ static void tell_durable(struct lagging *lagging, int64_t end)
                                                             .epoch = epoch_at(3)});
 }
 
-/* Return the first effect of @kind of the last step, or NULL. */
+/* Return the last step's first effect of @kind, or NULL. */
 static const struct replica_effect *effect_of(const struct lagging *lagging,
                                               enum replica_effect_kind kind)
 {
@@ -81,7 +82,7 @@ static const struct replica_effect *effect_of(const struct lagging *lagging,
     return NULL;
 }
 
-/* RPL-10, RPL-2: it is emptied once, and says so when the journal has it. */
+/* RPL-10, RPL-2: the log is reset once, and the reset is acknowledged only when it is durable. */
 TEST(head, is_begun_at_and_acknowledged_when_durable)
 {
     static struct lagging lagging;
@@ -95,24 +96,24 @@ TEST(head, is_begun_at_and_acknowledged_when_durable)
     CHECK_INT(position.epoch, epoch_at(2));
     CHECK_INT(lagging.replica.committed, FLOOR);
 
-    tell_durable(&lagging, 0); /* The promise is. */
+    tell_durable(&lagging, 0); /* Only the promised epoch is durable. */
     CHECK(effect_of(&lagging, REPLICA_EFFECT_SEND) == NULL);
     tell_durable(&lagging, FLOOR);
     const struct replica_effect *answer = effect_of(&lagging, REPLICA_EFFECT_SEND);
     if (!answer) {
-        fail_msg("it does not say that it begins there");
+        fail_msg("the follower did not acknowledge the reset");
         return;
     }
     CHECK_INT(answer->message.as.answer.outcome, REPLICA_OUTCOME_ALIKE);
     CHECK_INT(answer->message.as.answer.place, FLOOR);
     CHECK_INT(answer->message.as.answer.durable, FLOOR);
 
-    tell_head(&lagging, FLOOR); /* It comes once more, and late. */
+    tell_head(&lagging, FLOOR); /* A late duplicate. */
     CHECK(effect_of(&lagging, REPLICA_EFFECT_RESTART) == NULL);
     CHECK_INT(epochs_position(&lagging.replica.epochs).end, FLOOR);
 }
 
-/* RPL-4: what is committed here and different there is for somebody to look at. */
+/* RPL-4: a conflict with committed data stops the replica. */
 TEST(head, never_empties_what_is_committed_otherwise)
 {
     static struct lagging lagging;

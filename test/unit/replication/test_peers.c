@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/peers: who has which number, and what goes with a peer when the numbers change.
+ * Tests of replication/peers.c: peer indexes, and how per-peer state moves when they change.
  */
 #include "base/prng.h"
 #include "lib/case.h"
@@ -12,7 +12,7 @@
 
 enum { NODES = 12, LOG_END = 100, DRAWS = 2000, VOTERS_MOST = 5 };
 
-/* One replica, of node 1, that leads. */
+/* The leader, on node 1. */
 struct fixture {
     struct epoch_row rows[2];
     struct replica_effect effects[REPLICA_EFFECTS_MAX];
@@ -27,7 +27,7 @@ static struct quorum_member member_of(int32_t node)
     return (struct quorum_member){.node = {node}, .storage = {{(uint8_t)node}}};
 }
 
-/* A configuration whose voters and learners are the nodes of these letters, A is 1. */
+/* Return a configuration with the given voters and learners, where A is node 1. */
 static struct quorum_config config_of(const char *voters, const char *learners)
 {
     struct quorum_config config = {0};
@@ -72,7 +72,7 @@ static void tell(const struct quorum_config *config, const struct quorum_config 
                                                            .config_next = next});
 }
 
-/* The letters of all peers by number. */
+/* Return the peers as labels, in index order. */
 static const char *peers_text(void)
 {
     static char text[REPLICA_PEERS_MAX + 1];
@@ -86,17 +86,17 @@ static const char *peers_text(void)
     return text;
 }
 
-/* Voters as the set has them, of both configurations, then learners of the newest that vote in
+/* The voters of both configurations come first, then the learners of the newest that vote in
  * neither. */
 TEST(peers, are_numbered_voters_first)
 {
     static const struct {
         const char *voters;
         const char *learners;
-        const char *next_voters; /* NULL: no change. */
+        const char *next_voters; /* NULL if no change is in progress. */
         const char *next_learners;
         const char *peers;
-        int32_t number; /* Of A. */
+        int32_t number; /* The index of A. */
         int32_t peer;
     } table[] = {
         {"ABC", "", NULL, "", "ABC", 0, 0},
@@ -121,15 +121,15 @@ TEST(peers, are_numbered_voters_first)
     }
 }
 
-/* Draw a configuration of which A is a voter. */
+/* Return a random configuration in which A is a voter. */
 static struct quorum_config config_draw(struct prng *prng)
 {
     char nodes[NODES + 1] = "ABCDEFGHIJKL";
     for (uint64_t index = NODES - 1; index > 1; index--) {
         uint64_t other = 1 + prng_below(prng, index);
-        char letter = nodes[index];
+        char label = nodes[index];
         nodes[index] = nodes[other];
-        nodes[other] = letter;
+        nodes[other] = label;
     }
     size_t voters = 1 + (size_t)prng_below(prng, VOTERS_MOST);
     size_t learners = (size_t)prng_below(prng, 3);
@@ -137,13 +137,13 @@ static struct quorum_config config_draw(struct prng *prng)
     char learner_text[NODES + 1] = "";
     memcpy(voter_text, nodes, voters);
     memcpy(learner_text, nodes + voters, learners);
-    size_t place = (size_t)prng_below(prng, voters); /* Of A. */
+    size_t place = (size_t)prng_below(prng, voters); /* The index of A. */
     voter_text[0] = voter_text[place];
     voter_text[place] = 'A';
     return config_of(voter_text, learner_text);
 }
 
-/* What a leader knows of a peer, and what it believes nothing of. */
+/* Check that an existing peer has kept its state, and that a new peer has none. */
 static void check_row(const struct quorum_member *member, int32_t peer, bool was_there)
 {
     const struct replica *replica = &fixture.replica;
@@ -157,8 +157,7 @@ static void check_row(const struct quorum_member *member, int32_t peer, bool was
     CHECK(was_there || fixture.progress[peer].is_probing);
 }
 
-/* From any configuration to any other: whatever was known of a peer is known of it afterwards, and
- * nothing of anybody else. */
+/* Tries random pairs of configurations. */
 TEST(peers, keep_what_is_known_of_them_when_the_numbers_change)
 {
     struct prng prng = prng_of(1, 1);
@@ -186,9 +185,9 @@ TEST(peers, keep_what_is_known_of_them_when_the_numbers_change)
     }
 }
 
-/* -- When -- */
+/* -- When a change may start -- */
 
-/* The opening batch is the one at 90, and the newest configuration ends at 95. */
+/* The newest configuration ends at offset 95. */
 TEST(peers, change_one_at_a_time_and_on_what_is_committed)
 {
     static const struct {
@@ -201,10 +200,12 @@ TEST(peers, change_one_at_a_time_and_on_what_is_committed)
     } table[] = {
         {REPLICA_LEADER, 90, 95, QUORUM_NO_MEMBER, false, true},
         {REPLICA_LEADER, 90, 94, QUORUM_NO_MEMBER, false, false}, /* RPL-9 */
-        {REPLICA_LEADER, 97, 96, QUORUM_NO_MEMBER, false, false}, /* Nothing own is committed. */
-        {REPLICA_LEADER, -1, 96, QUORUM_NO_MEMBER, false, false}, /* It has not opened its epoch. */
-        {REPLICA_LEADER, 90, 95, QUORUM_NO_MEMBER, true, false},  /* One is under way. */
-        {REPLICA_LEADER, 90, 95, 1, false, false},                /* It hands over. */
+        /* No batch of its own epoch is committed. */
+        {REPLICA_LEADER, 97, 96, QUORUM_NO_MEMBER, false, false},
+        /* It has not appended its epoch-start batch. */
+        {REPLICA_LEADER, -1, 96, QUORUM_NO_MEMBER, false, false},
+        {REPLICA_LEADER, 90, 95, QUORUM_NO_MEMBER, true, false}, /* A change is in progress. */
+        {REPLICA_LEADER, 90, 95, 1, false, false}, /* It is transferring leadership. */
         {REPLICA_FOLLOWER, 90, 95, QUORUM_NO_MEMBER, false, false},
     };
 
@@ -226,7 +227,7 @@ static void tell_alone(void *ctx)
     tell(ctx, NULL);
 }
 
-/* Other learners need no joint configuration: nobody counts differently. */
+/* Learners count toward no quorum, so changing them needs no joint configuration. */
 TEST(peers, take_other_learners_at_once_and_nothing_else)
 {
     struct quorum_config config = config_of("ABC", "D");
@@ -241,7 +242,7 @@ TEST(peers, take_other_learners_at_once_and_nothing_else)
     EXPECT_ABORT(tell_alone, &voters); /* RPL-9 */
 }
 
-/* -- Strangers -- */
+/* -- Non-members -- */
 
 static struct replica_message vote_of(int64_t config_end, int32_t node)
 {
@@ -252,8 +253,8 @@ static struct replica_message vote_of(int64_t config_end, int32_t node)
         .as.candidacy = {.log = {epoch_of(1, (struct node_id){1}), LOG_END}}};
 }
 
-/* Who is in no configuration here is heard, but not in the name of a known node from another disk,
- * unless it knows of a newer configuration. */
+/* A non-member's request is served, unless it comes from a known node with a different disk and no
+ * newer configuration. */
 TEST(peers, listen_to_strangers)
 {
     struct quorum_member other_disk = member_of(2);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/quorum_read, and the barrier of replica.h: one replica of three, and what it is told.
+ * Tests of quorum reads (replication/quorum_read.c) and of the leader's read barrier.
  */
 #include "lib/case.h"
 #include "quorum/epoch.h"
@@ -10,7 +10,7 @@
 
 enum { ROWS_MAX = 4, NUMBER = 7, RUN = 70 };
 
-/* B, the second of A, B, C. */
+/* Replica B of A, B, C. */
 struct reader {
     struct quorum_config config;
     struct epoch_row rows[ROWS_MAX];
@@ -26,7 +26,7 @@ static int32_t epoch_at(int32_t round, int32_t node)
     return epoch_of(round, (struct node_id){node});
 }
 
-/* Ten offsets of 1.1, then five of 2.3. */
+/* The log has ten records of epoch 1.1, then five of 2.3. */
 static void reader_begin(int64_t committed)
 {
     memset(&reader, 0, sizeof reader);
@@ -58,7 +58,7 @@ static struct replica_message answer_of(uint64_t run, uint64_t number, struct qu
                                     .as.tail = {.run = run, .number = number, .log = log}};
 }
 
-/* The answer of A, which reaches further than anybody. */
+/* Start a read, deliver one response, and return the read's state. */
 static enum reads_state state_after(struct quorum_member from, struct replica_message answer)
 {
     struct quorum_read read;
@@ -84,8 +84,8 @@ TEST(reads, ask_every_voter_but_themselves)
     CHECK_INT(reads_state(&read, &reader.replica), READS_ASKING);
 }
 
-/* What is committed here, (epoch, end), against the furthest answer (QRD-2). Its own log ends at
- * 2.3:15 and is among them. */
+/* QRD-2: the local commit position must reach the highest response. The reader's own log end,
+ * 2.3:15, is one of the responses. */
 TEST(reads, wait_for_the_furthest_answer)
 {
     const struct {
@@ -93,12 +93,12 @@ TEST(reads, wait_for_the_furthest_answer)
         struct quorum_position answer;
         enum reads_state state;
     } table[] = {
-        {12, {epoch_at(2, 3), 12}, READS_WAITING}, /* Its own log is further. */
-        {15, {epoch_at(2, 3), 12}, READS_DONE},    /* Nobody has more than is committed. */
+        {12, {epoch_at(2, 3), 12}, READS_WAITING}, /* The reader's own log is ahead. */
+        {15, {epoch_at(2, 3), 12}, READS_DONE},    /* Everything is committed. */
         {15, {epoch_at(2, 3), 16}, READS_WAITING}, /* One more record. */
-        {15, {epoch_at(1, 1), 99}, READS_DONE},    /* A tail that 2.3 has cut. */
+        {15, {epoch_at(1, 1), 99}, READS_DONE},    /* A tail that epoch 2.3 has truncated. */
         {15, {epoch_at(3, 1), 11}, READS_WAITING}, /* Shorter, but newer. */
-        {15, {EPOCH_NONE, 0}, READS_DONE},         /* It has nothing. */
+        {15, {EPOCH_NONE, 0}, READS_DONE},         /* An empty log. */
         {10, {EPOCH_NONE, 0}, READS_WAITING},
     };
 
@@ -110,7 +110,7 @@ TEST(reads, wait_for_the_furthest_answer)
     }
 }
 
-/* What a voter had before the read began says nothing about what was committed meanwhile. */
+/* A response from before the read began says nothing about later commits. */
 TEST(reads, count_answers_to_their_own_question_only)
 {
     struct quorum_position level = {epoch_at(2, 3), 15};
@@ -120,8 +120,8 @@ TEST(reads, count_answers_to_their_own_question_only)
         enum reads_state state;
     } table[] = {
         {answer_of(RUN, NUMBER, level), READS_DONE},
-        {answer_of(RUN, NUMBER - 1, level), READS_ASKING}, /* QRD-1: an earlier read's. */
-        {answer_of(RUN - 1, NUMBER, level), READS_ASKING}, /* Of an earlier run of this process. */
+        {answer_of(RUN, NUMBER - 1, level), READS_ASKING}, /* QRD-1: for an earlier read. */
+        {answer_of(RUN - 1, NUMBER, level), READS_ASKING}, /* For an earlier run of the process. */
         {answer_of(RUN, NUMBER, (struct quorum_position){EPOCH_NONE, -1}), READS_ASKING},
     };
 
@@ -142,11 +142,12 @@ TEST(reads, count_voters_only_and_each_once)
 
     CHECK_INT(state_after(other_disk, answer), READS_ASKING);
     CHECK_INT(state_after(stranger, answer), READS_ASKING);
-    CHECK_INT(state_after(reader.config.voters[1], answer), READS_ASKING); /* Itself, once more. */
+    /* The reader itself does not count twice. */
+    CHECK_INT(state_after(reader.config.voters[1], answer), READS_ASKING);
     CHECK_INT(state_after(reader.config.voters[2], answer), READS_DONE);
 }
 
-/* In every role: a follower here. */
+/* Every role responds; this replica is a follower. */
 TEST(reads, are_answered_with_the_end_of_the_log)
 {
     reader_begin(12);
@@ -170,7 +171,7 @@ TEST(reads, are_answered_with_the_end_of_the_log)
     CHECK_INT(effect->message.as.tail.log.end, 15);
 }
 
-/* The reader's configuration is of old, and R of it meet no write quorum of the newer one. */
+/* R voters of a stale configuration need not intersect the write quorums of the newer one. */
 TEST(reads, wait_for_a_configuration_that_an_answer_knows)
 {
     reader_begin(15);
@@ -195,9 +196,9 @@ TEST(reads, begin_anew_when_the_configuration_changes)
     CHECK(!reads_asks(&read, &reader.replica, 0));
 }
 
-/* -- The barrier -- */
+/* -- Read barrier -- */
 
-/* A read began at 100. The leader is B; its opening batch is the one at 14. */
+/* The read began at time 100. B is leader, with its epoch-start batch at offset 14. */
 TEST(barrier, holds_by_rounds_sent_after_the_read_began)
 {
     const struct {
@@ -206,13 +207,13 @@ TEST(barrier, holds_by_rounds_sent_after_the_read_began)
         uint64_t confirmed_ns[3];
         bool holds;
     } table[] = {
-        {REPLICA_LEADER, 15, {101, 0, 0}, true},      /* With itself, two of three. */
-        {REPLICA_LEADER, 15, {0, 0, 101}, true},      /* Whosever. */
-        {REPLICA_LEADER, 15, {0, 0, 0}, false},       /* Itself alone. */
-        {REPLICA_LEADER, 15, {99, 0, 99}, false},     /* RPL-8: confirmed, but before. */
-        {REPLICA_LEADER, 15, {100, 0, 50}, false},    /* Sent at that very time: perhaps before. */
-        {REPLICA_LEADER, 14, {101, 0, 101}, false},   /* It does not know what is committed. */
-        {REPLICA_FOLLOWER, 15, {101, 0, 101}, false}, /* No more. */
+        {REPLICA_LEADER, 15, {101, 0, 0}, true},    /* Two of three, counting the leader. */
+        {REPLICA_LEADER, 15, {0, 0, 101}, true},    /* Either follower will do. */
+        {REPLICA_LEADER, 15, {0, 0, 0}, false},     /* Only the leader. */
+        {REPLICA_LEADER, 15, {99, 0, 99}, false},   /* RPL-8: confirmed before the read began. */
+        {REPLICA_LEADER, 15, {100, 0, 50}, false},  /* The same timestamp may have been earlier. */
+        {REPLICA_LEADER, 14, {101, 0, 101}, false}, /* The epoch-start batch is not committed. */
+        {REPLICA_FOLLOWER, 15, {101, 0, 101}, false}, /* No longer leader. */
     };
 
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {
@@ -225,7 +226,7 @@ TEST(barrier, holds_by_rounds_sent_after_the_read_began)
     }
 }
 
-/* It is about what was, not about what may come: unlike the lease. */
+/* Unlike a lease, a barrier depends only on the past. */
 TEST(barrier, holds_while_a_leader_hands_over)
 {
     reader_begin(15);

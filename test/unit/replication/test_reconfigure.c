@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Changes of members, each as a table: replication/peers.c, and what replication/leader.c does
- * about them. A node that is in no configuration stands in the last columns. How to read one:
- * scripted.h.
+ * Membership change scenarios for replication/peers.c and replication/leader.c. Nodes that start
+ * outside the configuration are in the last columns. scripted.h explains the tables.
  */
 #include "lib/case.h"
 #include "scripted.h"
 
-/* D takes C's place. The joint configuration (&) needs two of A, B, C and two of A, B, D; when it
- * is settled the final one (=) follows by itself, and counts without C. */
+/* D replaces C. The joint configuration (&) needs two of A, B, C and two of A, B, D. Once it is
+ * committed, the leader appends the final one (=), which does not need C. */
 TEST(members, replaces_a_voter)
 {
     static const char table[] =
@@ -29,7 +28,8 @@ TEST(members, replaces_a_voter)
     scripted_play(3, 2, table);
 }
 
-/* A and B are two of the old voters, and only one of the new: a is committed when D has it, too. */
+/* A, B and C are a quorum of the old voters but not of the new ones, so record a commits only when
+ * D has it too. */
 TEST(members, needs_both_configurations_to_commit)
 {
     static const char table[] =
@@ -44,8 +44,8 @@ TEST(members, needs_both_configurations_to_commit)
     scripted_play(3, 2, table);
 }
 
-/* A strikes itself off. It leads until that is committed, by the disks of B and C alone, and at its
- * next look tells the voter that has most to stand: nobody waits for a timeout. */
+/* A removes itself. It leads until B and C have committed that, and then transfers leadership, so
+ * there is no election timeout. */
 TEST(members, leads_on_until_it_has_struck_itself_off)
 {
     static const char table[] =
@@ -65,8 +65,8 @@ TEST(members, leads_on_until_it_has_struck_itself_off)
     scripted_play(3, 2, table);
 }
 
-/* A alone has the batch that would make it a cluster of A, D and E, and E and D would elect it. B,
- * elected by the old voters, cuts it: A goes by the old ones again, and D is nobody to it. */
+/* The change to A, D, E reaches only A and D. B is elected by the old voters and truncates it, and
+ * A reverts to the old configuration. */
 TEST(members, restores_the_configuration_when_its_batch_is_cut)
 {
     static const char table[] = "step              A                 B                 C           "
@@ -116,8 +116,8 @@ TEST(members, restores_the_configuration_when_its_batch_is_cut)
     scripted_play(3, 2, table);
 }
 
-/* B is all that is left of A and B, but A alone has the batch that says so, and is no voter by it:
- * unless A stands, nobody can ever win. It leads until B has that batch. */
+/* Only A has the final configuration, which makes B the sole voter. B cannot win without it, so A
+ * must campaign although it is removed, and lead until B has that batch. */
 TEST(members, stands_although_it_is_struck_off)
 {
     static const char table[] = "step                A                 B\n"
@@ -144,8 +144,8 @@ TEST(members, stands_although_it_is_struck_off)
     scripted_play(1, 1, table);
 }
 
-/* C was away while C, D and E took over, and neither D nor E is in a configuration that C knows. D
- * sends batches all the same, and they say why. */
+/* C is offline while the voters change to C, D, E. It must accept batches from D, which is in no
+ * configuration that it knows. */
 TEST(members, listens_to_a_leader_it_does_not_know)
 {
     static const char table[] = "step              A                 B                 C           "
@@ -169,8 +169,8 @@ TEST(members, listens_to_a_leader_it_does_not_know)
     scripted_play(3, 2, table);
 }
 
-/* B is the only voter by now, and has confirmed the lease of A, which leaves but has not left. When
- * B falls and comes back, it waits before it stands like any other. */
+/* B is now the sole voter, but has confirmed the lease of A, which has not stepped down yet. After
+ * a restart, B must wait for the election timeout. */
 TEST(members, is_bound_to_a_leader_that_leaves)
 {
     static const char table[] = "step              A                 B\n"
@@ -186,8 +186,8 @@ TEST(members, is_bound_to_a_leader_that_leaves)
     scripted_play(2, 2, table);
 }
 
-/* C was away and does not know that it is no voter any more. Who knows it to be committed says so
- * when C asks, and C asks no more, until it is admitted again. */
+/* C was removed while offline. The response to its pre-vote says so, and it stops campaigning until
+ * it is added again. */
 TEST(members, are_told_that_they_are_removed)
 {
     static const char table[] =

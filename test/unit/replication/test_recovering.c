@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/recovering: one of A, B, C starts after a crash, and had answered from memory. RPL-12
+ * Tests of replication/recovering.c: one of A, B, C restarts after acknowledging unsynced writes
+ * (RPL-12).
  */
 #include "lib/case.h"
 #include "quorum/commit.h"
@@ -11,7 +12,7 @@
 
 enum { A, B, C, END = 10, EPOCH = 2 * EPOCH_NODES + A + 1, LATER = 3 * EPOCH_NODES + C + 1 };
 
-/* The replica that is looked at. A led the epoch in which its log ends. */
+/* The replica under test. A led the last epoch in its log. */
 struct one {
     struct quorum_config config;
     struct epoch_row rows[8];
@@ -53,7 +54,7 @@ static void begin(int32_t self, bool is_suspect)
     one.now_ns = 4 * TIMEOUT_NS;
 }
 
-/* Give it @message of @from; return the last that it sends then, or a message of no kind. */
+/* Deliver @message from @from. Returns the last message sent in reaction, or one of kind NONE. */
 static struct replica_message hear(int32_t from, struct replica_message message)
 {
     const struct replica_envelope envelope = {.from = one.config.voters[from], .run = 2};
@@ -67,7 +68,7 @@ static struct replica_message hear(int32_t from, struct replica_message message)
     return sent;
 }
 
-/* Let @from answer that its log ends at @end, and never reached beyond @reach. */
+/* Deliver a response from @from with the log end @end and the upper bound @reach. */
 static void answer(int32_t from, int64_t end, int64_t reach)
 {
     (void)hear(from, (struct replica_message){.kind = REPLICA_TAIL_ANSWER,
@@ -82,7 +83,7 @@ static struct replica_tail ask(uint64_t number)
         .as.tail;
 }
 
-/* Return whether it would elect C, whose log ends at @end in @epoch. */
+/* Return whether the replica would vote for C if C's log ended at @end in @epoch. */
 static bool elects(int32_t epoch, int64_t end)
 {
     const struct replica_message prevote = {.kind = REPLICA_PREVOTE,
@@ -91,7 +92,7 @@ static bool elects(int32_t epoch, int64_t end)
     return hear(C, prevote).as.ballot.is_granted;
 }
 
-/* Let the leader of @epoch send what follows on @before, up to @end. */
+/* Deliver an APPEND from the leader of @epoch that covers @before to @end. */
 static void append(int32_t epoch, struct quorum_position before, int64_t end)
 {
     (void)hear(epoch_node(epoch).value - 1,
@@ -102,7 +103,7 @@ static void append(int32_t epoch, struct quorum_position before, int64_t end)
                    .as.batches = {.before = before, .epoch = epoch, .offset_end = end}});
 }
 
-/* Let it tell from memory what it has; return how much it does. */
+/* Allow relaxed acknowledgement of the whole log, and return the offset that is acknowledged. */
 static int64_t held(void)
 {
     step((struct replica_event){.kind = REPLICA_EVENT_HELD,
@@ -117,7 +118,7 @@ TEST(suspect, elects_nobody_who_may_have_less_than_it_had)
 
     begin(B, true);
     CHECK(!elects(EPOCH, END + 1000));
-    CHECK(elects(LATER, END)); /* Who opened that epoch was elected without it. */
+    CHECK(elects(LATER, END)); /* That epoch's leader was elected without this replica. */
     step((struct replica_event){.kind = REPLICA_EVENT_TIME});
     CHECK_INT(one.replica.role, REPLICA_FOLLOWER);
     CHECK_INT(one.replica.effect_count, 1);
@@ -141,7 +142,7 @@ TEST(suspect, goes_by_the_word_of_who_led_and_of_nobody_else)
     CHECK_INT(ask(1).log.end, END + 5);
 }
 
-/* The furthest may fall, too. Then nobody has what was waited for. */
+/* The voter with the longest log may crash too, which lowers the bound. */
 TEST(suspect, asks_all_if_it_led_and_again_until_it_has_that_much)
 {
     begin(A, true);
@@ -161,7 +162,7 @@ TEST(suspect, asks_all_if_it_led_and_again_until_it_has_that_much)
     CHECK(elects(EPOCH, END));
 }
 
-/* An older program says nothing of it, and has acknowledged nothing from memory. */
+/* An older version reports no bound, and never acknowledged unsynced writes. */
 TEST(suspect, is_cleared_by_a_leader_that_knows_of_no_such_thing)
 {
     begin(B, true);
@@ -171,7 +172,7 @@ TEST(suspect, is_cleared_by_a_leader_that_knows_of_no_such_thing)
     CHECK(elects(EPOCH, END));
 }
 
-/* Who is still there may have more, and is heard first. */
+/* The remaining voters may have more, and must still respond. */
 TEST(suspect, waits_only_for_those_whom_an_operator_has_not_given_up)
 {
     const struct node_id led = {A + 1};
@@ -184,7 +185,8 @@ TEST(suspect, waits_only_for_those_whom_an_operator_has_not_given_up)
     CHECK_INT(
         replica_bury(&one.replica, &(struct replica_order){&led, 1, 0}, one.now_ns, &missing, NULL),
         PYR_OK);
-    CHECK_INT(one.replica.set.halves[0].voter_count, 3); /* Two are enough: nobody is buried. */
+    /* Two voters are a quorum, so none is excluded. */
+    CHECK_INT(one.replica.set.halves[0].voter_count, 3);
     CHECK_INT(replica_awaited(&one.replica), 1 << C);
 
     answer(C, END + 5, END + 5);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/rollback_check: one replica of three starts, and asks what it had told the others.
+ * Tests of replication/rollback_check.c: one replica of three restarts and asks its peers what it
+ * had reported to them.
  */
 #include "lib/case.h"
 #include "quorum/epoch.h"
@@ -10,7 +11,7 @@
 
 enum { RUN = 7, END = 10, LONGER = 20 };
 
-/* B, the second of A, B, C. Its log is 10 offsets of epoch 2.1. */
+/* Replica B of A, B, C. Its log has 10 records of epoch 2.1. */
 struct starting {
     struct quorum_config config;
     struct epoch_row rows[8];
@@ -25,7 +26,7 @@ static int32_t epoch_at(int32_t round)
     return epoch_of(round, (struct node_id){1});
 }
 
-/* Start B, whose log was made with the members @first, or with A, B, C. */
+/* Start B with the initial configuration @first, or with A, B, C if that is NULL. */
 static void starting_begin_with(struct starting *starting,
                                 const struct quorum_config *first,
                                 uint64_t seed)
@@ -74,7 +75,8 @@ static void hear(struct starting *starting, int32_t from, const struct replica_m
                                                              .message = message});
 }
 
-/* Node @from says that it had heard of the promise @epoch, and of the log up to @end. */
+/* Deliver a response from @from saying that B had reported the promised epoch @epoch and the
+ * durable offset @end. */
 static void answer(struct starting *starting, int32_t from, int32_t epoch, int64_t end)
 {
     struct replica_message message = {.kind = REPLICA_TAIL_ANSWER,
@@ -82,7 +84,7 @@ static void answer(struct starting *starting, int32_t from, int32_t epoch, int64
     hear(starting, from, &message);
 }
 
-/* RPL-11: and nothing else is said or taken before. */
+/* RPL-11: until then, the replica ignores all other messages. */
 TEST(recall, asks_all_and_goes_on_when_they_have_answered)
 {
     static struct starting starting;
@@ -103,15 +105,16 @@ TEST(recall, asks_all_and_goes_on_when_they_have_answered)
 
     answer(&starting, 0, epoch_at(2), END);
     CHECK(starting.replica.is_asking);
-    answer(&starting, 2, epoch_at(1), LONGER); /* Longer, and cut since. */
+    /* Longer, but from an older epoch and since truncated. */
+    answer(&starting, 2, epoch_at(1), LONGER);
     CHECK(!starting.replica.is_asking);
     pass(&starting, TIMEOUT_NS); /* RPL-7 */
     hear(&starting, 0, &vote);
     CHECK_INT(starting.replica.promise, epoch_at(3));
 }
 
-/* A log leaves a node and comes back, empty and as another member, while an answer to its first
- * stay is on a slow link. What that one had promised is nothing that this one has forgotten. */
+/* A partition leaves a node and returns as a new, empty member, while a response to the old member
+ * is still in flight. That response must not stop the new member. */
 TEST(recall, takes_no_answer_that_an_earlier_stay_asked_for)
 {
     static struct starting asker;
@@ -135,7 +138,7 @@ TEST(recall, takes_no_answer_that_an_earlier_stay_asked_for)
     CHECK_INT(asker.replica.role, REPLICA_STOPPED);
 }
 
-/* RPL-11: for good, whoever else says what. */
+/* RPL-11: one peer's evidence is enough, whatever the others report. */
 TEST(recall, stops_a_replica_that_has_forgotten)
 {
     static const struct quorum_position seen[] = {{2, END + 1}, {3, 0}};
@@ -152,8 +155,8 @@ TEST(recall, stops_a_replica_that_has_forgotten)
     }
 }
 
-/* RPL-11: also where the disk is of a moment before a cut, and its log longer than what it told of.
- * Whoever does not know what that ended with says nothing of it. */
+/* RPL-11: the disk was rolled back to before a truncation, so its log is longer than reported. This
+ * is detected only if the peer knows the epoch of the last reported batch. */
 TEST(recall, finds_a_tail_that_was_cut_since)
 {
     for (int32_t known = 0; known < 2; known++) {
@@ -172,7 +175,7 @@ TEST(recall, finds_a_tail_that_was_cut_since)
     }
 }
 
-/* What another had heard of ended with a batch of that leader's epoch, or of one below. */
+/* The last reported batch belongs to that leader's epoch or an earlier one. */
 TEST(recall, knows_the_last_batch_of_what_it_heard)
 {
     static struct starting starting;
@@ -188,7 +191,7 @@ TEST(recall, knows_the_last_batch_of_what_it_heard)
     CHECK_INT(recall_batch(replica, (struct quorum_position){epoch_at(3), END}), EPOCH_NONE);
 }
 
-/* One may be away, so that a timeout is over; more, so that it waits longer; never all. */
+/* A quorum of responses ends the check after a delay. With no response it never ends. */
 TEST(recall, waits_longer_the_fewer_answer)
 {
     static struct starting starting;
@@ -198,7 +201,7 @@ TEST(recall, waits_longer_the_fewer_answer)
     pass(&starting, 3 * TIMEOUT_NS);
     CHECK(starting.replica.is_asking);
     pass(&starting, TIMEOUT_NS);
-    CHECK(!starting.replica.is_asking); /* Two of three know of nothing. */
+    CHECK(!starting.replica.is_asking); /* Two of three voters report no loss. */
 
     starting_begin(&starting);
     for (int times = 0; times < 20; times++) {
@@ -207,7 +210,7 @@ TEST(recall, waits_longer_the_fewer_answer)
     CHECK(starting.replica.is_asking);
 }
 
-/* The leader remembers what was acknowledged, and says so to who asks. */
+/* A replica remembers the durable state that a peer reported, and returns it on request. */
 TEST(recall, is_answered_with_what_was_told)
 {
     static struct starting starting;
@@ -229,7 +232,7 @@ TEST(recall, is_answered_with_what_was_told)
     CHECK_INT(starting.effects[0].message.as.tail.seen.end, END - 1);
 }
 
-/* The members that an older copy of a disk knows may have heard nothing of what came since. */
+/* The voters in a rolled-back disk's configuration may not know about later writes. */
 TEST(recall, waits_for_who_leads_now_if_there_are_newer_members)
 {
     static struct starting starting;
@@ -244,12 +247,14 @@ TEST(recall, waits_for_who_leads_now_if_there_are_newer_members)
 
     const struct replica_message append = {.kind = REPLICA_APPEND, .epoch = epoch_at(4)};
     hear(&starting, 0, &append);
-    CHECK_INT(starting.replica.effect_count, 0); /* It has answered. */
+    /* It has already responded, so it is not queried again. */
+    CHECK_INT(starting.replica.effect_count, 0);
     answer(&starting, 2, EPOCH_NONE, 0);
     CHECK(!starting.replica.is_asking);
 }
 
-/* Who has more than this disk is waited for, though not for ever: it may be gone for good. */
+/* Votes are reserved for the longest log, but only for a while, because that replica may be
+ * lost. */
 TEST(recall, elects_nobody_for_a_while_who_has_less_than_the_furthest)
 {
     static struct starting starting;
@@ -268,7 +273,7 @@ TEST(recall, elects_nobody_for_a_while_who_has_less_than_the_furthest)
     struct replica_message vote = {.kind = REPLICA_PREVOTE,
                                    .epoch = epoch_of(3, (struct node_id){3}),
                                    .as.candidacy.log = {epoch_at(2), LONGER - 1}};
-    pass(&starting, 2 * TIMEOUT_NS); /* Nor does it stand itself. */
+    pass(&starting, 2 * TIMEOUT_NS); /* It does not campaign either. */
     CHECK_INT(starting.replica.role, REPLICA_FOLLOWER);
     hear(&starting, 2, &vote);
     CHECK(!starting.effects[0].message.as.ballot.is_granted);
@@ -281,8 +286,8 @@ TEST(recall, elects_nobody_for_a_while_who_has_less_than_the_furthest)
     CHECK(starting.effects[0].message.as.ballot.is_granted);
 }
 
-/* B hears of the log's newest members, as it does before anything else: of @next, and during its
- * start also of those that they have taken the place of. */
+/* Deliver the startup CONFIG event for @next. With @is_ending, it also lists the previous
+ * voters. */
 static void learn(struct starting *starting, const struct quorum_config *next, bool is_ending)
 {
     replica_step(&starting->replica,
@@ -294,7 +299,7 @@ static void learn(struct starting *starting, const struct quorum_config *next, b
                                          .is_ending = is_ending});
 }
 
-/* A has left, and may have led until now: it is asked. But it may also be gone for good. */
+/* The removed voter A may have led until now, so it is queried. But it may never respond. */
 TEST(recall, asks_who_leaves_and_does_not_need_them)
 {
     static struct starting starting;
@@ -327,7 +332,7 @@ TEST(recall, asks_who_leaves_and_does_not_need_them)
     }
 }
 
-/* The log was made with B alone, and has others by now: B is told so, and asks them. */
+/* The log started with B as its sole voter, but now has other voters, which B must query. */
 TEST(recall, asks_those_who_came_after_a_log_of_one)
 {
     static struct starting starting;
@@ -341,11 +346,11 @@ TEST(recall, asks_those_who_came_after_a_log_of_one)
     CHECK(starting.replica.is_asking);
 
     starting_begin_with(&starting, &alone, 1);
-    pass(&starting, 0); /* Nobody came: it leads at once. */
+    pass(&starting, 0); /* With no other voters, it campaigns at once. */
     CHECK_INT(starting.replica.role, REPLICA_CANDIDATE);
 }
 
-/* Start B, by its disk the only voter of its log, as one of several nodes. */
+/* Start B as the sole voter of its log, in a cluster with other nodes. */
 static void starting_begin_sole(struct starting *starting)
 {
     starting_begin(starting);
@@ -357,7 +362,8 @@ static void starting_begin_sole(struct starting *starting)
     pass(starting, 0);
 }
 
-/* Its disk may be from before others came. Then their leader speaks to it, and knows. */
+/* The disk may predate a membership change. The current leader then contacts the replica and
+ * detects the rollback. */
 TEST(recall, listens_where_it_was_the_only_voter)
 {
     static struct starting starting;
@@ -387,8 +393,8 @@ TEST(recall, leads_alone_when_nobody_has_spoken)
     CHECK_INT(starting.replica.role, REPLICA_CANDIDATE);
 }
 
-/* All whom B knows have left the log, and are gone. Those who came after them cannot elect a leader
- * without B: it asks the one that wants to lead, and helps it after a while. */
+/* All voters that B knows are gone, and their successors need B's vote. B queries the candidate,
+ * and ends the check after the long timeout. */
 TEST(recall, asks_who_wants_to_lead_by_newer_members)
 {
     static struct starting starting;
@@ -399,7 +405,8 @@ TEST(recall, asks_who_wants_to_lead_by_newer_members)
     pass(&starting, 0);
 
     hear(&starting, 0, &wish);
-    CHECK_INT(starting.replica.effect_count, 0); /* By older members: it may know nothing. */
+    /* A candidate without a newer configuration is not queried. */
+    CHECK_INT(starting.replica.effect_count, 0);
     wish.config_end = END + 1;
     hear(&starting, 0, &wish);
     CHECK_INT(starting.replica.effect_count, 1);
@@ -413,8 +420,9 @@ TEST(recall, asks_who_wants_to_lead_by_newer_members)
     CHECK(!starting.replica.is_asking);
 }
 
-/* Others that start wait for the furthest log, so that it leads. Who has left does not: it once had
- * two wait in vain for a log that no member had, until they elected one that had forgotten. */
+/* Restarting replicas wait for the longest reported log to become leader. A removed replica never
+ * will, so it must report only its commit offset. Otherwise they would wait in vain and then elect
+ * a replica that has lost data. */
 TEST(recall, is_not_to_wait_for_who_has_left)
 {
     const struct replica_message question = {.kind = REPLICA_TAIL, .as.tail.number = RECALL_NUMBER};
@@ -434,7 +442,7 @@ TEST(recall, is_not_to_wait_for_who_has_left)
 
         epochs_append(&starting.replica.epochs, epoch_at(2), LONGER);
         starting.replica.committed = END - 1;
-        hear(&starting, 2, &question); /* It may be the only one that has the new members. */
+        hear(&starting, 2, &question); /* It may be the only replica with the new configuration. */
         CHECK_INT(starting.effects[0].message.as.tail.log.end, LONGER);
         starting.replica.committed = END;
         hear(&starting, 2, &question);

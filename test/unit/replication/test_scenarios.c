@@ -1,16 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The core of replication by scenarios that are known to have gone wrong somewhere: elections,
- * forks, delayed messages, partial partitions, leases and handing over, each as a table of what is
- * done and what every replica is after it. How to read one: scripted.h.
+ * Scripted scenarios for the consensus core, many of them based on bugs in other systems:
+ * elections, diverging logs, delayed messages, partial partitions, leases and leadership transfer.
+ * scripted.h explains the tables.
  */
 #include "lib/case.h"
 #include "model.h"
 #include "scripted.h"
 
-/* A pre-vote, a promise on two disks, an opening batch on two disks: nothing leaves before it is
- * durable (RPL-2), and the opening batch commits what is below it. A notice tells the others,
- * and gives the lease. */
+/* The normal case: pre-vote, vote and epoch-start batch, with nothing sent before it is durable
+ * (RPL-2). A heartbeat then spreads the commit offset and establishes the lease. */
 TEST(scenario, elects_and_commits)
 {
     static const char table[] = "step        A          B          C\n"
@@ -38,7 +37,7 @@ TEST(scenario, elects_and_commits)
     scripted_play(3, 2, table);
 }
 
-/* W = 2 disks are enough, whosever they are: a leader counts itself like any other voter. */
+/* Any W disks are enough; the leader's counts like any other. */
 TEST(scenario, commits_before_the_leaders_own_disk)
 {
     static const char table[] = "step        A           B           C\n"
@@ -55,9 +54,8 @@ TEST(scenario, commits_before_the_leaders_own_disk)
     scripted_play(3, 2, table);
 }
 
-/* KIP-101, the first case. B has the record a on disk and has acknowledged it, but was not told
- * that it is committed. When B starts, and then misses an append, a cut at its own commit end
- * would lose a as soon as A falls: B cuts nothing. */
+/* KIP-101, scenario 1. B has acknowledged record a but does not know that it is committed. If B
+ * truncated to its own commit offset after restarting, a would be lost when A fails. */
 TEST(scenario, keeps_what_its_own_commit_end_does_not_know)
 {
     static const char table[] = "step              A             B             C\n"
@@ -78,8 +76,8 @@ TEST(scenario, keeps_what_its_own_commit_end_does_not_know)
     scripted_play(3, 2, table);
 }
 
-/* Who starts anew knows of no commit end, and believes none before it was compared with the leader.
- * Where nobody appends, nobody would: it asks to be asked, or it would show old ends for ever. */
+/* A restarted follower cannot advance its commit offset until its log has been matched. On an idle
+ * partition it must ask for a probe. */
 TEST(scenario, tells_who_starts_anew_what_is_committed)
 {
     static const char table[] = "step              A             B             C\n"
@@ -93,7 +91,7 @@ TEST(scenario, tells_who_starts_anew_what_is_committed)
     scripted_play(3, 2, table);
 }
 
-/* The same where a late message has compared a part: that is no reason not to ask. */
+/* The follower must also ask if a delayed message has matched only part of its log. */
 TEST(scenario, tells_who_starts_anew_what_is_committed_after_a_late_message_too)
 {
     static const char table[] = "step              A             B             C\n"
@@ -112,9 +110,8 @@ TEST(scenario, tells_who_starts_anew_what_is_committed_after_a_late_message_too)
     scripted_play(3, 2, table);
 }
 
-/* Questions and answers of an election, each of them twice, and some of them late: who leads is not
- * deposed by what was asked before, nobody promises more for it, and no answer counts for another
- * question. */
+/* Duplicate and delayed election messages neither depose the leader, nor raise a promised epoch,
+ * nor count for another request. */
 TEST(scenario, elects_by_no_question_or_answer_twice)
 {
     static const char table[] = "step                 A          B         C\n"
@@ -139,8 +136,8 @@ TEST(scenario, elects_by_no_question_or_answer_twice)
     scripted_play(3, 2, table);
 }
 
-/* KIP-101, the second case. All fall; A alone had a on disk, and B fills that place with another
- * batch. The lengths say nothing about it, the epochs do: A gives way. */
+/* KIP-101, scenario 2. All nodes crash, only A has record a, and B then writes other batches at
+ * that offset. Only the epochs reveal the divergence, and A truncates. */
 TEST(scenario, heals_what_parted_in_a_power_cut)
 {
     static const char table[] =
@@ -164,9 +161,8 @@ TEST(scenario, heals_what_parted_in_a_power_cut)
     scripted_play(3, 2, table);
 }
 
-/* KIP-279. A and B each have a tail that nobody else saw, and C, the third leader, has never
- * heard of 2B. B's answer names the epoch 2B, for which C has nothing: it tries the end of its
- * next older one. */
+/* KIP-279. A and B each have a tail that no other node has. B's response names epoch 2B, which the
+ * leader C has no batches of, so C probes the end of its next older epoch. */
 TEST(scenario, follows_three_leaders_in_quick_succession)
 {
     static const char table[] =
@@ -198,9 +194,8 @@ TEST(scenario, follows_three_leaders_in_quick_succession)
     scripted_play(5, 3, table);
 }
 
-/* Raft's figure 8. In 3A, the record a of 1A comes to be on the disks of three of five, and yet
- * E, whose last epoch is higher, may still win and cut it: so a was not to be committed (RPL-6),
- * and was not. */
+/* Raft's figure 8. In epoch 3A, record a of epoch 1A is on three of five disks, yet E can still win
+ * and truncate it. So a must not be committed (RPL-6). */
 TEST(scenario, does_not_commit_an_old_epoch_by_counting)
 {
     static const char table[] =
@@ -248,8 +243,8 @@ TEST(scenario, does_not_commit_an_old_epoch_by_counting)
     scripted_play(5, 3, table);
 }
 
-/* The append of a arrives once more after b was acknowledged. It ends before the log does, and
- * that is no reason to cut (RPL-4): b may be committed on the strength of B's disk. */
+/* A duplicate of the append of a arrives after b was acknowledged. B must not truncate (RPL-4),
+ * because the commit of b may depend on it. */
 TEST(scenario, keeps_what_stands_behind_a_delayed_shorter_append)
 {
     static const char table[] = "step        A            B            C\n"
@@ -268,8 +263,8 @@ TEST(scenario, keeps_what_stands_behind_a_delayed_shorter_append)
     scripted_play(3, 2, table);
 }
 
-/* The first acknowledgement is lost. The same append comes again, changes nothing, and is
- * acknowledged. */
+/* The first acknowledgement is lost. The duplicate append changes nothing and is acknowledged
+ * again. */
 TEST(scenario, answers_a_repeated_append_again)
 {
     static const char table[] = "step        A           B           C\n"
@@ -286,8 +281,7 @@ TEST(scenario, answers_a_repeated_append_again)
     scripted_play(3, 2, table);
 }
 
-/* What is believed of a follower only grows in an epoch: the acknowledgement of a, that comes
- * late, moves nothing, nor does that of b when it comes twice, and c goes on where b ended. */
+/* A late acknowledgement of a and a duplicate one of b do not move the follower's progress back. */
 TEST(scenario, takes_no_step_back_for_a_stale_acknowledgement)
 {
     static const char table[] = "step        A             B             C\n"
@@ -312,8 +306,7 @@ TEST(scenario, takes_no_step_back_for_a_stale_acknowledgement)
     scripted_play(3, 2, table);
 }
 
-/* B missed a and said so; then it got all. Its old answer, coming late, is about a place that is
- * known to be alike by now. */
+/* B reports that it lacks a, and then catches up. A late duplicate of that response is ignored. */
 TEST(scenario, takes_no_step_back_for_a_stale_fork_answer)
 {
     static const char table[] = "step        A             B             C\n"
@@ -336,7 +329,7 @@ TEST(scenario, takes_no_step_back_for_a_stale_fork_answer)
     scripted_play(3, 2, table);
 }
 
-/* A was cut off while C was elected, and has not noticed. The promise in B's refusal is enough
+/* C was elected while A was partitioned. The higher epoch in B's rejection makes A step down
  * (RPL-1). */
 TEST(scenario, lets_a_refusal_depose_a_leader)
 {
@@ -354,8 +347,8 @@ TEST(scenario, lets_a_refusal_depose_a_leader)
     scripted_play(3, 2, table);
 }
 
-/* A took a and b for itself while C led 2C with B. None of it was acknowledged by two, so all of
- * it may go. */
+/* A appends a and b locally while C leads epoch 2C. Neither reached a quorum, so both are
+ * truncated. */
 TEST(scenario, cuts_the_tail_of_a_deposed_leader)
 {
     static const char table[] = "step              A             B             C\n"
@@ -376,9 +369,8 @@ TEST(scenario, cuts_the_tail_of_a_deposed_leader)
     scripted_play(3, 2, table);
 }
 
-/* Omni-Paxos, loss of the quorum: only C still reaches everybody, and A, which leads, reaches C
- * alone. A lets go since it could commit nothing; then C's pre-vote can win, and the others'
- * cannot. */
+/* The quorum-loss scenario from Omni-Paxos: only C can reach everyone, and the leader A reaches
+ * only C. A steps down, and only C's pre-vote can succeed. */
 TEST(scenario, elects_the_only_one_who_reaches_enough)
 {
     static const char table[] =
@@ -397,10 +389,9 @@ TEST(scenario, elects_the_only_one_who_reaches_enough)
     scripted_play(5, 3, table);
 }
 
-/* Omni-Paxos, constrained election: E alone reaches everybody but A, which is cut off, and lacks a,
- * which is committed. B and C have it and reach too few. Omni-Paxos would bring E level before it
- * leads; a vote that compares logs cannot, so nobody leads until a link heals. It is the price of
- * the simpler election, and no round is used up meanwhile. */
+/* The constrained-election scenario from Omni-Paxos: only E can reach a quorum, but it lacks the
+ * committed record a. There is no leader until a link recovers, which is a known limitation. No
+ * epochs are used up in the meantime. */
 TEST(scenario, elects_nobody_who_lacks_what_is_committed)
 {
     static const char table[] =
@@ -422,8 +413,8 @@ TEST(scenario, elects_nobody_who_lacks_what_is_committed)
     scripted_play(5, 3, table);
 }
 
-/* Omni-Paxos, the chained partition: A leads, C reaches only B. B hears A and would not elect C,
- * so the lead does not go to and fro; and when A is cut off from B too, C and B go on. */
+/* The chained scenario from Omni-Paxos: A leads, and C reaches only B. B still hears from A and
+ * rejects C, so leadership is stable. When A loses B too, B and C elect a leader. */
 TEST(scenario, stays_with_its_leader_along_a_chain)
 {
     static const char table[] = "step        A            B              C\n"
@@ -438,8 +429,7 @@ TEST(scenario, stays_with_its_leader_along_a_chain)
     scripted_play(3, 2, table);
 }
 
-/* W = 1: one disk commits, so all N have to agree to an election (W + E > N), and none is held
- * without A. */
+/* With W = 1, an election needs all N voters (W + E > N), so there is none while A is down. */
 TEST(scenario, commits_alone_with_w_of_one)
 {
     static const char table[] = "step                A              B             C\n"
@@ -461,8 +451,8 @@ TEST(scenario, commits_alone_with_w_of_one)
     scripted_play(3, 1, table);
 }
 
-/* W = N: each disk has all that is committed, so that one vote elects; but a pre-vote wants to
- * see W, since a leader that reaches fewer could never commit. */
+/* With W = N, one vote would elect. The pre-vote still needs W responses, because a leader that
+ * reaches fewer could never commit. */
 TEST(scenario, commits_with_all_and_elects_with_few)
 {
     static const char table[] = "step              A              B              C\n"
@@ -485,8 +475,7 @@ TEST(scenario, commits_with_all_and_elects_with_few)
     scripted_play(3, 3, table);
 }
 
-/* A is paused for longer than its lease, and does not know it. It looks at the clock before it
- * reads. */
+/* A is paused for longer than its lease. It must check the clock before serving a read. */
 TEST(scenario, does_not_believe_a_lease_over_a_pause)
 {
     static const char table[] = "step     A            B            C\n"
@@ -502,8 +491,8 @@ TEST(scenario, does_not_believe_a_lease_over_a_pause)
     scripted_play(3, 2, table);
 }
 
-/* B has confirmed A's lease and falls. When it is back it cannot know that, and so grants nobody
- * for a timeout (RPL-7): else C would open an epoch under A's lease. */
+/* B confirms A's lease and then restarts. It must grant no vote for one timeout (RPL-7), or C could
+ * be elected during that lease. */
 TEST(scenario, grants_nothing_right_after_a_start)
 {
     static const char table[] = "step              A          B         C\n"
@@ -522,8 +511,8 @@ TEST(scenario, grants_nothing_right_after_a_start)
     scripted_play(3, 2, table);
 }
 
-/* A takes no more, waits until B is level, and tells it to stand. No time passes, and A believes
- * in no lease from then on. */
+/* A stops accepting proposals, waits for B to catch up, and sends TIMEOUT_NOW. No timeout is
+ * involved, and A gives up its lease. */
 TEST(scenario, hands_over_without_a_pause)
 {
     static const char table[] = "step        A              B               C\n"
@@ -545,7 +534,8 @@ TEST(scenario, hands_over_without_a_pause)
     scripted_play(3, 2, table);
 }
 
-/* B never became level. After a timeout A takes proposals again, and nothing was told to B. */
+/* B never catches up. After a timeout, A accepts proposals again without having sent
+ * TIMEOUT_NOW. */
 TEST(scenario, goes_on_when_a_hand_over_comes_to_nothing)
 {
     static const char table[] = "step            A             B         C\n"
@@ -569,8 +559,7 @@ TEST(scenario, goes_on_when_a_hand_over_comes_to_nothing)
     scripted_play(3, 2, table);
 }
 
-/* The message is lost, and A tells B again when it looks around: no lease, no timeout, no pause
- * but that one. */
+/* The TIMEOUT_NOW is lost, and A resends it on its next tick. */
 TEST(scenario, repeats_a_hand_over_that_was_lost)
 {
     static const char table[] = "step            A             B             C\n"
@@ -586,9 +575,8 @@ TEST(scenario, repeats_a_hand_over_that_was_lost)
     scripted_play(3, 2, table);
 }
 
-/* B was told to stand and it may yet do so, whenever the message comes: A has no lease in this
- * epoch, however many confirm it. So when B's time is over A hands over to itself: it takes records
- * and has a lease again in an epoch that nobody was told to end. */
+/* The delayed TIMEOUT_NOW could arrive at any time, so A cannot hold a lease in this epoch. When
+ * the transfer times out, A starts a new epoch. */
 TEST(scenario, opens_a_new_epoch_when_a_hand_over_comes_to_nothing)
 {
     static const char table[] = "step            A             B             C\n"
@@ -612,8 +600,8 @@ TEST(scenario, opens_a_new_epoch_when_a_hand_over_comes_to_nothing)
     scripted_play(3, 2, table);
 }
 
-/* B is told to stand in 1A, and A leads 2A when the message comes to it, of which B has not heard.
- * B asks all the same; who has promised 2A is bound to it, and not to what 1A's leader wished. */
+/* A TIMEOUT_NOW of epoch 1A reaches B after A has started 2A. B campaigns, but voters that have
+ * promised 2A do not treat it as a transfer. */
 TEST(scenario, obeys_no_hand_over_of_an_epoch_before)
 {
     static const char table[] = "step            A             B             C\n"
@@ -638,8 +626,8 @@ TEST(scenario, obeys_no_hand_over_of_an_epoch_before)
     scripted_play(3, 2, table);
 }
 
-/* A's disk takes long, and B and C commit without it. What was committed at one look is not durable
- * at home a timeout later: A hands over, to C, whose disk answers faster. */
+/* B and C commit without A's slow disk. When committed data is still not durable on A a timeout
+ * later, A transfers leadership to C, the faster follower. */
 TEST(scenario, hands_over_when_its_own_disk_is_slow)
 {
     static const char table[] =
@@ -662,7 +650,7 @@ TEST(scenario, hands_over_when_its_own_disk_is_slow)
     scripted_play(3, 2, table);
 }
 
-/* One flush alone has been under way for more than a timeout, and its driver says so. */
+/* The driver reports a single flush that has taken longer than a timeout. */
 TEST(scenario, hands_over_when_its_own_disk_hangs)
 {
     static const char table[] = "step                    A             B             C\n"
@@ -684,7 +672,8 @@ TEST(scenario, hands_over_when_its_own_disk_hangs)
     scripted_play(3, 2, table);
 }
 
-/* W = 3 of 3: A's disk is as slow as before, but no commit is ahead of it, whoever leads. */
+/* With W = N, every commit waits for A's disk whichever node leads, so a transfer would not
+ * help. */
 TEST(scenario, leads_on_with_a_slow_disk_that_every_commit_needs)
 {
     static const char table[] = "step                    A             B             C\n"
@@ -705,8 +694,8 @@ TEST(scenario, leads_on_with_a_slow_disk_that_every_commit_needs)
     scripted_play(3, 3, table);
 }
 
-/* C's node asks from a disk that is no voter: what the voter C had promised and acknowledged is
- * not on it. */
+/* C's node campaigns with a different storage id, which lacks what the voter C had promised and
+ * acknowledged. */
 TEST(scenario, ignores_a_candidate_from_another_disk)
 {
     static const char table[] = "step          A      B  C\n"
@@ -720,9 +709,8 @@ TEST(scenario, ignores_a_candidate_from_another_disk)
     scripted_play(3, 2, table);
 }
 
-/* W = 3 of 4, so that two voters elect, and A and C win in one round: A with B, C with D. Counted
- * votes would make them two leaders of one epoch; here the epochs differ (QUO-1), and the promises
- * of three leave A nobody to commit with. */
+/* With W = 3 of 4, two votes elect, so A and C both win the same round. Their epochs differ
+ * (QUO-1), and A cannot find a write quorum. */
 TEST(scenario, lets_two_win_one_round_in_two_epochs)
 {
     static const char table[] =
@@ -743,8 +731,8 @@ TEST(scenario, lets_two_win_one_round_in_two_epochs)
     scripted_play(4, 3, table);
 }
 
-/* The tail that a vote stands for is on the disk by then: the promise comes behind it in the
- * journal, and nothing is asked before that is durable (RPL-2). */
+/* The promised epoch follows the log tail in the WAL, so the tail is durable before any vote is
+ * requested (RPL-2). */
 TEST(scenario, asks_for_votes_when_its_own_tail_is_durable)
 {
     static const char table[] = "step              A           B           C\n"
@@ -763,8 +751,8 @@ TEST(scenario, asks_for_votes_when_its_own_tail_is_durable)
     scripted_play(3, 2, table);
 }
 
-/* A leads again, in another epoch, when B's acknowledgement of a arrives. There is something at
- * that offset by now, but it is not a. */
+/* B's acknowledgement of a arrives when A leads a later epoch, in which that offset holds a
+ * different batch. */
 TEST(scenario, counts_no_acknowledgement_of_another_epoch)
 {
     static const char table[] = "step              A             B          C\n"
@@ -786,7 +774,7 @@ TEST(scenario, counts_no_acknowledgement_of_another_epoch)
     scripted_play(3, 2, table);
 }
 
-/* W = 3: an acknowledgement that comes twice is still one disk. */
+/* With W = 3, a duplicate acknowledgement must not count as a third disk. */
 TEST(scenario, counts_a_repeated_acknowledgement_once)
 {
     static const char table[] = "step         A           B          C\n"
@@ -802,8 +790,8 @@ TEST(scenario, counts_a_repeated_acknowledgement_once)
     scripted_play(3, 3, table);
 }
 
-/* Messages overtake each other. b cannot be taken before a; B says so, A asks where they are alike
- * and sends both, and a changes nothing when it comes at last. */
+/* The append of b overtakes that of a. B rejects it, A probes and resends both, and the late a
+ * changes nothing. */
 TEST(scenario, mends_appends_that_overtook_each_other)
 {
     static const char table[] = "step        A            B           C\n"
@@ -819,8 +807,8 @@ TEST(scenario, mends_appends_that_overtook_each_other)
     scripted_play(3, 2, table);
 }
 
-/* All have confirmed A, but its opening batch is on no disk: what of its inheritance is committed,
- * A does not know, and so it serves no read by a lease. */
+/* Until its epoch-start batch is committed, a leader does not know the commit offset and must serve
+ * no lease reads. */
 TEST(scenario, holds_no_lease_before_its_opening_is_committed)
 {
     static const char table[] = "step               A            B        C\n"
@@ -836,8 +824,7 @@ TEST(scenario, holds_no_lease_before_its_opening_is_committed)
     scripted_play(3, 2, table);
 }
 
-/* N = 1: there is nobody to ask, and still a record is committed when it is on the disk, and not
- * before. */
+/* Even with N = 1, a record is committed only once it is on disk. */
 TEST(scenario, commits_from_the_disk_where_one_is_alone)
 {
     static const char table[] = "step        A\n"
@@ -853,9 +840,8 @@ TEST(scenario, commits_from_the_disk_where_one_is_alone)
     scripted_play(1, 1, table);
 }
 
-/* C leads an epoch above, and its log parts from A's below what A knows as committed. That cannot
- * be, so some disk has forgotten what it acknowledged: A keeps what it has, and does nothing any
- * more (RPL-4). No table can bring it about. */
+/* The new leader's log diverges below A's commit offset, which is possible only if some disk has
+ * lost acknowledged data. A keeps its log and stops (RPL-4). A table cannot produce this state. */
 TEST(scenario, stands_still_rather_than_cut_what_is_committed)
 {
     static struct paper paper;
@@ -889,8 +875,8 @@ TEST(scenario, stands_still_rather_than_cut_what_is_committed)
     CHECK_INT(node->replica.effect_count, 0);
 }
 
-/* D learns: it gets everything and says what it has, and is never counted. Its disk and the
- * leader's are two, and yet a is not committed until a voter has it. */
+/* The learner D replicates and acknowledges, but record a is not committed until a second voter has
+ * it. */
 TEST(scenario, brings_a_learner_level_and_does_not_count_it)
 {
     static const char table[] =
@@ -914,9 +900,9 @@ TEST(scenario, brings_a_learner_level_and_does_not_count_it)
     scripted_play_with(3, 1, 2, table);
 }
 
-/* A cuts a for B, which leads; and yet a comes to be committed: B falls, and E, which has a, is
- * elected by those who have neither. So it says nothing of a record that it was cut at home: it is
- * lost when something else is committed in its place, and not before. */
+/* A truncates record a for the leader B. B then fails, and E, which still has a, is elected and
+ * commits it. So a record is lost only when another is committed at its offset, not when it is
+ * truncated locally. */
 TEST(scenario, may_commit_what_a_deposed_leader_has_cut)
 {
     static const char table[] =

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * replication/voter: one replica of three, asked for its vote.
+ * Tests of replication/voter.c and of election timing, on one replica of three.
  */
 #include "lib/case.h"
 #include "quorum/epoch.h"
@@ -8,7 +8,7 @@
 
 #define TIMEOUT_NS UINT64_C(1000)
 
-/* B, the second of A, B, C. Its log is 10 offsets of epoch 1.1. */
+/* Replica B of A, B, C. Its log has 10 records of epoch 1.1. */
 struct voter {
     struct quorum_config config;
     struct epoch_row rows[8];
@@ -45,7 +45,7 @@ static void voter_begin(struct voter *voter)
     replica_init(&voter->replica, &start);
 }
 
-/* Who (0: A) asks for what, in which epoch, with a log up to where, and when. */
+/* A vote or pre-vote request. `from` is 0 for A. */
 struct asked {
     enum replica_message_kind kind;
     int32_t from;
@@ -85,7 +85,7 @@ static uint32_t effects_of(const struct voter *voter, enum replica_effect_kind k
     return count;
 }
 
-/* The only answer of the last step. */
+/* Return whether the last step's response grants the vote. */
 static bool is_granted(const struct voter *voter)
 {
     for (uint32_t index = 0; index < voter->replica.effect_count; index++) {
@@ -94,7 +94,7 @@ static bool is_granted(const struct voter *voter)
             return effect->message.as.ballot.is_granted;
         }
     }
-    fail_msg("there is no answer");
+    fail_msg("no response was sent");
     return false;
 }
 
@@ -157,7 +157,7 @@ TEST(voter, is_free_when_the_leader_it_follows_hands_over)
     uint64_t bound_ns = TIMEOUT_NS + 1;
 
     ask(&voter, (struct asked){REPLICA_VOTE, 2, epoch_at(2, 3), level, epoch_at(1, 2), bound_ns});
-    CHECK(!is_granted(&voter)); /* Of some other leader. */
+    CHECK(!is_granted(&voter)); /* The transfer names a different leader's epoch. */
     ask(&voter, (struct asked){REPLICA_VOTE, 2, epoch_at(2, 3), level, epoch_at(1, 1), bound_ns});
 
     CHECK_INT(effects_of(&voter, REPLICA_EFFECT_PROMISE), 1);
@@ -189,14 +189,14 @@ TEST(voter, takes_nothing_from_strangers_or_in_anothers_name)
     struct quorum_position level = {epoch_at(1, 1), 10};
 
     ask(&voter, (struct asked){REPLICA_VOTE, 2, epoch_at(2, 1), level, EPOCH_NONE, 2 * TIMEOUT_NS});
-    CHECK_INT(voter.replica.effect_count, 0); /* C stands for an epoch of A. */
+    CHECK_INT(voter.replica.effect_count, 0); /* C campaigns for an epoch that belongs to A. */
     voter.config.voters[2].storage.value[0] = 99;
     ask(&voter, (struct asked){REPLICA_VOTE, 2, epoch_at(2, 3), level, EPOCH_NONE, 2 * TIMEOUT_NS});
     CHECK_INT(voter.replica.effect_count, 0); /* C, but with another disk. */
 }
 
-/* One wild number, in the epoch or in the promise that each message tells besides, must not use up
- * the epochs of all: a candidate could go above it never again. */
+/* An implausible promised epoch in a message must be ignored, or it could exhaust the epoch
+ * range. */
 TEST(voter, takes_no_message_with_a_wild_promise)
 {
     static struct voter voter;
@@ -214,7 +214,7 @@ TEST(voter, takes_no_message_with_a_wild_promise)
     CHECK(voter.replica.epoch_seen < INT32_MAX);
 }
 
-/* A sign of life makes a follower patient, so nobody gives one in another's name. */
+/* A heartbeat resets the election timer, so it must come from the epoch's own leader. */
 TEST(voter, believes_a_sign_of_life_of_the_leader_only)
 {
     static struct voter voter;
@@ -222,7 +222,7 @@ TEST(voter, believes_a_sign_of_life_of_the_leader_only)
     struct replica_event live = {.kind = REPLICA_EVENT_LIVE,
                                  .now_ns = 2 * TIMEOUT_NS,
                                  .member = 2,
-                                 .epoch = epoch_at(2, 1)}; /* C tells of A's. */
+                                 .epoch = epoch_at(2, 1)}; /* Sent by C, for A's epoch. */
 
     replica_step(&voter.replica, &live);
     CHECK_INT(voter.replica.promise, epoch_at(1, 1));
@@ -231,8 +231,8 @@ TEST(voter, believes_a_sign_of_life_of_the_leader_only)
     CHECK_INT(voter.replica.promise, epoch_at(2, 1));
 }
 
-/* After elections that came to nothing a voter stands at random over a wide span. Did it keep that
- * once somebody leads, the death of that leader would be noticed as late. */
+/* Failed elections increase the random timeout. If it stayed high under a new leader, that leader's
+ * failure would be detected late. */
 TEST(voter, has_its_usual_patience_under_a_new_leader)
 {
     static struct voter voter;
@@ -255,8 +255,8 @@ TEST(voter, has_its_usual_patience_under_a_new_leader)
     CHECK(replica_deadline_ns(&voter.replica) < now_ns + 3 * TIMEOUT_NS / 2);
 }
 
-/* A disk that takes longer than a timeout for a promise must not end the election that it is for:
- * the next one would be as slow, and none would ever come to an end. */
+/* A slow write of the promised epoch must not restart the election, or no election would ever
+ * finish. */
 TEST(voter, stands_once_however_slow_its_disk_is)
 {
     static struct voter voter;
@@ -288,14 +288,14 @@ TEST(voter, stands_once_however_slow_its_disk_is)
     CHECK(replica_deadline_ns(&voter.replica) > now_ns + 2 * TIMEOUT_NS);
 }
 
-/* Let @voter, whose time has come, ask whether it may stand, and everybody refuse. Return how often
- * it has asked. */
+/* Tick @voter and reject any pre-vote that it starts. Returns 1 if it started one, and 0
+ * otherwise. */
 static uint32_t stand_in_vain(struct voter *voter, uint64_t now_ns)
 {
     const struct replica_event time = {.kind = REPLICA_EVENT_TIME, .now_ns = now_ns};
     replica_step(&voter->replica, &time);
-    uint32_t asked = effects_of(voter, REPLICA_EFFECT_SEND);
-    for (int32_t from = 0; from < 3 && asked > 0; from += 2) {
+    uint32_t sent = effects_of(voter, REPLICA_EFFECT_SEND);
+    for (int32_t from = 0; from < 3 && sent > 0; from += 2) {
         struct replica_envelope envelope = {.from = voter->config.voters[from]};
         struct replica_message message = {.kind = REPLICA_PREVOTE_ANSWER,
                                           .epoch = voter->replica.epoch_wanted};
@@ -304,23 +304,24 @@ static uint32_t stand_in_vain(struct voter *voter, uint64_t now_ns)
                                                               .from = &envelope,
                                                               .message = &message});
     }
-    return asked > 0;
+    return sent > 0;
 }
 
-/* Who has lost the link to its leader alone is refused by all others, and so are ten thousand other
- * logs of its node. Their questions must not take the place of heartbeats. */
+/* A node that loses only its link to the leader has its pre-votes rejected, for thousands of
+ * partitions at once. The retries must not crowd out heartbeats. */
 TEST(candidate, asks_seldom_who_refuses)
 {
     static struct voter voter;
     voter_begin(&voter);
-    uint32_t asked = 0;
+    uint32_t prevotes = 0;
     uint32_t asked_soon = 0;
 
     for (uint64_t now_ns = 2 * TIMEOUT_NS; now_ns < 12 * TIMEOUT_NS; now_ns += TIMEOUT_NS / 100) {
-        asked += stand_in_vain(&voter, now_ns);
-        asked_soon = now_ns < 5 * TIMEOUT_NS ? asked : asked_soon;
+        prevotes += stand_in_vain(&voter, now_ns);
+        asked_soon = now_ns < 5 * TIMEOUT_NS ? prevotes : asked_soon;
     }
 
-    CHECK(asked_soon >= 5); /* They may only bear the silence a little longer. */
-    CHECK(asked <= 14);
+    /* Early retries are fast, because the other voters may be about to time out. */
+    CHECK(asked_soon >= 5);
+    CHECK(prevotes <= 14);
 }

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The core of replication in clusters on paper, under everything that may happen to messages,
- * journals and nodes: replication/consensus.c with replication/peers.c, replication/voter.c,
- * replication/candidate.c, replication/leader.c, replication/progress.c, replication/slow_disk.c,
- * replication/follower.c and replication/quorum_read.c.
+ * Random walks over the model cluster, with message, disk and node faults. Covers
+ * replication/consensus.c, replication/peers.c, replication/voter.c, replication/candidate.c,
+ * replication/leader.c, replication/progress.c, replication/slow_disk.c, replication/follower.c and
+ * replication/quorum_read.c.
  */
 #include <stdio.h>
 
@@ -12,11 +12,11 @@
 
 enum { STEPS = 20000, SETTLE_STEPS = 60000, CHANGE_WEIGHT = 10 };
 
-/* A kind of walk. */
+/* The parameters of a walk. */
 struct walk {
     const struct quorum_rules *rules;
     int32_t learner_count;
-    int32_t spare_count; /* Nodes for changes of members, which happen if there are any. */
+    int32_t spare_count; /* Extra nodes. If there are any, the walk includes membership changes. */
     bool is_calm;
 };
 
@@ -35,7 +35,7 @@ static void walk_seed(const struct walk *walk, uint64_t seed, struct paper_count
         fail_msg("N %d, W %d, seed %llu, step %llu: %s", walk->rules->voter_count,
                  walk->rules->write_quorum, (unsigned long long)seed,
                  (unsigned long long)paper.counts.steps,
-                 paper.violation ? paper.violation : "does not settle");
+                 paper.violation ? paper.violation : "did not converge after the faults stopped");
     }
     sum->commits += paper.counts.commits;
     sum->openings += paper.counts.openings;
@@ -55,15 +55,15 @@ static void walk_seeds(const struct walk *walk, uint64_t seeds)
     for (uint64_t seed = 1; seed <= seeds; seed++) {
         walk_seed(walk, seed, &sum);
     }
-    print_message("# N %d, W %d: %llu commits, %llu openings, %llu cuts, %llu crashes, %llu "
-                  "rivals, %llu leases, %llu reads, %llu of them by barrier, %llu changes, %llu "
-                  "ended\n",
-                  walk->rules->voter_count, walk->rules->write_quorum,
-                  (unsigned long long)sum.commits, (unsigned long long)sum.openings,
-                  (unsigned long long)sum.truncations, (unsigned long long)sum.crashes,
-                  (unsigned long long)sum.rivals, (unsigned long long)sum.leases,
-                  (unsigned long long)sum.reads, (unsigned long long)sum.barriers,
-                  (unsigned long long)sum.changes, (unsigned long long)sum.changes_ended);
+    print_message(
+        "# N %d, W %d: %llu commits, %llu elections, %llu truncations, %llu crashes, %llu rival "
+        "leaders, %llu leases, %llu reads, %llu of them by barrier, %llu changes, %llu completed\n",
+        walk->rules->voter_count, walk->rules->write_quorum, (unsigned long long)sum.commits,
+        (unsigned long long)sum.openings, (unsigned long long)sum.truncations,
+        (unsigned long long)sum.crashes, (unsigned long long)sum.rivals,
+        (unsigned long long)sum.leases, (unsigned long long)sum.reads,
+        (unsigned long long)sum.barriers, (unsigned long long)sum.changes,
+        (unsigned long long)sum.changes_ended);
     CHECK(sum.commits > seeds);
     CHECK(sum.openings >= seeds);
     CHECK(sum.barriers > seeds);
@@ -110,8 +110,7 @@ TEST(replica, keeps_its_promises_with_learners)
     }
 }
 
-/* Any configuration of five nodes may follow on any other, with any W, under all that may happen
- * to messages, journals and nodes meanwhile. */
+/* Changes between arbitrary configurations of five nodes, with any W, while faults occur. */
 TEST(replica, keeps_its_promises_while_members_change)
 {
     for (size_t index = 0; index < sizeof all_rules / sizeof all_rules[0]; index++) {
