@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "embed/log.h"
+#include "partition/cleanup/trash.h"
 
 enum pyr_err pyr_log_delete_before(struct pyr_log *log, int64_t offset, struct pyr_error *reterr)
 {

@@ -39,7 +39,7 @@
 
 #include "pyralog.h"
 
-#include "partition/shard/shard.h"
+#include "partition/lifecycle.h"
 
 struct pyr_log;
 

@@ -16,7 +16,7 @@
 
 #include "base/assert.h"
 #include "embed/store.h"
-#include "partition/datadir/reshard.h"
+#include "partition/reshard.h"
 
 /* Segments that each shard may keep open whatever their number. */
 enum { SEGMENT_HANDLES_MIN = 8 };

@@ -133,7 +133,7 @@ static enum pyr_err replace(struct cluster_meta *meta,
     const struct kv_change change = {.key = key, .value = value, .is_deletion = fact->is_retracted};
     const struct kv_entry *entry = kv_rows_get(&meta->facts, key);
     const struct cluster_fact before = entry ? fold_fact(entry) : (struct cluster_fact){0};
-    /* Compaction re-appends live records unchanged; see partition/cleanup/copy_forward.h. */
+    /* Compaction re-appends live records unchanged; see partition/replica/copy_forward.h. */
     bool is_known = entry && !fact->is_retracted && bytes_equal(kv_entry_value(entry), value);
     enum pyr_err err = kv_rows_apply(&meta->facts, &change, meta->offset_end, reterr);
     if (err != PYR_OK || is_known) {

@@ -43,7 +43,7 @@
 #define NODE_BROKER_SHARD_H
 
 #include "node/identity.h"
-#include "partition/shard/shard.h"
+#include "partition/lifecycle.h"
 #include "stats/snapshot.h"
 
 struct station;

@@ -8,7 +8,7 @@
 
 #include "node/controller/metadata_manager.h"
 #include "node/reassignment.h"
-#include "partition/datadir/trash.h"
+#include "partition/cleanup/trash.h"
 
 enum {
     NOTES_PER_STEP = 8, /* Looked at. */

@@ -118,7 +118,7 @@ struct replica_tail {
  * The requester verifies the batches against its own digests, so any replica may respond and no
  * fencing is needed (partition/replica/repair.c). A response with an empty range carries a state
  * snapshot instead. It is sent when the range has been deleted and the requester cannot read its
- * configuration (partition/replica/repair_config.c).
+ * configuration (partition/replica/repair.c).
  */
 struct replica_mend {
     int64_t offset;     /* Offset of the first batch. */

@@ -86,7 +86,7 @@ enum {
 #define SEGMENT_METADATA_FILE_NAME "partition.metadata"
 #define SEGMENT_PREPARED_FILE_NAME "next.prepared"
 #define SEGMENT_QUARANTINE_NAME    "quarantine"
-#define SEGMENT_DELETED_FILE_NAME  "deleted.state" /* The owner's; see partition/datadir/trash.h. */
+#define SEGMENT_DELETED_FILE_NAME  "deleted.state" /* The owner's; see partition/cleanup/trash.h. */
 #define SEGMENT_FOLD_FILE_NAME     "fold"          /* Likewise; see partition/state/state.h. */
 #define SEGMENT_TABLE_FILE_NAME    "table"         /* Likewise; see kv/snapshot_format.h. */
 #define SEGMENT_NEW_SUFFIX         ".new" /* A small file being written, before its rename. */

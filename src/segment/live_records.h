@@ -7,7 +7,7 @@
  * First the whole log is learnt, batch by batch: of each key of the oldest records, as many as the
  * map has room for, the newest offset. Then the oldest records are gone through again. One that is
  * the newest of its key, and has a value, is taken; so is one without a key, which nothing
- * replaces. What is left behind may go (partition/cleanup/copy_forward.h).
+ * replaces. What is left behind may go (partition/replica/copy_forward.h).
  *
  *     learn  |a b a c . . . . a . b . . . . . . . . .|      everything, to the log's end
  *     take   |. . . c . .|  end                             the oldest: c still counts

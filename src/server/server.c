@@ -14,7 +14,7 @@
 #include "base/time_units.h"
 #include "config/nodes.h"
 #include "io/system.h"
-#include "partition/datadir/reshard.h"
+#include "partition/reshard.h"
 #include "server/dispatch.h"
 #include "server/free_port.h"
 #include "server/http.h"

@@ -11,7 +11,7 @@
 #include "base/limits.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "partition/datadir/reshard.h"
+#include "partition/reshard.h"
 #include "partition/shard/internal.h"
 #include "record/builder.h"
 #include "record/iterator.h"

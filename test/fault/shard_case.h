@@ -18,7 +18,7 @@
 #ifndef FAULT_SHARD_CASE_H
 #define FAULT_SHARD_CASE_H
 
-#include "partition/shard/shard.h"
+#include "partition/lifecycle.h"
 #include "sim/io/io.h"
 
 enum {

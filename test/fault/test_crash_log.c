@@ -4,7 +4,7 @@
  * log flushes, rolls segments and checkpoints; and every crash point of it.
  *
  * This covers partition/log/epoch.c, partition/log/append_follower.c and partition/log/truncate.c; and of
- * partition/datadir/delete.c that a replica is deleted and comes back with what is not committed of it; and
+ * partition/delete.c that a replica is deleted and comes back with what is not committed of it; and
  * cli/log/replay.c, which has to find on each image what a start then finds.
  *
  * Every operation makes a state: which epoch wrote each offset, and the promise. The journal keeps
@@ -22,7 +22,7 @@
 #include "cli/log/datadir.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/shard/internal.h"
+#include "partition/log/internal.h"
 #include "record/builder.h"
 #include "segment/read.h"
 #include "segment/verify.h"

@@ -4,7 +4,7 @@
  * carried by hand between them.
  *
  * This covers partition/replica/replica.c, partition/replica/receive.c, partition/replica/scheduler.c,
- * partition/replica/effects.c, partition/replica/replicator.c, partition/replica/propose.c, partition/log/backpressure.c,
+ * partition/replica/effects.c, partition/replica/replicator.c, partition/replica/propose.c, partition/shard/backpressure.c,
  * partition/replica/quarantine_tail.c, partition/replica/read_index.c and
  * partition/replica/epoch_cache.c: what the core decides is really done to the log, and what becomes of
  * the log is really told. What a network and crashes do to it is the simulator's business

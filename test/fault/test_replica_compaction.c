@@ -3,7 +3,7 @@
  * A replicated log of keys is compacted by its leader: what still counts is carried to its end, and
  * the rest goes everywhere. Held against a plain list of the newest value of each key.
  *
- * This covers partition/cleanup/copy_forward.c and segment/live_records.c.
+ * This covers partition/replica/copy_forward.c and segment/live_records.c.
  */
 #include "base/endian.h"
 #include "base/prng.h"

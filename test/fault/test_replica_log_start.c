@@ -3,7 +3,7 @@
  * The start of a replicated log: moved everywhere, kept by starts, and what becomes of who lacks
  * what lies below.
  *
- * This covers partition/replica/log_start.c, partition/replica/install_snapshot.c, partition/replica/repair_config.c,
+ * This covers partition/replica/log_start.c, partition/replica/install_snapshot.c, partition/replica/repair.c,
  * partition/log/reset.c and segment/reset.c.
  */
 #include "fault/replica_case.h"

@@ -2,7 +2,7 @@
 /*
  * A member whose newest segment is damaged starts without it, and is given back what it had.
  *
- * This covers partition/recovery/lost_tail.c, and what replication/rollback_check.c makes of it.
+ * This covers partition/log/lost_tail.c, and what replication/rollback_check.c makes of it.
  */
 #include <inttypes.h>
 #include <stdio.h>

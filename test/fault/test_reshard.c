@@ -19,7 +19,7 @@
 #include "fault/shard_case.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "partition/datadir/reshard.h"
+#include "partition/reshard.h"
 #include "partition/shard/internal.h"
 
 enum {

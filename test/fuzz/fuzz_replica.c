@@ -18,6 +18,7 @@
 
 #include "base/assert.h"
 #include "fuzz/fuzz.h"
+#include "partition/lifecycle.h"
 #include "partition/replica/replica.h"
 #include "partition/shard/internal.h"
 #include "quorum/epoch.h"

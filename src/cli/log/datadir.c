@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "partition/datadir/trash.h"
+#include "partition/cleanup/trash.h"
 #include "segment/log.h"
 
 enum { LOGS_MIN = 16 };

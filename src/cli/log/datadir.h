@@ -21,8 +21,8 @@
 #ifndef LOG_DATADIR_H
 #define LOG_DATADIR_H
 
+#include "partition/datadir/checkpoint_format.h"
 #include "partition/datadir/datadir.h"
-#include "partition/shard/checkpoint_format.h"
 #include "record/batch.h"
 #include "wal/inspect.h"
 

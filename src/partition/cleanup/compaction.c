@@ -31,8 +31,8 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "partition/cleanup/copy_forward.h"
-#include "partition/shard/internal.h"
+#include "partition/cleanup/internal.h"
+#include "partition/replica/copy_forward.h"
 #include "segment/compact.h"
 
 /* Return whether enough is new in @partition. */
@@ -97,22 +97,6 @@ static uint64_t map_bytes(const struct partition *partition)
 {
     uint64_t bytes = COMPACT_MAP_BYTES_MIN + 4 * segment_log_bytes(partition->segments);
     return bytes < COMPACT_MAP_BYTES ? bytes : COMPACT_MAP_BYTES;
-}
-
-int64_t compaction_purge_line(const struct partition *partition)
-{
-    ASSERT(partition->purge_durable <= partition->purge_written);
-    ASSERT(partition->purged_to <= partition->purge_durable);
-    ASSERT(partition->cleaned_to <= partition->offset_end);
-
-    const struct cache_chunk *chunk = partition->cached.first;
-    while (chunk && chunk->bytes_used == 0) {
-        chunk = chunk->next;
-    }
-    int64_t line = MUTANT(purge_unsaved) ? INT64_MAX : partition->purge_wanted;
-    line = line < partition->cleaned_to ? line : partition->cleaned_to;
-    line = chunk && chunk->offset_first < line ? chunk->offset_first : line;
-    return line > partition->purge_written ? line : partition->purge_written;
 }
 
 void partition_purge_below(struct partition *partition, int64_t offset)
@@ -209,7 +193,9 @@ static void compaction_end(struct partition *partition, bool is_done)
     partition->shard->progress++;
 }
 
-bool compaction_plan(struct partition *partition, struct work *work)
+/* Plan the next step of @partition's compaction in the free slot @work; false if none is to be
+ * run. */
+static bool compaction_plan(struct partition *partition, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FREE);
     ASSERT(partition->offset_written <= partition->offset_end);

@@ -21,8 +21,10 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "partition/cleanup/internal.h"
+#include "partition/log/internal.h"
+#include "partition/replica/internal.h"
 #include "partition/replica/replica.h"
-#include "partition/shard/internal.h"
 
 enum pyr_err partition_delete_before(struct partition *partition,
                                      int64_t offset,
@@ -52,16 +54,6 @@ enum pyr_err partition_delete_before(struct partition *partition,
     return PYR_OK;
 }
 
-void partition_begin_at(struct partition *partition, int64_t start)
-{
-    ASSERT(partition->is_replicated);
-    ASSERT(start > partition->offset_start);
-    ASSERT(start <= partition->offset_committed);
-
-    partition->offset_start = start;
-    shard_checkpoint_request(partition->shard);
-}
-
 int64_t retention_limit(uint64_t limit)
 {
     int64_t taken = limit < (uint64_t)INT64_MAX ? (int64_t)limit : INT64_MAX;
@@ -71,7 +63,8 @@ int64_t retention_limit(uint64_t limit)
     return taken;
 }
 
-int64_t retention_age_ms(const struct partition *partition)
+/* Return the age past which @partition's segments expire, in milliseconds. */
+static int64_t retention_age_ms(const struct partition *partition)
 {
     ASSERT(partition->segments);
     ASSERT(partition->offset_written <= partition->offset_end);
@@ -80,6 +73,46 @@ int64_t retention_age_ms(const struct partition *partition)
     int64_t age_ms = retention_limit(partition->options.retention_ms);
     bool has_room = age_ms < INT64_MAX - CLOCK_STAMP_MS && !MUTANT(expires_by_stamp_alone);
     return age_ms > 0 && has_room ? age_ms + CLOCK_STAMP_MS : age_ms;
+}
+
+/* Return whether nothing but stamps lies from @offset on. */
+static bool is_stamps(const struct partition *partition, int64_t offset)
+{
+    ASSERT(partition->stamps_start <= partition->stamps_end);
+    ASSERT(partition->stamps_end <= partition->offset_end);
+
+    return partition->stamps_end == partition->offset_end && offset >= partition->stamps_start;
+}
+
+/* Return what the log's clock has to show for something of @partition to expire, or to be rolled
+ * by age; INT64_MAX: nothing will by time alone. */
+static int64_t clock_wanted_ms(const struct partition *partition)
+{
+    ASSERT(partition->clock_ms >= 0);
+    ASSERT(partition->offset_start <= partition->offset_end);
+
+    const struct partition_options *options = &partition->options;
+    int64_t wanted_ms = INT64_MAX;
+    if (options->is_replicated && !member_may_speak(partition->member)) {
+        return INT64_MAX;
+    }
+    if (is_stamps(partition, partition->offset_start) ||
+        partition->offset_start == partition->offset_end) {
+        return INT64_MAX;
+    }
+    if (options->retention_ms > 0) {
+        /* Without a stamp nothing has an age: it begins with the first one. */
+        wanted_ms = partition->clock_ms == 0
+                        ? 0
+                        : segment_retention_due_ms(partition->segments, partition->offset_start,
+                                                   retention_age_ms(partition));
+    }
+    int64_t base = 0;
+    int64_t roll_ms = segment_roll_due_ms(partition->segments, &base);
+    /* What is not written yet rolls by its own stamp, or is looked at when it is written. */
+    bool may_roll =
+        partition->offset_written == partition->offset_end && !is_stamps(partition, base);
+    return may_roll && roll_ms < wanted_ms ? roll_ms : wanted_ms;
 }
 
 /* Append a stamp if by what it says something expires or rolls, and what is there does not say so
@@ -170,25 +203,8 @@ static uint64_t look_due_ns(struct partition *partition, uint64_t now_ns)
                                                      : now_ns + RETENTION_LOOK_MAX_NS;
 }
 
-void retention_checkpoint_done(struct shard *shard)
-{
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
-    for (struct partition *at = shard->partitions; at; at = at->next) {
-        at->claim_durable = at->claim_written;
-        at->purge_durable = at->purge_written;
-        at->round_durable = at->round;
-        at->is_had_unsaved = at->is_had_unsaved && !at->is_had_written;
-        at->haste.is_saved = at->haste.is_written;
-        if (at->start_written > at->start_durable) {
-            at->start_durable = at->start_written;
-            segment_log_set_start(at->segments, at->start_durable);
-            at->has_removal = true;
-        }
-    }
-}
-
-bool retention_plan_removal(struct partition *partition, struct work *work)
+/* Plan to remove segments below @partition's durable start; false if there is nothing to do. */
+static bool retention_plan_removal(struct partition *partition, struct work *work)
 {
     ASSERT(partition->segments);
     ASSERT(work->state == WORK_STATE_FREE);

@@ -15,7 +15,7 @@
  * others what has stood there (partition/replica/repair.c).
  *
  * The logs of a pass follow each other by their ids, an order that a start does not change. So a
- * place in a pass outlives one (partition/datadir/hints.h), and a store that is never open for long gets through its
+ * place in a pass outlives one (partition/cleanup/hints.h), and a store that is never open for long gets through its
  * logs all the same. A pass that was not under way begins a minute after the start.
  *
  * Failure modes:   damage, read error -> counted; on with the next segment
@@ -24,7 +24,8 @@
 #include <stdio.h>
 
 #include "base/assert.h"
-#include "partition/shard/internal.h"
+#include "partition/cleanup/internal.h"
+#include "partition/replica/replica.h"
 
 /* Waking is all the timer is for: the step after the dispatch looks at what is due. */
 static void scrub_timer_fire(struct io_timer *timer)
@@ -179,6 +180,59 @@ static bool scrub_must_yield(const struct shard *shard)
            shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING;
 }
 
+static void scrub_note(struct partition *partition, enum pyr_err err, const struct pyr_error *error)
+{
+    ASSERT(err == PYR_ERR_CORRUPT || err == PYR_ERR_IO);
+    ASSERT(error);
+
+    struct shard_scrub *scrub = &partition->shard->scrub;
+    struct shard_scrub_report *report = &scrub->report;
+    report->damages += err == PYR_ERR_CORRUPT;
+    report->errors += err == PYR_ERR_IO;
+    if (report->first[0] == '\0') {
+        (void)snprintf(report->first, sizeof report->first, "log '%s': %s", partition->name,
+                       error->message);
+    }
+    partition->scrub.damages += err == PYR_ERR_CORRUPT;
+    partition->scrub.errors += err == PYR_ERR_IO;
+    if (partition->scrub.damage_segment < 0) {
+        partition->scrub.damage_segment = scrub->inner.segment;
+        partition->scrub.damage_offset = scrub->inner.damage;
+    }
+    partition->shard->progress++;
+    if (err == PYR_ERR_CORRUPT && scrub->inner.damage >= 0) {
+        partition_damaged(partition, scrub->inner.damage);
+    }
+}
+
+/* Fold in a step over the log of @work, and let the next one be due. */
+static void scrub_apply(struct shard *shard, struct work *work)
+{
+    struct partition *partition = work->partition;
+    struct shard_scrub *scrub = &shard->scrub;
+    ASSERT(scrub->is_running);
+    ASSERT(scrub->partition == partition);
+
+    scrub->is_running = false;
+    struct pyr_error error;
+    uint64_t bytes = scrub->inner.bytes;
+    enum pyr_err err = segment_scrub_apply(&scrub->inner, partition->segments, &error);
+    scrub->report.bytes += bytes;
+    partition->scrub.bytes += bytes;
+    place_note(shard);
+    if (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) {
+        scrub_note(partition, err, &error);
+    }
+    if (shard->is_stopping) {
+        return;
+    }
+    /* Opening files costs as well: a folder of a million small ones is no reason to hurry. */
+    uint64_t paid = bytes > SCRUB_COST_BYTES_MIN ? bytes : SCRUB_COST_BYTES_MIN;
+    uint64_t wait_ns = paid * UINT64_C(1000000000) / shard->options.scrub_bytes_per_s;
+    wait_ns = err == PYR_ERR_NO_MEMORY && wait_ns < SCRUB_YIELD_NS ? SCRUB_YIELD_NS : wait_ns;
+    scrub_due(shard, scrub->step_ns + wait_ns);
+}
+
 void shard_scrub_step(struct shard *shard)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -212,6 +266,7 @@ void shard_scrub_step(struct shard *shard)
     ASSERT(work);
     ASSERT(!scrub->partition->works[WORK_SCRUB]);
     work->kind = WORK_SCRUB;
+    work->apply = scrub_apply;
     work->partition = scrub->partition;
     work->as.scrub = &scrub->inner;
     scrub->partition->works[WORK_SCRUB] = true;
@@ -232,55 +287,3 @@ void scrub_forget(struct partition *partition)
 }
 
 /* -- What a step found -- */
-
-static void scrub_note(struct partition *partition, enum pyr_err err, const struct pyr_error *error)
-{
-    ASSERT(err == PYR_ERR_CORRUPT || err == PYR_ERR_IO);
-    ASSERT(error);
-
-    struct shard_scrub *scrub = &partition->shard->scrub;
-    struct shard_scrub_report *report = &scrub->report;
-    report->damages += err == PYR_ERR_CORRUPT;
-    report->errors += err == PYR_ERR_IO;
-    if (report->first[0] == '\0') {
-        (void)snprintf(report->first, sizeof report->first, "log '%s': %s", partition->name,
-                       error->message);
-    }
-    partition->scrub.damages += err == PYR_ERR_CORRUPT;
-    partition->scrub.errors += err == PYR_ERR_IO;
-    if (partition->scrub.damage_segment < 0) {
-        partition->scrub.damage_segment = scrub->inner.segment;
-        partition->scrub.damage_offset = scrub->inner.damage;
-    }
-    partition->shard->progress++;
-    if (err == PYR_ERR_CORRUPT && scrub->inner.damage >= 0) {
-        partition_damaged(partition, scrub->inner.damage);
-    }
-}
-
-void scrub_apply(struct partition *partition)
-{
-    struct shard *shard = partition->shard;
-    struct shard_scrub *scrub = &shard->scrub;
-    ASSERT(scrub->is_running);
-    ASSERT(scrub->partition == partition);
-
-    scrub->is_running = false;
-    struct pyr_error error;
-    uint64_t bytes = scrub->inner.bytes;
-    enum pyr_err err = segment_scrub_apply(&scrub->inner, partition->segments, &error);
-    scrub->report.bytes += bytes;
-    partition->scrub.bytes += bytes;
-    place_note(shard);
-    if (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) {
-        scrub_note(partition, err, &error);
-    }
-    if (shard->is_stopping) {
-        return;
-    }
-    /* Opening files costs as well: a folder of a million small ones is no reason to hurry. */
-    uint64_t paid = bytes > SCRUB_COST_BYTES_MIN ? bytes : SCRUB_COST_BYTES_MIN;
-    uint64_t wait_ns = paid * UINT64_C(1000000000) / shard->options.scrub_bytes_per_s;
-    wait_ns = err == PYR_ERR_NO_MEMORY && wait_ns < SCRUB_YIELD_NS ? SCRUB_YIELD_NS : wait_ns;
-    scrub_due(shard, scrub->step_ns + wait_ns);
-}

@@ -15,7 +15,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
-#include "partition/shard/internal.h"
+#include "partition/log/internal.h"
 #include "partition/state/state.h"
 #include "record/batch.h"
 

@@ -20,7 +20,8 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "partition/shard/internal.h"
+#include "partition/log/internal.h"
+#include "partition/state/clock_record.h"
 #include "partition/state/state.h"
 #include "record/batch.h"
 

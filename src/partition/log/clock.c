@@ -29,7 +29,8 @@
  */
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "partition/shard/internal.h"
+#include "partition/log/internal.h"
+#include "partition/state/clock_record.h"
 #include "record/control.h"
 
 /* Return whether the last segment, which ends at @end, holds one stamp and nothing else. It is so
@@ -118,44 +119,6 @@ bool clock_is_due(struct partition *partition)
     return has_use && clock_now_ms(partition) - partition->clock_ms > CLOCK_STAMP_MS;
 }
 
-/* Return whether nothing but stamps lies from @offset on. */
-static bool is_stamps(const struct partition *partition, int64_t offset)
-{
-    ASSERT(partition->stamps_start <= partition->stamps_end);
-    ASSERT(partition->stamps_end <= partition->offset_end);
-
-    return partition->stamps_end == partition->offset_end && offset >= partition->stamps_start;
-}
-
-int64_t clock_wanted_ms(const struct partition *partition)
-{
-    ASSERT(partition->clock_ms >= 0);
-    ASSERT(partition->offset_start <= partition->offset_end);
-
-    const struct partition_options *options = &partition->options;
-    int64_t wanted_ms = INT64_MAX;
-    if (options->is_replicated && !member_may_speak(partition->member)) {
-        return INT64_MAX;
-    }
-    if (is_stamps(partition, partition->offset_start) ||
-        partition->offset_start == partition->offset_end) {
-        return INT64_MAX;
-    }
-    if (options->retention_ms > 0) {
-        /* Without a stamp nothing has an age: it begins with the first one. */
-        wanted_ms = partition->clock_ms == 0
-                        ? 0
-                        : segment_retention_due_ms(partition->segments, partition->offset_start,
-                                                   retention_age_ms(partition));
-    }
-    int64_t base = 0;
-    int64_t roll_ms = segment_roll_due_ms(partition->segments, &base);
-    /* What is not written yet rolls by its own stamp, or is looked at when it is written. */
-    bool may_roll =
-        partition->offset_written == partition->offset_end && !is_stamps(partition, base);
-    return may_roll && roll_ms < wanted_ms ? roll_ms : wanted_ms;
-}
-
 enum pyr_err clock_stamp(struct partition *partition, struct pyr_error *reterr)
 {
     ASSERT(!cache_is_reserved(&partition->cached));
@@ -231,23 +194,6 @@ void clock_restart(struct partition *partition, int64_t clock_ms)
     clock_set_base(partition, false);
 }
 
-int64_t clock_behind(struct bytes batches, int64_t clock_ms)
-{
-    ASSERT(clock_ms >= 0);
-
-    while (batches.count > 0) {
-        struct batch_header header;
-        int64_t stamp_ms = 0;
-        enum pyr_err err = batch_header_read(batches, &header, NULL);
-        ASSERT(err == PYR_OK); /* It was read before it came into the cache. */
-        struct bytes batch = {batches.data, header.bytes};
-        bool is_stamp = clock_read(batch, &header, &stamp_ms);
-        clock_ms = is_stamp && stamp_ms > clock_ms ? stamp_ms : clock_ms;
-        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
-    }
-    return clock_ms;
-}
-
 void clock_cut(struct partition *partition)
 {
     ASSERT(partition->is_replicated);
@@ -264,17 +210,4 @@ void clock_cut(struct partition *partition)
         partition->clock_ms = clock_ms;
         clock_set_base(partition, false);
     }
-}
-
-bool clock_read(struct bytes batch, const struct batch_header *header, int64_t *ret_ms)
-{
-    ASSERT(batch.count >= BATCH_HEADER_BYTES);
-    ASSERT(header->bytes >= BATCH_HEADER_BYTES);
-
-    struct control control;
-    bool is_clock = control_read(batch, header, &control) && control.type == CONTROL_CLOCK;
-    if (is_clock) {
-        *ret_ms = control.as.clock_ms;
-    }
-    return is_clock;
 }

@@ -17,7 +17,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
-#include "partition/shard/internal.h"
+#include "partition/log/internal.h"
 
 enum pyr_err promise_journal(struct partition *partition,
                              const struct wal_entry *entry,

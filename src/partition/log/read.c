@@ -9,6 +9,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "partition/log/partition.h"
 #include "partition/shard/internal.h"
 
 enum pyr_err partition_view_take(struct partition *partition,

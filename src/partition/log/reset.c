@@ -17,7 +17,7 @@
 
 #include "base/endian.h"
 #include "base/mutant.h"
-#include "partition/shard/internal.h"
+#include "partition/log/internal.h"
 #include "partition/state/state.h"
 
 enum { RESTART_BYTES = 16 };

@@ -18,7 +18,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "partition/shard/internal.h"
+#include "partition/log/internal.h"
 #include "partition/state/state.h"
 
 /* Return the epoch of the last batch below the log's end: in the cache, or else in a segment. */
@@ -171,4 +171,14 @@ enum pyr_err partition_truncate(struct partition *partition,
     }
     shard->progress++;
     return PYR_OK;
+}
+
+void partition_begin_at(struct partition *partition, int64_t start)
+{
+    ASSERT(partition->is_replicated);
+    ASSERT(start > partition->offset_start);
+    ASSERT(start <= partition->offset_committed);
+
+    partition->offset_start = start;
+    shard_checkpoint_request(partition->shard);
 }

@@ -8,6 +8,10 @@
 
 #include "base/assert.h"
 #include "io/full_io.h"
+#include "partition/cleanup/internal.h"
+#include "partition/log/internal.h"
+#include "partition/recovery/recovery.h"
+#include "partition/replica/internal.h"
 #include "segment/repair.h"
 
 /* What was cut from a segment behind its claim is not counted as cut: the journal brings it again.
@@ -472,4 +476,18 @@ enum pyr_err openings_end(struct openings *openings, struct pyr_error *reterr)
     io_free(openings->shard->io, openings->slots);
     openings->slots = NULL;
     return err_hand(openings->err, &openings->error, reterr);
+}
+
+void logs_close(struct shard *shard, struct partition *partition)
+{
+    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
+    ASSERT(partition->offset_written <= partition->offset_end);
+
+    compaction_stop(partition);
+    cache_clear(&shard->cache, &partition->cached);
+    segment_log_close(partition->segments);
+    lack_end(partition);
+    io_free(shard->io, partition->heard);
+    io_free(shard->io, partition->tail);
+    io_free(shard->io, partition);
 }

@@ -82,17 +82,6 @@ MUST_CHECK enum pyr_err opening_take(struct opening *opening,
                                      struct shard_report *report,
                                      struct pyr_error *reterr);
 
-/** Put @batches, which a row has of the replicated @partition beyond its segments, into the cache,
- * which becomes larger if it has to. PYR_ERR_CORRUPT: they do not follow on those;
- * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err recovery_cached(struct partition *partition,
-                                        struct bytes batches,
-                                        struct pyr_error *reterr);
-
-/** Leave room in a cache that recovery_cached, or a start, has made larger: who leads a log has to
- * append to it before anything in it can be committed, and so leave. */
-void recovery_settle_cache(struct shard *shard);
-
 /** Set up @openings, whose shard, report and take are filled in. Undone by openings_end. */
 MUST_CHECK enum pyr_err openings_begin(struct openings *openings, struct pyr_error *reterr);
 
@@ -105,5 +94,9 @@ void openings_start(struct openings *openings);
 
 /** Wait for all, and return the first error. */
 MUST_CHECK enum pyr_err openings_end(struct openings *openings, struct pyr_error *reterr);
+
+/** Close the segments of @partition, which is out of the shard, and free it. Nothing of it is
+ * written. Blocks. */
+void logs_close(struct shard *shard, struct partition *partition);
 
 #endif /* RECOVERY_LOAD_H */

@@ -6,7 +6,7 @@
  * from the next checkpoint on a row. A crash between them leaves a folder that the checkpoint does
  * not know:
  *
- *     it has a deleted.state    it was restored (partition/datadir/delete.c): opened as that says
+ *     it has a deleted.state    it was restored (partition/delete.c): opened as that says
  *     it holds no segments      a log being made, or all of it is in the journal: opened, empty
  *     the journal names it      its entries bring everything back; opened when the first one comes
  *     nothing names it, and it holds segments, or no metadata
@@ -16,7 +16,9 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "partition/cleanup/trash.h"
 #include "partition/recovery/load.h"
+#include "partition/recovery/recovery.h"
 
 /* Names in the data folder that are not logs. */
 static bool name_is_reserved(const char *name)

@@ -23,13 +23,19 @@
  *
  * When you change what an append leaves behind (partition/log/append.c), also change step 2.
  */
+#include "partition/recovery/recovery.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "partition/cleanup/trash.h"
+#include "partition/log/internal.h"
 #include "partition/recovery/load.h"
+#include "partition/replica/internal.h"
+#include "partition/state/clock_record.h"
 #include "record/batch.h"
 
 /* -- The cache -- */

@@ -23,12 +23,12 @@
  * shorter letter then, and what was not taken comes again.
  *
  * And there is what no commit can make room for, since every commit waits for it: the batches up to
- * the one that opens the leader's epoch. For them the cache becomes larger (partition/log/backpressure.c).
+ * the one that opens the leader's epoch. For them the cache becomes larger (partition/shard/backpressure.c).
  */
 #include <inttypes.h>
 
+#include "partition/log/internal.h"
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 #include "record/batch.h"
 #include "record/control.h"
 

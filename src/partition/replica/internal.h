@@ -12,7 +12,7 @@
 #include "base/mutant.h"
 #include "io/io.h"
 #include "partition/replica/replica.h"
-#include "partition/replica/throttle.h"
+#include "partition/shard/throttle.h"
 #include "partition/state/state.h"
 #include "record/control.h"
 
@@ -146,6 +146,13 @@ static inline bool member_listens(const struct member *member)
 }
 
 /* -- peer_acks.c -- */
+
+/** Keep @heard, what others told of their disks, in the place of what @partition has of it. */
+void heard_keep(struct partition *partition, struct bytes heard);
+
+/** Copy the positions that peers have acknowledged to @member into its partition, from where the
+ * WAL and the checkpoint persist them. */
+void heard_gather(struct member *member);
 
 /** Remind the core of what others had told of their disks before this start. */
 void heard_tell(struct member *member);
@@ -291,6 +298,15 @@ MUST_CHECK enum pyr_err propose_control(struct member *member,
 
 /* -- log_start.c -- */
 
+/** Return whether @member, which may be NULL, leads its log, and may add a batch of its own to it
+ * now.
+ */
+bool member_may_speak(const struct member *member);
+
+/** Return up to where the start of the log that @member leads may move now, if it is to be at
+ * @wanted; 0: it may not. */
+int64_t member_start_limit(struct member *member, int64_t wanted);
+
 /** Let the log begin where its committed batches say, once what is below is not needed. */
 void member_start_step(struct member *member);
 
@@ -313,17 +329,6 @@ MUST_CHECK enum pyr_err head_take(struct member *member,
                                   const struct replica_head *head,
                                   struct bytes payload,
                                   struct pyr_error *reterr);
-
-/* -- repair_config.c -- */
-
-/** Tell who asks in @letter, a MEND, and does not know its members what the log says by now, if
- * what it asks for is gone. Return whether it was to be told that. */
-bool blind_tell(struct member *member, const struct member_letter *letter);
-
-/** Take @payload, which may be anything, as the snapshot of the fold, if it says what stood where
- * the log of @member cannot be read. Return whether it did: then the log is to be folded anew.
- * Blocks for a write. */
-MUST_CHECK bool blind_learn(struct member *member, struct bytes payload);
 
 /* -- repair.c -- */
 

@@ -27,8 +27,8 @@
  */
 #include <inttypes.h>
 
+#include "partition/log/internal.h"
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 
 /* -- The leader's part -- */
 

@@ -47,13 +47,13 @@ void heard_keep(struct partition *partition, struct bytes heard)
     }
 }
 
-void heard_gather(struct partition *partition)
+void heard_gather(struct member *member)
 {
+    struct partition *partition = member->partition;
     ASSERT(partition->is_replicated);
     ASSERT(partition->heard || partition->heard_bytes == 0);
 
-    const struct member *member = partition->member;
-    if (!member || member->is_blind) {
+    if (member->is_blind) {
         return; /* What was known before is still true. */
     }
     const struct replica *replica = &member->replica;

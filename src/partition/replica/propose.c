@@ -18,8 +18,8 @@
  */
 #include <inttypes.h>
 
+#include "partition/log/internal.h"
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 #include "quorum/commit.h"
 #include "record/control.h"
 

@@ -20,8 +20,8 @@
  */
 #include <inttypes.h>
 
+#include "partition/log/internal.h"
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 #include "quorum/sizes.h"
 
 /* -- Room -- */
@@ -242,7 +242,7 @@ enum pyr_err config_open(struct member *member, struct pyr_error *reterr)
     if (member->lacks_snapshot) { /* Any that reaches into its log will do (BLD-1). */
         member->damage = member->partition->offset_start;
     }
-    if (member->partition->is_had_unsaved) { /* See partition/recovery/lost_tail.c. */
+    if (member->partition->is_had_unsaved) { /* See partition/log/lost_tail.c. */
         member->is_blind = true;
         member->fold_retry_ns =
             io_now_mono_ns(member->partition->shard->io) + member->replica.timeout_ns / LOOK_TIMES;

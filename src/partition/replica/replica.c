@@ -13,9 +13,8 @@
 #include "partition/replica/replica.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 
-#include "partition/cleanup/copy_forward.h"
+#include "partition/replica/copy_forward.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 #include "record/batch.h"
@@ -185,6 +184,11 @@ static bool member_allocate(struct member *member,
     return member->rows && member->progress && member->feeds && shard->effects;
 }
 
+static const struct partition_hooks replica_hooks = {
+    .wake = member_note,
+    .collect_peer_acks = heard_gather,
+};
+
 enum pyr_err member_open(struct partition *partition,
                          const struct member_options *options,
                          struct member **ret_member,
@@ -226,6 +230,7 @@ enum pyr_err member_open(struct partition *partition,
     }
     partition->fold = &member->fold;
     partition->member = member;
+    partition->hooks = &replica_hooks;
     timer_set(member);
     member_note(member);
     *ret_member = member;

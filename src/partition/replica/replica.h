@@ -460,4 +460,8 @@ const struct fold *member_fold(const struct member *member);
 /** Return what @member has done. Borrows. */
 const struct member_counts *member_counts(const struct member *member);
 
+/** Note that @offset of @partition cannot be read from the disk: a replica has it mended by the
+ * others. */
+void partition_damaged(struct partition *partition, int64_t offset);
+
 #endif /* REPLICA_REPLICA_H */

@@ -36,16 +36,6 @@ void member_note(struct member *member)
     }
 }
 
-void shard_tell_member(const struct partition *partition)
-{
-    ASSERT(partition->shard);
-    ASSERT(!partition->member || partition->is_replicated);
-
-    if (partition->member) {
-        member_note(partition->member);
-    }
-}
-
 void shard_members_step(struct shard *shard)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);

@@ -19,9 +19,9 @@
  * for: its place is committed, so the log will have it.
  */
 #include "io/full_io.h"
+#include "partition/log/internal.h"
 #include "partition/log/reader.h"
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 #include "segment/writer.h"
 
 /* The writing of a snapshot. */

@@ -220,6 +220,23 @@ static struct quorum_position row_had(const struct partition *partition,
     return is_there ? nothing : partition->had;
 }
 
+/* Return below where deletions may vanish from @partition once a checkpoint says so. */
+static int64_t compaction_purge_line(const struct partition *partition)
+{
+    ASSERT(partition->purge_durable <= partition->purge_written);
+    ASSERT(partition->purged_to <= partition->purge_durable);
+    ASSERT(partition->cleaned_to <= partition->offset_end);
+
+    const struct cache_chunk *chunk = partition->cached.first;
+    while (chunk && chunk->bytes_used == 0) {
+        chunk = chunk->next;
+    }
+    int64_t line = MUTANT(purge_unsaved) ? INT64_MAX : partition->purge_wanted;
+    line = line < partition->cleaned_to ? line : partition->cleaned_to;
+    line = chunk && chunk->offset_first < line ? chunk->offset_first : line;
+    return line > partition->purge_written ? line : partition->purge_written;
+}
+
 /* The claim is what is synced now, which is at or past the target, or the cache has the rest; what
  * a replicated log has beyond brings its own stamps. */
 void checkpoint_row_fill(const struct partition *partition, struct log_state *state)
@@ -316,6 +333,44 @@ static void checkpoint_write(struct shard *shard)
         return;
     }
     shard->checkpoint_state = SHARD_CHECKPOINT_WRITING;
+}
+
+/* Note that the starts in the checkpoint just made are durable. */
+static void retention_checkpoint_done(struct shard *shard)
+{
+    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
+
+    for (struct partition *at = shard->partitions; at; at = at->next) {
+        at->claim_durable = at->claim_written;
+        at->purge_durable = at->purge_written;
+        at->round_durable = at->round;
+        at->is_had_unsaved = at->is_had_unsaved && !at->is_had_written;
+        at->haste.is_saved = at->haste.is_written;
+        if (at->start_written > at->start_durable) {
+            at->start_durable = at->start_written;
+            segment_log_set_start(at->segments, at->start_durable);
+            at->has_removal = true;
+        }
+    }
+}
+
+/* Note that a checkpoint has rows of all logs: the states of restored ones are not needed. */
+static void delete_checkpoint_done(struct shard *shard)
+{
+    ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
+
+    for (struct partition *at = shard->partitions; at; at = at->next) {
+        char folder[PATH_BYTES_MAX];
+        char path[PATH_BYTES_MAX];
+        if (!at->has_state_file) {
+            continue;
+        }
+        folder_path(shard->folder, at->name, folder);
+        if (segment_path_join(path, folder, SEGMENT_DELETED_FILE_NAME)) {
+            (void)!io_remove(shard->io, path); /* What stays is passed over. */
+        }
+        at->has_state_file = false;
+    }
 }
 
 void shard_checkpoint_step(struct shard *shard)

@@ -9,10 +9,9 @@
 
 #include "base/list.h"
 #include "partition/cache/prefault.h"
-#include "partition/datadir/hints.h"
-#include "partition/replica/throttle.h"
 #include "partition/shard/jobs.h"
 #include "partition/shard/shard.h"
+#include "partition/shard/throttle.h"
 #include "record/batch.h"
 #include "wal/wal.h"
 
@@ -56,6 +55,26 @@ struct shard_scrub {
     struct shard_scrub_report report;
 };
 
+/* Where the scrub is. Logs are passed in the order of their ids. */
+struct notes_place {
+    struct log_id log;
+    int64_t offset; /* Next to be looked at. */
+};
+
+/* The state of a shard's notes. */
+struct shard_notes {
+    bool may_exist;   /* A file may be there. */
+    bool is_stale;    /* It says something that is over. */
+    bool is_doubtful; /* It may have rows of logs that were not deleted when it was read. */
+    bool is_running;  /* It is being written. */
+    uint64_t due_ns;  /* When it is written next; 0: nothing to say so far. */
+    struct io_timer timer;
+
+    /* Of the file, when the shard was opened; or of the pass under way. */
+    bool has_place;
+    struct notes_place place;
+};
+
 struct shard {
     struct io *io;
     struct io_loop *loop;
@@ -67,7 +86,7 @@ struct shard {
     struct segment_files files;
     struct shard_strangers strangers; /* Used while opening. */
     struct partition *partitions;
-    struct partition *by_id[SHARD_LOG_CHAINS]; /* See registry.c. */
+    struct partition *by_id[SHARD_LOG_CHAINS]; /* See shard.c. */
     struct partition *by_name[SHARD_LOG_CHAINS];
     uint32_t partition_count;
 
@@ -106,7 +125,7 @@ struct shard {
     struct pace pace; /* Of feeding those who are behind. */
 
     struct deleted *
-        deleted; /* Logs whose folders wait for their grace to end; see partition/datadir/trash.h. */
+        deleted; /* Logs whose folders wait for their grace to end; see partition/cleanup/trash.h. */
     uint32_t deleted_count;
     struct io_timer deleted_timer;
     struct partition *deleted_held; /* Deleted logs that someone has open still. */
@@ -114,7 +133,7 @@ struct shard {
     uint64_t retention_due_ns; /* When log starts are looked at again. */
     uint32_t compactions;      /* Logs that are being compacted. */
     uint32_t
-        carries; /* Of those, replicas with a map of keys: see partition/cleanup/copy_forward.c. */
+        carries; /* Of those, replicas with a map of keys: see partition/replica/copy_forward.c. */
     bool has_removals; /* Some log has segments to remove. */
 
     /* What wakes a shard that nobody touches; see idle_timer.c. */
@@ -125,7 +144,7 @@ struct shard {
 
     uint64_t disk_full_ns; /* Since when. */
     struct log_id
-        level_log;     /* Whose turn it is to be brought level: see partition/log/backpressure.c. */
+        level_log; /* Whose turn it is to be brought level: see partition/shard/backpressure.c. */
     uint64_t level_ns; /* When it asked for more last; 0: nobody's turn. */
     bool is_disk_full; /* Appends are refused until a write to a segment, or a checkpoint, goes
                           through again. */
@@ -146,6 +165,9 @@ void shard_pending_push(struct shard *shard,
                         uint64_t position,
                         int64_t offset_end);
 
+/** Advance the durable and commit offsets for every pending append that the WAL has synced. */
+void pending_pop_durable(struct shard *shard);
+
 /** Have the member of @partition, if it has one, stepped: something happened to the log. */
 void shard_tell_member(const struct partition *partition);
 
@@ -158,17 +180,11 @@ uint64_t shard_full_ns(const struct shard *shard);
 /** Note that @partition has unwritten bytes that may be written. */
 void shard_dirty(struct shard *shard, struct partition *partition);
 
-/** Put @partition, which is not in it, into the list of logs with bytes to write. */
-void dirty_link(struct partition *partition, bool is_front);
-
 /** Take @partition out of that list. */
 void dirty_unlink(struct partition *partition);
 
 /** Return up to where @partition may be written to its segments (PAR-9). */
 int64_t flush_end(const struct partition *partition);
-
-/** Return what the journal's entry about @offset says of the commit point. */
-uint32_t append_commit_lag(const struct partition *partition, int64_t offset);
 
 /** Refuse more of a replicated log, with PYR_ERR_BUSY, when too much of it or of all waits in
  * memory: what is not committed can only be kept there and in the journal. A leader has a @slack of
@@ -193,55 +209,9 @@ void uncommitted_settle(struct shard *shard);
  * start then has no more to keep in memory than there was. */
 void commit_note(struct partition *partition);
 
-/* -- partition/recovery/lost_tail.c -- */
-
-/** Begin to note how far the log of @state reached, which @partition is opened without the end of;
- * false without memory. */
-bool lack_begin(struct partition *partition, const struct log_state *state);
-
-/** Note that a batch stood there, which @partition may not have. */
-void lack_append(struct partition *partition, int32_t epoch, int64_t offset, int64_t offset_end);
-
-/** Note that the log was cut at @offset. */
-void lack_cut(struct partition *partition, int64_t offset);
-
-/** Note that the log was emptied, and went on at @place. */
-void lack_restart(struct partition *partition, struct quorum_position place);
-
-/** Say what @partition lacks, now that all is replayed. */
-void lack_settle(struct partition *partition);
-
-/** Give the memory back. */
-void lack_end(struct partition *partition);
+/* -- partition/log/lost_tail.c -- */
 
 /* -- partition/replica/peer_acks.c -- */
-
-/** Keep @heard, what others told of their disks, in the place of what @partition has of it. */
-void heard_keep(struct partition *partition, struct bytes heard);
-
-/** Take what the replica of @partition knows of others' disks by now, if it has one. */
-void heard_gather(struct partition *partition);
-
-/** Tell the journal, with the first entry of a new replicated log, that it is there. */
-MUST_CHECK enum pyr_err promise_first(struct partition *partition, struct pyr_error *reterr);
-
-/** Translate the log's policy into what the journal is asked for, for a batch of @epoch that came
- * at
- * @since_ns (0: now). The first of an epoch in a replicated log is synced at once: nothing is
- * committed before it is, and its leader would be replaced meanwhile. */
-struct wal_need append_need(const struct partition *partition, int32_t epoch, uint64_t since_ns);
-
-/** Put an entry of state, a promise or a cut, into the journal, with a row in the ring that tells
- * when it is durable. @offset_end is the log's end behind it, @epoch the promise. PYR_ERR_BUSY,
- * PYR_ERR_DISK_FULL, PYR_ERR_FAILED: nothing has changed. */
-MUST_CHECK enum pyr_err promise_journal(struct partition *partition,
-                                        const struct wal_entry *entry,
-                                        int64_t offset_end,
-                                        struct pyr_error *reterr);
-
-/** Cut the cache of @partition back to @offset, and all that goes by its end. Nothing at or past it
- * stands in a segment, or is being written. */
-void truncate_cache(struct partition *partition, int64_t offset);
 
 /** Ask that the oldest unwritten bytes go to their segments now, because someone waits for room. */
 void shard_flush_urge(struct shard *shard);
@@ -251,36 +221,6 @@ void shard_checkpoint_urge(struct shard *shard, enum pyr_err err);
 
 /** Return a free slot for background work, or NULL. */
 struct work *shard_work_free(struct shard *shard);
-
-/** Note that the starts in the checkpoint just made are durable. */
-void retention_checkpoint_done(struct shard *shard);
-
-/** Plan to remove segments below @partition's durable start; false if there is nothing to do. */
-bool retention_plan_removal(struct partition *partition, struct work *work);
-
-/** Look at the log starts if it is time, and start removals. */
-void shard_retention_step(struct shard *shard);
-
-/** Return the age past which @partition's segments expire, in milliseconds. */
-int64_t retention_age_ms(const struct partition *partition);
-
-/** Return whether @member, which may be NULL, leads its log, and may add a batch of its own to it
- * now.
- */
-bool member_may_speak(const struct member *member);
-
-/** Return up to where the start of the log that @member leads may move now, if it is to be at
- * @wanted; 0: it may not. */
-int64_t member_start_limit(struct member *member, int64_t wanted);
-
-/** As partition_restart, for what a start finds of it in the journal. */
-MUST_CHECK enum pyr_err restart_recover(struct partition *partition,
-                                        const struct wal_entry *entry,
-                                        struct pyr_error *reterr);
-
-/** Return @limit, of age or bytes, as segments take it: signed, and the highest for what is above.
- */
-int64_t retention_limit(uint64_t limit);
 
 /** Let the first look of a shard that nobody touches be due. */
 void shard_idle_begin(struct shard *shard);
@@ -299,96 +239,6 @@ void shard_idle_step(struct shard *shard);
 
 /** Return whether nothing was appended since the last look. */
 bool shard_is_unused(const struct shard *shard);
-
-/** Begin compactions that are due, if it is time to look, and run the next steps of those under
- * way. */
-void shard_compaction_step(struct shard *shard, bool is_look_due);
-
-/** Return below where deletions may vanish from @partition once a checkpoint says so. */
-int64_t compaction_purge_line(const struct partition *partition);
-
-/** Plan the next step of @partition's compaction in the free slot @work; false if none is to be
- * run. */
-bool compaction_plan(struct partition *partition, struct work *work);
-
-/** Give up the compaction of @partition, if there is one. None of its steps is running. */
-void compaction_stop(struct partition *partition);
-
-/** Let the first pass of the scrub be due, if there are to be any. */
-void shard_scrub_begin(struct shard *shard);
-
-/** Give up the pass under way, and free what it holds. No step is running. */
-void shard_scrub_end(struct shard *shard);
-
-/** Take the next step of the scrub, if it is due. */
-void shard_scrub_step(struct shard *shard);
-
-/** Fold in a step over @partition, and let the next one be due. */
-void scrub_apply(struct partition *partition);
-
-/** Let the scrub go on with the log behind @partition, which is taken out of the shard. */
-void scrub_forget(struct partition *partition);
-
-/** Note that a checkpoint has rows of all logs: the states of restored ones are not needed. */
-void delete_checkpoint_done(struct shard *shard);
-
-/** Begin @partition's clock at its newest stamp; @accepts_step: at the wall clock instead. */
-void clock_begin(struct partition *partition, bool accepts_step);
-
-/** Return what a stamp would say now: never below the newest. */
-int64_t clock_now_ms(struct partition *partition);
-
-/** Return whether @partition expires by time and its newest stamp is over a second old. */
-bool clock_is_due(struct partition *partition);
-
-/** Return what the log's clock has to show for something of @partition to expire, or to be rolled
- * by age; INT64_MAX: nothing will by time alone. */
-int64_t clock_wanted_ms(const struct partition *partition);
-
-/** Append a stamp. Nobody has room reserved. Errors as partition_append. */
-MUST_CHECK enum pyr_err clock_stamp(struct partition *partition, struct pyr_error *reterr);
-
-/** Note that what was appended last, from @offset on, is no reason for another stamp: a stamp, or
- * the word that the log begins later. */
-void clock_note_idle(struct partition *partition, int64_t offset);
-
-/** Let @partition go by the stamp @clock_ms, which came with a leader's batch. */
-void clock_follow(struct partition *partition, int64_t clock_ms);
-
-/** Let replicated @partition, whose tail was cut, go by the newest stamp that is left. */
-void clock_cut(struct partition *partition);
-
-/** Go by the clock @clock_ms, of the newest stamp that the log has, if @partition is ahead of it: a
- * segment may know a stamp that stands in the next one, which a start had to leave out (partition/recovery/lost_tail.c). */
-void clock_settle(struct partition *partition, int64_t clock_ms);
-
-/** Let replicated @partition, which was emptied, go by the stamp @clock_ms. */
-void clock_restart(struct partition *partition, int64_t clock_ms);
-
-/** Return the newest stamp up to the end of @batches, which are whole and follow on @clock_ms. */
-int64_t clock_behind(struct bytes batches, int64_t clock_ms);
-
-/** Return whether the @batch with @header is a stamp, and what it says. */
-bool clock_read(struct bytes batch, const struct batch_header *header, int64_t *ret_ms);
-
-/**
- * Open the journal of shard options->index in the set @journals; make it if it is missing and
- * @may_create says so. Gives: wal_destroy. Blocks. Errors as wal_open.
- */
-MUST_CHECK enum pyr_err shard_journal_open(struct io_loop *loop,
-                                           const struct shard_options *given,
-                                           uint32_t journals,
-                                           bool may_create,
-                                           struct wal **ret_wal,
-                                           struct pyr_error *reterr);
-
-/**
- * Bring all that @shard has to synced segments and into a checkpoint. Blocks, and drives the loop.
- *
- * Nothing is appended meanwhile. On an error (PYR_ERR_DISK_FULL, PYR_ERR_FAILED, PYR_ERR_NO_MEMORY)
- * nothing is lost: it is in the journal still.
- */
-MUST_CHECK enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr);
 
 /** Ask for a checkpoint at the next step. */
 void shard_checkpoint_request(struct shard *shard);
@@ -441,11 +291,6 @@ MUST_CHECK enum pyr_err flush_now(struct shard *shard,
 /** Go on with the checkpoint, or begin one if it is due. */
 void shard_checkpoint_step(struct shard *shard);
 
-/** Bring the logs of @shard back from checkpoint, segments and journal. Blocks. */
-MUST_CHECK enum pyr_err recovery_run(struct shard *shard,
-                                     struct shard_report *report,
-                                     struct pyr_error *reterr);
-
 /** Return the log with @id, or NULL. */
 struct partition *logs_find(struct shard *shard, const struct log_id *id);
 
@@ -458,30 +303,13 @@ void logs_add(struct shard *shard, struct partition *partition);
 /** Take @partition out of the shard. */
 void logs_remove(struct shard *shard, struct partition *partition);
 
-/** Close the segments of @partition, which is out of the shard, and free it. Nothing of it is
- * written. Blocks. */
-void logs_close(struct shard *shard, struct partition *partition);
+/** Note that the journal has everything of @partition below @offset_end on stable storage. */
+void partition_commit_durable(struct partition *partition, int64_t offset_end);
 
-/** Return whether the payload of a journal entry is a whole batch; see wal_verify_fn. */
-bool recovery_verify(void *ctx, const struct wal_replay_entry *entry);
+/** Note that everything below @offset_end was appended. */
+void partition_commit_appended(struct partition *partition, int64_t offset_end);
 
-/** Look at the folders that no row names: open those of logs that are empty or were restored, move
- * away what is no log, and note the rest. Blocks. */
-MUST_CHECK enum pyr_err strangers_find(struct shard *shard,
-                                       struct shard_report *report,
-                                       struct pyr_error *reterr);
-
-/** Add the log of @stranger, whose segments the journal brings again, to the shard as an empty one.
- * Blocks. @ret_partition may be NULL. */
-MUST_CHECK enum pyr_err strangers_add(struct shard *shard,
-                                      struct shard_stranger *stranger,
-                                      struct shard_report *report,
-                                      struct partition **ret_partition,
-                                      struct pyr_error *reterr);
-
-/** Decide on those that the journal did not name either. Blocks. */
-MUST_CHECK enum pyr_err strangers_settle(struct shard *shard,
-                                         struct shard_report *report,
-                                         struct pyr_error *reterr);
+/** Note that the lines of what is written and synced to segments have moved. */
+void partition_commit_written(struct partition *partition);
 
 #endif /* SHARD_INTERNAL_H */

@@ -75,10 +75,8 @@ static void work_run(struct io_job *job)
         segment_scrub_run(work->as.scrub);
         return;
     case WORK_CLEAR:
-        deleted_clear_run(&work->as.clear);
-        return;
     case WORK_NOTES:
-        notes_run(&work->as.notes);
+        work->run(work);
         return;
     case WORK_KINDS:
         break;

@@ -16,13 +16,12 @@
 #define SHARD_JOBS_H
 
 #include "base/limits.h"
-#include "partition/datadir/hints.h"
-#include "partition/datadir/trash.h"
 #include "segment/compact.h"
 #include "segment/log.h"
 #include "segment/remove.h"
 #include "segment/scrub.h"
 
+struct deleted;
 struct partition;
 struct shard;
 
@@ -53,6 +52,24 @@ struct work_parts {
     bool ends_at_stamp; /* The next write begins with a stamp of the clock. */
 };
 
+/* WORK_CLEAR: removes the directory of a deleted log; see cleanup/trash.h. */
+struct deleted_clear {
+    struct io *io;
+    const char *parent; /* The data folder. */
+    char path[PATH_BYTES_MAX];
+    struct deleted *deleted;
+    int error;
+};
+
+/* WORK_NOTES: writes the shard's hints file; see cleanup/hints.h. */
+struct notes_write {
+    struct io *io;
+    char folder[PATH_BYTES_MAX]; /* The journal's. */
+    uint8_t *data;
+    size_t count;
+    enum pyr_err err;
+};
+
 struct work {
     struct io_job job;
     enum work_state state;
@@ -62,6 +79,10 @@ struct work {
     uint8_t tail[BLOCK_BYTES]; /* WORK_SYNC, result: the last block, */
     uint32_t tail_bytes;       /* as far as it lies below the synced end, */
     int tail_error;            /* or an errno value. */
+
+    /* Callbacks for the kinds of job that cleanup/ implements. */
+    void (*run)(struct work *work); /* WORK_CLEAR and WORK_NOTES; called on a pool thread. */
+    void (*apply)(struct shard *shard, struct work *work); /* Those two and WORK_SCRUB. */
 
     union {
         struct segment_append append;
@@ -74,17 +95,6 @@ struct work {
         struct notes_write notes;
     } as;
 };
-
-/** Take references of the unwritten pieces of @partition, up to what one write takes, which is one
- * batch at least: there is one. */
-void parts_take(struct partition *partition, struct work_parts *parts);
-
-/** Return what the clock of @partition is behind @parts, and behind any batch of them. What stands
- * there is for good in a replicated log, and its clock may be ahead by what is not. */
-int64_t parts_clock(const struct partition *partition, const struct work_parts *parts);
-
-/** Give back what parts_take took. */
-void parts_release(struct work_parts *parts);
 
 /** Start the planned piece of @work as a job on @loop. */
 void work_start(struct work *work, struct io_loop *loop);

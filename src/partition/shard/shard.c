@@ -1,16 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/shard/shard - the turn of the wheel: what is durable moves commit lines, what is due is
- * started.
- *
- * Opening is partition/recovery/recovery.c, writing to segments flush.c, checkpoints checkpoint.c. Here is what ties
- * them.
+ * State that all logs of a shard share: the ring of appends that wait for the WAL, the health of
+ * the shard, and the registry of its logs.
  */
 #include "partition/shard/shard.h"
 
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/checksum.h"
 #include "base/histogram.h"
 #include "partition/shard/internal.h"
 #include "record/batch.h"
@@ -50,8 +48,7 @@ void shard_pending_push(struct shard *shard,
     pending_relieve(shard);
 }
 
-/* Move the commit lines of all appends that the journal has durable. */
-static void pending_pop_durable(struct shard *shard)
+void pending_pop_durable(struct shard *shard)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
@@ -154,28 +151,7 @@ enum pyr_err shard_health(const struct shard *shard, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* -- The turn -- */
-
-void shard_step(struct shard *shard)
-{
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
-    pending_pop_durable(shard);
-    struct pyr_error reason;
-    if (wal_state(shard->wal, &reason) == WAL_STATE_FAILED) {
-        shard_fail(shard, &reason);
-    }
-    shard_flush_step(shard);
-    shard_retention_step(shard);
-    shard_checkpoint_step(shard);
-    shard_deleted_step(shard);
-    shard_scrub_step(shard);
-    shard_notes_step(shard);
-    shard_idle_step(shard);
-    if (!shard->is_stopping) {
-        warm_step(&shard->warm);
-    }
-}
+/* -- WAL control and accessors -- */
 
 void shard_kick(struct shard *shard)
 {
@@ -252,4 +228,129 @@ const char *shard_describe(const struct shard *shard)
     ASSERT(shard->describe[0] != '\0'); /* Nothing that changes: any thread may ask. */
 
     return shard->describe;
+}
+
+/* -- The registry of logs -- */
+
+/*
+ * The logs of a shard: one list, and two tables to find one by its id or its name.
+ *
+ *     by_id    [..][*][..]  -> log -> log          the journal names a log by its id, once an entry
+ *     by_name  [*][..][..]  -> log                 people name it by its name
+ *
+ * A start asks once for each journal entry and once for each folder, so that with a list alone a
+ * thousand logs would be looked through millions of times.
+ *
+ * When you add a table, also take the log out of it in logs_remove.
+ */
+
+/* Return where the chain of the logs begins that may be called @name. */
+static struct partition **chain_of_name(struct shard *shard, const char *name)
+{
+    ASSERT(shard);
+    ASSERT(name);
+
+    struct bytes text = {(const uint8_t *)name, strlen(name)};
+    return &shard->by_name[checksum_hash64(0, text) % SHARD_LOG_CHAINS];
+}
+
+/* Return where the chain of the logs begins that may have @id. */
+static struct partition **chain_of_id(struct shard *shard, const struct log_id *id)
+{
+    ASSERT(shard);
+    ASSERT(id);
+
+    struct bytes text = {id->value, sizeof id->value};
+    return &shard->by_id[checksum_hash64(0, text) % SHARD_LOG_CHAINS];
+}
+
+struct partition *logs_find(struct shard *shard, const struct log_id *id)
+{
+    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
+
+    struct partition *at = *chain_of_id(shard, id);
+    while (at && !log_id_equal(&at->id, id)) {
+        at = at->next_by_id;
+    }
+    return at;
+}
+
+struct partition *logs_named(struct shard *shard, const char *name)
+{
+    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
+
+    struct partition *at = *chain_of_name(shard, name);
+    while (at && strcmp(at->name, name) != 0) {
+        at = at->next_by_name;
+    }
+    return at;
+}
+
+void logs_add(struct shard *shard, struct partition *partition)
+{
+    ASSERT(shard->partition_count < SHARD_PARTITIONS_MAX);
+    ASSERT(!logs_find(shard, &partition->id)); /* PAR-6 */
+    ASSERT(!logs_named(shard, partition->name));
+
+    struct partition **by_id = chain_of_id(shard, &partition->id);
+    struct partition **by_name = chain_of_name(shard, partition->name);
+    partition->next = shard->partitions;
+    partition->next_by_id = *by_id;
+    partition->next_by_name = *by_name;
+    shard->partitions = partition;
+    *by_id = partition;
+    *by_name = partition;
+    shard->partition_count++;
+}
+
+void logs_remove(struct shard *shard, struct partition *partition)
+{
+    ASSERT(shard->partition_count > 0);
+    ASSERT(logs_find(shard, &partition->id) == partition);
+    ASSERT(logs_named(shard, partition->name) == partition);
+
+    struct partition **link = &shard->partitions;
+    while (*link != partition) {
+        ASSERT(*link);
+        link = &(*link)->next;
+    }
+    *link = partition->next;
+    link = chain_of_id(shard, &partition->id);
+    while (*link != partition) {
+        ASSERT(*link);
+        link = &(*link)->next_by_id;
+    }
+    *link = partition->next_by_id;
+    link = chain_of_name(shard, partition->name);
+    while (*link != partition) {
+        ASSERT(*link);
+        link = &(*link)->next_by_name;
+    }
+    *link = partition->next_by_name;
+    shard->partition_count--;
+    ASSERT(!logs_find(shard, &partition->id)); /* PAR-6 */
+}
+
+/* -- One log -- */
+
+/* Return the error of a call with the deleted @partition. */
+enum pyr_err partition_check(const struct partition *partition, struct pyr_error *reterr)
+{
+    ASSERT(partition->offset_written <= partition->offset_end);
+    ASSERT(partition->name[0] != '\0');
+
+    if (partition->is_deleting) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "log '%s' was deleted", partition->name);
+    }
+    return PYR_OK;
+}
+
+void shard_tell_member(const struct partition *partition)
+{
+    ASSERT(partition->shard);
+    ASSERT(!partition->member || partition->is_replicated);
+
+    if (partition->member) {
+        partition->hooks->wake(partition->member);
+    }
 }

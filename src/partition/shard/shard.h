@@ -29,10 +29,7 @@
 #define SHARD_SHARD_H
 
 #include "partition/datadir/datadir.h"
-#include "partition/log/partition.h"
-
-struct deleted;
-struct opening;
+#include "partition/shard/partition_state.h"
 
 struct shard_options {
     struct folder *folder;        /* Kept until shard_close. */
@@ -80,13 +77,10 @@ struct shard_report {
     uint64_t quarantined;
     bool was_clean;
     bool
-        has_changed; /* The number of shards did, see partition/datadir/reshard.h: the logs were opened twice, and
+        has_changed; /* The number of shards did, see partition/reshard.h: the logs were opened twice, and
                          batches and records are those of the first time. */
     char cut_reason[160];
 };
-
-/** Add what opening one more shard found, @report, to @sum; a zeroed @sum is not clean. */
-void shard_report_add(struct shard_report *sum, const struct shard_report *report);
 
 /* What the scrub did since the shard was opened; sums over its logs. */
 struct shard_scrub_report {
@@ -98,100 +92,11 @@ struct shard_scrub_report {
     char first[320]; /* The first damage or error: log, file, position, offset; empty if none. */
 };
 
-/**
- * Open shard options->index of the folder: recover its logs and begin to take appends.
- *
- * Gives: shard_close. Blocks. PYR_ERR_CORRUPT if acknowledged bytes cannot be read: nothing was
- * changed.
- */
-MUST_CHECK enum pyr_err shard_open(struct io_loop *loop,
-                                   const struct shard_options *options,
-                                   struct shard **ret_shard,
-                                   struct shard_report *ret_report,
-                                   struct pyr_error *reterr);
-
-/** Stop and free @shard (NULL does nothing), writing and syncing what is in memory unless it has
- * failed. Blocks. */
-void shard_close(struct shard *shard);
-
-/**
- * Return the log called @name, with @options from now on; make it if it is missing.
- *
- * It stays the shard's. PYR_ERR_LOCKED if it is held, PYR_ERR_INVALID for a bad name. Blocks when
- * it makes one.
- */
-MUST_CHECK enum pyr_err shard_partition_open(struct shard *shard,
-                                             const char *name,
-                                             const struct partition_options *options,
-                                             struct partition **ret_partition,
-                                             struct pyr_error *reterr);
-
-/**
- * Begin to make the log called @name, which @shard does not have, on the pool: a shard that makes
- * thousands goes on meanwhile. Nobody else makes a log of that name until it is over.
- *
- * Gives: shard_making_end, before the shard is closed. Errors as shard_partition_open.
- */
-MUST_CHECK enum pyr_err shard_making_begin(struct shard *shard,
-                                           const char *name,
-                                           const struct partition_options *options,
-                                           struct opening **ret_making,
-                                           struct pyr_error *reterr);
-
-/** Return whether @making is over: a dispatch of the shard's loop tells it. */
-bool shard_making_is_done(const struct opening *making);
-
-/** Take the log of @making, which is done, into the shard, where shard_partition_open finds it, and
- * free @making. Errors as shard_partition_open. */
-MUST_CHECK enum pyr_err shard_making_end(struct opening *making, struct pyr_error *reterr);
-
 /** Fill *@ret_counters with what @shard has counted since it was opened. */
 void shard_count(const struct shard *shard, struct shard_counters *ret_counters);
 
-/** Return the log called @name, open or not; NULL: there is none. Borrows. */
-const struct partition *shard_partition_find(struct shard *shard, const char *name);
-
-/** Let go of @partition; it can be opened again. */
-void shard_partition_release(struct partition *partition);
-
-/**
- * Delete the log called @name: rename its folder, durably, and let go of it. Who has it open gets
- * PYR_ERR_NOT_FOUND from then on. Its bytes go after the grace time; see partition/datadir/trash.h.
- *
- * PYR_ERR_BUSY: turn the wheel and call again; until then the log takes no appends and no reads.
- * PYR_ERR_NOT_FOUND; after errors but BUSY nothing has changed.
- * Blocks.
- */
-MUST_CHECK enum pyr_err shard_partition_delete(struct shard *shard,
-                                               const char *name,
-                                               struct pyr_error *reterr);
-
-/**
- * Undo the deletion of the log that was called @name; of that with @id, or, if @id is NULL, of the
- * only one.
- *
- * PYR_ERR_EXISTS: the name has been taken again. PYR_ERR_NOT_FOUND, PYR_ERR_CONDITION (there are
- * several), PYR_ERR_BUSY (turn the wheel and call again). Blocks.
- */
-MUST_CHECK enum pyr_err shard_partition_restore(struct shard *shard,
-                                                const char *name,
-                                                const struct log_id *id,
-                                                struct pyr_error *reterr);
-
 /** Return the number of deleted logs whose folders are still there. */
 uint32_t shard_partitions_deleted(const struct shard *shard);
-
-/** Return the first of them, see partition/datadir/trash.h; its `next` leads to the others. Borrows, until the next
- * step. NULL: there is none. */
-const struct deleted *shard_deleted_first(const struct shard *shard);
-
-/** Let the folder of the deleted log with @id go without waiting for the end of its grace, if it is
- * of a stay (base/node_id.h) up to @stay. */
-void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t stay);
-
-/** Fold in what happened since the last call, and start what is due. After every io_loop_dispatch.
- */
-void shard_step(struct shard *shard);
 
 /** Hand the journal what should go now. After every group of appends. */
 void shard_kick(struct shard *shard);
@@ -209,9 +114,6 @@ uint64_t shard_progress(const struct shard *shard);
 
 /** Return PYR_OK, or PYR_ERR_FAILED with the reason once a sync or a durable write failed. */
 enum pyr_err shard_health(const struct shard *shard, struct pyr_error *reterr);
-
-/** Fill @ret_report with what the scrub did. */
-void shard_scrub_report(const struct shard *shard, struct shard_scrub_report *ret_report);
 
 /** Return the number of logs. */
 uint32_t shard_partitions(const struct shard *shard);
@@ -234,5 +136,16 @@ size_t shard_batch_bytes_max(const struct shard *shard);
 /** Describe how the shard writes, such as "uring, direct, durable flag". Borrows from @shard. Any
  * thread. */
 const char *shard_describe(const struct shard *shard);
+
+/** Return PYR_OK, or PYR_ERR_NOT_FOUND if the log was deleted. */
+enum pyr_err partition_check(const struct partition *partition, struct pyr_error *reterr);
+
+/**
+ * Note that everything of the replicated @partition below @offset is committed. What is committed
+ * already stays so. PYR_ERR_OUT_OF_RANGE past the end.
+ */
+MUST_CHECK enum pyr_err partition_commit_to(struct partition *partition,
+                                            int64_t offset,
+                                            struct pyr_error *reterr);
 
 #endif /* SHARD_SHARD_H */

@@ -7,6 +7,7 @@
 #include "lib/case.h"
 #include "node/controller/metadata_manager.h"
 #include "node/reassignment.h"
+#include "partition/cleanup/trash.h"
 #include "sim/cluster/client.h"
 
 enum { REPLICAS = 3, TEXT_BYTES = 512 };

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What followers take of logs whose leaders were cut off: partition/log/backpressure.c.
+ * What followers take of logs whose leaders were cut off: partition/shard/backpressure.c.
  */
 #include "fault/shard_case.h"
 #include "lib/case.h"

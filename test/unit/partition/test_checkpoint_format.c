@@ -4,7 +4,7 @@
  */
 #include "base/endian.h"
 #include "lib/case.h"
-#include "partition/shard/checkpoint_format.h"
+#include "partition/datadir/checkpoint_format.h"
 
 enum { BODY_BYTES = 1024 };
 

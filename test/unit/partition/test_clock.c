@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The clock of a replica: partition/log/clock.c, partition/shard/flush_batch.c. Two replicas with the same batches
+ * The clock of a replica: partition/log/clock.c, partition/shard/flush.c. Two replicas with the same batches
  * have the same time, whatever their wall clocks say and whatever was cut.
+ *
+ * Also covers partition/state/clock_record.c.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/shard/internal.h"
+#include "partition/log/internal.h"
 #include "record/control.h"
 #include "segment/internal.h"
 

@@ -2,7 +2,7 @@
 /*
  * Opening a data folder: what is refused, by which sentence, and that nothing was changed.
  *
- * Covers partition/datadir/quarantine.c as well.
+ * Covers partition/datadir/datadir.c as well.
  */
 #include <stdio.h>
 #include <sys/stat.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Deleting logs and restoring them, on a virtual disk, and with a power cut at every event:
- * partition/datadir/delete.c and partition/datadir/trash.c.
+ * partition/delete.c and partition/cleanup/trash.c.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -9,6 +9,7 @@
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
+#include "partition/cleanup/trash.h"
 #include "partition/shard/internal.h"
 
 enum {

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Replicas are deleted and restored with what they have not committed: partition/datadir/delete.c.
+ * Replicas are deleted and restored with what they have not committed: partition/delete.c.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/shard/internal.h"
+#include "partition/cleanup/trash.h"
+#include "partition/log/internal.h"
 #include "record/control.h"
 
 #define NAME "replica-0"

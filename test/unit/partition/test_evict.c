@@ -9,7 +9,7 @@
 #include "base/prng.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "partition/cache/evict.h"
+#include "partition/cache/cache.c"
 
 #define KIBI ((size_t)1 << 10)
 #define MEBI ((size_t)1 << 20)

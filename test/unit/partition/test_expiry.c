@@ -5,7 +5,7 @@
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/shard/internal.h"
+#include "partition/log/internal.h"
 
 #define DAY_MS INT64_C(86400000)
 

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a shard knows again after a start: partition/datadir/hints.c, with trash.c and scrub.c.
+ * What a shard knows again after a start: partition/cleanup/hints.c, with trash.c and scrub.c.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
+#include "partition/cleanup/trash.h"
 #include "partition/shard/internal.h"
 
 #define SECOND_NS UINT64_C(1000000000)

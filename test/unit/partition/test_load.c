@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Logs that a start opens side by side, and the tables in which a shard finds them:
- * partition/recovery/load.c, partition/shard/registry.c and partition/recovery/orphans.c.
+ * partition/recovery/load.c, partition/shard/shard.c and partition/recovery/orphans.c.
  */
 #include <sched.h>
 #include <stdatomic.h>

@@ -6,7 +6,7 @@
 #include "base/limits.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
-#include "partition/datadir/reshard.h"
+#include "partition/reshard.h"
 #include "partition/shard/internal.h"
 
 static enum pyr_err life_try(struct shard_life *life, struct sim_disk *disk, uint32_t shards)

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A shard and its logs on a virtual disk: partition/log/append.c, partition/log/commit.c, partition/log/read.c,
- * partition/shard/flush.c, partition/shard/dirty.c, partition/shard/jobs.c, partition/shard/checkpoint.c,
- * partition/shard/shard.c, partition/shard/open.c, partition/recovery/recovery.c and partition/recovery/orphans.c.
+ * A shard and its logs on a virtual disk: partition/log/append.c, partition/shard/commit.c, partition/log/read.c,
+ * partition/shard/flush.c, partition/shard/flush.c, partition/shard/jobs.c, partition/shard/checkpoint.c,
+ * partition/shard/shard.c, partition/open.c, partition/recovery/recovery.c and partition/recovery/orphans.c.
  *
  * The records are numbered (fault/shard_case.h), so that a wrong one is seen. What a crash may do
  * to all of this stands in test/fault.
+ *
+ * Also covers partition/lifecycle.c.
  */
 #include <errno.h>
 

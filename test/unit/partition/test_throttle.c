@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/throttle against a disk on paper, whose commits are late more often the faster it is fed.
+ * partition/shard/throttle against a disk on paper, whose commits are late more often the faster it is fed.
  */
 #include "base/limits.h"
 #include "base/prng.h"
 #include "lib/case.h"
-#include "partition/replica/throttle.h"
+#include "partition/shard/throttle.h"
 
 #define MS UINT64_C(1000000)
 

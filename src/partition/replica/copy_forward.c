@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/cleanup/copy_forward - the steps, one job or one append at a time.
+ * partition/replica/copy_forward - the steps, one job or one append at a time.
  *
  * Jobs read a stretch of what is committed, out of the cache or a segment, and learn it or take
  * from it. What is not committed, and what came since, is in the cache: the owner learns that
  * itself in the moment of the append, so that nothing comes between.
  */
-#include "partition/cleanup/copy_forward.h"
+#include "partition/replica/copy_forward.h"
 
 #include "partition/log/reader.h"
 #include "partition/replica/internal.h"

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/datadir/hints - writing and reading the notes.
+ * partition/cleanup/hints - writing and reading the notes.
  *
  *      "PNOT"  version (2)  has a place (2)  rows (4)  place: log id (16), offset (8)
  *      rows: log id (16), time it has waited in milliseconds (8)          CRC32C of all that (4)
  */
-#include "partition/datadir/hints.h"
+#include "partition/cleanup/hints.h"
 
 #include <errno.h>
 
@@ -13,6 +13,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "io/full_io.h"
+#include "partition/cleanup/trash.h"
 #include "partition/shard/internal.h"
 #include "segment/writer.h"
 
@@ -168,7 +169,8 @@ static bool notes_plan(struct shard *shard, struct notes_write *write)
     return true;
 }
 
-void notes_run(struct notes_write *write)
+/* Write the file. On the pool; blocks. */
+static void notes_run(struct notes_write *write)
 {
     ASSERT(write->data);
     ASSERT(write->count >= LEAST_BYTES);
@@ -179,7 +181,13 @@ void notes_run(struct notes_write *write)
     write->err = segment_file_replace(write->io, write->folder, NOTES_FILE_NAME, data, NULL);
 }
 
-void notes_apply(struct shard *shard, struct work *work)
+static void hints_job_run(struct work *work)
+{
+    notes_run(&work->as.notes);
+}
+
+/* Record the result of a finished write of the file. */
+static void notes_apply(struct shard *shard, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FINISHED);
     ASSERT(shard->notes.is_running);
@@ -239,6 +247,8 @@ void shard_notes_step(struct shard *shard)
         struct work *work = shard->is_disk_full ? NULL : shard_work_free(shard);
         if (work && notes_plan(shard, &work->as.notes)) {
             work->kind = WORK_NOTES;
+            work->run = hints_job_run;
+            work->apply = notes_apply;
             work->partition = NULL;
             notes->is_running = true;
             work_start(work, shard->loop);

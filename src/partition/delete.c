@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/datadir/delete - a log is deleted, and comes back.
+ * partition/delete - a log is deleted, and comes back.
  *
  *      delete:   settle (all it may have in synced segments, nobody at its files)
  *                -> deleted.state -> rename, sync: this is the moment -> out of the shard
@@ -23,19 +23,12 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "partition/cleanup/hints.h"
+#include "partition/cleanup/internal.h"
+#include "partition/cleanup/trash.h"
+#include "partition/lifecycle.h"
 #include "partition/recovery/load.h"
-
-/* Return the error of a call with the deleted @partition. */
-enum pyr_err partition_check(const struct partition *partition, struct pyr_error *reterr)
-{
-    ASSERT(partition->offset_written <= partition->offset_end);
-    ASSERT(partition->name[0] != '\0');
-
-    if (partition->is_deleting) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "log '%s' was deleted", partition->name);
-    }
-    return PYR_OK;
-}
+#include "partition/recovery/recovery.h"
 
 /* -- Delete -- */
 
@@ -330,23 +323,5 @@ void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t
     }
     if (deleted && deleted->stay <= stay) {
         deleted->is_expired = true;
-    }
-}
-
-void delete_checkpoint_done(struct shard *shard)
-{
-    ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
-
-    for (struct partition *at = shard->partitions; at; at = at->next) {
-        char folder[PATH_BYTES_MAX];
-        char path[PATH_BYTES_MAX];
-        if (!at->has_state_file) {
-            continue;
-        }
-        folder_path(shard->folder, at->name, folder);
-        if (segment_path_join(path, folder, DELETED_STATE_FILE_NAME)) {
-            (void)!io_remove(shard->io, path); /* What stays is passed over. */
-        }
-        at->has_state_file = false;
     }
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/log/backpressure - how much of replicated logs may wait in memory to be committed.
+ * partition/shard/backpressure - how much of replicated logs may wait in memory to be committed.
  *
  * What is not committed stands in no segment (PAR-9), so it stays in the cache for as long as its
  * quorum is away. Of one log, and of all, a share of the cache may wait; then a leader takes no

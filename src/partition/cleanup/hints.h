@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/datadir/hints - what a shard would like to know again after a start, and can do without.
+ * partition/cleanup/hints - what a shard would like to know again after a start, and can do without.
  *
  * Part of the path:  deleted, scrub -> [notes] -> a small file beside the journal -> the next start
  *
@@ -28,47 +28,17 @@
  *
  * Threads: the shard's owner; notes_run on the pool.
  */
-#ifndef DATADIR_HINTS_H
-#define DATADIR_HINTS_H
+#ifndef CLEANUP_HINTS_H
+#define CLEANUP_HINTS_H
 
 #include "base/limits.h"
 #include "base/log_id.h"
 #include "io/io.h"
 
 struct shard;
-struct work;
 
 #define NOTES_FILE_NAME     "notes"
 #define NOTES_NEW_FILE_NAME "notes.new" /* While it is being written. */
-
-/* Where the scrub is. Logs are passed in the order of their ids. */
-struct notes_place {
-    struct log_id log;
-    int64_t offset; /* Next to be looked at. */
-};
-
-/* The state of a shard's notes. */
-struct shard_notes {
-    bool may_exist;   /* A file may be there. */
-    bool is_stale;    /* It says something that is over. */
-    bool is_doubtful; /* It may have rows of logs that were not deleted when it was read. */
-    bool is_running;  /* It is being written. */
-    uint64_t due_ns;  /* When it is written next; 0: nothing to say so far. */
-    struct io_timer timer;
-
-    /* Of the file, when the shard was opened; or of the pass under way. */
-    bool has_place;
-    struct notes_place place;
-};
-
-/* The writing of the file. */
-struct notes_write {
-    struct io *io;
-    char folder[PATH_BYTES_MAX]; /* The journal's. */
-    uint8_t *data;
-    size_t count;
-    enum pyr_err err;
-};
 
 /** Read the notes of @shard, whose deleted logs are known. Blocks. What is not there, or cannot be
  * read, is passed over. */
@@ -76,12 +46,6 @@ void notes_load(struct shard *shard);
 
 /** Write them if it is time and there is something to say. */
 void shard_notes_step(struct shard *shard);
-
-/** Write the file. On the pool; blocks. */
-void notes_run(struct notes_write *write);
-
-/** Fold that in. */
-void notes_apply(struct shard *shard, struct work *work);
 
 /** Write them here and now, for closing. Blocks. A failure loses them, no more. */
 void notes_save(struct shard *shard);
@@ -94,4 +58,4 @@ void notes_save(struct shard *shard);
  */
 MUST_CHECK enum pyr_err notes_forget(struct shard *shard, struct pyr_error *reterr);
 
-#endif /* DATADIR_HINTS_H */
+#endif /* CLEANUP_HINTS_H */

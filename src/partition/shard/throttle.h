@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/throttle - how fast those who are behind are fed, so that those who append do not feel it.
+ * partition/shard/throttle - how fast those who are behind are fed, so that those who append do not feel it.
  *
  * Part of the path:  time to commit -> [pace] -> feed -> a follower that is behind
  *
@@ -27,8 +27,8 @@
  *
  * Threads: the shard's owner.   Memory: none.
  */
-#ifndef REPLICA_THROTTLE_H
-#define REPLICA_THROTTLE_H
+#ifndef SHARD_THROTTLE_H
+#define SHARD_THROTTLE_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -59,4 +59,4 @@ void pace_debt_pay(struct pace_debt *debt, int64_t records, int64_t offset_end);
 /** Return whether the next piece has to go at once, since the log ends at @offset_end by now. */
 bool pace_debt_is_due(const struct pace_debt *debt, int64_t offset_end);
 
-#endif /* REPLICA_THROTTLE_H */
+#endif /* SHARD_THROTTLE_H */

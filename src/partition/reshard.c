@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/datadir/reshard - the five steps of a change, each of which a crash may end.
+ * partition/reshard - the five steps of a change, each of which a crash may end.
  *
  * The set of journals has a number of its own, which is raised with each change and never used
  * again: a half-made set of an earlier try is never taken for this one's.
  */
-#include "partition/datadir/reshard.h"
+#include "partition/reshard.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -14,6 +14,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "base/parse.h"
+#include "partition/cleanup/hints.h"
 #include "partition/shard/internal.h"
 
 /* The rows of one journal to be made: a checkpoint's body. */

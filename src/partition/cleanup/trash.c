@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/datadir/trash - names and states of deleted logs, and the clearing of their folders.
+ * partition/cleanup/trash - names and states of deleted logs, and the clearing of their folders.
  *
  * The grace is reckoned by the monotonic clock, from the deletion, or from the start of the store
  * that found the folder and what the notes say of the time before: a wall clock that steps takes
  * nothing away too early.
  */
-#include "partition/datadir/trash.h"
+#include "partition/cleanup/trash.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -460,8 +460,10 @@ static int clear_one(struct io *io, const char *path, const char *name)
     return error == ENOENT ? 0 : error;
 }
 
-void deleted_clear_run(struct deleted_clear *clear)
+/* Clear the folder. On the pool; blocks. */
+static void deleted_clear_run(struct work *work)
 {
+    struct deleted_clear *clear = &work->as.clear;
     ASSERT(clear->io);
     ASSERT(clear->parent);
 
@@ -493,7 +495,8 @@ void deleted_clear_run(struct deleted_clear *clear)
     clear->error = error != 0 ? error : io_sync_folder(io, clear->parent);
 }
 
-void deleted_clear_apply(struct shard *shard, struct work *work)
+/* Fold a clearing in. */
+static void deleted_clear_apply(struct shard *shard, struct work *work)
 {
     struct deleted *deleted = work->as.clear.deleted;
     ASSERT(work->state == WORK_STATE_FINISHED);
@@ -555,6 +558,8 @@ static void deleted_start(struct shard *shard, struct deleted *deleted, struct w
     ASSERT(deleted_is_forgotten(shard, deleted)); /* DEL-2 */
 
     work->kind = WORK_CLEAR;
+    work->run = deleted_clear_run;
+    work->apply = deleted_clear_apply;
     work->partition = NULL;
     work->as.clear =
         (struct deleted_clear){.io = shard->io, .parent = shard->folder->path, .deleted = deleted};

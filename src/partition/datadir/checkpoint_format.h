@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/shard/checkpoint_format - what a checkpoint says of each log: the bytes of the journal's checkpoint body.
+ * partition/datadir/checkpoint_format - what a checkpoint says of each log: the bytes of the journal's checkpoint body.
  *
  * Part of the path:  shard -> [state] -> wal's checkpoint -> [state] -> recovery
  *
@@ -27,7 +27,7 @@
  *                                        .   8  deletions may have gone below here
  *                                        .   4  bytes of what others told of their disks
  *                                        .   4  and how far the log reached before its newest
- *                                        .   8  segment was lost: epoch, end (partition/recovery/lost_tail.c); or zeros
+ *                                        .   8  segment was lost: epoch, end (partition/log/lost_tail.c); or zeros
  *                                        .      those bytes (partition/replica/peer_acks.c), and the cached batches
  *
  * The tail is the part of the last block below the claimed end. A later append rewrites that block,
@@ -43,8 +43,8 @@
  *
  * Threads: pure functions.   Reference: docs/reference/formats/checkpoint.md.
  */
-#ifndef SHARD_CHECKPOINT_FORMAT_H
-#define SHARD_CHECKPOINT_FORMAT_H
+#ifndef DATADIR_CHECKPOINT_FORMAT_H
+#define DATADIR_CHECKPOINT_FORMAT_H
 
 #include "base/bytes.h"
 #include "base/err.h"
@@ -77,7 +77,7 @@ struct log_state {
     bool is_replicated;
     uint32_t stay;      /* Of a log to be made; others have it in their folder. */
     struct bytes heard; /* Of other replicas' disks, see partition/replica/peer_acks.c. Borrowed. */
-    struct quorum_position had; /* See partition/recovery/lost_tail.c. */
+    struct quorum_position had; /* See partition/log/lost_tail.c. */
     size_t cached_bytes; /* Encoding: of batches that the caller puts at the end of the row. */
     struct bytes cached; /* Decoding: those. Borrowed. */
 };
@@ -109,4 +109,4 @@ MUST_CHECK enum pyr_err state_row_get(struct bytes body,
 /** Return row @index of the epochs of a decoded @state. */
 struct segment_epoch state_epoch_get(const struct log_state *state, uint32_t index);
 
-#endif /* SHARD_CHECKPOINT_FORMAT_H */
+#endif /* DATADIR_CHECKPOINT_FORMAT_H */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/datadir/trash - the folders of deleted logs: their names, what is in them, and their end.
+ * partition/cleanup/trash - the folders of deleted logs: their names, what is in them, and their end.
  *
  * Part of the path:  shard_partition_delete -> [deleted] -> shard_partition_restore, or nothing
  *
@@ -20,7 +20,7 @@
  * rename, behind which neither has anything of it to say; and then what names it goes last: first
  * deleted.state, without which it cannot be restored, then the segments, then the metadata.
  *
- *      deleted.state:   the body of a checkpoint with one row (partition/shard/checkpoint_format.h), then its CRC32C
+ *      deleted.state:   the body of a checkpoint with one row (partition/datadir/checkpoint_format.h), then its CRC32C
  *
  * Invariants:
  *   DEL-1  a log whose folder has been renamed durably comes back by a restore only
@@ -29,15 +29,15 @@
  *
  * Threads: the shard's owner; deleted_clear_run on the pool.
  */
-#ifndef DATADIR_TRASH_H
-#define DATADIR_TRASH_H
+#ifndef CLEANUP_TRASH_H
+#define CLEANUP_TRASH_H
 
-#include "partition/shard/checkpoint_format.h"
+#include "io/io.h"
+#include "partition/datadir/checkpoint_format.h"
 
 struct partition;
 struct shard;
 struct shard_report;
-struct work;
 
 #define DELETED_STATE_FILE_NAME SEGMENT_DELETED_FILE_NAME
 
@@ -56,15 +56,6 @@ struct deleted {
     bool is_expired;               /* Its owner says that it will not be restored. */
     bool is_clearing;
     struct deleted *next;
-};
-
-/* The clearing of one folder. */
-struct deleted_clear {
-    struct io *io;
-    const char *parent; /* The data folder. */
-    char path[PATH_BYTES_MAX];
-    struct deleted *deleted;
-    int error;
 };
 
 /** Write the name of the deleted folder of log @name, cut or not, with @id to @ret_name, which has
@@ -119,10 +110,4 @@ bool deleted_has(const struct shard *shard, const struct log_id *id);
 /** Begin to clear a folder whose grace is over, if there is one. */
 void shard_deleted_step(struct shard *shard);
 
-/** Clear the folder. On the pool; blocks. */
-void deleted_clear_run(struct deleted_clear *clear);
-
-/** Fold a clearing in. */
-void deleted_clear_apply(struct shard *shard, struct work *work);
-
-#endif /* DATADIR_TRASH_H */
+#endif /* CLEANUP_TRASH_H */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/cleanup/copy_forward - a replicated log of keys is compacted by carrying what still counts to its end.
+ * partition/replica/copy_forward - a replicated log of keys is compacted by carrying what still counts to its end.
  *
  * A log alone rewrites its segments in place (compaction.c). Replicas that did so, each at its own
  * time, would hold different bytes, and nobody could say whether they agree; who was away would
@@ -31,8 +31,8 @@
  * Threads: the shard's owner; reading and choosing are jobs.   Memory: a map of keys and a batch.
  * Decision: docs/internals/decisions/0011-replicated-compaction-copies-forward.md.
  */
-#ifndef CLEANUP_COPY_FORWARD_H
-#define CLEANUP_COPY_FORWARD_H
+#ifndef REPLICA_COPY_FORWARD_H
+#define REPLICA_COPY_FORWARD_H
 
 #include "partition/replica/replica.h"
 
@@ -51,4 +51,4 @@ bool carry_is_quiet(const struct member *member);
 /** Give it up: what was carried does no harm. No job is running. */
 void carry_end(struct member *member);
 
-#endif /* CLEANUP_COPY_FORWARD_H */
+#endif /* REPLICA_COPY_FORWARD_H */

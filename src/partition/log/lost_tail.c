@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/recovery/lost_tail - a replica whose newest segment is damaged starts without it, and knows what it
+ * partition/log/lost_tail - a replica whose newest segment is damaged starts without it, and knows what it
  * had.
  *
  *      segments   ...=====|====x==|                  the last one goes to quarantine/
@@ -18,7 +18,7 @@
  * replica takes part; else a second start would mix the journal of the log that was with that of
  * the one that is (config_open).
  */
-#include "partition/shard/internal.h"
+#include "partition/log/internal.h"
 #include "replication/epoch_cache.h"
 
 enum { ROWS = 16 };

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/log/commit - the one rule that says what is committed.
+ * partition/shard/commit - the one rule that says what is committed.
  *
  * With one replica, what this replica has under the log's policy is committed: under `always` what
  * is on stable storage, under `batch` and `os` what was appended. In a replicated log their quorum
@@ -116,7 +116,9 @@ void commit_note(struct partition *partition)
     ASSERT(partition->offset_written <= partition->offset_committed); /* PAR-9 */
 
     struct shard *shard = partition->shard;
-    heard_gather(partition);
+    if (partition->member) {
+        partition->hooks->collect_peer_acks(partition->member);
+    }
     const struct wal_entry entry = {.kind = WAL_ENTRY_COMMIT,
                                     .log = partition->id,
                                     .offset = partition->offset_written,

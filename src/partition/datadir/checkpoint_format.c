@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/shard/checkpoint_format - putting and getting the rows of a checkpoint body.
+ * partition/datadir/checkpoint_format - putting and getting the rows of a checkpoint body.
  */
-#include "partition/shard/checkpoint_format.h"
+#include "partition/datadir/checkpoint_format.h"
 
 #include "base/assert.h"
 #include "base/endian.h"

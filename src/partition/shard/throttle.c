@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/throttle - two walks and a debt.
+ * partition/shard/throttle - two walks and a debt.
  */
-#include "partition/replica/throttle.h"
+#include "partition/shard/throttle.h"
 
 #include "base/assert.h"
 #include "base/limits.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/datadir/reshard - changing the number of shards of a data folder, on purpose, at start.
+ * partition/reshard - changing the number of shards of a data folder, on purpose, at start.
  *
  * Part of the path:  open -> [reshard] -> shard, wal, folder -> shard_open under the new mapping
  *
@@ -34,10 +34,10 @@
  * Threads: the one that opens; nothing else drives the loop.   Memory: the rows of all logs, and
  * one shard at a time.   Reference: docs/reference/formats/datadir.md.
  */
-#ifndef DATADIR_RESHARD_H
-#define DATADIR_RESHARD_H
+#ifndef PARTITION_RESHARD_H
+#define PARTITION_RESHARD_H
 
-#include "partition/shard/shard.h"
+#include "partition/lifecycle.h"
 
 /**
  * Give options->folder @shards shards (0: leave it), where it has another number.
@@ -57,4 +57,4 @@ MUST_CHECK enum pyr_err reshard_run(struct io_loop *loop,
  * next time. The folder's own journals have all been opened. Blocks. */
 void reshard_sweep(struct folder *folder);
 
-#endif /* DATADIR_RESHARD_H */
+#endif /* PARTITION_RESHARD_H */

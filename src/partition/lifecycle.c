@@ -1,0 +1,267 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Opens a shard, runs its step function, and closes it.
+ */
+#include "partition/lifecycle.h"
+
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "partition/cleanup/hints.h"
+#include "partition/cleanup/internal.h"
+#include "partition/cleanup/trash.h"
+#include "partition/recovery/load.h"
+#include "partition/recovery/recovery.h"
+
+/* -- Opening -- */
+
+static void shard_free(struct shard *shard)
+{
+    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
+
+    io_timer_stop(shard->loop, &shard->notes.timer);
+    shard_scrub_end(shard);
+    shard_idle_end(shard);
+    deleted_free(shard);
+    while (shard->deleted_held) {
+        struct partition *partition = shard->deleted_held;
+        shard->deleted_held = partition->next;
+        logs_close(shard, partition);
+    }
+    while (shard->partitions) {
+        struct partition *partition = shard->partitions;
+        logs_remove(shard, partition);
+        logs_close(shard, partition);
+    }
+    io_timer_stop(shard->loop, &shard->flush_timer); /* A replay that ended badly began it. */
+    wal_destroy(shard->wal);
+    warm_end(&shard->warm);
+    cache_deinit(&shard->cache);
+    segment_files_deinit(&shard->files);
+    io_free(shard->io, shard->strangers.rows);
+    io_free(shard->io, shard->pending);
+    io_free(shard->io, shard->effects);
+    io_free(shard->io, shard);
+}
+
+enum pyr_err shard_journal_open(struct io_loop *loop,
+                                const struct shard_options *given,
+                                uint32_t journals,
+                                bool may_create,
+                                struct wal **ret_wal,
+                                struct pyr_error *reterr)
+{
+    ASSERT(loop);
+    ASSERT(journals > 0);
+    ASSERT(given->index < FOLDER_SHARDS_MAX);
+
+    char path[PATH_BYTES_MAX];
+    folder_journal_path(given->folder, journals, given->index, path);
+    struct wal_options options = {.folder = path,
+                                  .shard = given->index,
+                                  .may_create = may_create,
+                                  .file_bytes = given->wal_file_bytes,
+                                  .files_max = given->wal_files_max,
+                                  .depth = given->wal_depth,
+                                  .flush_ns = given->flush_ns,
+                                  .without_direct = given->without_direct,
+                                  .verify = recovery_verify};
+    memcpy(options.storage_id, given->folder->storage_id, sizeof options.storage_id);
+    return wal_open(loop, &options, ret_wal, reterr);
+}
+
+void shard_report_add(struct shard_report *sum, const struct shard_report *report)
+{
+    ASSERT(sum != report);
+    ASSERT(!report->has_changed);
+
+    sum->partitions += report->partitions;
+    sum->segments += report->segments;
+    sum->batches += sum->has_changed ? 0 : report->batches;
+    sum->records += sum->has_changed ? 0 : report->records;
+    sum->bytes_scanned += report->bytes_scanned;
+    sum->bytes_cut += report->bytes_cut;
+    sum->indexes_rebuilt += report->indexes_rebuilt;
+    sum->quarantined += report->quarantined;
+    sum->was_clean &= report->was_clean;
+    if (sum->cut_reason[0] == '\0') {
+        memcpy(sum->cut_reason, report->cut_reason, sizeof sum->cut_reason);
+    }
+}
+
+static void shard_describe_build(struct shard *shard)
+{
+    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
+
+    (void)snprintf(shard->describe, sizeof shard->describe, "%s, %s", io_describe(shard->io),
+                   wal_describe(shard->wal));
+}
+
+enum pyr_err shard_open(struct io_loop *loop,
+                        const struct shard_options *options,
+                        struct shard **ret_shard,
+                        struct shard_report *ret_report,
+                        struct pyr_error *reterr)
+{
+    ASSERT(loop);
+    ASSERT(options->folder);
+    ASSERT(options->cache_bytes_max > 0);
+
+    struct io *io = io_loop_io(loop);
+    struct shard *shard = io_alloc(io, sizeof *shard, _Alignof(struct shard));
+    if (!shard) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "open shard %u", (unsigned)options->index);
+    }
+    shard->io = io;
+    shard->slept_ns = io_slept_ns(io);
+    shard->loop = loop;
+    shard->folder = options->folder;
+    shard->options = *options;
+    list_init(&shard->news);
+    shard->flush_timer.deadline_ns = IO_TIME_NEVER;
+    shard->deleted_timer.deadline_ns = IO_TIME_NEVER;
+    shard->idle_timer.deadline_ns = IO_TIME_NEVER;
+    shard->notes.timer.deadline_ns = IO_TIME_NEVER;
+    cache_init(&shard->cache, io, options->cache_bytes_max);
+    warm_init(&shard->warm, loop, &shard->cache);
+    segment_files_init(&shard->files, io,
+                       options->segment_handles_max > 0 ? options->segment_handles_max
+                                                        : SHARD_SEGMENT_HANDLES_MAX);
+    if (options->direct_batch_bytes > 0) {
+        shard->files.direct_batch_bytes = options->direct_batch_bytes;
+        shard->files.direct_buffer_bytes = options->direct_buffer_bytes;
+    }
+
+    struct shard_report report = {.was_clean = true};
+    enum pyr_err err = PYR_OK;
+    /* Two MiB, of which few are ever touched. */
+    shard->pending = io_alloc_raw(io, SHARD_PENDING_MAX * sizeof *shard->pending,
+                                  _Alignof(struct partition_pending));
+    if (!shard->pending) {
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "open shard %u", (unsigned)options->index);
+    }
+    if (err == PYR_OK) {
+        const struct folder *folder = options->folder;
+        err = shard_journal_open(loop, options, folder->journals, folder->is_new, &shard->wal,
+                                 reterr);
+    }
+    if (err == PYR_OK) {
+        err = recovery_run(shard, &report, reterr);
+    }
+    if (err == PYR_OK) {
+        err = wal_start(shard->wal, reterr);
+    }
+    if (err != PYR_OK) {
+        shard_free(shard);
+        return err;
+    }
+    shard_describe_build(shard);
+    notes_load(shard);
+    shard_scrub_begin(shard);
+    shard_idle_begin(shard);
+    *ret_report = report;
+    *ret_shard = shard;
+    return PYR_OK;
+}
+
+/* -- Stepping -- */
+
+void shard_step(struct shard *shard)
+{
+    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
+
+    pending_pop_durable(shard);
+    struct pyr_error reason;
+    if (wal_state(shard->wal, &reason) == WAL_STATE_FAILED) {
+        shard_fail(shard, &reason);
+    }
+    shard_flush_step(shard);
+    shard_retention_step(shard);
+    shard_checkpoint_step(shard);
+    shard_deleted_step(shard);
+    shard_scrub_step(shard);
+    shard_notes_step(shard);
+    shard_idle_step(shard);
+    if (!shard->is_stopping) {
+        warm_step(&shard->warm);
+    }
+}
+
+/* -- Saving and closing -- */
+
+/* Let the loop turn until @is_over says so. Nobody else drives any more. */
+static void shard_turn_until(struct shard *shard, bool (*is_over)(const struct shard *shard))
+{
+    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
+
+    shard_step(shard);
+    while (!is_over(shard)) {
+        /* Bounded, because what is tried again by the clock starts nothing by itself. */
+        io_loop_wait(shard->loop, io_now_mono_ns(shard->io) + ROOM_RETRY_NS);
+        (void)io_loop_dispatch(shard->loop);
+        shard_step(shard);
+    }
+}
+
+/* Everything appended is in synced segments and in a checkpoint, or never will be. */
+static bool shard_is_saved(const struct shard *shard)
+{
+    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
+
+    if (shard->failure.code != PYR_OK || shard->is_disk_full) {
+        return true;
+    }
+    return shard->pending_count == 0 && shard->checkpoint_state == SHARD_CHECKPOINT_IDLE &&
+           (!shard->is_checkpoint_urged || shard->checkpoint_retry_ns != 0);
+}
+
+static bool shard_is_quiet(const struct shard *shard)
+{
+    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
+
+    for (size_t index = 0; index < SHARD_WORKS_MAX; index++) {
+        if (shard->works[index].state != WORK_STATE_FREE) {
+            return false;
+        }
+    }
+    return wal_is_quiet(shard->wal);
+}
+
+enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr)
+{
+    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
+
+    shard_sync_begin(shard);
+    shard_checkpoint_request(shard);
+    shard_turn_until(shard, shard_is_saved);
+    enum pyr_err err = shard_health(shard, reterr);
+    ASSERT(err != PYR_OK || shard->is_disk_full || shard->pending_count == 0);
+    if (err == PYR_OK) {
+        err = shard_space(shard, reterr);
+    }
+    if (err == PYR_OK && shard->is_checkpoint_urged) {
+        err = wal_checkpoint_result(shard->wal, reterr);
+        /* What kept it from being begun leaves no result. */
+        err =
+            err != PYR_OK ? err : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a checkpoint");
+    }
+    return err;
+}
+
+void shard_close(struct shard *shard)
+{
+    if (!shard) {
+        return;
+    }
+    shard->is_stopping = true;
+    if (shard->position_end > 0) {
+        shard_sync_begin(shard);
+        shard_checkpoint_request(shard);
+    }
+    shard_turn_until(shard, shard_is_saved);
+    wal_stop(shard->wal);
+    shard_turn_until(shard, shard_is_quiet);
+    notes_save(shard);
+    io_timer_stop(shard->loop, &shard->flush_timer);
+    shard_free(shard);
+}
