@@ -118,6 +118,21 @@ class Planted(unittest.TestCase):
         self.put("src/attic/a.h", BASE)
         self.finds("R1", "attic")
 
+    def test_partition_layers(self):
+        """a subdirectory of src/partition may use lower ones, but not higher ones"""
+        self.put("src/partition/log/read.c", "void log_read(void)\n{\n}\n")
+        uses = ('#include "partition/log/read.h"\n', "void log_read(void);\n")
+        for text in uses:
+            self.put("src/partition/replica/a.c", text)
+            self.assertEqual([found for found in self.found() if "rule R1: " in found], [])
+        for text, name in zip(uses, ("partition/log/read.h", "log_read")):
+            self.put("src/partition/shard/a.c", text)
+            self.finds("R1", f"shard/ may not use '{name}'")
+        self.put("src/partition/recovery/a.c", '#include "partition/lifecycle.h"\n')
+        self.finds("R1", "recovery/ may not use 'partition/lifecycle.h'")
+        self.put("src/partition/attic/a.h", BASE)
+        self.finds("R1", "attic/ is not a known layer")
+
     def test_library(self):
         """a library in another library's module"""
         self.edit("src/wal/ring.h", "<stdint.h>", "<liburing.h>")

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Which module may include what: the project's modules, the system's headers, the libraries."""
+import re
+
 from .source import Problem
 
 # R1. Each module and the modules it may include, as docs/architecture.md has them.
@@ -34,6 +36,10 @@ MAY_INCLUDE = {
     "load": _TO_7 + ["client", "server", "cli"],
     "cli": _TO_7 + ["client", "kafka", "server", "load", "sim"],
 }
+
+# R1. The subdirectories of src/partition, lowest first (see its README.md). Each may use only those
+# before it. The last entry stands for the files in src/partition itself.
+PARTITION_LAYERS = ["cache", "datadir", "state", "shard", "log", "replica", "cleanup", "recovery", ""]
 
 # R2. The C library's headers that touch nothing outside the program; what some of them hold besides
 # (the heap, exit) is among the banned calls of rules_code.py.
@@ -86,6 +92,37 @@ def include_table(tree):
                           f"{', '.join(sorted(allowed))}: move the call up or the type down")
 
 
+def partition_layer(path):
+    """Return "log" for src/partition/log/read.c and "" for src/partition/open.c."""
+    return path.removeprefix("src/partition/").rpartition("/")[0]
+
+
+def partition_layers(tree):
+    """R1: a subdirectory of src/partition includes, calls and declares nothing of a higher one."""
+    sources = tree.under("src/partition")
+    defined_in = {function.name: partition_layer(source.path) for source in sources
+                  for function in source.functions if not function.is_static}
+    for source in sources:
+        layer = partition_layer(source.path)
+        if layer not in PARTITION_LAYERS:
+            yield Problem(source.path, 1, "R1", f"src/partition/{layer}/ is not a known layer: add "
+                          "it to PARTITION_LAYERS in tools/tidy/rules_includes.py")
+            continue
+        higher = PARTITION_LAYERS[PARTITION_LAYERS.index(layer) + 1:]
+        uses = [(line, name, partition_layer(f"src/{name}"))
+                for line, name, _ in source.includes() if name.startswith("partition/")]
+        # Function names are checked too, because a local prototype needs no include.
+        local = {function.name for function in source.functions}
+        uses += [(source.line_of(match.start()), match[1], defined_in[match[1]])
+                 for match in re.finditer(r"(?<![\w.>])(\w+)\(", source.code)
+                 if match[1] in defined_in and match[1] not in local]
+        for line, name, target in uses:
+            if target in higher:
+                yield Problem(source.path, line, "R1", f"src/partition/{layer}/ may not use "
+                              f"'{name}' from the higher layer src/partition/{target}: move the "
+                              "caller up or the callee down")
+
+
 def library_modules(tree):
     """R1: libraries have modules too."""
     for source in tree.under("src"):
@@ -122,4 +159,4 @@ def spelling(tree):
                 yield Problem(source.path, 1, "R49", f"include \"{own}\" first")
 
 
-RULES = [include_table, library_modules, sans_io, spelling]
+RULES = [include_table, partition_layers, library_modules, sans_io, spelling]
