@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Entry points that involve every layer of src/partition: opening, stepping and closing a shard, and
- * creating, opening, deleting and restoring its logs. See README.md for the layers.
+ * Entry points that involve every layer of src/partition: opening, stepping and closing a shard,
+ * and creating, opening, deleting and restoring its logs. See README.md for the layers.
  *
  * Threads: only the thread that owns the shard.
  */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The in-memory state of one partition, which all higher layers share. The operations on it, and its
- * invariants, are in log/partition.h.
+ * The in-memory state of one partition, which all higher layers share. The operations on it, and
+ * its invariants, are in log/partition.h.
  *
  * Threads: only the thread that owns the shard.
  */
