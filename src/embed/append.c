@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/append - from a program's record to a sealed batch in the journal's hands.
+ * The append path of an embedded log, from the caller's record to a sealed batch in the WAL:
  *
- * Happy path:      1. room is reserved in the cache   2. the record is encoded into it, under the
- * lock
- *                  3. it is sealed when its policy says   4. the caller waits for what the policy
- * promises
+ *   1. Reserve space in the write cache.
+ *   2. Encode the record into the log's open batch, under the store lock.
+ *   3. Seal the batch when the sync policy requires it.
+ *   4. Wait until the record is as durable as the sync policy requires.
  *
- * A batch that was sealed but that the journal would not take yet (no spare file, pool full) stays
- * in its room and is tried again at every turn; nothing else of its log is built meanwhile.
+ * If the WAL cannot accept a sealed batch yet (no preallocated file, or no free buffer), the batch
+ * keeps its space and is retried on every loop iteration. The log starts no other batch until then.
  */
 #include <inttypes.h>
 
@@ -23,7 +23,7 @@ int64_t log_offset_next(const struct pyr_log *log)
     return log->partition->offset_end + (log->has_room ? log->builder.record_count : 0);
 }
 
-/* -- The list of logs with something to seal -- */
+/* -- List of logs with an open batch -- */
 
 static void gathering_add(struct pyr_log *log)
 {
@@ -118,8 +118,8 @@ void log_refuse_full(struct pyr_store *store)
     }
 }
 
-/* Return when @log's batch has to be sealed in a round of kind @round: now (0), at a time, or,
- * while the journal is busy and a turn comes with its completion, never. */
+/* Return when the open batch of @log must be sealed: 0 for now, a deadline, or IO_TIME_NEVER while
+ * the WAL is busy, because its completion triggers another check. */
 static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_round round)
 {
     ASSERT(log->store->loop);
@@ -130,7 +130,8 @@ static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_round roun
         return 0;
     }
     if (options->policy != PARTITION_POLICY_ALWAYS) {
-        return log->gathered_since_ns + options->interval_ns / 2; /* The rest is the journal's. */
+        /* The other half of the interval is left for the WAL. */
+        return log->gathered_since_ns + options->interval_ns / 2;
     }
     if (!shard_can_flush(log->partition->shard)) {
         return IO_TIME_NEVER;
@@ -139,7 +140,7 @@ static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_round roun
     return is_waited ? 0 : log->gathered_since_ns + SEAL_LINGER_NS;
 }
 
-/* Waking is all the timer is for: the turn after the dispatch seals what is due. */
+/* The timer only wakes the event loop, which then seals the batches that are due. */
 static void gather_timer_fire(struct io_timer *timer)
 {
     ASSERT(timer);
@@ -163,7 +164,7 @@ void log_seal_ready(struct pyr_store *store, enum seal_round round)
             has_sealed = true;
             deadline_ns = IO_TIME_NEVER;
         } else if (deadline_ns <= now_ns) {
-            /* Refused: what frees room may wait for a time that nobody watches. Look again soon. */
+            /* The WAL rejected the batch. No event may signal that space is free again, so poll. */
             deadline_ns = now_ns + ROOM_RETRY_NS;
         }
         next_ns = deadline_ns < next_ns ? deadline_ns : next_ns;
@@ -178,9 +179,9 @@ void log_seal_ready(struct pyr_store *store, enum seal_round round)
     }
 }
 
-/* -- Gathering -- */
+/* -- Batching -- */
 
-/* Begin a batch with room for @bytes of records at least. */
+/* Open a batch with space for at least @bytes of records. */
 static enum pyr_err log_begin(struct pyr_log *log, size_t bytes, struct pyr_error *reterr)
 {
     ASSERT(log->store->loop);
@@ -201,15 +202,15 @@ static enum pyr_err log_begin(struct pyr_log *log, size_t bytes, struct pyr_erro
     return PYR_OK;
 }
 
-/* What one call appends. */
+/* The arguments of one append call. */
 struct appended {
     const struct pyr_record *records;
     size_t count;
-    size_t bytes_max;            /* What they take at most. */
-    const int64_t *expected_end; /* NULL: wherever the log ends. */
+    size_t bytes_max;            /* Upper bound of their encoded size. */
+    const int64_t *expected_end; /* NULL for an unconditional append. */
 };
 
-/* Add one record to the batch that gathers. */
+/* Add one record to the open batch, starting a new batch if it does not fit. */
 static enum pyr_err log_gather_one(struct pyr_log *log,
                                    const struct appended *appended,
                                    struct pyr_error *reterr)
@@ -244,7 +245,7 @@ static enum pyr_err log_gather_one(struct pyr_log *log,
     return PYR_OK;
 }
 
-/* Build the records as a batch of their own, and seal it. */
+/* Write the records as a separate batch, and seal it. */
 static enum pyr_err log_gather_batch(struct pyr_log *log,
                                      const struct appended *appended,
                                      struct pyr_error *reterr)
@@ -267,12 +268,13 @@ static enum pyr_err log_gather_batch(struct pyr_log *log,
     gathering_add(log);
     err = log_seal(log, reterr);
     bool is_kept = err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL;
-    return is_kept ? PYR_OK : err; /* Its offsets are promised; it is tried again at every turn. */
+    /* The offsets are already assigned, so the batch is kept and retried. */
+    return is_kept ? PYR_OK : err;
 }
 
-/* -- The calls -- */
+/* -- Public API -- */
 
-/* Check what a caller gave, and note what it takes at most. */
+/* Validate the caller's records, and compute an upper bound of their encoded size. */
 static enum pyr_err records_check(const struct pyr_log *log,
                                   struct appended *appended,
                                   struct pyr_error *reterr)
@@ -284,9 +286,9 @@ static enum pyr_err records_check(const struct pyr_log *log,
     if (err != PYR_OK) {
         return err;
     }
-    const struct given_limit limit = {.bytes_max = shard_batch_bytes_max(log->partition->shard),
-                                      .reason =
-                                          "16 MiB, or what a journal file holds (wal_file_bytes)"};
+    const struct given_limit limit = {
+        .bytes_max = shard_batch_bytes_max(log->partition->shard),
+        .reason = "the limit is 16 MiB, or the capacity of a WAL file (wal_file_bytes) if smaller"};
     size_t bytes = 0;
     err = given_check(appended->records, appended->count, &limit, &bytes, reterr);
     if (err != PYR_OK) {
@@ -296,7 +298,7 @@ static enum pyr_err records_check(const struct pyr_log *log,
     return PYR_OK;
 }
 
-/* Return where the last record ends that was appended since @log was opened, or 0. */
+/* Return the end offset of the last record appended since @log was opened, or 0. */
 static int64_t log_record_end(const struct pyr_log *log)
 {
     ASSERT(log->record_end <= log->partition->offset_end);
@@ -308,11 +310,13 @@ static enum pyr_err condition_refuse(int64_t expected_end, struct pyr_error *ret
 {
     ASSERT(expected_end >= 0);
 
-    return err_set(reterr, PYR_ERR_CONDITION, "the log's records do not end at offset %" PRId64,
+    return err_set(reterr, PYR_ERR_CONDITION,
+                   "conditional append failed: the log's records do not end at offset %" PRId64,
                    expected_end);
 }
 
-/* Gather, waiting for room as long as the queues are full. With the lock, before and after. */
+/* Add the records to a batch, blocking while the buffers are full. The caller holds the store lock,
+ * which is released while waiting. */
 static enum pyr_err log_gather(struct pyr_log *log,
                                const struct appended *appended,
                                struct pyr_error *reterr)
@@ -323,14 +327,15 @@ static enum pyr_err log_gather(struct pyr_log *log,
     struct pyr_store *store = log->store;
     enum pyr_err err = PYR_ERR_BUSY;
     while (err == PYR_ERR_BUSY) {
-        const int64_t *end = appended->expected_end; /* Each time: others go on while this waits. */
+        /* Recheck after every wait, since other threads may append. */
+        const int64_t *end = appended->expected_end;
         if (end && (*end < log_record_end(log) || *end > log_offset_next(log))) {
             return condition_refuse(*end, reterr);
         }
         err = appended->count == 1 ? log_gather_one(log, appended, reterr)
                                    : log_gather_batch(log, appended, reterr);
         if (err == PYR_ERR_BUSY && shard_space(log->partition->shard, reterr) != PYR_OK) {
-            return PYR_ERR_DISK_FULL; /* Room comes with space, and nobody knows when. */
+            return PYR_ERR_DISK_FULL; /* The buffers will not drain until the disk has space. */
         }
         if (err == PYR_ERR_BUSY) {
             store_wait_room(store, log->partition->shard);
@@ -339,8 +344,8 @@ static enum pyr_err log_gather(struct pyr_log *log,
     return err;
 }
 
-/* Give the journal what the policy wants to have there now; @round says whether the caller is about
- * to wait for it. */
+/* Submit the open batch to the WAL if the sync policy requires it now. @round says whether the
+ * caller is about to wait for it. */
 static enum pyr_err log_push(struct pyr_log *log, enum seal_round round, struct pyr_error *reterr)
 {
     ASSERT(log->store->loop);
@@ -360,12 +365,13 @@ static enum pyr_err log_push(struct pyr_log *log, enum seal_round round, struct 
         err = log_seal(log, reterr);
         shard_kick(log->partition->shard);
     } else if (is_first) {
-        log_seal_ready(log->store, round); /* Sets the timer that seals it. */
+        log_seal_ready(log->store, round); /* Arms the timer that will seal the batch. */
     }
     if (!options->is_cached) {
-        shard_step(log->partition->shard); /* Begins the segment's write beside the journal's. */
+        /* Start the segment write in parallel with the WAL write. */
+        shard_step(log->partition->shard);
     }
-    /* The batch is kept then, and tried again at every turn; see log_refuse_full. */
+    /* On these errors the batch is kept and retried; see log_refuse_full. */
     bool is_kept = err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL;
     return is_kept ? PYR_OK : err;
 }
@@ -419,7 +425,6 @@ enum pyr_err pyr_log_append_start(struct pyr_log *log,
     return err;
 }
 
-/* Append, and wait for what the policy promises. */
 static enum pyr_err log_append(struct pyr_log *log,
                                struct appended appended,
                                struct pyr_receipt *ret_receipt,
@@ -465,9 +470,8 @@ enum pyr_err pyr_log_append_batch(struct pyr_log *log,
                       reterr);
 }
 
-/* Refuse @expected_end if a record can be read from there on. Only a read tells, of what was
- * appended before the log was opened: its own batches, such as stamps of the clock, take offsets
- * too. */
+/* Fail if there is a record at or after @expected_end. For data from before the log was opened,
+ * this needs a read: control batches, such as clock records, also use offsets. */
 static enum pyr_err condition_read(struct pyr_log *log,
                                    int64_t expected_end,
                                    struct pyr_error *reterr)
@@ -497,7 +501,8 @@ enum pyr_err pyr_log_append_if(struct pyr_log *log,
     ASSERT(log->store->loop);
 
     if (expected_end < 0) {
-        return err_set(reterr, PYR_ERR_INVALID, "no log ends at offset %" PRId64, expected_end);
+        return err_set(reterr, PYR_ERR_INVALID, "expected_end must not be negative, got %" PRId64,
+                       expected_end);
     }
     enum pyr_err err = store_check_fork(log->store, reterr);
     if (err != PYR_OK) {

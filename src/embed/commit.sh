@@ -1,10 +1,10 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 #
-# src/embed/commit.sh - print the commit that this tree is built from; fail where that is not known.
+# src/embed/commit.sh - print the git commit of this source tree, or fail if it is unknown.
 #
-# A tree without .git, one that lies inside another project's checkout, or a host without git has no
-# commit; the build goes on with "unknown".
+# The commit is unknown if the tree has no .git, if it is inside another project's checkout, or if
+# git is not installed. The build then uses "unknown".
 set -eu
 cd "$(dirname "$0")/../.."
 [ "$(git rev-parse --show-toplevel 2>/dev/null)" = "$(pwd -P)" ]

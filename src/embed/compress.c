@@ -1,15 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * embed/compress - try, keep or leave.
- */
 #include "embed/compress.h"
 
 #include "base/assert.h"
 #include "io/io.h"
 #include "record/compress.h"
 
-/* A log's batches are at most this large when they gather; a larger one, appended as a whole, stays
- * plain. */
+/* Batches of single appends never exceed this. A larger batch, from one call, is not compressed. */
 #define SCRATCH_BYTES ((size_t)(1 << 20))
 
 enum pyr_err packer_init(struct packer *packer, struct io *io, struct pyr_error *reterr)
@@ -24,7 +20,8 @@ enum pyr_err packer_init(struct packer *packer, struct io *io, struct pyr_error 
     packer->scratch.data = io_alloc(io, packer->scratch.count, COMPRESS_WORKSPACE_ALIGNMENT);
     if (!packer->workspace.data || !packer->scratch.data) {
         packer_deinit(packer);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "memory for compression");
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory while allocating compression buffers");
     }
     return PYR_OK;
 }
@@ -38,8 +35,8 @@ void packer_deinit(struct packer *packer)
     *packer = (struct packer){0};
 }
 
-/* Pack the records of @builder into the scratch; return the bytes of the packed batch, or 0 to
- * leave it. */
+/* Compress the records of @builder into the scratch buffer. Returns the size of the compressed
+ * batch, or 0 if the batch should stay uncompressed. */
 static size_t pack_try(struct packer *packer, const struct builder *builder)
 {
     ASSERT(packer->scratch.count == 0 || packer->scratch.data);

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/compress - the packing of a log's batches, where it pays.
+ * Adaptive compression of an embedded log's batches.
  *
- * A batch that gathered is packed at its sealing: its records go through LZ4 into scratch memory,
- * and only if an eighth is saved do they come back, behind the same header, into the room in the
- * cache. A stream that does not shrink is left alone for a while (record/adaptive_compress).
+ * When a batch is sealed, its records are compressed with LZ4 into a scratch buffer. If that saves
+ * at least 1/8, the compressed batch replaces the original in the write cache. Compression backs
+ * off for data that does not shrink (record/adaptive_compress.h).
  *
- * Threads: with the store's lock.   Memory: made when a log asks for compression; the store's lock
- * guards it.
+ * The buffers are allocated only for logs that enable compression, and are guarded by the store
+ * lock.
  */
 #ifndef EMBED_COMPRESS_H
 #define EMBED_COMPRESS_H
@@ -18,21 +18,22 @@
 
 struct io;
 
-/* Scratch memory and state of one log. Zeroed packs nothing. */
+/* Compression buffers and state of one log. A zeroed struct disables compression. */
 struct packer {
     struct io *io;
     struct bytes_mut workspace;
-    struct bytes_mut scratch; /* A packed batch. */
+    struct bytes_mut scratch; /* Receives the compressed batch. */
     struct adaptive adaptive;
 };
 
-/** Get @packer ready. Gives: packer_deinit. PYR_ERR_NO_MEMORY. */
+/** Enable compression and allocate its buffers. The caller must free them with packer_deinit. Can
+ * fail with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err packer_init(struct packer *packer, struct io *io, struct pyr_error *reterr);
 
-/** Free what @packer holds; a zeroed one is accepted. */
+/** Free the buffers of @packer. Safe on a zeroed struct. */
 void packer_deinit(struct packer *packer);
 
-/** Seal @builder's batch in its room, packed if that pays, and return its bytes. */
+/** Seal the batch of @builder in place, compressed if worthwhile, and return its size. */
 size_t packer_seal(struct packer *packer, struct builder *builder);
 
 #endif /* EMBED_COMPRESS_H */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/delete - moving a log's first offset; deleting logs, and restoring them.
+ * Advancing a log's start offset, and deleting and restoring whole logs.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -51,7 +51,7 @@ enum pyr_err log_name_put(const char *topic,
     char name[LOG_NAME_BYTES_MAX];
     int written = snprintf(name, sizeof name, "%s-%" PRIu32, topic ? topic : "", partition);
     if (!topic || written < 0 || (size_t)written >= sizeof name) {
-        return err_set(reterr, PYR_ERR_INVALID, "a topic's name has 1 to %d bytes",
+        return err_set(reterr, PYR_ERR_INVALID, "topic name must be 1 to %d bytes long",
                        TOPIC_NAME_BYTES_MAX);
     }
     memcpy(ret_name, name, sizeof name);
@@ -83,7 +83,8 @@ enum pyr_err pyr_store_delete_log(struct pyr_store *store,
         err = shard_partition_delete(shard, name, reterr);
     }
     if (err == PYR_OK) {
-        /* Readers that wait at its end are told by the turn that this begins. */
+        /* Run one loop iteration, to wake readers that are waiting at the end of the deleted
+         * log. */
         store_wait_room(store, shard);
     }
     store_tend(store);

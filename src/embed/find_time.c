@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/find_time - the first record at or after a time.
+ * Finds the first record at or after a timestamp.
  *
- * The segments' points lead to a batch; what is only in the cache, and the records within the
- * batch, are walked.
+ * The segment index narrows the search to one batch. The records of that batch, and any data that
+ * is still only in the write cache, are scanned linearly.
  */
 #include "base/assert.h"
 #include "embed/log.h"
 #include "segment/read.h"
 
-/* Return in *@ret_offset where to begin looking for @timestamp_ms: the first batch of the segments
- * that has it, or what is not in segments yet. Records before it are older. */
+/* Find the offset at which to start scanning for @timestamp_ms: the first matching batch in the
+ * segments, or else the first offset not yet flushed to a segment. */
 static enum pyr_err time_place(struct pyr_log *log,
                                int64_t timestamp_ms,
                                int64_t *ret_offset,
@@ -43,8 +43,8 @@ static enum pyr_err time_place(struct pyr_log *log,
     return err;
 }
 
-/* Move @reader forward to the first record at or after @timestamp_ms; *@ret_offset is the log's end
- * if there is none. */
+/* Advance @reader to the first record at or after @timestamp_ms. If there is none, *@ret_offset is
+ * the end of the log. */
 static enum pyr_err time_scan(struct pyr_reader *reader,
                               int64_t timestamp_ms,
                               int64_t *ret_offset,

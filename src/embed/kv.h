@@ -1,22 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/kv - tables: a log of a store, and what its records come to in memory.
+ * Internals of an embedded table, which combines a log with an in-memory kv_table.
  *
- * Part of the path:  the program's threads -> [kv] -> log; and back by kv/table, without a lock
+ * Writers are serialized by the table lock. A writer checks its conditions against the newest state
+ * (visible or not), stages its changes and starts the append. It then releases the lock before
+ * waiting for the commit, so that many writers share one fsync, and finally publishes the changes.
+ * Readers take no lock.
  *
- * Writers take turns by the table's lock: they look at the newest state, shown or not, stage what
- * is to change, and start the append. They wait for the log's promise without the lock, so that
- * many share a flush; then all below is shown. A write that is refused for what others have written
- * but nobody has seen yet waits for that, too: its answer must not be taken back by a crash.
+ *     lock | validate, stage, start append, confirm | unlock, wait for commit, publish
  *
- *     lock | judge, stage, start the append, confirm | unlock, wait, show
- *                                                lock | ...
+ * A write that fails its condition because of an uncommitted change also waits for that change to
+ * commit, so that a crash cannot invalidate the error it returns.
+ *
+ * Lock order: the table lock, then the store lock.
  *
  * Invariants:
- *   EMB-7  what readers of a table see is a fold over records that the log's policy has kept its
- *          promise for
- *
- * Threads: any; a reader belongs to one.   Lock order: the table's, then the store's.
+ *   EMB-7  Readers of a table see only records that are as durable as the sync policy requires.
  */
 #ifndef EMBED_KV_H
 #define EMBED_KV_H
@@ -32,74 +31,73 @@ struct pyr_kv {
     struct pyr_log *log;
     struct kv_table *table;
     bool is_cache;
-    uint64_t memory_max; /* What the table may take. */
-    bool is_past;        /* It is as it once was, and shares its log with the one of today. */
-    int64_t opened_at;   /* Where the log ended when it was opened. */
-    bool has_to_wait;    /* For the disk, before a change is shown. */
-    int64_t offset_end;  /* Where the last write ends. By the lock. */
-    uint64_t admitted;   /* Changes, and those that found no room. By the lock. */
+    uint64_t memory_max; /* Memory limit of the table. */
+    bool is_past;        /* A read-only historical view that shares the live table's log. */
+    int64_t opened_at;   /* Log end offset when the table was opened. */
+    bool has_to_wait;    /* Writes must wait for the disk before they are published. */
+    int64_t offset_end;  /* End offset of the last write. Guarded by the lock. */
+    uint64_t admitted;   /* Changes accepted and rejected. Guarded by the lock. */
     uint64_t refused;
-    pthread_mutex_t lock; /* Guards the writer's side of the table, and the seats. */
+    pthread_mutex_t lock; /* Guards the table's writer state and reader slots. */
 
-    /* Indexes by a field, see kv_secondary.c. */
+    /* Secondary indexes; see kv_secondary.c. */
     struct kv_second seconds[KV_FIELDS_MAX];
     const char *names[KV_FIELDS_MAX];
     uint32_t second_count;
-    char *texts; /* Their names and fields. */
+    char *texts; /* Storage for the index names and field paths. */
 
-    /* Saving, see kv_snapshot.c. The numbers by the lock. */
-    pthread_mutex_t save_lock; /* One save at a time. */
-    int64_t offset_start;      /* The log's, when the table was folded. */
-    bool is_whole;             /* Every record of the log since then came through the table. */
-    int64_t version_saved;     /* What is behind it is folded by the next open. */
-    uint64_t bytes_saved;      /* Of the file. */
-    uint64_t bytes_new;        /* Of records since the last save. */
+    /* Snapshots; see kv_snapshot.c. The counters are guarded by `lock`. */
+    pthread_mutex_t save_lock; /* Allows one snapshot at a time. */
+    int64_t offset_start;      /* Log start offset when the table was loaded. */
+    bool is_whole;         /* No record has been appended to the log except through the table. */
+    int64_t version_saved; /* The next open replays the log from this version. */
+    uint64_t bytes_saved;  /* Size of the last snapshot. */
+    uint64_t bytes_new;    /* Bytes written to the log since the last snapshot. */
     pthread_t saver;
-    bool has_saver;         /* The thread was started, and is to be joined. */
-    atomic_bool is_saving;  /* It runs. */
-    atomic_bool is_closing; /* It should end. */
+    bool has_saver;         /* The snapshot thread was started and must be joined. */
+    atomic_bool is_saving;  /* The snapshot thread is running. */
+    atomic_bool is_closing; /* Asks the snapshot thread to stop. */
 };
 
 struct pyr_kv_reader {
-    const struct kv_table *table; /* That of kv, at hand. */
+    const struct kv_table *table; /* Same as kv->table; saves a load on each lookup. */
     struct pyr_kv *kv;
-    struct kv_seat *seat;      /* What single keys hold. */
-    struct kv_seat *scan_seat; /* What a scan holds. */
+    struct kv_seat *seat;      /* Protects the results of point lookups. */
+    struct kv_seat *scan_seat; /* Protects the results of scans. */
     bool is_pinned;
 
-    /* The scan, see kv_scan.c. */
+    /* Scan state; see kv_scan.c. */
     struct kv_cursor cursor;
     struct pyr_kv_range range;
-    bool has_begun; /* The cursor stands on an entry that was handed out. */
+    bool has_begun; /* The cursor is on an entry that has been returned. */
     bool is_scanning;
-    uint8_t *prefix_end; /* The first key behind all that begin with the prefix, or NULL. */
+    uint8_t *prefix_end; /* Smallest key above all keys with the prefix, or NULL. */
     size_t prefix_end_bytes;
-    const struct kv_second *by; /* The index that it goes by, or NULL: */
-    struct kv_seat *by_seat;    /* what it holds there, */
-    uint8_t *by_range;          /* and the range as the index has it. */
-    bool is_scan_pinned;        /* It sees one moment, though the reader does not. */
+    const struct kv_second *by; /* The secondary index being scanned, or NULL. */
+    struct kv_seat *by_seat;    /* Reader slot in that index. */
+    uint8_t *by_range;          /* The range's bounds, encoded as index keys. */
+    bool is_scan_pinned;        /* The scan is pinned, although the reader is not. */
 };
 
-/* What a transaction has read: kv_txn.h. */
+/* The read set of a transaction; see kv_txn.h. */
 struct kv_reads;
 
-/** Take the lock of @kv. */
+/** Acquire the table lock. */
 void kv_lock(struct pyr_kv *kv);
 
-/** Give the lock of @kv back. */
+/** Release the table lock. */
 void kv_unlock(struct pyr_kv *kv);
 
-/** Note that the log has taken the records of @receipt, of some @bytes, from the table. With its
- * lock. */
+/** Record that the table appended the records of @receipt, about @bytes in total, and start a
+ * snapshot if one is due. The caller holds the table lock. */
 void kv_note_append(struct pyr_kv *kv, const struct pyr_receipt *receipt, uint64_t bytes);
 
-/** Delete what is over its time among the next few keys of @kv or, in a cache that is full, what
- * nobody asks for; return whether anything was. It is so once the log has kept its promise below
- * kv->offset_end. With the lock; nothing is staged.
- */
+/** Delete the expired keys among the next few, or evict cold keys from a full cache. Returns
+ * whether any tombstones were appended; they take effect once the log has committed up to
+ * kv->offset_end. The caller holds the table lock, and no entries may be staged. */
 bool kv_sweep(struct pyr_kv *kv);
 
-/** Put @entry into @ret_entry, as programs see it. */
+/** Convert @entry to the public struct pyr_kv_entry. */
 static inline void kv_entry_show(const struct kv_entry *entry, struct pyr_kv_entry *ret_entry)
 {
     ret_entry->key = entry->data;
@@ -109,50 +107,52 @@ static inline void kv_entry_show(const struct kv_entry *entry, struct pyr_kv_ent
     ret_entry->version = kv_entry_version(entry);
 }
 
-/** Let readers see all versions of the table below @offset_end. Any thread. */
+/** Make all versions below @offset_end visible in the table and its indexes. Thread-safe. */
 void kv_show(struct pyr_kv *kv, int64_t offset_end);
 
-/** Free what no reader of the table can ask for any more. With the lock; nothing is staged. */
+/** Prune the versions that no reader can need from the table and its indexes. The caller holds the
+ * table lock, and no entries may be staged. */
 void kv_settle(struct pyr_kv *kv);
 
-/* -- Indexes, with the lock -- */
+/* -- Secondary indexes (the caller holds the table lock) -- */
 
-/** Make the indexes that @options name, of the table as it is. Gives: kv_indexes_close, also after
- * an error. PYR_ERR_INVALID: one makes no sense; PYR_ERR_NO_MEMORY. */
+/** Build the indexes listed in @options from the table's current contents. The caller must call
+ * kv_indexes_close, even after an error. Returns PYR_ERR_INVALID for a bad index definition, or
+ * PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err kv_indexes_open(struct pyr_kv *kv,
                                         const struct pyr_kv_options *options,
                                         struct pyr_error *reterr);
 
-/** Free the indexes, before the table. */
+/** Free the indexes. Call this before destroying the table. */
 void kv_indexes_close(struct pyr_kv *kv);
 
-/** Stage in all indexes what @change does, where @older was the newest entry of its key, or NULL.
- * @ret_marks has kv->second_count rows; after an error they are to be revoked, too. */
+/** Stage @change in all indexes. @older is the key's newest entry before the change, or NULL.
+ * @ret_marks has one element per index, and must be rolled back even after an error. */
 MUST_CHECK enum pyr_err kv_indexes_stage(struct pyr_kv *kv,
                                          const struct kv_entry *older,
                                          const struct kv_change *change,
                                          struct kv_second_marks *ret_marks,
                                          struct pyr_error *reterr);
 
-/** Say that the log has taken what @marks tell of as its record @version. */
+/** Confirm the staged index entries in @marks with the given @version. */
 void kv_indexes_confirm(struct pyr_kv *kv, const struct kv_second_marks *marks, int64_t version);
 
-/** Undo what @marks tell of, the last that was staged. */
+/** Roll back the index entries in @marks, which must be the most recently staged ones. */
 void kv_indexes_revoke(struct pyr_kv *kv, const struct kv_second_marks *marks);
 
 /* -- Scans -- */
 
-/** End the scan of @reader, if there is one. Without the lock. */
+/** End the current scan of @reader, if any. The caller must not hold the table lock. */
 void kv_scan_end(struct pyr_kv_reader *reader);
 
-/** Return where the keys of the scan of @reader begin. */
+/** Return the inclusive lower bound of the current scan. */
 struct bytes kv_range_first(const struct pyr_kv_reader *reader);
 
-/** Return the key in front of which they end; no bytes: there is none. */
+/** Return the exclusive upper bound of the current scan, which is empty if there is none. */
 struct bytes kv_range_end(const struct pyr_kv_reader *reader);
 
-/** As pyr_kv_write, but also PYR_ERR_CONDITION if something has changed that @reads (NULL: nothing)
- * tells of. */
+/** Write like pyr_kv_write, but also fail with PYR_ERR_CONDITION if anything in the read set @reads
+ * (which may be NULL) has changed. */
 MUST_CHECK enum pyr_err kv_write_after(struct pyr_kv *kv,
                                        const struct kv_reads *reads,
                                        const struct pyr_kv_write *writes,
@@ -160,13 +160,15 @@ MUST_CHECK enum pyr_err kv_write_after(struct pyr_kv *kv,
                                        struct pyr_receipt *ret_receipt,
                                        struct pyr_error *reterr);
 
-/** Make the table of @kv from what was saved, if that is of use, and return whether it was. */
+/** Load the table from its snapshot. Returns false if there is no usable snapshot. */
 bool kv_load(struct pyr_kv *kv, const struct kv_table_options *options);
 
-/** Begin to save the table of @kv if enough is new. With its lock. */
+/** Start a background snapshot if enough has been written since the last one. The caller holds the
+ * table lock. */
 void kv_save_if_due(struct pyr_kv *kv);
 
-/** End a save that is under way, and save what is worth it. No other call is running. */
+/** Cancel any background snapshot, and write a final one if worthwhile. No other call may be in
+ * progress. */
 void kv_save_stop(struct pyr_kv *kv);
 
 #endif /* EMBED_KV_H */

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/kv_as_of - a table as it was: its log folded again, up to a version.
+ * Rebuilds a table as of an earlier version, by replaying its log up to that version.
  *
- * That is right as long as the log still has what was the newest of each key then. It has where no
- * record is missing, which the offsets tell. Where compaction has dropped some, it has if all that
- * compactions have looked at is below that version: how far those went that were before this start
- * is not known, but not past where the log ended then.
+ * This is correct only if the log still has the record that was newest for each key at that
+ * version. That holds if there are no gaps in the offsets. If compaction has left gaps, it holds if
+ * compaction has only processed offsets below the version. Compaction progress from before the
+ * table was opened is unknown, so it is assumed to have reached the log's end at that time.
  */
 #include <inttypes.h>
 
@@ -13,14 +13,13 @@
 #include "embed/kv.h"
 #include "kv/replay.h"
 
-/* How far a fold is. */
+/* Progress of the replay. */
 struct past {
-    int64_t version;    /* It ends here. */
-    int64_t offset_end; /* Of what was folded. */
-    bool is_whole;      /* No record was missing. */
+    int64_t version;    /* Replay stops at this version. */
+    int64_t offset_end; /* End offset of the records replayed so far. */
+    bool is_whole;      /* No gaps in the offsets so far. */
 };
 
-/* Look for records that are missing in the batches of @run. */
 static void look_for_gaps(struct past *past, struct bytes run)
 {
     ASSERT(run.count > 0);
@@ -30,7 +29,7 @@ static void look_for_gaps(struct past *past, struct bytes run)
         struct batch_header header;
         struct bytes rest = {run.data + taken, run.count - taken};
         enum pyr_err err = batch_header_read(rest, &header, NULL);
-        ASSERT(err == PYR_OK); /* The reader has checked it. */
+        ASSERT(err == PYR_OK); /* The reader has validated the batch. */
         past->is_whole = past->is_whole && header.base_offset == at &&
                          header.record_count == header.last_offset_delta + 1;
         taken += header.bytes;
@@ -54,10 +53,10 @@ static enum pyr_err fold(struct pyr_kv *kv, struct past *past, struct pyr_error 
         }
     }
     pyr_reader_close(reader);
-    return err == PYR_ERR_TIMEOUT ? PYR_OK : err; /* The time-out is the log's end. */
+    return err == PYR_ERR_TIMEOUT ? PYR_OK : err; /* A timeout means the end of the log. */
 }
 
-/* Refuse a fold from which something may be missing. */
+/* Fail if compaction may have removed a record that the requested version needs. */
 static enum pyr_err past_check(const struct pyr_kv *kv,
                                const struct past *past,
                                struct pyr_error *reterr)
@@ -70,12 +69,13 @@ static enum pyr_err past_check(const struct pyr_kv *kv,
     if (past->is_whole || (past->version >= thinned_to && past->version >= opened_at)) {
         return PYR_OK;
     }
-    return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                   "the log was compacted: it no longer has the table of version %" PRId64,
-                   past->version);
+    return err_set(
+        reterr, PYR_ERR_OUT_OF_RANGE,
+        "the log has been compacted, so the table can no longer be rebuilt as of version %" PRId64,
+        past->version);
 }
 
-/* Begin at the log's start, if that is the table's, too, and not past the end. */
+/* Check that the log still starts at offset 0, and that the requested version exists. */
 static enum pyr_err begin(struct pyr_kv *kv, struct past *past, struct pyr_error *reterr)
 {
     store_lock(kv->log->store);
@@ -86,8 +86,10 @@ static enum pyr_err begin(struct pyr_kv *kv, struct past *past, struct pyr_error
         return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                   "version %" PRId64 ": the log has %" PRId64 " to %" PRId64, past->version,
-                   past->offset_end, shown);
+                   "cannot open the table as of version %" PRId64
+                   ": the log must start at 0 and include that version, but has offsets %" PRId64
+                   " to %" PRId64,
+                   past->version, past->offset_end, shown);
 }
 
 enum pyr_err pyr_kv_open_past(struct pyr_kv *kv,
@@ -115,7 +117,7 @@ enum pyr_err pyr_kv_open_past(struct pyr_kv *kv,
     }
     struct pyr_kv *made = io_alloc(io, sizeof *made, _Alignof(struct pyr_kv));
     if (!made) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a table");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a table");
     }
     made->log = kv->log;
     made->is_past = true;

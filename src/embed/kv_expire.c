@@ -1,19 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/kv_expire - deleting what is over its time to live, or cold, a little at each write.
+ * Incremental deletion of expired keys, and of cold keys in a cache.
  *
- * Readers pass over a value from the moment it is over. It goes from memory and from the log when
- * something says that its key is deleted: a record like any other, so that whoever folds or watches
- * the log comes to the same, and compaction needs no clock. Each write looks at the next few keys
- * of the table for such values; so in the time in which all keys are written once, all are looked
- * at several times.
+ * Readers skip a value as soon as it expires. To remove it from memory and from the log, the table
+ * appends an ordinary tombstone, so that replay and watchers see the same state and compaction
+ * needs no clock. Each write checks the next few keys, so all keys are checked several times in the
+ * time it takes to write each of them once.
  *
- * Whether a value is over for good is judged by the log's clock, which a wall clock that jumps does
- * not move (partition/log/clock.c): at worst it goes late.
+ * Before deleting a key, expiry is confirmed against the log's clock, which ignores jumps of the
+ * wall clock (partition/log/clock.c). At worst, a key is deleted late.
  *
- * What a cache has no room for any more goes in the same way (kv/cache.c).
+ * Keys evicted from a cache (kv/cache.c) are deleted in the same way.
  *
- * Threads: with the table's lock; it takes the store's.
+ * The caller holds the table lock; the store lock is acquired here.
  */
 #include "base/assert.h"
 #include "embed/kv.h"
@@ -27,7 +26,7 @@ static int64_t log_now_ms(struct pyr_kv *kv)
     return now_ms;
 }
 
-/* Let go of those among @entries whose time is not over at @now_ms; return how many stay. */
+/* Keep only those @entries that have expired at @now_ms, and return their number. */
 static size_t keep_over(const struct kv_entry **entries, size_t count, int64_t now_ms)
 {
     ASSERT(count > 0);
@@ -77,7 +76,7 @@ bool kv_sweep(struct pyr_kv *kv)
             kv_indexes_revoke(kv, fields[index - 1]);
             kv_table_revoke(kv->table, marks[index - 1]);
         }
-        return false; /* They are met again. */
+        return false; /* A later pass will find these keys again. */
     }
     for (size_t index = 0; index < staged; index++) {
         kv_table_confirm(kv->table, marks[index], receipt.offset + (int64_t)index);

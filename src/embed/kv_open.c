@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/kv_open - opening a table by folding its log, or what was not saved of it; and closing it.
+ * Opening a table from its snapshot and log, and closing it.
  */
 #include <inttypes.h>
 
@@ -29,7 +29,7 @@ void pyr_kv_options_init(struct pyr_kv_options *options)
     };
 }
 
-/* Fold the log from @offset_end on into the table. EMB-7 */
+/* Replay the log into the table, starting at @offset_end (EMB-7). */
 static enum pyr_err fold(struct pyr_kv *kv, int64_t offset_end, struct pyr_error *reterr)
 {
     ASSERT(kv->table);
@@ -46,10 +46,10 @@ static enum pyr_err fold(struct pyr_kv *kv, int64_t offset_end, struct pyr_error
     }
     pyr_reader_close(reader);
     kv->offset_end = offset_end;
-    return err == PYR_ERR_TIMEOUT ? PYR_OK : err; /* The time-out is the log's end. */
+    return err == PYR_ERR_TIMEOUT ? PYR_OK : err; /* A timeout means the end of the log. */
 }
 
-/* Make the table: from what was saved and the log behind that, or from the whole log. */
+/* Build the table from its snapshot and the tail of the log, or else from the whole log. */
 static enum pyr_err make_table(struct pyr_kv *kv,
                                const struct pyr_kv_options *given,
                                struct pyr_error *reterr)
@@ -73,8 +73,8 @@ static enum pyr_err make_table(struct pyr_kv *kv,
     return err == PYR_OK ? fold(kv, kv->offset_start, reterr) : err;
 }
 
-/* Begin a cache anew that has more than fits into the memory that it is given now: it may forget,
- * but its log has to say so. */
+/* Restart with an empty cache, because its contents exceed the new memory limit. The log is trimmed
+ * too, so that it still matches the table. */
 static enum pyr_err empty_cache(struct pyr_kv *kv,
                                 const struct pyr_kv_options *given,
                                 struct pyr_error *reterr)
@@ -88,7 +88,6 @@ static enum pyr_err empty_cache(struct pyr_kv *kv,
     return err == PYR_OK ? make_table(kv, given, reterr) : err;
 }
 
-/* Return whether a write has to wait for the disk. */
 static bool has_to_wait(const struct pyr_log *log)
 {
     const struct partition_options *options = &log->partition->options;
@@ -121,17 +120,19 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
 {
     ASSERT(store);
     if (!name || !ret_kv) {
-        return err_set(reterr, PYR_ERR_INVALID, "name or ret_kv is NULL");
+        return err_set(reterr, PYR_ERR_INVALID, "name and ret_kv must not be NULL");
     }
     struct pyr_kv_options defaults;
     pyr_kv_options_init(&defaults);
     const struct pyr_kv_options *given = options ? options : &defaults;
     if (given->is_cache && given->index_count > 0) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED, "table '%s': a cache has no indexes", name);
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "table '%s': a cache cannot have secondary indexes", name);
     }
     if (given->cache_hit_percent > (given->is_cache ? 100 : 0)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "table '%s': cache_hit_percent is for a cache, and at most 100", name);
+                       "table '%s': cache_hit_percent requires is_cache, and must be at most 100",
+                       name);
     }
     struct pyr_kv *kv = io_alloc(store->io, sizeof *kv, _Alignof(struct pyr_kv));
     if (!kv) {
@@ -179,7 +180,7 @@ fail_free:
 void pyr_kv_close(struct pyr_kv *kv)
 {
     if (!kv || store_check_fork(kv->log->store, NULL) != PYR_OK) {
-        return; /* A forked child leaves its parent's table alone. */
+        return; /* A forked child must not touch its parent's table. */
     }
     struct io *io = kv->log->store->io;
     if (!kv->is_past) {

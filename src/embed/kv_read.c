@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/kv_read - single keys, and many at once, out of memory and without a lock.
+ * Table readers and their lock-free point lookups.
  *
- * A reader has two seats, so that what a scan has handed out is not touched by a get between two of
- * its steps, nor the other way round.
+ * Each reader has two reader slots, one for lookups and one for scans, so that neither invalidates
+ * the other's results.
  */
 #include "base/assert.h"
 #include "embed/kv.h"
@@ -22,7 +22,7 @@ enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
     struct io *io = kv->log->store->io;
     struct pyr_kv_reader *reader = io_alloc(io, sizeof *reader, _Alignof(struct pyr_kv_reader));
     if (!reader) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a reader of a table");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a table reader");
     }
     reader->kv = kv;
     reader->table = kv->table;
@@ -35,7 +35,8 @@ enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
     kv_unlock(kv);
     if (!reader->scan_seat) {
         io_free(io, reader);
-        return err_set(reterr, PYR_ERR_BUSY, "the table has %d readers, and takes no more",
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "the table already has the maximum of %d readers and transactions",
                        KV_READERS_MAX / 2);
     }
     *ret_reader = reader;
@@ -58,9 +59,8 @@ void pyr_kv_reader_close(struct pyr_kv_reader *reader)
     io_free(kv->log->store->io, reader);
 }
 
-/* -- Single keys -- */
+/* -- Point lookups -- */
 
-/* As show, for an entry that may be NULL. */
 static inline void show_any(const struct kv_entry *entry, struct pyr_kv_entry *ret_entry)
 {
     if (entry) {
@@ -107,9 +107,9 @@ size_t pyr_kv_get_many(struct pyr_kv_reader *reader,
     return found;
 }
 
-/* -- Pins and rests -- */
+/* -- Pinning and releasing -- */
 
-/* End a scan that sees another moment than the reader will. */
+/* End an index scan, because it is pinned to a version that the reader is about to leave. */
 static void end_scan_by_index(struct pyr_kv_reader *reader)
 {
     ASSERT(reader->kv);

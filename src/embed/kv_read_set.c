@@ -1,23 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/kv_read_set - what a transaction goes through, its own changes among it; and whether others
- * have changed that since.
+ * Scans inside a transaction, and conflict detection for its read set.
  *
- * A scan steps through two things in order, the table as it was when the transaction began, and
- * what that has written, and hands out whichever comes first; of a key that is in both, its own.
- * Each range is noted with how far it was read, for the commit to look at.
+ * A scan merges two sorted sources: the transaction's snapshot of the table, and its own writes,
+ * which take precedence. Each scanned range is added to the read set, along with how far it was
+ * read, so that the commit can validate it.
  */
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "embed/kv_txn.h"
 
-/* -- What has changed -- */
+/* -- Conflict detection -- */
 
-/* Return whether @span was read at @key. */
+/* Return whether @key is in the part of @span that was actually read. */
 static bool span_holds(const struct kv_span *span, struct bytes key)
 {
     if (!span->is_over && !span->reached.data) {
-        return false; /* Nobody has asked for a key of it. */
+        return false; /* The scan never advanced. */
     }
     bool is_from = kv_compare(key, span->first) >= 0;
     bool is_to = !span->has_end || kv_compare(key, span->end) < 0;
@@ -29,7 +28,6 @@ static bool span_holds(const struct kv_span *span, struct bytes key)
     return is_from && is_to;
 }
 
-/* Return whether @reads tell of @key. */
 static bool reads_hold(const struct kv_reads *reads, struct bytes key)
 {
     struct kv_view view;
@@ -43,7 +41,7 @@ static bool reads_hold(const struct kv_reads *reads, struct bytes key)
     return span;
 }
 
-/* Look at all changes since @reads were made. */
+/* Find a conflict by checking each change made since the transaction began against @reads. */
 static const struct kv_entry *changed_by_news(const struct kv_table *table,
                                               const struct kv_reads *reads)
 {
@@ -59,7 +57,7 @@ static const struct kv_entry *changed_by_news(const struct kv_table *table,
     return NULL;
 }
 
-/* Return the newest entry of a key in @span that was changed from @version on, or NULL. */
+/* Return the newest entry of a key in @span that was written at or after @version, or NULL. */
 static const struct kv_entry *span_changed(const struct kv_table *table,
                                            const struct kv_span *span,
                                            int64_t version)
@@ -79,14 +77,14 @@ static const struct kv_entry *span_changed(const struct kv_table *table,
     if (!has_end || kv_compare(first, end) < 0) {
         entry = kv_table_find_newer(table, first, end, version);
     }
-    if (!entry && span->reached.data) { /* The last one that was seen belongs to it, too. */
+    if (!entry && span->reached.data) { /* The last key returned is part of the range too. */
         const struct kv_entry *last = kv_table_newest(table, span->reached);
         entry = last && kv_entry_version(last) >= version ? last : NULL;
     }
     return entry;
 }
 
-/* Look at all that @reads tell of. */
+/* Find a conflict by looking up each key and range of @reads in the table. */
 static const struct kv_entry *changed_by_reads(const struct kv_table *table,
                                                const struct kv_reads *reads)
 {
@@ -122,8 +120,8 @@ const struct kv_entry *kv_reads_changed(const struct pyr_kv *kv, const struct kv
 
 /* -- Scans -- */
 
-/* Return from where to where the scan that @reader has begun goes; no data of @ret_end: to the last
- * key. @ret_is_behind: not from the first key, but behind it. */
+/* Compute the bounds of the scan that @reader has started. The data of @ret_end is NULL if there is
+ * no upper bound. @ret_is_behind is set if the lower bound is exclusive. */
 static void scan_bounds(const struct pyr_kv_reader *reader,
                         struct bytes *ret_first,
                         struct bytes *ret_end,
@@ -147,7 +145,7 @@ static void scan_bounds(const struct pyr_kv_reader *reader,
     }
 }
 
-/* Note the range of the scan that has begun; NULL: there is no memory, and @txn has failed. */
+/* Add the range of the new scan to the read set. If out of memory, fails @txn and returns NULL. */
 static struct kv_span *span_add(struct pyr_kv_txn *txn)
 {
     struct bytes first;
@@ -160,7 +158,8 @@ static struct kv_span *span_add(struct pyr_kv_txn *txn)
         kv_txn_take(txn, bytes) ? io_alloc(io, bytes, _Alignof(struct kv_span)) : NULL;
     if (!span) {
         struct pyr_error error;
-        (void)err_set(&error, PYR_ERR_NO_MEMORY, "no memory for what a transaction reads");
+        (void)err_set(&error, PYR_ERR_NO_MEMORY,
+                      "out of memory while recording a transaction's read set");
         kv_txn_fail(txn, &error);
         return NULL;
     }
@@ -170,7 +169,7 @@ static struct kv_span *span_add(struct pyr_kv_txn *txn)
     if (end.count > 0) {
         memcpy(span->data + first.count + is_behind, end.data, end.count);
     }
-    /* The nearest key behind another one is that with a zero behind it. */
+    /* For an exclusive bound, append a zero byte, which gives the next possible key. */
     span->first = (struct bytes){span->data, first.count + is_behind};
     span->end = (struct bytes){span->data + span->first.count, end.count};
     span->has_end = end.data;
@@ -188,7 +187,7 @@ void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
     txn->has_ahead = false;
     txn->is_table_over = false;
     if (range && range->index) {
-        (void)err_set(&error, PYR_ERR_UNSUPPORTED, "a transaction scans by keys, not by an index");
+        (void)err_set(&error, PYR_ERR_UNSUPPORTED, "a transaction cannot scan a secondary index");
         kv_txn_fail(txn, &error);
         pyr_kv_rest(txn->reader);
     } else if (pyr_kv_scan(txn->reader, range, &error) != PYR_OK) {
@@ -198,8 +197,7 @@ void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
     }
 }
 
-/* Find what @txn has written next in the direction of @span and return whether there is anything.
- */
+/* Find the transaction's next own write in @span, and return whether there is one. */
 static bool find_own(const struct pyr_kv_txn *txn,
                      const struct kv_span *span,
                      struct kv_view *ret_own)
@@ -220,8 +218,8 @@ static bool find_own(const struct pyr_kv_txn *txn,
     return is_there && (!span->has_end || kv_compare(ret_own->key, span->end) < 0);
 }
 
-/* Step to the next key of @span, put it into @ret_entry and return whether it is there: it may be
- * one that the transaction has deleted. At the end the span is over. */
+/* Advance to the next key of @span and store it in @ret_entry. Returns false if the transaction has
+ * deleted that key, or at the end, where the span is marked as finished. */
 static bool step(struct pyr_kv_txn *txn, struct kv_span *span, struct pyr_kv_entry *ret_entry)
 {
     if (!txn->has_ahead && !txn->is_table_over) {
@@ -240,7 +238,8 @@ static bool step(struct pyr_kv_txn *txn, struct kv_span *span, struct pyr_kv_ent
         txn->has_ahead = false;
         return !span->is_over;
     }
-    txn->has_ahead = txn->has_ahead && order != 0; /* The same key: its own covers it. */
+    /* The transaction's write shadows the table's entry for the same key. */
+    txn->has_ahead = txn->has_ahead && order != 0;
     span->reached = own.key;
     const struct kv_own *written = kv_txn_own(&own);
     *ret_entry = (struct pyr_kv_entry){.key = own.key.data,

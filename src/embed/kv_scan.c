@@ -1,23 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/kv_scan - going through a table in order: that of its keys, or that of an index.
+ * Range scans over a table's keys or over a secondary index.
  *
- * By its keys a scan takes no lock, and sees each key as new as it is at that step. By an index it
- * has to find in the table what the index has said, so both are seen at one moment: that at which
- * the scan began, or that to which the reader is pinned. Only where it begins and ends it takes the
- * table's lock.
+ * A key scan takes no lock, and returns each key's current value. An index scan looks up each index
+ * entry in the primary table, so it reads both at the same version: the one that the reader is
+ * pinned to, or else the one at the start of the scan. It takes the table lock only at its start
+ * and end.
  *
- *     index   | Oslo | bob |   | Rome | ann |      step, in order
+ *     index   | Oslo | bob |   | Rome | ann |      iterate in order
  *                       |                |
- *     table            bob              ann        find, at the same version: KV-17
+ *     table            bob              ann        look up at the same version (KV-17)
  */
 #include "base/assert.h"
 #include "embed/kv.h"
 
 /* -- Ranges -- */
 
-/* Write the first key behind all that begin with @prefix to @reader; none, if there is no such key.
- */
+/* Store in @reader the smallest key above all keys that start with @prefix, if there is one. */
 static enum pyr_err find_prefix_end(struct pyr_kv_reader *reader,
                                     struct bytes prefix,
                                     struct pyr_error *reterr)
@@ -34,7 +33,7 @@ static enum pyr_err find_prefix_end(struct pyr_kv_reader *reader,
     }
     reader->prefix_end = io_alloc(io, prefix.count, 1);
     if (!reader->prefix_end) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a scan");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while starting a scan");
     }
     memcpy(reader->prefix_end, prefix.data, prefix.count);
     reader->prefix_end[prefix.count - 1]++;
@@ -62,9 +61,9 @@ struct bytes kv_range_end(const struct pyr_kv_reader *reader)
     return is_prefix ? prefix_end : end;
 }
 
-/* -- Steps -- */
+/* -- Iteration -- */
 
-/* Return what the scan goes through: the table, or an index of it. */
+/* Return the table being scanned: the primary table or a secondary index. */
 static const struct kv_table *table_of(const struct pyr_kv_reader *reader)
 {
     return reader->by ? reader->by->table : reader->kv->table;
@@ -76,7 +75,7 @@ static struct kv_seat *seat_of(const struct pyr_kv_reader *reader)
     return reader->by ? reader->by_seat : reader->scan_seat;
 }
 
-/* Return the first entry of the scan, or of what is left of it. */
+/* Seek to the first entry of the range, or to the entry after the resume position. */
 static const struct kv_entry *begin(struct pyr_kv_reader *reader)
 {
     ASSERT(reader->is_scanning);
@@ -97,7 +96,7 @@ static const struct kv_entry *begin(struct pyr_kv_reader *reader)
                          is_resumed ? KV_SIDE_AFTER : KV_SIDE_AT_OR_AFTER, cursor);
 }
 
-/* Return whether @key has not left the range in the direction of the scan. */
+/* Return whether @key is still inside the range, in the direction of the scan. */
 static bool is_within(const struct pyr_kv_reader *reader, struct bytes key)
 {
     ASSERT(reader->is_scanning);
@@ -108,7 +107,6 @@ static bool is_within(const struct pyr_kv_reader *reader, struct bytes key)
     return end.count == 0 || kv_compare(key, end) < 0;
 }
 
-/* Return the next entry of what the scan goes through, or NULL: it is over. */
 static const struct kv_entry *step(struct pyr_kv_reader *reader)
 {
     const struct kv_entry *entry = reader->has_begun
@@ -132,7 +130,7 @@ bool pyr_kv_next(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry)
         if (found) {
             break;
         }
-        entry = step(reader); /* Its time is over. */
+        entry = step(reader); /* The value has expired. */
     }
     if (!entry) {
         kv_scan_end(reader);
@@ -154,7 +152,7 @@ struct pyr_kv_key pyr_kv_place(const struct pyr_kv_reader *reader)
     return (struct pyr_kv_key){key.data, key.count};
 }
 
-/* -- Beginning and ending -- */
+/* -- Starting and ending a scan -- */
 
 void kv_scan_end(struct pyr_kv_reader *reader)
 {
@@ -173,8 +171,7 @@ void kv_scan_end(struct pyr_kv_reader *reader)
     reader->by = NULL;
 }
 
-/* Put what @field has for @given, if that is anything, in its place, and into *@at, which moves on.
- */
+/* Encode a non-empty bound as an index key at *@at, point @given to it, and advance *@at. */
 static enum pyr_err translate(const struct kv_field *field,
                               struct pyr_kv_key *given,
                               bool is_prefix,
@@ -191,7 +188,7 @@ static enum pyr_err translate(const struct kv_field *field,
     return kv_field_given(field, text, is_prefix, *at - KV_FIELD_BYTES_MAX, &given->bytes, reterr);
 }
 
-/* Turn the range of @reader into one of keys of an index by @field, in memory of its own. */
+/* Encode the reader's range as keys of the index on @field, in memory owned by the reader. */
 static enum pyr_err range_translate(struct pyr_kv_reader *reader,
                                     const struct kv_field *field,
                                     struct pyr_error *reterr)
@@ -201,7 +198,7 @@ static enum pyr_err range_translate(struct pyr_kv_reader *reader,
     io_free(io, reader->by_range);
     reader->by_range = io_alloc(io, (3 * KV_FIELD_BYTES_MAX) + range->after.bytes, 1);
     if (!reader->by_range) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a scan");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while starting a scan");
     }
     uint8_t *at = reader->by_range;
     enum pyr_err err = translate(field, &range->prefix, true, &at, reterr);
@@ -211,14 +208,14 @@ static enum pyr_err range_translate(struct pyr_kv_reader *reader,
     if (err == PYR_OK) {
         err = translate(field, &range->end, false, &at, reterr);
     }
-    if (range->after.data) { /* It may lie in the index, where the last scan is about to let go. */
+    /* Copy it: it may point to an index entry that the previous scan is about to release. */
+    if (range->after.data) {
         memcpy(at, range->after.data, range->after.bytes);
         range->after.data = at;
     }
     return err;
 }
 
-/* Find the index that the range of @reader names. */
 static enum pyr_err find_index(struct pyr_kv_reader *reader,
                                const struct kv_second **ret_second,
                                struct pyr_error *reterr)
@@ -229,14 +226,16 @@ static enum pyr_err find_index(struct pyr_kv_reader *reader,
         index++;
     }
     if (index == kv->second_count) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "the table was opened without an index '%s'",
-                       reader->range.index);
+        return err_set(
+            reterr, PYR_ERR_NOT_FOUND,
+            "the table has no index named '%s'; declare it in the options of pyr_kv_open",
+            reader->range.index);
     }
     *ret_second = &kv->seconds[index];
     return range_translate(reader, &kv->seconds[index].field, reterr);
 }
 
-/* Take a seat in the index @second, and one moment of it and of the table. */
+/* Allocate a reader slot in the index, and pin the index and the table to the same version. */
 static enum pyr_err join(struct pyr_kv_reader *reader,
                          const struct kv_second *second,
                          struct pyr_error *reterr)
@@ -253,9 +252,9 @@ static enum pyr_err join(struct pyr_kv_reader *reader,
         kv_table_pin_alike(second->table, reader->by_seat, reader->scan_seat);
     }
     kv_unlock(kv);
-    return reader->by_seat
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_BUSY, "the index has as many readers as it can");
+    return reader->by_seat ? PYR_OK
+                           : err_set(reterr, PYR_ERR_BUSY,
+                                     "the index has reached its maximum number of readers");
 }
 
 enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
@@ -270,7 +269,7 @@ enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
         err = find_index(reader, &second, reterr);
     } else if (!kv_table_is_ordered(reader->kv->table)) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED,
-                      "the table keeps no order; open it with is_ordered");
+                      "cannot scan a table that is not ordered; open it with is_ordered");
     }
     kv_scan_end(reader);
     reader->has_begun = false;

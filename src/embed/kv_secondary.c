@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/kv_secondary - the indexes of a table by what is in its values: all of them at once.
+ * Keeps all secondary indexes of a table in sync with it.
  *
- * Each write goes to the table and to its indexes within one turn of the writer. What is shown of
- * the indexes is shown before the table's: a scan by an index takes its moment from the table, and
- * finds that moment there.
+ * A write updates the table and its indexes under the table lock. Indexes are published before the
+ * table, because an index scan takes its version from the table and must find that version in the
+ * index.
  */
 #include "base/assert.h"
 #include "embed/kv.h"
@@ -39,22 +39,24 @@ static enum pyr_err index_check(const struct pyr_kv_options *options,
     }
     for (size_t other = 0; other < at; other++) {
         if (strcmp(options->indexes[other].name, index->name) == 0) {
-            return err_set(reterr, PYR_ERR_INVALID, "two indexes are called '%s'", index->name);
+            return err_set(reterr, PYR_ERR_INVALID, "duplicate index name '%s'", index->name);
         }
     }
     bool is_json = index->kind == PYR_KV_INDEX_TEXT || index->kind == PYR_KV_INDEX_NUMBER;
     if (is_json && (!index->field || index->field[0] == 0)) {
-        return err_set(reterr, PYR_ERR_INVALID, "index '%s' names no field", index->name);
+        return err_set(reterr, PYR_ERR_INVALID, "index '%s' needs a JSON field", index->name);
     }
     bool is_bytes = index->kind == PYR_KV_INDEX_BYTES;
     if (!is_json && (!is_bytes || index->bytes == 0 || index->bytes > KV_TEXT_BYTES_MAX)) {
-        return err_set(reterr, PYR_ERR_INVALID, "index '%s' goes by 1 to %zu bytes of a value",
-                       index->name, KV_TEXT_BYTES_MAX);
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "index '%s' must be a text or number index, or cover 1 to %zu bytes of the value",
+            index->name, KV_TEXT_BYTES_MAX);
     }
     return PYR_OK;
 }
 
-/* Copy @text, which may be NULL, to *@at, and move that behind it. */
+/* Copy the string @text (empty if NULL) to *@at, advance *@at, and return the copy. */
 static const char *keep(const char *text, char **at)
 {
     const char *kept = *at;
@@ -91,7 +93,8 @@ enum pyr_err kv_indexes_open(struct pyr_kv *kv,
     ASSERT(kv->second_count == 0);
     struct io *io = kv->log->store->io;
     if (options->index_count > KV_FIELDS_MAX || (options->index_count > 0 && !options->indexes)) {
-        return err_set(reterr, PYR_ERR_INVALID, "%zu indexes: at most %d are possible",
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid list of %zu indexes: it must not be NULL, and the maximum is %d",
                        options->index_count, KV_FIELDS_MAX);
     }
     size_t bytes = 0;
@@ -105,7 +108,7 @@ enum pyr_err kv_indexes_open(struct pyr_kv *kv,
     }
     kv->texts = bytes > 0 ? io_alloc(io, bytes, 1) : NULL;
     if (bytes > 0 && !kv->texts) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the names of indexes");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while copying the index names");
     }
     char *at = kv->texts;
     enum pyr_err err = PYR_OK;

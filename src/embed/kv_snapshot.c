@@ -1,23 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/kv_snapshot - saving a table beside its log, and opening it from there.
+ * Decides when to snapshot a table, and whether a snapshot matches the log. The snapshot is the
+ * file "table" in the log's directory; see kv/snapshot_format.h for how it works.
  *
- * Part of the path:  table -> [kv_save] -> the file "table" in the log's folder -> the next open
+ * A background thread writes a snapshot once the log has grown by the size of the previous one.
+ * This bounds the replay after a crash, and keeps snapshot I/O below log I/O. Closing the table
+ * writes a snapshot after a fraction of that growth.
  *
- * What a saved table is, and why it may be written while the table changes, is kv/snapshot_format.h's. Here
- * is when, and whether a file belongs to this log. A table is saved by a thread of its own once its
- * log has grown by as much as the table is large, so that an open after a crash folds no more than
- * that, and all saves together write no more than the log does; and when it is closed after a good
- * part of that.
+ * After a snapshot, compaction may remove the tombstones below its offset, because the next open
+ * will not replay them. A snapshot older than a removed tombstone is therefore unusable, and the
+ * table is rebuilt from the start of the log instead.
  *
- * Once a table is saved, the log needs no record any more that only says that a key is deleted, if
- * it is older: the next open folds none of them. So a file that is older than what the log has let
- * go of is of no use; the log is read from its start instead, which knows nothing of those keys.
+ * No snapshot is written if the table does not reflect its whole log, that is, if records were
+ * appended directly, or the log start offset has advanced since the table was opened.
  *
- * A table that does not have all of its log is not saved: if records were appended past it, or the
- * log has lost its beginning since it was opened.
- *
- * Threads: any; one save at a time.   Lock order: that of saves, the table's, the store's.
+ * Lock order: the snapshot lock, the table lock, the store lock.
  */
 #include <inttypes.h>
 #include <signal.h>
@@ -26,10 +23,11 @@
 #include "embed/kv.h"
 #include "kv/snapshot_format.h"
 
-/* A save needs so many times the table's memory free on the disk: the log has to go on. */
+/* A snapshot requires this multiple of the table's memory as free disk space, so that the log can
+ * keep growing. */
 #define SPACE_FACTOR 2
 
-/* Write the path of the file of @kv to @path, which has PATH_BYTES_MAX bytes. */
+/* Write the path of the snapshot file to @path, which holds PATH_BYTES_MAX bytes. */
 static bool path_of(const struct pyr_kv *kv, char *path)
 {
     char folder[PATH_BYTES_MAX];
@@ -37,8 +35,8 @@ static bool path_of(const struct pyr_kv *kv, char *path)
     return segment_path_join(path, folder, SEGMENT_TABLE_FILE_NAME);
 }
 
-/* Put epoch and checksum of the batch that holds the offset before that of @place into it; zeros if
- * there is none any more, or only a part of what it was. */
+/* Store in @place the epoch and checksum of the batch that contains its offset_end - 1, or zeros if
+ * compaction has removed that batch. */
 static enum pyr_err mark_read(struct pyr_log *log,
                               struct kv_saved_place *place,
                               struct pyr_error *reterr)
@@ -64,7 +62,8 @@ static enum pyr_err mark_read(struct pyr_log *log,
 
 /* -- Loading -- */
 
-/* Return whether the log of @kv has all that @place names, and is the same up to there. */
+/* Return whether the snapshot at @place belongs to this log, and the log has not diverged from
+ * it. */
 static bool is_of_log(const struct pyr_kv *kv, const struct kv_saved_place *place)
 {
     const struct partition *partition = kv->log->partition;
@@ -77,7 +76,8 @@ static bool is_of_log(const struct pyr_kv *kv, const struct kv_saved_place *plac
     bool is_rewritten = place->offset_end <= partition->cleaned_to;
     store_unlock(kv->log->store);
     if (!has_place || is_rewritten) {
-        return has_place; /* What was compacted has other bytes. It was sealed, and is never cut. */
+        /* Compaction changes checksums, but only in sealed segments, which are never truncated. */
+        return has_place;
     }
     struct kv_saved_place mark = *place;
     return mark_read(kv->log, &mark, NULL) == PYR_OK && mark.epoch == place->epoch &&
@@ -108,9 +108,8 @@ bool kv_load(struct pyr_kv *kv, const struct kv_table_options *options)
     return is_loaded;
 }
 
-/* -- Saving -- */
+/* -- Writing -- */
 
-/* Return whether the disk has room for the table, and for the log to go on. */
 static enum pyr_err space_check(struct pyr_kv *kv, struct pyr_error *reterr)
 {
     struct kv_table_stat stat;
@@ -121,14 +120,14 @@ static enum pyr_err space_check(struct pyr_kv *kv, struct pyr_error *reterr)
     int error = io_space(kv->log->store->io, kv->log->store->folder.path, &space);
     if (error == 0 && space < SPACE_FACTOR * stat.bytes) {
         return err_set(reterr, PYR_ERR_DISK_FULL,
-                       "%" PRIu64 " bytes are free, and a table of %" PRIu64
-                       " is saved only where %d times that are",
+                       "%" PRIu64
+                       " bytes of disk space are free, but a snapshot of a table of %" PRIu64
+                       " bytes requires %d times its size",
                        space, stat.bytes, SPACE_FACTOR);
     }
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "look for space");
+    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "check free disk space");
 }
 
-/* Write all blocks. */
 static enum pyr_err saver_run(struct pyr_kv *kv, struct kv_saver *saver, struct pyr_error *reterr)
 {
     ASSERT(saver->offset <= kv_table_shown(kv->table));
@@ -136,13 +135,14 @@ static enum pyr_err saver_run(struct pyr_kv *kv, struct kv_saver *saver, struct 
     bool is_over = false;
     while (err == PYR_OK && !is_over) {
         err = atomic_load_explicit(&kv->is_closing, memory_order_relaxed)
-                  ? err_set(reterr, PYR_ERR_BUSY, "the table is being closed")
+                  ? err_set(reterr, PYR_ERR_BUSY, "snapshot canceled: the table is being closed")
                   : kv_saver_step(saver, &is_over, reterr);
     }
     return err;
 }
 
-/* Say what was saved, once the log has on stable storage what the saver may have passed over. */
+/* Finish the snapshot. The log is synced first, because the snapshot omits keys that later records
+ * supply. */
 static enum pyr_err saver_finish(struct pyr_kv *kv,
                                  struct kv_saver *saver,
                                  struct pyr_error *reterr)
@@ -162,7 +162,8 @@ static enum pyr_err saver_finish(struct pyr_kv *kv,
     kv_unlock(kv);
     if (err == PYR_OK && !is_whole) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED,
-                      "the log was written to or cut beside its table: open that again first");
+                      "cannot write a snapshot: the log was appended to or trimmed directly; "
+                      "reopen the table first");
     }
     return err == PYR_OK ? kv_saver_end(saver, &place, reterr) : err;
 }
@@ -172,7 +173,8 @@ static enum pyr_err save_through(struct pyr_kv *kv, struct kv_seat *seat, struct
     char path[PATH_BYTES_MAX];
     struct kv_saver saver;
     if (!path_of(kv, path)) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "the path of the store is too long");
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "cannot write a snapshot: the store's path is too long");
     }
     enum pyr_err err = kv_saver_open(&saver, kv->table, seat, path, reterr);
     if (err == PYR_OK) {
@@ -199,7 +201,7 @@ enum pyr_err pyr_kv_save(struct pyr_kv *kv, struct pyr_error *reterr)
     ASSERT(kv->table);
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
     if (err == PYR_OK && kv->is_past) {
-        err = err_set(reterr, PYR_ERR_UNSUPPORTED, "only the table of today is saved");
+        err = err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot snapshot a historical view of a table");
     }
     if (err != PYR_OK) {
         return err;
@@ -210,10 +212,12 @@ enum pyr_err pyr_kv_save(struct pyr_kv *kv, struct pyr_error *reterr)
     uint64_t bytes_new = kv->bytes_new;
     struct kv_seat *seat = kv_table_join(kv->table);
     bool has_news = kv_table_shown(kv->table) > kv->version_saved;
-    kv->bytes_new = 0; /* A save that fails is tried again when as much has come. */
+    kv->bytes_new = 0; /* A failed snapshot is retried after the same amount of new data. */
     kv_unlock(kv);
     if (!seat) {
-        err = err_set(reterr, PYR_ERR_BUSY, "the table has as many readers as it can");
+        err =
+            err_set(reterr, PYR_ERR_BUSY,
+                    "cannot write a snapshot: the table has reached its maximum number of readers");
     } else if (has_news) {
         err = space_check(kv, reterr);
         err = err == PYR_OK ? save_through(kv, seat, reterr) : err;
@@ -229,12 +233,12 @@ enum pyr_err pyr_kv_save(struct pyr_kv *kv, struct pyr_error *reterr)
     return err;
 }
 
-/* -- By itself -- */
+/* -- Automatic snapshots -- */
 
 static void *saver_thread(void *arg)
 {
     struct pyr_kv *kv = arg;
-    (void)!pyr_kv_save(kv, NULL); /* It costs the next open time, and nothing else. */
+    (void)!pyr_kv_save(kv, NULL); /* A failure only makes the next open slower. */
     atomic_store_explicit(&kv->is_saving, false, memory_order_release);
     return NULL;
 }
@@ -255,7 +259,7 @@ void kv_save_if_due(struct pyr_kv *kv)
     if (!is_due || atomic_load_explicit(&kv->is_saving, memory_order_acquire)) {
         return;
     }
-    join(kv); /* It has ended. */
+    join(kv); /* The previous thread has already finished. */
     sigset_t all;
     sigset_t before;
     (void)sigfillset(&all);

@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * embed/kv_txn - beginning and ending a transaction; single keys, and what it writes.
- */
 #include "embed/kv_txn.h"
 
 #include <inttypes.h>
 
 #include "base/assert.h"
 
-/* -- What it takes -- */
+/* -- Errors and memory accounting -- */
 
 void kv_txn_fail(struct pyr_kv_txn *txn, const struct pyr_error *error)
 {
@@ -27,7 +24,8 @@ bool kv_txn_take(struct pyr_kv_txn *txn, uint64_t bytes)
     }
     struct pyr_error error;
     (void)err_set(&error, PYR_ERR_TOO_LARGE,
-                  "a transaction reads and writes at most %" PRIu64 " bytes", KV_TXN_BYTES_MAX);
+                  "transaction too large: its reads and writes are limited to %" PRIu64 " bytes",
+                  KV_TXN_BYTES_MAX);
     kv_txn_fail(txn, &error);
     return false;
 }
@@ -36,11 +34,11 @@ struct kv_own *kv_txn_own(const struct kv_view *view)
 {
     struct kv_own *own = NULL;
     ASSERT(view->value.count == sizeof(void *));
-    memcpy(&own, view->value.data, view->value.count); /* The pointer itself is the value. */
+    memcpy(&own, view->value.data, view->value.count); /* The map stores a pointer as its value. */
     return own;
 }
 
-/* -- Beginning and ending -- */
+/* -- Begin, commit and abort -- */
 
 enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
                               struct pyr_kv_txn **ret_txn,
@@ -56,7 +54,7 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
     struct pyr_kv_txn *txn = io_alloc(io, sizeof *txn, _Alignof(struct pyr_kv_txn));
     if (!txn) {
         pyr_kv_reader_close(reader);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a transaction");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory in a transaction");
     }
     txn->kv = kv;
     txn->reader = reader;
@@ -94,7 +92,7 @@ void pyr_kv_txn_abort(struct pyr_kv_txn *txn)
     io_free(io, txn);
 }
 
-/* Fill @writes with what @txn is to change. */
+/* Fill @writes with the buffered writes of @txn in key order, followed by its events. */
 static void writes_fill(const struct pyr_kv_txn *txn, struct pyr_kv_write *writes)
 {
     struct kv_view view;
@@ -134,7 +132,7 @@ enum pyr_err pyr_kv_txn_commit(struct pyr_kv_txn *txn,
             writes_fill(txn, writes);
             err = kv_write_after(txn->kv, &txn->reads, writes, count, ret_receipt, reterr);
         } else {
-            err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a transaction");
+            err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory in a transaction");
         }
     } else if (err == PYR_OK && ret_receipt) {
         *ret_receipt = (struct pyr_receipt){0};
@@ -166,7 +164,7 @@ enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
     return err;
 }
 
-/* -- Single keys -- */
+/* -- Reads and writes -- */
 
 bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
                     const void *key,
@@ -200,7 +198,7 @@ bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
     return pyr_kv_get(txn->reader, key, key_bytes, ret_entry);
 }
 
-/* Return a copy of @value, or NULL: @txn may not or cannot have it, and has failed. */
+/* Return a copy of @value. If over the memory limit or out of memory, fail @txn and return NULL. */
 static struct kv_own *copy_value(struct pyr_kv_txn *txn, struct bytes value)
 {
     ASSERT(value.data || value.count == 0);
@@ -211,7 +209,7 @@ static struct kv_own *copy_value(struct pyr_kv_txn *txn, struct bytes value)
     struct kv_own *own = io_alloc(txn->kv->log->store->io, bytes, _Alignof(struct kv_own));
     if (!own) {
         struct pyr_error error;
-        (void)err_set(&error, PYR_ERR_NO_MEMORY, "no memory for a transaction");
+        (void)err_set(&error, PYR_ERR_NO_MEMORY, "out of memory in a transaction");
         kv_txn_fail(txn, &error);
         return NULL;
     }
@@ -222,7 +220,6 @@ static struct kv_own *copy_value(struct pyr_kv_txn *txn, struct bytes value)
     return own;
 }
 
-/* Note that @key becomes @value; @is_deletion: that it goes. */
 static void write_note(struct pyr_kv_txn *txn,
                        struct bytes key,
                        struct bytes value,

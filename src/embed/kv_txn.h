@@ -1,27 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/kv_txn - transactions on a table: read one moment, write if it still holds.
+ * Optimistic, serializable transactions on an embedded table.
  *
- *     begin                                        commit
- *       | pin: all reads below version 70            | lock: has anything that was read a version
- *       |                                            |       from 70 on?   no: stage, append
+ *     begin                                   commit
+ *       | pin: reads see versions below 70      | lock; does anything in the read set have a
+ *       |                                       | version >= 70? If not, stage and append.
  *
- * A reader that is pinned to a version keeps everything from there on in the table, marks of
- * deletions too (kv/table), so what has changed can be seen by looking at the newest entry of each
- * key that was read, and at those of each range; or, where less was changed than read, by looking
- * whether any change is to something that was read. The look and the writes are one turn of the
- * table's writer, so that committed transactions are in the order of the log, each as if it had
- * been alone: no update is lost, no two undo what the other relied on, and no key appears in a
- * range unseen.
+ * While a reader is pinned, the table keeps all later versions, including tombstones (kv/table.h).
+ * A commit can therefore detect conflicts by checking the newest entry of each key and range that
+ * was read or, if that is cheaper, by checking each recent change against the read set. Validation
+ * and the writes happen under the table lock, so transactions are serialized in log order. This
+ * prevents lost updates, write skew and phantoms.
  *
- * Entries that a pinned reader sees are kept as long as it is pinned, so that what a transaction
- * was given lives until its end. What it writes stands in a map of its own, which reads look
- * through first, and scans beside the table.
+ * The pin also keeps every entry that the transaction has read valid until it ends. The
+ * transaction's own writes are buffered in a map, which lookups check first and scans merge with
+ * the table.
+ *
+ * A transaction is used by one thread. Its read and write sets are limited to KV_TXN_BYTES_MAX.
  *
  * Invariants:
- *   EMB-8  when a transaction's changes enter the log, nothing that it has read has a newer version
- *
- * Threads: one for a transaction.   Memory: what it reads and writes, within KV_TXN_BYTES_MAX.
+ *   EMB-8  When a transaction's writes are appended to the log, nothing that it read has a newer
+ *          version.
  */
 #ifndef EMBED_KV_TXN_H
 #define EMBED_KV_TXN_H
@@ -29,30 +28,31 @@
 #include "embed/kv.h"
 #include "kv/skiplist.h"
 
-/* A range that a transaction has read. */
+/* A key range that a transaction has scanned. */
 struct kv_span {
     struct kv_span *next;
-    struct bytes first; /* From here on; in the memory behind. */
+    struct bytes first; /* Inclusive lower bound, stored in `data`. */
     struct bytes end;
-    bool has_end; /* Else it goes to the last key. */
+    bool has_end; /* If false, the range has no upper bound. */
     bool is_backward;
-    bool is_over;         /* All of it was read, else up to here: */
-    struct bytes reached; /* Kept as long as the transaction. No data: nothing was read. */
+    bool is_over; /* The scan reached the end of the range. */
+    /* The last key read; its data is NULL if none was. Valid until the transaction ends. */
+    struct bytes reached;
     uint8_t data[];
 };
 
-/* What a transaction has read. */
+/* The read set of a transaction. */
 struct kv_reads {
-    int64_t version;    /* It sees what is below. */
-    struct kv_map keys; /* Without values. */
+    int64_t version;    /* The transaction sees versions below this one. */
+    struct kv_map keys; /* Keys looked up. The values are empty. */
     struct kv_span *spans;
     uint64_t span_count;
-    uint64_t steps; /* Keys that scans went through. */
+    uint64_t steps; /* Number of keys visited by scans. */
 };
 
-/* What a transaction has written to a key, or an event. */
+/* A buffered put, delete or event of a transaction. */
 struct kv_own {
-    struct kv_own *next; /* Of the events. */
+    struct kv_own *next; /* Next event; unused for puts and deletes. */
     bool is_deletion;
     size_t bytes;
     uint8_t value[];
@@ -60,30 +60,33 @@ struct kv_own {
 
 struct pyr_kv_txn {
     struct pyr_kv *kv;
-    struct pyr_kv_reader *reader; /* Pinned. */
+    struct pyr_kv_reader *reader; /* Pinned for the whole transaction. */
     struct kv_reads reads;
-    struct kv_map writes;  /* A pointer to what is written, so that a key's place is for good. */
-    struct kv_own *events; /* In order. */
+    /* Maps each key to a pointer to its buffered write, so that rewriting a key does not move the
+     * map node. */
+    struct kv_map writes;
+    struct kv_own *events; /* In the order they were added. */
     struct kv_own *events_last;
     uint64_t event_count;
-    uint64_t bytes;            /* Of that, and of spans. */
-    struct pyr_error failed;   /* What went wrong first; nothing is committed then. */
-    struct pyr_kv_entry ahead; /* The table's next entry in the scan, if there is one. */
+    uint64_t bytes;            /* Memory used by buffered writes, events and ranges. */
+    struct pyr_error failed;   /* The first error. If set, the commit fails with it. */
+    struct pyr_kv_entry ahead; /* Lookahead of the scan: the table's next entry, if has_ahead. */
     bool has_ahead;
-    bool is_table_over; /* The scan has seen all of the table. */
+    bool is_table_over; /* The scan has no more entries in the table. */
 };
 
-/** Note that @txn takes @bytes more and return whether it may; else it has failed. */
+/** Charge @bytes to the memory limit of @txn. If that exceeds the limit, fail @txn and return
+ * false. */
 bool kv_txn_take(struct pyr_kv_txn *txn, uint64_t bytes);
 
-/** Note what went wrong in @txn, if it is the first thing. */
+/** Record @error in @txn, unless an earlier error is already recorded. */
 void kv_txn_fail(struct pyr_kv_txn *txn, const struct pyr_error *error);
 
-/** Return what a transaction has written to the key of @view. */
+/** Return the buffered write for an entry of the transaction's write map. */
 struct kv_own *kv_txn_own(const struct kv_view *view);
 
-/** Return the newest entry of a key that was changed since @reads were made, or NULL. With the lock
- * of @kv. */
+/** Return the newest entry of a key in @reads that has changed since it was read, or NULL if there
+ * is no conflict. The caller holds the table lock. */
 const struct kv_entry *kv_reads_changed(const struct pyr_kv *kv, const struct kv_reads *reads);
 
 #endif /* EMBED_KV_TXN_H */

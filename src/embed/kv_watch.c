@@ -1,17 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/kv_watch - following the changes of a table: its log, from a version on.
+ * Watching a table: reads its log from a given version, and filters the records by key.
  *
- * Part of the path:  log -> reader -> [watch] -> the program
+ * A watcher can see a committed record before the writer has woken up to publish it. The watcher
+ * therefore publishes all committed records itself before returning one that is not yet visible, so
+ * that a subsequent lookup sees that change or a later one.
  *
- * A watcher reads the log and passes over the keys that it was not asked for. It may be faster than
- * the writer, who has yet to wake up when the log has kept its promise. So before it hands out what
- * readers do not see yet, it shows them what is committed: who looks a key up that was changed
- * finds that change, or a later one.
- *
- * What the log has let go of, a watcher is told by its reader.
- *
- * Threads: one for a watcher.   Memory: the reader's, and the bytes of the range.
+ * The underlying log reader reports an error if records were removed before the watcher read them.
  */
 #include <inttypes.h>
 
@@ -24,14 +19,14 @@
 struct pyr_kv_watch {
     struct pyr_kv *kv;
     struct pyr_reader *log;
-    struct bytes prefix; /* These lie behind. */
+    struct bytes prefix; /* The bounds are stored in `data`. */
     struct bytes first;
-    struct bytes end; /* No bytes: to the last key. */
+    struct bytes end; /* Empty if there is no upper bound. */
     bool has_range;
     uint8_t data[];
 };
 
-/* Copy @key to *@at and move that behind it. */
+/* Copy @key to *@at, advance *@at, and return the copy. */
 static struct bytes keep(const struct pyr_kv_key *key, uint8_t **at)
 {
     ASSERT(key->data || key->bytes == 0);
@@ -54,7 +49,7 @@ enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
     const struct pyr_kv_range *wanted = range ? range : &all;
     if (wanted->is_backward || wanted->after.data) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "changes are watched as they come: neither backward, nor behind a key");
+                       "the range of a watch must not set is_backward or after");
     }
     struct pyr_reader *log = NULL;
     enum pyr_err err = pyr_reader_open(kv->log, version, &log, reterr);
@@ -66,7 +61,7 @@ enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
     struct pyr_kv_watch *watch = io_alloc(io, sizeof *watch + bytes, _Alignof(struct pyr_kv_watch));
     if (!watch) {
         pyr_reader_close(log);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to watch a table");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a watch");
     }
     uint8_t *at = watch->data;
     watch->kv = kv;
@@ -93,7 +88,7 @@ enum pyr_err pyr_kv_events_done(struct pyr_kv *kv, int64_t version, struct pyr_e
     ASSERT(kv->table);
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
     if (err == PYR_OK && kv->is_past) {
-        err = err_set(reterr, PYR_ERR_UNSUPPORTED, "the past cannot be changed");
+        err = err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
     }
     if (err != PYR_OK) {
         return err;
@@ -104,14 +99,14 @@ enum pyr_err pyr_kv_events_done(struct pyr_kv *kv, int64_t version, struct pyr_e
         partition_drop_keyless(kv->log->partition, version);
     } else {
         err = err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                      "events below version %" PRId64 ": the table has those below %" PRId64,
+                      "cannot release events below version %" PRId64
+                      ": the table's versions end at %" PRId64,
                       version, committed);
     }
     store_unlock(kv->log->store);
     return err;
 }
 
-/* Return whether @record is for @watch. */
 static bool is_watched(const struct pyr_kv_watch *watch, const struct pyr_record *record)
 {
     struct bytes key = {record->key, record->key_bytes};
@@ -120,11 +115,11 @@ static bool is_watched(const struct pyr_kv_watch *watch, const struct pyr_record
             (watch->end.count == 0 || kv_compare(key, watch->end) < 0));
 }
 
-/* Let readers see all that the log has kept its promise for. EMB-7 */
+/* Make all committed records visible to readers (EMB-7). */
 static void catch_up(struct pyr_kv *kv)
 {
     ASSERT(kv->table);
-    kv_lock(kv); /* No write is between the log and the table. */
+    kv_lock(kv); /* With the lock, every appended record has been confirmed in the table. */
     store_lock(kv->log->store);
     int64_t committed = kv->log->partition->offset_committed;
     store_unlock(kv->log->store);
@@ -132,7 +127,6 @@ static void catch_up(struct pyr_kv *kv)
     kv_unlock(kv);
 }
 
-/* Return how many milliseconds are left until @deadline_ns; 0: none. */
 static int64_t left_ms(struct io *io, uint64_t deadline_ns)
 {
     ASSERT(deadline_ns > 0);

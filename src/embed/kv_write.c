@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/kv_write - changes: judged against the newest state, staged, appended, shown.
+ * The write path of a table: check conditions, stage, append to the log, and publish. See
+ * embed/kv.h.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,34 +15,35 @@
 enum {
     TTL_TEXT_BYTES = 24,
     KEY_SHOWN_BYTES = 40,
-    RECORD_BYTES = 16, /* What a record takes beside key and value, about. */
-    HINTS_AHEAD = 4,   /* Changes whose keys are on their way from memory. */
+    RECORD_BYTES = 16, /* Approximate encoding overhead of a record. */
+    HINTS_AHEAD = 4,   /* Number of upcoming keys to prefetch. */
 };
 
 #define TTL_MS_MAX INT64_C(999999999999999999)
 
-/* A change on its way into the log. */
+/* One change of a write call. */
 struct change {
-    struct kv_entry *entry; /* NULL: no key changes. */
+    struct kv_entry *entry; /* The staged entry; NULL for an event or a no-op. */
     bool is_event;
     struct pyr_header ttl;
     char ttl_text[TTL_TEXT_BYTES];
 };
 
-/* What one call changes. */
+/* The state of one write call. */
 struct changes {
-    const struct kv_reads *reads; /* What nobody may have changed since, or NULL. */
+    const struct kv_reads *reads; /* Read set to validate, or NULL. */
     struct change *rows;
-    struct kv_second_marks *marks; /* Of the indexes, as many for each row as there are. */
-    struct pyr_record *records;    /* Those that go into the log. */
-    size_t count;                  /* Rows that were looked at. */
+    struct kv_second_marks *marks; /* Staged index entries: one element per change and index. */
+    struct pyr_record *records;    /* The records to append. */
+    size_t count;                  /* Number of changes processed so far. */
     size_t record_count;
-    uint64_t bytes; /* Of these, about. */
+    uint64_t bytes; /* Approximate size of the records. */
     int64_t now_ms;
-    int64_t rests_on; /* The answer is due to versions below it, which may not be shown yet. */
+    /* The result depends on versions below this one, which may not be committed yet. */
+    int64_t rests_on;
 };
 
-/* -- Judging -- */
+/* -- Validation -- */
 
 static enum pyr_err write_check(const struct pyr_kv_write *write, struct pyr_error *reterr)
 {
@@ -50,24 +52,24 @@ static enum pyr_err write_check(const struct pyr_kv_write *write, struct pyr_err
                   write->condition > PYR_KV_IF_VERSION;
     if (is_odd) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "a change has NULL with a length, a negative time to live, or a condition "
-                       "that is none");
+                       "invalid write: a NULL key or value has a nonzero length, ttl_ms is "
+                       "negative, or the condition is unknown");
     }
     bool is_plain =
         !write->key && write->value && write->ttl_ms == 0 && write->condition == PYR_KV_ALWAYS;
     if (write->is_event && !is_plain) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "an event has a value, and neither a key, a condition nor a time to live");
+                       "invalid event: it must have a value, and no key, condition or TTL");
     }
     if (write->key_bytes > KV_KEY_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "a key of %zu bytes: at most %zu are possible",
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "key of %zu bytes exceeds the limit of %zu bytes",
                        write->key_bytes, KV_KEY_BYTES_MAX);
     }
     return PYR_OK;
 }
 
-/* Return whether the condition of @write holds for @entry, the newest of its key if that is there,
- * else NULL. */
+/* Evaluate the condition of @write. @entry is the key's newest entry, or NULL if the key does not
+ * exist. */
 static bool holds(const struct pyr_kv_write *write, const struct kv_entry *entry)
 {
     ASSERT(write->condition <= PYR_KV_IF_VERSION);
@@ -84,7 +86,7 @@ static bool holds(const struct pyr_kv_write *write, const struct kv_entry *entry
     return false;
 }
 
-/* Note that the answer rests on @entry, the newest of a key, or on there being none. */
+/* Record that the result of the call depends on @entry, which may be NULL. */
 static void rest_on(struct changes *changes, const struct kv_entry *entry)
 {
     int64_t version = entry ? kv_entry_version(entry) : -1;
@@ -102,14 +104,15 @@ static enum pyr_err refuse(const struct pyr_kv_write *write,
     const char *key = write->key ? write->key : "";
     ASSERT(shown >= 0);
     if (entry && kv_entry_version(entry) != KV_VERSION_NONE) {
-        return err_set(reterr, PYR_ERR_CONDITION, "key '%.*s' is there, of version %" PRId64, shown,
-                       key, kv_entry_version(entry));
+        return err_set(reterr, PYR_ERR_CONDITION,
+                       "condition failed: key '%.*s' exists with version %" PRId64, shown, key,
+                       kv_entry_version(entry));
     }
-    return err_set(reterr, PYR_ERR_CONDITION, "key '%.*s' is %s", shown, key,
-                   entry ? "there, by a change before this one" : "not there");
+    return err_set(reterr, PYR_ERR_CONDITION, "condition failed: key '%.*s' %s", shown, key,
+                   entry ? "was set by an earlier change in the same write" : "does not exist");
 }
 
-/* Refuse the writes of a transaction if somebody has changed what it has read. */
+/* Fail with PYR_ERR_CONDITION if anything in the transaction's read set has changed. */
 static enum pyr_err reads_check(struct pyr_kv *kv,
                                 struct changes *changes,
                                 struct pyr_error *reterr)
@@ -118,24 +121,25 @@ static enum pyr_err reads_check(struct pyr_kv *kv,
     if (!entry) {
         return PYR_OK;
     }
-    rest_on(changes, entry); /* Who tries again sees it then. */
+    rest_on(changes, entry); /* Wait for the conflicting write, so that a retry sees it. */
     int shown = entry->key_bytes < KEY_SHOWN_BYTES ? (int)entry->key_bytes : KEY_SHOWN_BYTES;
     return err_set(reterr, PYR_ERR_CONDITION,
-                   "key '%.*s' was changed after the transaction had begun, by version %" PRId64,
+                   "transaction conflict: key '%.*s' was changed after the transaction began, at "
+                   "version %" PRId64,
                    shown, (const char *)entry->data, kv_entry_version(entry));
 }
 
 /* -- Staging -- */
 
-/* Return after how many milliseconds the value of @write is over, or 0: never. A time of more
- * digits than a record may have (record_ttl_ms) is no other than never. */
+/* Return the TTL of @write in milliseconds, or 0 for none. A TTL with more digits than
+ * record_ttl_ms accepts is treated as none. */
 static int64_t ttl_of(const struct pyr_kv_write *write)
 {
     ASSERT(write->ttl_ms >= 0);
     return write->value && write->ttl_ms <= TTL_MS_MAX ? write->ttl_ms : 0;
 }
 
-/* Return what the row at @index has staged in the indexes of @kv. */
+/* Return the staged index entries of the change at @index. */
 static struct kv_second_marks *marks_at(const struct pyr_kv *kv,
                                         const struct changes *changes,
                                         size_t index)
@@ -144,7 +148,7 @@ static struct kv_second_marks *marks_at(const struct pyr_kv *kv,
     return kv->second_count > 0 ? changes->marks + (index * kv->second_count) : NULL;
 }
 
-/* Put what @change says into the next record. */
+/* Add the log record for @write to @changes. */
 static void describe(struct changes *changes,
                      struct change *change,
                      const struct pyr_kv_write *write)
@@ -170,7 +174,7 @@ static void describe(struct changes *changes,
     }
 }
 
-/* Judge @write and stage it. */
+/* Check the condition of @write, and stage it. */
 static enum pyr_err stage_one(struct pyr_kv *kv,
                               struct changes *changes,
                               const struct pyr_kv_write *write,
@@ -211,7 +215,6 @@ static enum pyr_err stage_one(struct pyr_kv *kv,
     return err;
 }
 
-/* Take back all that @changes have staged. */
 static void revoke(struct pyr_kv *kv, const struct changes *changes)
 {
     ASSERT(kv->table);
@@ -232,7 +235,7 @@ void kv_note_append(struct pyr_kv *kv, const struct pyr_receipt *receipt, uint64
     kv_save_if_due(kv);
 }
 
-/* Begin to fetch what staging @write will look at: a fifth of a put was the wait for it. */
+/* Prefetch the key's hash bucket. Without this, the cache miss is a fifth of the cost of a put. */
 static inline void hint(const struct pyr_kv *kv, const struct pyr_kv_write *write)
 {
     if (!write->is_event) {
@@ -240,7 +243,8 @@ static inline void hint(const struct pyr_kv *kv, const struct pyr_kv_write *writ
     }
 }
 
-/* Stage @writes and start to append them: all, or none. With the lock. */
+/* Stage all @writes and start appending them, or roll all of them back. The caller holds the table
+ * lock. */
 static enum pyr_err start(struct pyr_kv *kv,
                           struct changes *changes,
                           const struct pyr_kv_write *writes,
@@ -282,7 +286,7 @@ static enum pyr_err start(struct pyr_kv *kv,
     return PYR_OK;
 }
 
-/* Wait until the log has kept its promise below @offset_end, and let readers see it. EMB-7 */
+/* Wait until the log has committed up to @offset_end, and then publish up to there (EMB-7). */
 static enum pyr_err show(struct pyr_kv *kv, int64_t offset_end, struct pyr_error *reterr)
 {
     ASSERT(offset_end >= 0);
@@ -296,8 +300,7 @@ static enum pyr_err show(struct pyr_kv *kv, int64_t offset_end, struct pyr_error
     return err;
 }
 
-/* Look through a good part of the table for what is over, and let go of it; return whether there
- * was anything. */
+/* Run many rounds of expiry and eviction to free memory. Returns whether any key was deleted. */
 static bool make_room(struct pyr_kv *kv)
 {
     bool has_swept = false;
@@ -310,7 +313,7 @@ static bool make_room(struct pyr_kv *kv)
     return has_swept && show(kv, offset_end, NULL) == PYR_OK;
 }
 
-/* Carry @writes out with the memory that @changes have. */
+/* Make one attempt at the write, using the buffers in @changes. */
 static enum pyr_err write_once(struct pyr_kv *kv,
                                struct changes *changes,
                                const struct pyr_kv_write *writes,
@@ -327,7 +330,8 @@ static enum pyr_err write_once(struct pyr_kv *kv,
     changes->now_ms = io_now_wall_ms(kv->log->store->io);
     enum pyr_err err = start(kv, changes, writes, count, &receipt, reterr);
     if (changes->rests_on > kv_table_shown(kv->table)) {
-        changes->rests_on = kv->offset_end; /* Not within a write: half of it would be shown. */
+        /* Round up to a batch boundary, so that no write is partly published. */
+        changes->rests_on = kv->offset_end;
     }
     kv_unlock(kv);
     int64_t offset_end = changes->rests_on;
@@ -335,7 +339,7 @@ static enum pyr_err write_once(struct pyr_kv *kv,
         offset_end = receipt.offset_end;
     }
     if (err == PYR_OK || err == PYR_ERR_CONDITION) {
-        /* A refusal that rests on what has failed is none. */
+        /* If the write that failed the condition cannot commit, report that error instead. */
         enum pyr_err wait_err = show(kv, offset_end, reterr);
         err = wait_err == PYR_OK ? err : wait_err;
     }
@@ -347,8 +351,8 @@ static enum pyr_err write_once(struct pyr_kv *kv,
     return err;
 }
 
-/* Give the readers of a cache a moment to let go of what it has forgotten, and return whether that
- * makes sense: mostly they only wait for a processor. */
+/* In a cache, sleep briefly so that readers, which are usually just descheduled, can release
+ * evicted entries. Returns whether to retry the write. */
 static bool wait_for_readers(const struct pyr_kv *kv, int *waits)
 {
     static const struct timespec moment = {.tv_nsec = 1000000};
@@ -362,7 +366,7 @@ static bool wait_for_readers(const struct pyr_kv *kv, int *waits)
     return true;
 }
 
-/* As write_once; a table that is full of what is over, or a cache, has room. */
+/* Write, retrying while a full table can free memory by expiry or eviction. */
 static enum pyr_err write_with(struct pyr_kv *kv,
                                struct changes *changes,
                                const struct pyr_kv_write *writes,
@@ -381,7 +385,7 @@ static enum pyr_err write_with(struct pyr_kv *kv,
     return err;
 }
 
-/* As write_with, with memory for @count changes. */
+/* Allocate buffers for @count changes, and write them. */
 static enum pyr_err write_many(struct pyr_kv *kv,
                                struct changes *changes,
                                const struct pyr_kv_write *writes,
@@ -399,7 +403,7 @@ static enum pyr_err write_many(struct pyr_kv *kv,
                   : NULL;
     enum pyr_err err = PYR_OK;
     if (!changes->rows || !changes->records || (marks > 0 && !changes->marks)) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %zu changes at once", count);
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while writing %zu changes", count);
     } else {
         err = write_with(kv, changes, writes, count, ret_receipt, reterr);
     }
@@ -409,9 +413,9 @@ static enum pyr_err write_many(struct pyr_kv *kv,
     return err;
 }
 
-/* -- The calls -- */
+/* -- Public API -- */
 
-/* Refuse what a cache would have to forget a good part of its keys for. */
+/* Reject a write so large that it would evict a substantial part of the cache. */
 static enum pyr_err cache_check(struct pyr_kv *kv,
                                 const struct pyr_kv_write *writes,
                                 size_t count,
@@ -426,7 +430,8 @@ static enum pyr_err cache_check(struct pyr_kv *kv,
     return bytes <= bytes_max
                ? PYR_OK
                : err_set(reterr, PYR_ERR_TOO_LARGE,
-                         "%" PRIu64 " bytes at once: a cache of %" PRIu64 " takes at most %" PRIu64,
+                         "%" PRIu64 " bytes in one write is too much for a cache of %" PRIu64
+                         " bytes: the limit is %" PRIu64,
                          bytes, kv->memory_max, bytes_max);
 }
 
@@ -440,10 +445,10 @@ enum pyr_err kv_write_after(struct pyr_kv *kv,
     ASSERT(kv->table);
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
     if (err == PYR_OK && kv->is_past) {
-        err = err_set(reterr, PYR_ERR_UNSUPPORTED, "the past cannot be changed");
+        err = err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
     }
     if (err == PYR_OK && (!writes || count == 0)) {
-        err = err_set(reterr, PYR_ERR_INVALID, "there is nothing to change");
+        err = err_set(reterr, PYR_ERR_INVALID, "a write must contain at least one change");
     }
     for (size_t index = 0; err == PYR_OK && index < count; index++) {
         err = write_check(&writes[index], reterr);
@@ -505,7 +510,7 @@ enum pyr_err pyr_kv_delete(struct pyr_kv *kv,
     return err == PYR_ERR_CONDITION ? err_recode(reterr, PYR_ERR_NOT_FOUND) : err;
 }
 
-/* Return the sum of the number in @entry (NULL: 0) and @amount in @ret_sum. */
+/* Add @amount to the counter in @entry (0 if NULL), and store the result in @ret_sum. */
 static enum pyr_err sum_of(const struct kv_entry *entry,
                            int64_t amount,
                            int64_t *ret_sum,
@@ -513,13 +518,14 @@ static enum pyr_err sum_of(const struct kv_entry *entry,
 {
     ASSERT(ret_sum);
     if (entry && entry->value_bytes != sizeof(int64_t)) {
-        return err_set(reterr, PYR_ERR_INVALID, "the value has %" PRIu32 " bytes, a number has 8",
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the value is not a counter: it has %" PRIu32 " bytes instead of 8",
                        entry->value_bytes);
     }
     int64_t number = entry ? (int64_t)get_be64(kv_entry_value(entry).data) : 0;
     if (__builtin_add_overflow(number, amount, ret_sum)) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                       "%" PRId64 " and %" PRId64 " are no number of 64 bits", number, amount);
+                       "%" PRId64 " + %" PRId64 " overflows a 64-bit counter", number, amount);
     }
     return PYR_OK;
 }
@@ -533,7 +539,8 @@ enum pyr_err pyr_kv_add(struct pyr_kv *kv,
 {
     ASSERT(kv->table);
     enum pyr_err err = PYR_ERR_CONDITION;
-    while (err == PYR_ERR_CONDITION) { /* Somebody was faster: so somebody has gone on. */
+    /* Each retry means that another writer succeeded, so this cannot livelock. */
+    while (err == PYR_ERR_CONDITION) {
         uint8_t value[sizeof(int64_t)];
         struct pyr_kv_write write = {.key = key,
                                      .key_bytes = key_bytes,

@@ -22,7 +22,7 @@ embed_sources = files(
   'store.c',
   'version.c',
   'wait.c')
-# What pyr_version_details says. The header is looked at in every build and written when it changes.
+# The git commit for pyr_version_details. It is checked on every build; the header is rewritten only if it changed.
 embed_commit = vcs_tag(command: ['sh', meson.current_source_dir() / 'commit.sh'],
   input: 'commit.h.in', output: 'commit.h', fallback: 'unknown')
 libraries = []
@@ -30,7 +30,7 @@ foreach library : [['liburing', dep_uring], ['lz4', dep_lz4], ['isal', dep_isal]
     ['zlib', dep_zlib], ['zstd', dep_zstd]]
   libraries += library[0] + ' ' + (library[1].found() ? library[1].version() : 'not built in')
 endforeach
-# Snappy is found as a plain library; where it has a pkg-config file, that knows its version.
+# Snappy is detected as a plain library, so its version is known only if it also has a pkg-config file.
 snappy_version = dependency('snappy', method: 'pkg-config', required: false).version()
 libraries += 'snappy ' + (dep_snappy.found() ? snappy_version : 'not built in')
 version_args = ['-DEMBED_COMPILER="@0@ @1@"'.format(cc.get_id(), cc.version()),

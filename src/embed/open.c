@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/open - defaults, opening and closing of stores and logs, and the keeper's thread.
+ * Default options, opening and closing stores and logs, and the store's housekeeper thread.
  *
- * The store owns its environment (src/io), loop, folder and shards, in this order; closing undoes
- * them in the other. The keeper drives while operations are in flight that nobody waits for, and
- * looks after timers. It blocks all signals: they belong to the program.
+ * A store creates its io context, event loop, data directory and shards in that order, and destroys
+ * them in reverse. The housekeeper runs timers, and drives the event loop when I/O is in flight
+ * that no caller is waiting for. It blocks all signals, which belong to the application.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -46,10 +46,12 @@ static enum pyr_err store_options_check(const struct pyr_store_options *options,
                                         struct pyr_error *reterr)
 {
     if (options->backend > PYR_BACKEND_URING) {
-        return err_set(reterr, PYR_ERR_INVALID, "backend: %d is none", (int)options->backend);
+        return err_set(reterr, PYR_ERR_INVALID, "backend: %d is not a valid enum pyr_backend value",
+                       (int)options->backend);
     }
     if (options->cache_max_size < CACHE_BYTES_MIN) {
-        return err_set(reterr, PYR_ERR_INVALID, "cache_max_size: %" PRIu64 " is below %" PRIu64,
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "cache_max_size: %" PRIu64 " is below the minimum of %" PRIu64,
                        options->cache_max_size, CACHE_BYTES_MIN);
     }
     bool is_file =
@@ -58,32 +60,35 @@ static enum pyr_err store_options_check(const struct pyr_store_options *options,
                                          options->wal_file_bytes % BLOCK_BYTES == 0);
     if (!is_file) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "wal_file_bytes: %" PRIu64 " is not a multiple of %d from %" PRId64
+                       "wal_file_bytes: %" PRIu64 " must be a multiple of %d, from %" PRId64
                        " to %" PRId64,
                        options->wal_file_bytes, BLOCK_BYTES, (int64_t)WAL_FILE_BYTES_MIN,
                        (int64_t)WAL_FILE_BYTES_MAX);
     }
     if (options->wal_files_max != 0 &&
         (options->wal_files_max < WAL_FILES_MIN || options->wal_files_max > WAL_FILES_MAX)) {
-        return err_set(reterr, PYR_ERR_INVALID, "wal_files_max: %" PRIu32 " is not from %d to %d",
+        return err_set(reterr, PYR_ERR_INVALID, "wal_files_max: %" PRIu32 " must be from %d to %d",
                        options->wal_files_max, WAL_FILES_MIN, WAL_FILES_MAX);
     }
     if (options->shards > STORE_SHARDS_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "shards: %" PRIu32 " is above %d", options->shards,
-                       STORE_SHARDS_MAX);
+        return err_set(reterr, PYR_ERR_INVALID, "shards: %" PRIu32 " is above the maximum of %d",
+                       options->shards, STORE_SHARDS_MAX);
     }
     if (options->scrub_bytes_per_s != 0 && (options->scrub_bytes_per_s < SCRUB_BYTES_PER_S_MIN ||
                                             options->scrub_bytes_per_s > SCRUB_BYTES_PER_S_MAX)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "scrub_bytes_per_s: %" PRIu64 " is not 0, nor from %" PRIu64 " to %" PRIu64,
+                       "scrub_bytes_per_s: %" PRIu64 " must be 0 (disabled), or from %" PRIu64
+                       " to %" PRIu64,
                        options->scrub_bytes_per_s, SCRUB_BYTES_PER_S_MIN, SCRUB_BYTES_PER_S_MAX);
     }
     if (options->delete_grace_ms > (uint64_t)TIMEOUT_MS_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "delete_grace_ms: %" PRIu64 " is above %" PRId64,
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "delete_grace_ms: %" PRIu64 " is above the maximum of %" PRId64,
                        options->delete_grace_ms, TIMEOUT_MS_MAX);
     }
     if (options->scrub_interval_ms > (uint64_t)TIMEOUT_MS_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "scrub_interval_ms: %" PRIu64 " is above %" PRId64,
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "scrub_interval_ms: %" PRIu64 " is above the maximum of %" PRId64,
                        options->scrub_interval_ms, TIMEOUT_MS_MAX);
     }
     return PYR_OK;
@@ -96,34 +101,39 @@ static enum pyr_err log_options_check(const struct pyr_store *store,
     ASSERT(store->loop);
 
     if (options->sync > PYR_SYNC_OS) {
-        return err_set(reterr, PYR_ERR_INVALID, "sync: %d is no policy", (int)options->sync);
+        return err_set(reterr, PYR_ERR_INVALID, "sync: %d is not a valid sync policy for a log",
+                       (int)options->sync);
     }
     if (options->sync == PYR_SYNC_BATCH && options->sync_interval_ms == 0) {
-        return err_set(reterr, PYR_ERR_INVALID, "sync_interval_ms: 0; use PYR_SYNC_ALWAYS instead");
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "sync_interval_ms: must not be 0 with PYR_SYNC_BATCH; use PYR_SYNC_ALWAYS instead");
     }
     if (options->hand_over_at_once && options->sync != PYR_SYNC_OS) {
-        return err_set(reterr, PYR_ERR_INVALID, "hand_over_at_once: only with PYR_SYNC_OS");
+        return err_set(reterr, PYR_ERR_INVALID, "hand_over_at_once: requires PYR_SYNC_OS");
     }
     if (options->sync_on_write && store->is_cached) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "sync_on_write: only in a store with cache_enabled = false");
+                       "sync_on_write: requires a store with cache_enabled = false");
     }
     if (options->compression > PYR_COMPRESSION_LZ4) {
-        return err_set(reterr, PYR_ERR_INVALID, "compression: %d is none",
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "compression: %d is not a valid enum pyr_compression value",
                        (int)options->compression);
     }
     if (options->segment_max_size < SEGMENT_BYTES_MIN) {
-        return err_set(reterr, PYR_ERR_INVALID, "segment_max_size: %" PRIu64 " is below %" PRIu64,
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "segment_max_size: %" PRIu64 " is below the minimum of %" PRIu64,
                        options->segment_max_size, SEGMENT_BYTES_MIN);
     }
     return PYR_OK;
 }
 
-/* -- The keeper -- */
+/* -- Housekeeper thread -- */
 
-/* Return whether the keeper has to drive: a timer is due, or operations are in flight and nobody
- * has driven since it looked last. A thread that appends and waits drives better than the keeper,
- * whose news would have to wake it: so the keeper leaves it the turn if it comes for it. */
+/* Return whether the housekeeper must drive the event loop: a timer is due, or I/O is in flight and
+ * no thread has driven since the last check. A waiting appender is the better driver, because it
+ * needs no wakeup, so the housekeeper defers to it. */
 static bool keeper_must_drive(struct pyr_store *store, uint64_t now_ns)
 {
     ASSERT(store->loop);
@@ -137,7 +147,7 @@ static bool keeper_must_drive(struct pyr_store *store, uint64_t now_ns)
     return is_late || (is_left_alone && io_loop_pending(store->loop) > 0);
 }
 
-/* Sleep until woken or @until_ns. With the lock. */
+/* Sleep until signaled or until @until_ns. The caller holds the store lock. */
 static void keeper_sleep(struct pyr_store *store, uint64_t until_ns)
 {
     ASSERT(store->loop);
@@ -155,7 +165,7 @@ static void keeper_sleep(struct pyr_store *store, uint64_t until_ns)
     store->keeper_until_ns = 0;
 }
 
-/* Return when the keeper looks again if nobody wakes it. */
+/* Return when the housekeeper should next wake up on its own. */
 static uint64_t keeper_until_ns(struct pyr_store *store, uint64_t now_ns)
 {
     ASSERT(store->loop);
@@ -176,7 +186,7 @@ static void *keeper_run(void *ctx)
         uint64_t now_ns = io_now_mono_ns(store->io);
         if (keeper_must_drive(store, now_ns)) {
             bool has_served = store_drive(store, IO_TIME_NEVER);
-            /* Who was served may come again, and drive. */
+            /* If a waiter was woken, it will probably append again and drive the loop itself. */
             store->keeper_turns = has_served ? store->keeper_turns : store->turns;
             store_tend(store);
             continue;
@@ -200,7 +210,7 @@ static enum pyr_err keeper_start(struct pyr_store *store, struct pyr_error *rete
     int mask_error = pthread_sigmask(SIG_SETMASK, &before, NULL);
     ASSERT(mask_error == 0);
     if (error != 0) {
-        return err_set_errno(reterr, error, "start the store's thread");
+        return err_set_errno(reterr, error, "start the store's housekeeper thread");
     }
     store->has_keeper = true;
     return PYR_OK;
@@ -226,8 +236,7 @@ static void keeper_stop(struct pyr_store *store)
 
 /* -- Stores -- */
 
-/* The lock is held for a fraction of a microsecond at a time: who finds it taken spins a little
- * before sleeping. */
+/* The lock is held for less than a microsecond at a time, so spin briefly before sleeping. */
 static int store_lock_init(struct pyr_store *store)
 {
     ASSERT(store);
@@ -260,7 +269,7 @@ static enum pyr_err store_sync_init(struct pyr_store *store, struct pyr_error *r
         error = store_lock_init(store);
     }
     if (error != 0) {
-        return err_set_errno(reterr, error, "make the store's lock");
+        return err_set_errno(reterr, error, "initialize the store's lock");
     }
     (void)pthread_condattr_destroy(&attributes);
 
@@ -284,12 +293,12 @@ static enum pyr_err store_world_open(struct pyr_store *store,
                                                  .helps_while_waiting = true};
     int error = io_loop_create(store->io, &loop_options, &store->loop);
     if (error != 0) {
-        return err_set_errno(reterr, error, "make the store's loop");
+        return err_set_errno(reterr, error, "create the store's event loop");
     }
     return PYR_OK;
 }
 
-/* Undo what was opened, in reverse; accepts a half-open store. */
+/* Free @store, which may be only partly opened. */
 static void store_free(struct pyr_store *store)
 {
     ASSERT(store);
@@ -318,7 +327,7 @@ enum pyr_err pyr_store_open(const char *path,
     pyr_store_options_init(&defaults);
     const struct pyr_store_options *given = options ? options : &defaults;
     if (!path || !ret_store) {
-        return err_set(reterr, PYR_ERR_INVALID, "path or ret_store is NULL");
+        return err_set(reterr, PYR_ERR_INVALID, "path and ret_store must not be NULL");
     }
     enum pyr_err err = store_options_check(given, reterr);
     if (err != PYR_OK) {
@@ -352,7 +361,7 @@ enum pyr_err pyr_store_open(const char *path,
 void pyr_store_close(struct pyr_store *store)
 {
     if (!store || store_check_fork(store, NULL) != PYR_OK) {
-        return; /* A forked child leaves its parent's store alone. */
+        return; /* A forked child must not touch its parent's store. */
     }
     ASSERT(store->log_count == 0);
     keeper_stop(store);
@@ -482,7 +491,7 @@ enum pyr_err pyr_log_open(const char *path,
     return PYR_OK;
 }
 
-/* Sync @log; on a full disk try again for a while, since space may come back. */
+/* Sync @log. If the disk is full, retry for a short time in case space is freed. */
 static enum pyr_err log_settle(struct pyr_log *log)
 {
     ASSERT(log->store->loop);

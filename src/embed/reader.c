@@ -1,25 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/reader - records in order, without a copy where none is needed.
+ * Sequential, zero-copy reading of an embedded log.
  *
- * Part of the path:  cache chunk or segment -> [reader] -> the program
+ * A reader fetches a run of consecutive batches at a time: either part of a cache chunk, on which
+ * it holds a reference, or verified data from a segment, in a memory mapping or in the reader's
+ * buffer. It takes the store lock once per run, and iterates over the batches and records without
+ * it. Compressed batches are decompressed into a second buffer. Buffers are allocated on first use.
  *
- * A reader takes a run of whole batches at a time: a part of a cache chunk, which it holds a
- * reference of, or a verified piece of a segment, in a mapping or in its own buffer. It walks the
- * batches of the run and their records without the store's lock; a packed batch is unpacked into a
- * second buffer. The lock is taken once per run.
- *
- * Every byte of a run is checked, so the first run at a new place is small: who seeks for one
- * record pays for its batch. Each run that goes on from there is larger.
+ * Every byte of a run is checksummed, so the first run after a seek is small, to keep random reads
+ * cheap. Runs grow as the reader continues sequentially.
  *
  *      run    | batch | batch | batch |          batch  | header | record | record |
- *                       ^ run_position                             ^ walk
+ *                       ^ run_position                             ^ iterator
  *
  * Invariants:
- *   EMB-5  a record that was handed out stays where it is until the next call with the reader
- *
- * Threads: one at a time per reader.   Memory: two buffers of the reader's own, made when first
- * needed.
+ *   EMB-5  A returned record stays valid until the next call on the reader.
  */
 #include "partition/log/reader.h"
 
@@ -31,34 +26,34 @@
 #include "record/compress.h"
 #include "record/public_record.h"
 
-/* Files that are not there are asked for again so many times in a row: a segment may have been
- * removed or swapped meanwhile, but one that somebody took away does not come back. */
+/* Maximum consecutive retries when a segment file is missing. Retention or compaction may have just
+ * replaced it, but a file that was deleted externally will not come back. */
 #define MISSING_MAX 100
 
 struct pyr_reader {
     struct pyr_log *log;
-    int64_t offset; /* Of the next record wanted. */
-    uint64_t round; /* Of partition_purge_round, where it began. */
+    int64_t offset; /* Offset of the next record to return. */
+    uint64_t round; /* Value of partition_purge_round when the reader was positioned. */
 
-    /* The run. */
-    struct partition_view view; /* Holds the chunk of a run from the cache. */
+    /* The current run of batches. */
+    struct partition_view view; /* References the chunk, for a run from the cache. */
     struct log_reader segments; /* Holds the buffer or mapping of a run from a segment. */
     struct bytes run;
     size_t run_position;
-    int64_t run_next; /* Where to go on after the run. */
+    int64_t run_next; /* Offset at which the next run starts. */
 
-    /* The batch within the run. */
+    /* The current batch within the run. */
     struct walk walk;
     bool is_walking;
     struct pyr_header headers[RECORD_HEADERS_MAX];
 
     struct cache_place place;
     struct segment_cursor cursor;
-    size_t read_bytes; /* What the next run may have: READ_BYTES_FIRST after a seek. */
-    uint32_t missing;  /* How often in a row the segment's file was not there. */
-    uint8_t *unpacked; /* The records of a packed batch. */
+    size_t read_bytes; /* Size limit of the next run; READ_BYTES_FIRST after a seek. */
+    uint32_t missing;  /* Consecutive attempts that found the segment file missing. */
+    uint8_t *unpacked; /* Decompressed records of the current batch. */
     size_t unpacked_bytes;
-    uint8_t *workspace; /* For unpacking. */
+    uint8_t *workspace; /* Decompression workspace. */
     size_t workspace_bytes;
 };
 
@@ -68,7 +63,7 @@ void log_show(struct pyr_log *log)
 
     bool waits_for_disk = log->partition->options.policy == PARTITION_POLICY_ALWAYS;
     if (log->has_room && !waits_for_disk && log_seal(log, NULL) == PYR_OK) {
-        shard_kick(log->partition->shard); /* The journal watches its deadline from now on. */
+        shard_kick(log->partition->shard); /* From here on, the WAL enforces the sync deadline. */
         store_tend(log->store);
     }
 }
@@ -99,7 +94,8 @@ static enum pyr_err buffer_grow(uint8_t **buffer,
     size_t rounded = (size_t)align_up(wanted, BLOCK_BYTES);
     uint8_t *grown = aligned_alloc(BLOCK_BYTES, rounded);
     if (!grown) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "a read needs %zu bytes", rounded);
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory while allocating a read buffer of %zu bytes", rounded);
     }
     free(*buffer);
     *buffer = grown;
@@ -107,7 +103,7 @@ static enum pyr_err buffer_grow(uint8_t **buffer,
     return PYR_OK;
 }
 
-/* Read a run from the segment view that the reader holds; give the view back. */
+/* Read a run from the reader's segment view, and release the view. */
 static enum pyr_err run_from_segment(struct pyr_reader *reader, struct pyr_error *reterr)
 {
     ASSERT(reader->run_position <= reader->run.count);
@@ -131,7 +127,8 @@ static enum pyr_err run_from_segment(struct pyr_reader *reader, struct pyr_error
     return PYR_OK;
 }
 
-/* Wait until something is committed at the reader's offset. The lock is held, and given back. */
+/* Wait until a record is committed at the reader's offset. Releases the store lock, which the
+ * caller holds. */
 static enum pyr_err run_wait_unlock(struct pyr_reader *reader,
                                     uint64_t deadline_ns,
                                     struct pyr_error *reterr)
@@ -141,7 +138,7 @@ static enum pyr_err run_wait_unlock(struct pyr_reader *reader,
     struct pyr_store *store = reader->log->store;
     if (deadline_ns == 0) {
         store_unlock(store);
-        return err_set(reterr, PYR_ERR_TIMEOUT, "the end of log '%s'",
+        return err_set(reterr, PYR_ERR_TIMEOUT, "no new records at the end of log '%s'",
                        reader->log->partition->name);
     }
     struct waiter waiter = {.kind = WAITER_COMMITTED,
@@ -151,17 +148,18 @@ static enum pyr_err run_wait_unlock(struct pyr_reader *reader,
     store_tend(store);
     enum pyr_err err = store_wait_unlock(store, &waiter, deadline_ns);
     if (err == PYR_ERR_TIMEOUT) {
-        return err_set(reterr, err, "the end of log '%s'", reader->log->partition->name);
+        return err_set(reterr, err, "no new records at the end of log '%s'",
+                       reader->log->partition->name);
     }
     if (err != PYR_OK) {
-        return err_set(reterr, err, "log '%s' has failed: nothing more will come",
+        return err_set(reterr, err, "log '%s' has failed, so no more records will arrive",
                        reader->log->partition->name);
     }
     return PYR_OK;
 }
 
-/* Turn the view just taken, under the store's lock, into a run, and give the lock back. The run may
- * be empty: then ask again. */
+/* Turn the view that was just acquired into a run, and release the store lock. If the run is empty,
+ * the caller must retry. */
 static enum pyr_err run_from_view_unlock(struct pyr_reader *reader,
                                          uint64_t deadline_ns,
                                          struct pyr_error *reterr)
@@ -182,7 +180,7 @@ static enum pyr_err run_from_view_unlock(struct pyr_reader *reader,
         err = run_from_segment(reader, reterr);
         if (err == PYR_ERR_NOT_FOUND && reader->missing < MISSING_MAX) {
             reader->missing++;
-            return PYR_OK; /* Removed or swapped meanwhile: ask again. */
+            return PYR_OK; /* The segment was deleted or replaced concurrently; retry. */
         }
         reader->missing = 0;
         if (err == PYR_OK && reader->run.count == 0) {
@@ -194,7 +192,7 @@ static enum pyr_err run_from_view_unlock(struct pyr_reader *reader,
     return err;
 }
 
-/* Get the next run with at least one batch. */
+/* Fetch the next non-empty run. */
 static enum pyr_err run_fetch(struct pyr_reader *reader,
                               uint64_t deadline_ns,
                               struct pyr_error *reterr)
@@ -222,7 +220,7 @@ static enum pyr_err run_fetch(struct pyr_reader *reader,
     return err;
 }
 
-/* Unpack the records of a batch, or point at them if they are not packed. */
+/* Return the records of a batch, decompressing them if necessary. */
 static enum pyr_err batch_unpack(struct pyr_reader *reader,
                                  struct bytes batch,
                                  const struct batch_header *header,
@@ -243,7 +241,7 @@ static enum pyr_err batch_unpack(struct pyr_reader *reader,
     size_t bytes = 0;
     enum pyr_err err = PYR_OK;
     if (!compress_is_built_in(codec)) {
-        err = err_set(reterr, PYR_ERR_UNSUPPORTED, "this build cannot unpack %s",
+        err = err_set(reterr, PYR_ERR_UNSUPPORTED, "this build does not support %s decompression",
                       batch_codec_name(codec));
     }
     if (err == PYR_OK) {
@@ -270,7 +268,7 @@ static enum pyr_err batch_unpack(struct pyr_reader *reader,
     return PYR_OK;
 }
 
-/* Begin to walk the next batch of the run; skip control batches. */
+/* Move to the next batch of the run, and start iterating over it unless it is a control batch. */
 static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *reterr)
 {
     ASSERT(reader->run_position <= reader->run.count);
@@ -296,8 +294,8 @@ static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *rete
     return PYR_OK;
 }
 
-/* Step to the next record of the batch being walked at or past the reader's offset. False at the
- * end of the batch, and when none is being walked. */
+/* Return the next record of the current batch at or after the reader's offset. Returns false at the
+ * end of the batch, or if there is no current batch. */
 static bool batch_next_record(struct pyr_reader *reader, struct record_view *view)
 {
     ASSERT(view);
@@ -310,8 +308,8 @@ static bool batch_next_record(struct pyr_reader *reader, struct record_view *vie
     return false;
 }
 
-/* Step to the next record of the run at or past the reader's offset. False at the end of the run.
- */
+/* Return the next record of the run at or after the reader's offset, or false at the end of the
+ * run. */
 static bool run_next_record(struct pyr_reader *reader,
                             struct record_view *view,
                             enum pyr_err *ret_err,
@@ -392,7 +390,7 @@ enum pyr_err pyr_reader_next_bytes(struct pyr_reader *reader,
     return PYR_OK;
 }
 
-/* Translate PYR_READ_FIRST and PYR_READ_END, and check whether a reader may begin there. */
+/* Resolve PYR_READ_FIRST and PYR_READ_END, and check that a reader can start at the offset. */
 static enum pyr_err offset_resolve(struct pyr_log *log,
                                    int64_t offset,
                                    int64_t *ret_offset,
@@ -413,7 +411,8 @@ static enum pyr_err offset_resolve(struct pyr_log *log,
     store_unlock(log->store);
     if (resolved < first || resolved > end) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                       "offset %" PRId64 " of log '%s' is outside of %" PRId64 " to %" PRId64,
+                       "offset %" PRId64 " of log '%s' is outside the valid range %" PRId64
+                       " to %" PRId64,
                        offset, log->partition->name, first, end);
     }
     *ret_offset = resolved;
@@ -439,7 +438,7 @@ enum pyr_err pyr_reader_open(struct pyr_log *log,
     }
     struct pyr_reader *reader = calloc(1, sizeof *reader);
     if (!reader) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "open a reader");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a log reader");
     }
     reader->log = log;
     reader->offset = resolved;
@@ -461,7 +460,6 @@ void pyr_reader_close(struct pyr_reader *reader)
     free(reader);
 }
 
-/* Whether the run, which is held until the next one is wanted, holds @offset. */
 static bool run_holds(const struct pyr_reader *reader, int64_t offset)
 {
     ASSERT(offset >= 0);
@@ -487,7 +485,7 @@ enum pyr_err pyr_reader_seek(struct pyr_reader *reader, int64_t offset, struct p
     reader->offset = resolved;
     reader->round = round;
     if (run_holds(reader, resolved)) {
-        reader->run_position = 0; /* Read and checked a moment ago: walk it again. */
+        reader->run_position = 0; /* The current run is already verified, so just rewind it. */
         reader->is_walking = false;
         return PYR_OK;
     }

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/stat - the numbers of a store and of a log, all taken in one moment.
+ * Statistics of a store and of a log, each collected atomically under the store lock.
  */
 #include <string.h>
 
 #include "base/assert.h"
 #include "embed/log.h"
 
-/* Add the numbers of @shard to @stat. A pass over all logs is one over those of each shard. */
+/* Add the statistics of @shard to @stat. A scrub pass counts once every shard has completed it. */
 static void stat_add(struct pyr_store_stat *stat, const struct shard *shard, bool is_first)
 {
     struct shard_scrub_report report;
@@ -22,7 +22,8 @@ static void stat_add(struct pyr_store_stat *stat, const struct shard *shard, boo
     stat->scrub_bytes += report.bytes;
     stat->scrub_damages += report.damages;
     stat->scrub_errors += report.errors;
-    ASSERT_STATIC(sizeof stat->scrub_first == sizeof report.first, "the sentence fits");
+    ASSERT_STATIC(sizeof stat->scrub_first == sizeof report.first,
+                  "both message buffers must have the same size");
     if (stat->scrub_first[0] == '\0') {
         memcpy(stat->scrub_first, report.first, sizeof report.first);
     }
@@ -33,7 +34,8 @@ void pyr_store_stat(struct pyr_store *store, struct pyr_store_stat *ret_stat)
     ASSERT(store->loop);
 
     if (store_check_fork(store, NULL) != PYR_OK) {
-        *ret_stat = (struct pyr_store_stat){0}; /* The lock may never be free here. */
+        /* In a forked child, the lock may be held forever. */
+        *ret_stat = (struct pyr_store_stat){0};
         return;
     }
     struct pyr_store_stat stat = {.shards = store->shard_count};
@@ -48,8 +50,8 @@ void pyr_store_stat(struct pyr_store *store, struct pyr_store_stat *ret_stat)
 void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat)
 {
     if (store_check_fork(log->store, NULL) != PYR_OK) {
-        *ret_stat =
-            (struct pyr_log_stat){.has_failed = true}; /* The lock may never be free here. */
+        /* In a forked child, the lock may be held forever. */
+        *ret_stat = (struct pyr_log_stat){.has_failed = true};
         return;
     }
     store_lock(log->store);

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * embed/store - the lock, the driver, the keeper.
- */
 #include "embed/store.h"
 
 #include <errno.h>
@@ -37,10 +34,9 @@ enum pyr_err store_check_fork(const struct pyr_store *store, struct pyr_error *r
     ASSERT(store);
 
     if (!fork_mark_holds(store->fork_mark)) {
-        return err_set(
-            reterr, PYR_ERR_FORKED,
-            "this store was opened before a fork, in another process; open it again after "
-            "the fork, in one of the two");
+        return err_set(reterr, PYR_ERR_FORKED,
+                       "this store was opened before fork() and cannot be used in the child; open "
+                       "it after the fork, in only one process");
     }
     return PYR_OK;
 }
@@ -55,7 +51,7 @@ bool waiter_is_ready(const struct pyr_store *store, const struct waiter *waiter)
     switch (waiter->kind) {
     case WAITER_COMMITTED:
         return waiter->log->partition->offset_committed >= waiter->offset_end ||
-               waiter->log->partition->is_deleted; /* What comes next says so. */
+               waiter->log->partition->is_deleted; /* The next call reports the deletion. */
     case WAITER_HANDED:
         return waiter->log->partition->offset_end >= waiter->offset_end &&
                shard_written_position(waiter->log->partition->shard) >=
@@ -105,8 +101,8 @@ static void waiter_remove(struct pyr_store *store, struct waiter *waiter)
     }
 }
 
-/* Return whether what @waiter waits for was dropped: nobody waits for an offset that was not handed
- * out. A sync waits for what is left instead, and not for space. */
+/* Return whether @waiter must fail because the disk is full and its batch was discarded. A sync
+ * instead waits for the remaining records, and fails if they are blocked on the full disk. */
 static bool waiter_is_refused(struct waiter *waiter)
 {
     if (waiter->kind == WAITER_PROGRESS || waiter->is_passive) {
@@ -122,8 +118,9 @@ static bool waiter_is_refused(struct waiter *waiter)
     return waiter->offset_end > next;
 }
 
-/* Take @waiter out of the list with @err as its result, and put it before @taken if it sleeps.
- * Return the first of the taken. Setting is_done is the last touch. */
+/* Complete @waiter with the result @err. If it is asleep, prepend it to the list @taken. Returns
+ * the new list head. Setting is_done must be the last access, because the waiter can then
+ * return. */
 static struct waiter *waiter_take(struct pyr_store *store,
                                   struct waiter *waiter,
                                   enum pyr_err err,
@@ -143,9 +140,8 @@ static struct waiter *waiter_take(struct pyr_store *store,
     return taken;
 }
 
-/* Take the waiters whose condition holds, or never will, out of the list. Those that sleep are
- * returned, linked by `next`, to be posted once the lock is given back; the others see is_done by
- * themselves, and setting it is the last touch. */
+/* Complete all waiters whose condition holds or never will. Returns the sleeping ones, linked by
+ * `next`, for the caller to wake after releasing the lock. The others see is_done on their own. */
 static struct waiter *waiters_take_ready(struct pyr_store *store)
 {
     ASSERT(store->loop);
@@ -166,8 +162,8 @@ static struct waiter *waiters_take_ready(struct pyr_store *store)
     return taken;
 }
 
-/* A sync covers what the journal has when it begins. Begin another for each who waits for records
- * that the journal had no room for then: under the policy os nobody else would. */
+/* A sync covers only the records that are in the WAL when it starts. Start another for waiters
+ * whose records the WAL accepted later; with the policy `os`, nothing else would sync them. */
 static void waiters_ask(struct pyr_store *store)
 {
     ASSERT(store->is_driven);
@@ -181,8 +177,8 @@ static void waiters_ask(struct pyr_store *store)
     }
 }
 
-/* Wake those that waiters_take_ready returned (EMB-3). Without the lock: a woken thread goes
- * straight on. */
+/* Wake the waiters returned by waiters_take_ready (EMB-3). Called without the lock, so that they do
+ * not block on it. */
 static void waiters_post(struct waiter *taken)
 {
     ASSERT(taken->kind <= WAITER_PROGRESS);
@@ -197,7 +193,7 @@ static void waiters_post(struct waiter *taken)
     }
 }
 
-/* -- Driving -- */
+/* -- Driving the event loop -- */
 
 void store_tend(struct pyr_store *store)
 {
@@ -215,10 +211,10 @@ void store_tend(struct pyr_store *store)
             int error = sem_post(&waiter->wake);
             ASSERT(error == 0);
         }
-        return; /* Told to drive. EMB-2 */
+        return; /* This waiter will become the driver (EMB-2). */
     }
     if (store->keeper_until_ns == 0) {
-        return; /* It is awake. */
+        return; /* The housekeeper is already awake. */
     }
     uint64_t needed_ns = io_loop_timer_ns(store->loop);
     if (io_loop_pending(store->loop) > 0 || store->has_started) {
@@ -232,9 +228,8 @@ void store_tend(struct pyr_store *store)
     }
 }
 
-/* One turn: wait without the lock, fold in what came, start the next flush, and only then wake
- * those that are done, so that the device is never idle while threads are woken. With the lock,
- * before and after. */
+/* The next flush is started before finished waiters are woken, so that the disk is never idle
+ * during the wakeups. */
 bool store_drive(struct pyr_store *store, uint64_t deadline_ns)
 {
     ASSERT(store->loop);
@@ -261,7 +256,7 @@ bool store_drive(struct pyr_store *store, uint64_t deadline_ns)
     return taken;
 }
 
-/* Sleep on the own semaphore. Returns false if the deadline passed first. */
+/* Sleep on the waiter's semaphore. Returns false on timeout. */
 static bool waiter_sleep(struct waiter *waiter, uint64_t deadline_ns)
 {
     ASSERT(waiter->kind <= WAITER_PROGRESS);
@@ -273,7 +268,7 @@ static bool waiter_sleep(struct waiter *waiter, uint64_t deadline_ns)
                          ? sem_wait(&waiter->wake)
                          : sem_clockwait(&waiter->wake, CLOCK_MONOTONIC, &until);
         if (result == 0) {
-            /* The thread sanitizer does not know sem_clockwait: this shows it the order. */
+            /* ThreadSanitizer does not model sem_clockwait, so make the ordering explicit. */
             (void)atomic_load_explicit(&waiter->is_let_go, memory_order_acquire);
             return true;
         }
@@ -284,10 +279,9 @@ static bool waiter_sleep(struct waiter *waiter, uint64_t deadline_ns)
     }
 }
 
-/* Stay awake for a moment in which others run, and return whether the wait is over. Where many
- * threads share a flush, most find it done after a few turns of the scheduler, and neither they nor
- * the one who would wake them pay for a sleep, which costs more than all else of an append. Without
- * the lock; the waiter counts as posted, so that nobody wakes it. */
+/* Yield the CPU a few times, and return whether the wait ended meanwhile. When many threads share a
+ * flush, this usually avoids a sleep and wakeup, which cost more than the rest of an append. Called
+ * without the lock, and with is_posted set so that no thread posts the semaphore. */
 static bool waiter_doze(const struct pyr_store *store, struct waiter *waiter, uint64_t deadline_ns)
 {
     ASSERT(store->loop);
@@ -358,7 +352,7 @@ enum pyr_err store_wait_unlock(struct pyr_store *store, struct waiter *waiter, u
     store_tend(store);
     store_unlock(store);
     if (is_late && err != PYR_ERR_TIMEOUT && waiter->is_posted) {
-        /* It was done in the moment its time was up, and a post is on its way. */
+        /* The wait completed just as it timed out; consume the pending post. */
         while (!waiter_sleep(waiter, IO_TIME_NEVER)) {
         }
     }
@@ -368,10 +362,10 @@ enum pyr_err store_wait_unlock(struct pyr_store *store, struct waiter *waiter, u
 
 void store_wait_room(struct pyr_store *store, struct shard *shard)
 {
-    shard_step(shard); /* Starts the write or the checkpoint that frees room. */
+    shard_step(shard); /* Start the flush or checkpoint that will free space. */
     shard_kick(shard);
     struct waiter waiter = {.kind = WAITER_PROGRESS, .shard = shard};
     uint64_t deadline_ns = io_now_mono_ns(store->io) + ROOM_RETRY_NS;
-    (void)store_wait_unlock(store, &waiter, deadline_ns); /* Late or not: the caller looks again. */
+    (void)store_wait_unlock(store, &waiter, deadline_ns); /* The caller retries in any case. */
     store_lock(store);
 }

@@ -1,34 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/store - the engine inside a program: one lock, and whoever waits drives.
+ * Threading model of an embedded store: one lock, and a waiting caller drives the event loop.
  *
- * Part of the path:  the program's threads -> [store] -> shard
+ * A shard is single-threaded. On a node it has its own thread; here it belongs to the thread that
+ * holds the store lock. An appender that must wait for the disk does not hand off to another
+ * thread. It becomes the driver and calls io_loop_wait itself, with the lock released so that other
+ * threads can fill the next batch. A single appender thus needs no context switch, and 64 appenders
+ * share one fsync.
  *
- * A shard wants one owner. In a node that is a thread of its own; here it is whoever holds the
- * store's lock. A thread that appends and has to wait for the disk does not hand its work to
- * another thread and sleep: it becomes the driver, and waits in io_loop_wait itself, without the
- * lock, so that others can gather the next flush meanwhile. So a single appender pays for no thread
- * switch, and sixty-four of them share a flush. Who finds a driver dozes for a few turns of the
- * scheduler before it sleeps: with many threads the flush is mostly done by then, and a sleep and
- * its wake-up are dearer than all else of an append.
+ * If there already is a driver, a waiter yields a few times before it sleeps. With many threads the
+ * flush has usually finished by then, and a sleep and wakeup cost more than the rest of an append.
  *
- *     append:  lock, build, seal ---- nobody drives? ----> drive: unlock, io_loop_wait, lock,
- *                                \                         io_loop_dispatch, shard_step, seal what
- *                                 \                        gathered, kick, wake who is done
- *                                  -- somebody does ----> doze, then sleep on the own semaphore
- *                                                          until woken: "done", or "drive on"
+ *     append: lock, encode, seal
+ *       no driver:   drive: unlock, io_loop_wait, lock, io_loop_dispatch, shard_step,
+ *                    seal open batches, start the next flush, wake finished waiters
+ *       otherwise:   yield, then sleep on a private semaphore until the wait is over
+ *                    or this thread is asked to become the driver
  *
- * A thread of the store's own, the keeper, looks after the timers, and drives while operations are
- * in flight and nobody comes to wait for them. It looks at a store that is at work from time to
- * time, so that nobody has to wake it.
+ * A housekeeper thread runs the timers, and drives when I/O is in flight that no caller waits for.
+ * It polls a busy store periodically, so that appenders do not have to wake it.
+ *
+ * All calls except open and close are thread-safe.
  *
  * Invariants:
- *   EMB-1  at most one thread is in io_loop_wait
- *   EMB-2  while operations are in flight, somebody drives, or has been told to, or the keeper will
- *          look within KEEPER_NAP_NS
- *   EMB-3  a waiter is woken exactly once
- *
- * Threads: any, for every call but open and close.   Lock order: the store's lock is the only one.
+ *   EMB-1  At most one thread is in io_loop_wait.
+ *   EMB-2  While I/O is in flight, a thread is driving, or has been asked to drive, or the
+ *          housekeeper will check within KEEPER_NAP_NS.
+ *   EMB-3  A waiter is woken exactly once.
  */
 #ifndef EMBED_STORE_H
 #define EMBED_STORE_H
@@ -43,29 +41,28 @@
 
 struct pyr_log;
 
-/* What a thread waits for. */
+/* The condition that a thread waits for. */
 enum waiter_kind {
-    WAITER_COMMITTED, /* Its log is committed up to an offset. */
-    WAITER_HANDED,    /* Its log is with the kernel up to an offset. */
-    WAITER_DURABLE,   /* Its log is on stable storage up to an offset. */
-    WAITER_PROGRESS,  /* The shard made progress: room may have been freed. */
+    WAITER_COMMITTED, /* The log is committed up to an offset. */
+    WAITER_HANDED,    /* The log is written to the kernel up to an offset. */
+    WAITER_DURABLE,   /* The log is on stable storage up to an offset. */
+    WAITER_PROGRESS,  /* The shard made progress, which may have freed buffer space. */
 };
 
-/* A thread that waits; on its stack, in the store's list. */
+/* A waiting thread. It lives on that thread's stack, and is linked into the store's list. */
 struct waiter {
     enum waiter_kind kind;
-    bool is_passive; /* Never drives: a reader at the end of its log. */
+    bool is_passive; /* Never becomes the driver. Used by readers at the end of a log. */
     struct pyr_log *log;
-    struct shard *shard; /* The log's; or, without a log, the one that should make progress. */
+    struct shard *shard; /* The log's shard. Set by the caller if there is no log. */
     int64_t offset_end;
-    uint64_t progress; /* Of the shard when it began to wait. */
-    bool is_asked;     /* WAITER_DURABLE: a sync was begun when the journal had all its records. */
-    bool is_listed;    /* It stands in the store's list. */
-    bool is_posted;    /* Its semaphore was posted, or it drives: nobody posts it again (EMB-3). */
-    atomic_bool is_done; /* What it waited for has come, or never will. */
-    enum pyr_err err;    /* Written before is_done. */
-    atomic_bool
-        is_let_go; /* Set before the post that ends its sleep: the poster is done with it. */
+    uint64_t progress;     /* The shard's progress counter when the wait began. */
+    bool is_asked;         /* WAITER_DURABLE: a sync that covers all its records has started. */
+    bool is_listed;        /* The waiter is in the store's list. */
+    bool is_posted;        /* Already posted, or awake; must not be posted again (EMB-3). */
+    atomic_bool is_done;   /* The wait is over, successfully or not. */
+    enum pyr_err err;      /* Written before is_done. */
+    atomic_bool is_let_go; /* Set just before the final sem_post. */
     sem_t wake;
     struct waiter *prev;
     struct waiter *next;
@@ -74,74 +71,76 @@ struct waiter {
 struct pyr_store {
     struct io *io;
     struct io_loop *loop;
-    struct shard **shards; /* As many as the folder says; see store_shards.c. */
+    struct shard **shards; /* One per shard of the data directory; see store_shards.c. */
     uint32_t shard_count;
     struct folder folder;
     struct pyr_recovery recovery;
     char describe[256];
-    bool has_keeper;          /* Its thread runs; for open and close only. */
-    const uint8_t *fork_mark; /* A page that a fork wipes: 1 here, 0 in a child. */
+    bool has_keeper;          /* The housekeeper is running. Used only by open and close. */
+    const uint8_t *fork_mark; /* A page that fork() wipes: 1 in the parent, 0 in a child. */
 
-    pthread_mutex_t lock; /* Guards all below, and the shards. */
+    pthread_mutex_t lock; /* Guards the shards and all fields below. */
     pthread_cond_t keeper_wake;
     pthread_t keeper;
     bool is_cached; /* The write cache is enabled. */
     bool is_closing;
     bool is_driven;
-    bool has_started;         /* Appends were started since the keeper last looked. */
-    uint64_t turns;           /* How often somebody drove. */
-    uint64_t keeper_turns;    /* That number when the keeper last looked. */
-    uint64_t keeper_until_ns; /* When the keeper wakes by itself; 0 while it is awake. */
+    bool has_started;      /* An asynchronous append started since the housekeeper's last check. */
+    uint64_t turns;        /* Number of event loop iterations so far. */
+    uint64_t keeper_turns; /* The iteration count at the housekeeper's last check. */
+    uint64_t keeper_until_ns; /* When the housekeeper will wake up; 0 while it is awake. */
     struct waiter *waiters_first;
     struct waiter *waiters_last;
-    struct pyr_log *gathering; /* Logs with a batch that is being built. */
+    struct pyr_log *gathering; /* List of logs with an open batch. */
     struct io_timer gather_timer;
     uint32_t log_count;
 };
 
-/** Take the store's lock. */
+/** Acquire the store lock. */
 void store_lock(struct pyr_store *store);
 
-/** Give the store's lock back. */
+/** Release the store lock. */
 void store_unlock(struct pyr_store *store);
 
-/** Return PYR_OK, or PYR_ERR_FORKED in a child of the process that opened @store. Any thread. */
+/** Return PYR_ERR_FORKED in a child of the process that opened @store, and PYR_OK otherwise.
+ * Thread-safe. */
 enum pyr_err store_check_fork(const struct pyr_store *store, struct pyr_error *reterr);
 
-/** Return @waiter's condition, now. With the lock. */
+/** Return whether the condition of @waiter holds. The caller holds the store lock. */
 bool waiter_is_ready(const struct pyr_store *store, const struct waiter *waiter);
 
 /**
- * Wait until the condition of @waiter holds, driving the loop if nobody does. The lock is held by
- * the caller, and given back before the return.
+ * Wait until the condition of @waiter holds, driving the event loop if no other thread is. The
+ * caller holds the store lock, and this function releases it.
  *
- * The caller fills kind, is_passive, log (or shard, without one) and offset_end. PYR_ERR_TIMEOUT
- * once @deadline_ns of the monotonic clock has passed; PYR_ERR_FAILED if the condition never will
- * hold.
+ * The caller sets kind, is_passive, offset_end, and either log or shard. Returns PYR_ERR_TIMEOUT
+ * once the monotonic clock passes @deadline_ns, or PYR_ERR_FAILED if the condition can never hold.
  */
 enum pyr_err store_wait_unlock(struct pyr_store *store,
                                struct waiter *waiter,
                                uint64_t deadline_ns);
 
-/** Wait until @shard made progress that may have freed room, or for a moment at most. With the
- * lock, before and after; the caller looks again. */
+/** Wait briefly for @shard to free buffer space; the caller must then retry. The caller holds the
+ * store lock, which is released while waiting. */
 void store_wait_room(struct pyr_store *store, struct shard *shard);
 
-/** Drive one turn, waiting at most until @deadline_ns. Nobody drives. With the lock, before and
- * after. Return whether that let a thread go which slept. */
+/** Run one event loop iteration, waiting until @deadline_ns at most, and return whether it woke a
+ * sleeping waiter. There must be no other driver. The caller holds the store lock, which is
+ * released while waiting. */
 bool store_drive(struct pyr_store *store, uint64_t deadline_ns);
 
-/** Return the time @timeout_ms from now by the monotonic clock; negative: never. */
+/** Return the monotonic time @timeout_ms from now, or IO_TIME_NEVER if it is negative. */
 uint64_t store_deadline_ns(const struct pyr_store *store, int64_t timeout_ms);
 
-/** Make sure that somebody looks after what was just started: operations in flight, or a timer
- * (EMB-2). With the lock. */
+/** Ensure that some thread will drive the I/O or timer that was just started (EMB-2). The caller
+ * holds the store lock. */
 void store_tend(struct pyr_store *store);
 
 /* -- Shards -- */
 
-/** Open the folder at @path and all its shards, changing their number first if @options ask for it.
- * Gives: store_shards_close, which accepts what an error left. Blocks. Errors as pyr_store_open. */
+/** Open the data directory at @path and all its shards, resharding first if @options require it.
+ * Blocks. The caller must call store_shards_close, even after an error. Returns the errors of
+ * pyr_store_open. */
 MUST_CHECK enum pyr_err store_shards_open(struct pyr_store *store,
                                           const char *path,
                                           const struct pyr_store_options *options,
@@ -150,13 +149,14 @@ MUST_CHECK enum pyr_err store_shards_open(struct pyr_store *store,
 /** Close the shards of @store. Blocks. */
 void store_shards_close(struct pyr_store *store);
 
-/** Return the shard that the log called @name belongs to. */
+/** Return the shard that owns the log named @name. */
 struct shard *store_shard_of(const struct pyr_store *store, const char *name);
 
-/** Step all shards. With the lock. */
+/** Call shard_step on every shard. The caller holds the store lock. */
 void store_step(struct pyr_store *store);
 
-/** Kick the journals of all shards. With the lock. */
+/** Call shard_kick on every shard, to start pending WAL flushes. The caller holds the store
+ * lock. */
 void store_kick(struct pyr_store *store);
 
 #endif /* EMBED_STORE_H */

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/store_shards - the shards of one store, on one loop, under one lock.
+ * The shards of an embedded store, which share one event loop and one lock.
  *
- *      appends of log A --> shard 0: journal 0 --+
- *      appends of log B --> shard 1: journal 1 --+-- one loop -- whoever waits drives them all
+ *      appends to log A --> shard 0, WAL 0 --+
+ *      appends to log B --> shard 1, WAL 1 --+-- one event loop
  *
- * In a node each shard has a thread and a loop of its own. Here they share the store's, so that
- * who drives turns all of them, and nothing else of the store needs to know how many there are: a
- * log's shard is its partition's. What the options bound for a store is shared out between them.
+ * On a node, each shard has its own thread and loop. Here the driver steps all shards, and the rest
+ * of the store reaches a shard only through a log's partition. Store-wide limits, such as the cache
+ * size, are divided among the shards.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,10 +18,10 @@
 #include "embed/store.h"
 #include "partition/reshard.h"
 
-/* Segments that each shard may keep open whatever their number. */
+/* Minimum number of open segments per shard, however many shards there are. */
 enum { SEGMENT_HANDLES_MIN = 8 };
 
-/* -- All of them -- */
+/* -- Operations on all shards -- */
 
 void store_step(struct pyr_store *store)
 {
@@ -72,7 +72,7 @@ static void recovery_fill(struct pyr_store *store,
     memcpy(store->recovery.cut_reason, report->cut_reason, sizeof store->recovery.cut_reason);
 }
 
-/* Return the options of each of @shards shards. */
+/* Return the options for one shard of a store that has @shards shards. */
 static struct shard_options shard_options_of(struct pyr_store *store,
                                              const struct pyr_store_options *options,
                                              uint32_t shards)
@@ -97,7 +97,7 @@ static struct shard_options shard_options_of(struct pyr_store *store,
     };
 }
 
-/* Open all shards that the folder has now, adding to @report. */
+/* Open all shards of the data directory, and add their recovery results to @report. */
 static enum pyr_err shards_open(struct pyr_store *store,
                                 struct shard_options *options,
                                 struct shard_report *report,
@@ -123,7 +123,7 @@ static enum pyr_err shards_open(struct pyr_store *store,
     return err;
 }
 
-/* Change the number of shards if @wanted (0: no) is another one. */
+/* Reshard the store if @wanted is neither 0 nor the current number of shards. */
 static enum pyr_err shards_change(struct pyr_store *store,
                                   const struct shard_options *options,
                                   uint32_t wanted,
@@ -135,7 +135,8 @@ static enum pyr_err shards_change(struct pyr_store *store,
 
     if (wanted == 0 && store->folder.shards > STORE_SHARDS_MAX) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "folder '%s' has %" PRIu32 " shards; inside a program at most %d are opened",
+                       "data directory '%s' has %" PRIu32
+                       " shards, but an embedded store supports at most %d",
                        store->folder.path, store->folder.shards, STORE_SHARDS_MAX);
     }
     return reshard_run(store->loop, options, wanted, report, reterr);

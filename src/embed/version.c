@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/version - what this library is made of, and what its errors are called.
+ * Version information and error names.
  *
- * The text is put together when the library is built: commit.sh asks git for the commit, meson
- * knows compiler and libraries. A tree without git is built all the same; its commit is "unknown".
+ * The version string is assembled at build time: commit.sh provides the git commit ("unknown"
+ * outside a git checkout), and meson provides the compiler and library versions.
  */
 #include "pyralog.h"
 

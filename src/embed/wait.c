@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/wait - waiting for what an append's policy promises, and asking for more than that.
+ * Waiting for appends to become as durable as the sync policy requires, and explicit syncs.
  */
 #include <inttypes.h>
 
 #include "base/assert.h"
 #include "embed/log.h"
 
-/* What an append to a log waits for before it is acknowledged. */
+/* The state that an append must reach before it is acknowledged. */
 enum append_wait {
     APPEND_WAIT_NONE,
     APPEND_WAIT_HANDED,
@@ -25,7 +25,7 @@ static enum append_wait append_wait_of(const struct pyr_log *log)
     return options->hand_over_at_once ? APPEND_WAIT_HANDED : APPEND_WAIT_NONE;
 }
 
-/* Wait with the lock held for @kind; the lock is given back. */
+/* Wait for the condition @kind. Releases the store lock, which the caller holds. */
 static enum pyr_err log_wait_unlock(struct pyr_log *log,
                                     enum waiter_kind kind,
                                     int64_t offset_end,
@@ -48,22 +48,23 @@ static enum pyr_err log_wait_unlock(struct pyr_log *log,
     waiter.is_asked = log->partition->offset_end >= offset_end;
     err = store_wait_unlock(log->store, &waiter, deadline_ns);
     if (err == PYR_ERR_TIMEOUT) {
-        return err_set(reterr, err, "log '%s': not there yet", log->partition->name);
+        return err_set(reterr, err,
+                       "log '%s': timed out waiting for appended records to become durable",
+                       log->partition->name);
     }
     if (err == PYR_ERR_DISK_FULL) {
-        return err_set(reterr, err, "log '%s': the disk is full, and so is the journal",
+        return err_set(reterr, err, "log '%s': the disk is full and the WAL has no space left",
                        log->partition->name);
     }
     if (err != PYR_OK) {
         store_lock(log->store);
-        (void)shard_health(log->partition->shard, reterr); /* For its text. */
+        /* Called only to get the error message. */
+        (void)shard_health(log->partition->shard, reterr);
         store_unlock(log->store);
     }
     return err;
 }
 
-/* Wait with the lock held for what the policy promises below @offset_end; the lock is given back.
- */
 enum pyr_err log_wait_promise_unlock(struct pyr_log *log,
                                      int64_t offset_end,
                                      uint64_t deadline_ns,
@@ -86,7 +87,6 @@ enum pyr_err log_wait_promise_unlock(struct pyr_log *log,
     return PYR_ERR_INVALID;
 }
 
-/* Return the time @timeout_ms from now, by the monotonic clock. */
 uint64_t store_deadline_ns(const struct pyr_store *store, int64_t timeout_ms)
 {
     ASSERT(store->loop);
@@ -113,8 +113,8 @@ enum pyr_err pyr_log_wait(struct pyr_log *log,
     if (offset_end > log_offset_next(log)) {
         store_unlock(log->store);
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                       "offset %" PRId64 " of log '%s' was not handed out", offset_end,
-                       log->partition->name);
+                       "offset %" PRId64 " of log '%s' is past the last appended record",
+                       offset_end, log->partition->name);
     }
     if (offset_end > log->partition->offset_committed) {
         log_seal_ready(log->store, SEAL_ROUND_WAITED);

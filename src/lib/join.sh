@@ -1,27 +1,27 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 #
-# src/lib/join.sh - make one archive of the rooms' archives, with the names pyr_* as its only global ones.
+# src/lib/join.sh - merge the modules' archives into one whose only global symbols are pyr_*.
 #
-#   join.sh OUTPUT ROOM.a... -- COMPILER...
+#   join.sh OUTPUT MODULE.a... -- COMPILER...
 #
-# The rooms' objects are linked into one relocatable object, in which every other name becomes local:
-# a program that has a function list_push or wal_open of its own can link it.
+# The objects are linked into one relocatable object, and all other symbols are made local, so that
+# they cannot clash with an application's own functions, such as list_push or wal_open.
 set -eu
 
 output=$1
 shift
-rooms=
+modules=
 while [ "$1" != -- ]; do
-    rooms="$rooms $1"
+    modules="$modules $1"
     shift
 done
 shift
 
 object=${output%.a}.o
-# The names of the rooms come from meson and hold no spaces. OBJCOPY and AR may name other tools.
+# The archive paths come from meson and contain no spaces. OBJCOPY and AR can override the tools.
 # shellcheck disable=SC2086
-"$@" -r -nostdlib -o "$object" -Wl,--whole-archive $rooms -Wl,--no-whole-archive
+"$@" -r -nostdlib -o "$object" -Wl,--whole-archive $modules -Wl,--no-whole-archive
 "${OBJCOPY:-objcopy}" --wildcard --keep-global-symbol='pyr_*' "$object"
 rm -f "$output"
 "${AR:-ar}" rcsD "$output" "$object"

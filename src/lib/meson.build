@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# The library as programs get it: all rooms up to embed, and the client of a cluster, in one shared object and in one archive,
-# both with the pyr_ names as their only global ones.
+# The installed library: the embedded engine and the cluster client, as a shared object and as a static archive. Both
+# export only pyr_* symbols.
 library_modules = [base_lib, record_lib, quorum_lib, io_lib, replication_lib, wal_lib, segment_lib, partition_lib,
   kv_lib, embed_lib, wire_lib, transport_lib, transport_no_nng_lib, client_lib]
 library_requires = [dep_uring, dep_lz4, dep_isal, dep_zlib]
@@ -17,8 +17,8 @@ pyralog_shared = shared_library('pyralog', link_whole: library_modules,
   link_args: '-Wl,--version-script=' + meson.current_source_dir() / 'pyralog.map',
   link_depends: 'pyralog.map', version: meson.project_version(), soversion: '0', install: true)
 
-# An archive of archives would leave every module's names in sight of the program that links it. A cross
-# file names the tools that know the host's objects.
+# A plain archive would expose every internal symbol to the application. For cross builds, the cross file provides
+# objcopy and ar.
 pyralog_static = custom_target('pyralog_static', input: library_modules, output: 'libpyralog.a',
   command: [find_program('join.sh'), '@OUTPUT@', '@INPUT@', '--', cc.cmd_array()],
   env: {'OBJCOPY': find_program('objcopy').full_path(), 'AR': find_program('ar').full_path()},
@@ -33,5 +33,5 @@ install_headers('../../include/pyralog/base.h', '../../include/pyralog/client.h'
   '../../include/pyralog/log.h', '../../include/pyralog/producer.h',
   subdir: 'pyralog')
 import('pkgconfig').generate(name: 'pyralog', filebase: 'pyralog',
-  description: 'An append-only log: inside a program, or replicated by a cluster', libraries: '-L${libdir} -lpyralog',
+  description: 'An append-only log, embedded or replicated by a cluster', libraries: '-L${libdir} -lpyralog',
   requires_private: library_requires, libraries_private: library_flags)

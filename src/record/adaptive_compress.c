@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * record/adaptive_compress - the rule and its sums.
- */
 #include "record/adaptive_compress.h"
 
 #include "base/assert.h"
@@ -11,7 +8,7 @@ bool adaptive_should_try(struct adaptive *adaptive, size_t bytes)
     ASSERT(adaptive->counters.kept <= adaptive->counters.tried);
     ASSERT(adaptive->counters.tried <= adaptive->counters.batches);
     ASSERT(adaptive->backoff <= ADAPTIVE_BACKOFF_MAX);
-    ASSERT(adaptive->skip_left < 1U << adaptive->backoff); /* REC-7: never fewer. */
+    ASSERT(adaptive->skip_left < 1U << adaptive->backoff); /* REC-7 */
 
     adaptive->counters.batches++;
     if (bytes < ADAPTIVE_BYTES_MIN) {
@@ -39,7 +36,8 @@ bool adaptive_learn(struct adaptive *adaptive,
 {
     ASSERT(bytes >= ADAPTIVE_BYTES_MIN);
     ASSERT(adaptive->skip_left == 0);
-    ASSERT(adaptive->counters.tried < adaptive->counters.batches); /* It was asked for. */
+    /* adaptive_should_try came first. */
+    ASSERT(adaptive->counters.tried < adaptive->counters.batches);
 
     bool is_kept = packed_bytes > 0 && packed_bytes <= adaptive_room(bytes); /* REC-7 */
     if (is_kept) {

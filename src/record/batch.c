@@ -1,11 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/batch - reading, checking, patching and sealing a batch's header.
- *
- * The checks stand in the order of what they cost and of what they need: first that a whole batch
- * is there at all, then one pass for the checksum, and only when the bytes are known to be those
- * that were written are the fields held against each other. So a flipped bit reads as corruption,
- * and a rule that is broken on purpose reads as an invalid batch.
+ * Validation runs in a fixed order: that the whole batch is present, then the checksum, and then
+ * the consistency of the fields. A flipped bit is therefore reported as corruption, and a malformed
+ * batch with a valid checksum as invalid.
  */
 #include "record/batch.h"
 
@@ -16,7 +13,7 @@
 #include "base/endian.h"
 #include "base/limits.h"
 
-ASSERT_STATIC(BATCH_BYTES_MAX <= INT32_MAX, "a batch's length fits into its signed field");
+ASSERT_STATIC(BATCH_BYTES_MAX <= INT32_MAX, "the batch length must fit in its signed 32-bit field");
 
 const char *batch_codec_name(enum batch_codec codec)
 {
@@ -35,9 +32,8 @@ const char *batch_codec_name(enum batch_codec codec)
     return "unknown";
 }
 
-/* Fill @ret_header with the fields of @data. Each is stored where it belongs: put together
- * elsewhere and copied as a whole, in wider pieces than were stored, the header took five times as
- * long. */
+/* Decode directly into @ret_header. Building a local struct and copying it was five times slower,
+ * because the wide copy defeats store forwarding. */
 static void header_decode(const uint8_t *data, struct batch_header *ret_header)
 {
     ASSERT(data);
@@ -65,30 +61,34 @@ enum pyr_err batch_header_read(struct bytes data,
     ASSERT(ret_header);
 
     if (data.count < BATCH_HEADER_BYTES) {
-        return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "a batch has at least %d bytes, here are %zu",
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "truncated batch: the header needs %d bytes, but only %zu are available",
                        BATCH_HEADER_BYTES, data.count);
     }
     uint8_t magic = data.data[BATCH_MAGIC_POSITION];
     if (magic > BATCH_MAGIC) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "no batch: its magic would be %u", magic);
+        return err_set(reterr, PYR_ERR_CORRUPT, "not a record batch: invalid magic %u", magic);
     }
     if (magic < BATCH_MAGIC) {
-        return err_set(reterr, PYR_ERR_INVALID, "batch of the old magic %u", magic);
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "obsolete batch format (magic %u); only magic 2 is supported", magic);
     }
     int32_t length = (int32_t)get_be32(data.data + BATCH_LENGTH_POSITION);
     if (length < BATCH_LENGTH_MIN) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "batch length %" PRId32 " is below %d", length,
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "batch length %" PRId32 " is below the minimum of %d", length,
                        BATCH_LENGTH_MIN);
     }
     if (length > BATCH_BYTES_MAX - BATCH_LENGTH_END) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "batch length %" PRId32 " is above the limit of %" PRId64 " bytes a batch",
+                       "batch length %" PRId32 " is above the limit of %" PRId64 " bytes per batch",
                        length, (int64_t)BATCH_BYTES_MAX);
     }
     uint32_t bytes = (uint32_t)length + BATCH_LENGTH_END;
     if (bytes > data.count) {
-        return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "batch of %" PRIu32 " bytes is cut after %zu",
-                       bytes, data.count);
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "batch of %" PRIu32 " bytes is truncated after %zu bytes", bytes,
+                       data.count);
     }
     header_decode(data.data, ret_header);
     ASSERT(ret_header->bytes == bytes);
@@ -106,15 +106,15 @@ static uint32_t crc_compute(const uint8_t *data, size_t bytes)
                                              .count = bytes - BATCH_ATTRIBUTES_POSITION});
 }
 
-/* Hold the offsets and counts of @header against each other. An empty batch is what compaction
- * leaves of a producer's last one; holes are what it leaves elsewhere. */
+/* Check that the offsets and counts in @header are consistent. Empty batches and offset gaps are
+ * allowed, because compaction produces both. */
 static enum pyr_err counts_check(const struct batch_header *header, struct pyr_error *reterr)
 {
     if (header->base_offset < 0 || header->last_offset_delta < 0 ||
         header->base_offset > INT64_MAX - 1 - header->last_offset_delta) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "base offset %" PRId64 " and last offset delta %" PRId32
-                       " are negative or run past the last offset",
+                       " are negative or overflow the offset range",
                        header->base_offset, header->last_offset_delta);
     }
     if (header->record_count < 0 || header->record_count - 1 > header->last_offset_delta) {
@@ -144,25 +144,27 @@ enum pyr_err batch_verify(struct bytes data,
     ASSERT(data.data);
     ASSERT(header->bytes >= BATCH_HEADER_BYTES);
     ASSERT(header->bytes <= data.count);
-    ASSERT(header->crc == get_be32(data.data + BATCH_CRC_POSITION)); /* Of the same bytes. */
+    /* @header must come from @data. */
+    ASSERT(header->crc == get_be32(data.data + BATCH_CRC_POSITION));
 
     uint32_t crc = crc_compute(data.data, header->bytes);
     if (crc != header->crc) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "batch at offset %" PRId64 " has crc %08" PRIx32
-                       ", its bytes give %08" PRIx32,
+                       "batch at offset %" PRId64 " has a checksum mismatch: stored crc %08" PRIx32
+                       ", computed %08" PRIx32,
                        header->base_offset, header->crc, crc);
     }
     if (batch_codec(header) > BATCH_CODEC_ZSTD) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED, "codec %d does not exist",
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "unknown compression codec %d",
                        (int)batch_codec(header));
     }
     if (header->attributes & ~BATCH_ATTRIBUTE_KNOWN_MASK) {
-        return err_set(reterr, PYR_ERR_INVALID, "reserved bits in attributes %04x",
+        return err_set(reterr, PYR_ERR_INVALID, "reserved bits are set in batch attributes %04x",
                        header->attributes);
     }
     if (batch_is_control(header) && batch_codec(header) != BATCH_CODEC_NONE) {
-        return err_set(reterr, PYR_ERR_INVALID, "control batch packed with %s",
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "control batch is compressed with %s, which is not allowed",
                        batch_codec_name(batch_codec(header)));
     }
     return counts_check(header, reterr);
@@ -177,18 +179,19 @@ enum pyr_err batch_check_produced(const struct batch_header *header, struct pyr_
     if (header->record_count < 1 || header->record_count - 1 != header->last_offset_delta) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "%" PRId32 " records with last offset delta %" PRId32
-                       ": a new batch has no hole and at least one record",
+                       ": a produced batch must have at least one record and no offset gaps",
                        header->record_count, header->last_offset_delta);
     }
     if (batch_is_control(header)) {
-        return err_set(reterr, PYR_ERR_INVALID, "control batch from a client");
+        return err_set(reterr, PYR_ERR_INVALID, "a producer must not send a control batch");
     }
     if (header->attributes & BATCH_ATTRIBUTE_DELETE_HORIZON) {
-        return err_set(reterr, PYR_ERR_INVALID, "delete horizon from a client");
+        return err_set(reterr, PYR_ERR_INVALID, "a producer must not set the delete horizon flag");
     }
     if (header->producer_id >= 0 && (header->producer_epoch < 0 || header->base_sequence < 0)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "producer %" PRId64 " without epoch or sequence (%d, %" PRId32 ")",
+                       "producer %" PRId64
+                       " sent a batch without a valid epoch and sequence (%d, %" PRId32 ")",
                        header->producer_id, header->producer_epoch, header->base_sequence);
     }
     return PYR_OK;
@@ -211,7 +214,7 @@ void batch_set_offset_and_epoch(struct bytes_mut data, int64_t base_offset, int3
     ASSERT(data.data[BATCH_MAGIC_POSITION] == BATCH_MAGIC);
     ASSERT(base_offset >= 0);
     ASSERT(epoch >= -1);
-    /* REC-2: both fields end before the crc and what it covers. */
+    /* REC-2: both fields come before the CRC and the range that it covers. */
     ASSERT_STATIC(BATCH_EPOCH_POSITION + sizeof(int32_t) <= BATCH_CRC_POSITION, "REC-2");
 
     put_be64(data.data + BATCH_OFFSET_POSITION, (uint64_t)base_offset);

@@ -1,49 +1,37 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/batch - the header of a record batch: Kafka's RecordBatch v2, byte for byte.
+ * The header of a record batch. The format is Kafka's RecordBatch v2, byte for byte.
  *
- * Part of the path:  producer -> [batch] -> journal -> segment -> consumer
+ * A client encodes a batch once, and the same bytes are written to the WAL, replicated, stored and
+ * fetched. Only the base offset and the leader epoch are changed along the way. Both are outside
+ * the checksummed range, so setting them writes 12 bytes and needs no pass over the data. All
+ * integers are big-endian.
  *
- * One batch is the unit of everything. The client encodes it once, and the very same bytes are
- * journalled, replicated, stored, read back and handed out. Only the base offset and the epoch
- * change on the way; both lie in front of the checksum, so that patching them costs twelve bytes
- * and no pass over the data. All numbers are big-endian, as Kafka's are.
- *
- *   position  bytes  field                 what it holds
- *   0         8      base offset           of the first record; the leader assigns it
+ *   position  bytes  field                 notes
+ *   0         8      base offset           offset of the first record; set by the leader
  *   8         4      length                bytes after this field; at least 49
- *   12        4      epoch                 under whose leadership; the leader assigns it
+ *   12        4      epoch                 leader epoch; set by the leader
  *   16        1      magic                 2
- *   17        4      crc                   CRC32C of position 21 to the end
- *   21        2      attributes            codec and flags, see BATCH_ATTRIBUTE_*
- *   23        4      last offset delta     last offset = base offset + this
- *   27        8      base timestamp        milliseconds; the records' deltas count from it
- *   35        8      max timestamp         milliseconds; -1 is none
- *   43        8      producer id           -1 is none
- *   51        2      producer epoch        -1 is none
- *   53        4      base sequence         -1 is none
+ *   17        4      crc                   CRC32C from position 21 to the end
+ *   21        2      attributes            codec and flags; see BATCH_ATTRIBUTE_*
+ *   23        4      last offset delta     last offset - base offset
+ *   27        8      base timestamp        milliseconds; base of the records' deltas
+ *   35        8      max timestamp         milliseconds; -1 if none
+ *   43        8      producer id           -1 if none
+ *   51        2      producer epoch        -1 if none
+ *   53        4      base sequence         -1 if none
  *   57        4      record count
- *   61        ...    records               one after the other, or one packed blob of them all
+ *   61        ...    records               concatenated, and optionally compressed as a whole
  *
- *   | offset, length, epoch, magic, crc | attributes ........................ records |
- *   |<------- not under the crc ------->|<--------------- under the crc ------------->|
+ * The first 21 bytes, which the CRC does not cover, are protected by the checksums of WAL entries
+ * and segment digests, together with the batch's position.
  *
- * What the crc does not cover is covered by others: journal entries and segment digests take the
- * place and the first 21 bytes into their own checksums.
- *
- * Failure modes: damaged bytes                              -> PYR_ERR_CORRUPT
- *                a whole batch that breaks a rule           -> PYR_ERR_INVALID
- *                fewer bytes than the batch says it has     -> PYR_ERR_OUT_OF_RANGE
- *                above BATCH_BYTES_MAX                      -> PYR_ERR_TOO_LARGE
- *                a codec that does not exist                -> PYR_ERR_UNSUPPORTED
+ * All functions are pure. See docs/reference/formats/batch.md.
  *
  * Invariants:
- *   REC-1  A batch that batch_verify accepts has not changed since it was sealed, but for base
- *          offset and epoch, and its counts and offsets cannot overflow or contradict each other.
- *   REC-2  Setting offset and epoch changes no byte under the crc.
- *
- * Threads: pure functions over the caller's memory.
- * Reference: docs/reference/formats/batch.md.
+ *   REC-1  A batch that batch_verify accepts is unchanged since it was sealed, except for its base
+ *          offset and epoch, and its counts and offsets are consistent and cannot overflow.
+ *   REC-2  Setting the offset and epoch changes no byte that the CRC covers.
  */
 #ifndef RECORD_BATCH_H
 #define RECORD_BATCH_H
@@ -55,7 +43,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
-/* Where the fields stand. */
+/* Byte positions of the header fields. */
 enum {
     BATCH_OFFSET_POSITION = 0,
     BATCH_LENGTH_POSITION = 8,
@@ -72,7 +60,7 @@ enum {
     BATCH_RECORD_COUNT_POSITION = 57,
     BATCH_HEADER_BYTES = 61,
 
-    /* The length field counts from here. */
+    /* The length field counts the bytes from this position on. */
     BATCH_LENGTH_END = 12,
     BATCH_LENGTH_MIN = BATCH_HEADER_BYTES - BATCH_LENGTH_END,
 
@@ -83,7 +71,7 @@ enum {
     BATCH_RECORD_BYTES_MIN = 7,
 };
 
-/* How the records are packed. The numbers are Kafka's, in the low bits of the attributes. */
+/* Compression codec, stored in the low bits of the attributes. The values are Kafka's. */
 enum batch_codec {
     BATCH_CODEC_NONE = 0,
     BATCH_CODEC_GZIP = 1,
@@ -92,23 +80,24 @@ enum batch_codec {
     BATCH_CODEC_ZSTD = 4,
 };
 
-/* The attributes' bits. */
+/* Bits of the attributes field. */
 enum {
     BATCH_ATTRIBUTE_CODEC_MASK = 0x0007,
-    BATCH_ATTRIBUTE_APPEND_TIME = 0x0008,    /* Every record's time is the max timestamp. */
-    BATCH_ATTRIBUTE_TRANSACTIONAL = 0x0010,  /* Part of a transaction. */
-    BATCH_ATTRIBUTE_CONTROL = 0x0020,        /* Not a user's; readers skip it. */
-    BATCH_ATTRIBUTE_DELETE_HORIZON = 0x0040, /* Compaction: the base timestamp is a horizon. */
+    BATCH_ATTRIBUTE_APPEND_TIME = 0x0008,   /* LogAppendTime: all records use the max timestamp. */
+    BATCH_ATTRIBUTE_TRANSACTIONAL = 0x0010, /* Part of a transaction. */
+    BATCH_ATTRIBUTE_CONTROL = 0x0020,       /* A control batch, which consumers skip. */
+    /* The base timestamp is compaction's delete horizon. */
+    BATCH_ATTRIBUTE_DELETE_HORIZON = 0x0040,
     BATCH_ATTRIBUTE_KNOWN_MASK = 0x007f,
 };
 
-/* "None" in the producer's fields. */
+/* Value of the producer fields in a batch without a producer ID. */
 enum { BATCH_PRODUCER_NONE = -1 };
 
 /* A decoded header. */
 struct batch_header {
     int64_t base_offset;
-    int32_t length; /* The field as it stands; `bytes` is what one mostly wants. */
+    int32_t length; /* The raw length field. Most callers want `bytes`. */
     int32_t epoch;
     uint32_t crc;
     uint16_t attributes;
@@ -119,18 +108,18 @@ struct batch_header {
     int16_t producer_epoch;
     int32_t base_sequence;
     int32_t record_count;
-    uint32_t bytes; /* The whole batch, header included. Not a field: follows from `length`. */
+    uint32_t bytes; /* Size of the whole batch, including the header; derived from `length`. */
 };
 
-/** Return how the records of @header are packed; may be no member of the enum before
- * batch_verify. */
+/** Return the compression codec of @header. Before batch_verify, it may not be a valid enum
+ * value. */
 static inline enum batch_codec batch_codec(const struct batch_header *header)
 {
     ASSERT(header);
     return (enum batch_codec)(header->attributes & BATCH_ATTRIBUTE_CODEC_MASK);
 }
 
-/** Return whether the records of @header are for the system and not for readers. */
+/** Return whether @header is that of a control batch. */
 static inline bool batch_is_control(const struct batch_header *header)
 {
     ASSERT(header);
@@ -144,14 +133,15 @@ static inline bool batch_is_transactional(const struct batch_header *header)
     return (header->attributes & BATCH_ATTRIBUTE_TRANSACTIONAL) != 0;
 }
 
-/** Return whether the log, not the producer, gave the records of @header their time. */
+/** Return whether the batch's timestamps were assigned by the log (LogAppendTime) rather than by
+ * the producer. */
 static inline bool batch_has_append_time(const struct batch_header *header)
 {
     ASSERT(header);
     return (header->attributes & BATCH_ATTRIBUTE_APPEND_TIME) != 0;
 }
 
-/** Return the offset of the last record of @header, a verified one. */
+/** Return the last offset of a verified batch. */
 static inline int64_t batch_offset_last(const struct batch_header *header)
 {
     ASSERT(header->last_offset_delta >= 0);
@@ -159,7 +149,7 @@ static inline int64_t batch_offset_last(const struct batch_header *header)
     return header->base_offset + header->last_offset_delta;
 }
 
-/** Return one past the offset of the last record of @header, a verified one. */
+/** Return the last offset of a verified batch plus one. */
 static inline int64_t batch_offset_end(const struct batch_header *header)
 {
     int64_t offset_last = batch_offset_last(header);
@@ -171,57 +161,60 @@ static inline int64_t batch_offset_end(const struct batch_header *header)
 const char *batch_codec_name(enum batch_codec codec);
 
 /**
- * Decode the header at the front of @data and check that a whole batch stands there.
+ * Decode the batch header at the start of @data, and check that the whole batch is present.
  *
- * @data may go on behind the batch. Borrows. Checked are magic, length and that @data holds all of
- * it; the rest is for batch_verify. @ret_header->bytes is where the next batch begins.
- * PYR_ERR_OUT_OF_RANGE: @data ends within the batch, more of it may help.
- * PYR_ERR_CORRUPT: no batch starts here.
- * PYR_ERR_INVALID: a batch of magic 0 or 1, which no client has sent for years.
- * PYR_ERR_TOO_LARGE: the batch is above BATCH_BYTES_MAX.
+ * Only the magic and the length are validated; batch_verify checks the rest. @data may extend past
+ * the batch, and the next batch starts at @ret_header->bytes.
+ *
+ * Errors:
+ *   PYR_ERR_OUT_OF_RANGE  @data ends inside the batch; more data may complete it.
+ *   PYR_ERR_CORRUPT       @data does not start with a batch.
+ *   PYR_ERR_INVALID       The batch uses the obsolete magic 0 or 1.
+ *   PYR_ERR_TOO_LARGE     The batch exceeds BATCH_BYTES_MAX.
  */
 MUST_CHECK enum pyr_err batch_header_read(struct bytes data,
                                           struct batch_header *ret_header,
                                           struct pyr_error *reterr);
 
 /**
- * Check the checksum and the structure of the batch at the front of @data.
+ * Verify the checksum and the header fields of the batch at the start of @data. @header must come
+ * from batch_header_read on the same @data. The records are validated by record/iterator.h.
  *
- * @header comes from batch_header_read over the same @data. Borrows both. The records themselves
- * are for record/iterator.
- * PYR_ERR_CORRUPT: the checksum does not match.
- * PYR_ERR_INVALID: counts or offsets contradict each other, or a reserved bit is set.
- * PYR_ERR_UNSUPPORTED: codecs 5 to 7, which do not exist.
+ * Errors:
+ *   PYR_ERR_CORRUPT      The checksum does not match.
+ *   PYR_ERR_INVALID      Counts or offsets are inconsistent, or a reserved bit is set.
+ *   PYR_ERR_UNSUPPORTED  The codec is undefined (5 to 7).
  */
 MUST_CHECK enum pyr_err batch_verify(struct bytes data,
                                      const struct batch_header *header,
                                      struct pyr_error *reterr);
 
 /**
- * Check what only a client's new batch must satisfy: records without a hole, no control batch, a
- * whole producer identity or none.
+ * Check the additional rules for a batch sent by a producer: no gaps in the offsets, not a control
+ * batch, and either complete producer fields or none.
  *
- * @header has passed batch_verify. PYR_ERR_INVALID names the first rule that it breaks.
+ * @header must have passed batch_verify. Returns PYR_ERR_INVALID, with a message for the first rule
+ * violated.
  */
 MUST_CHECK enum pyr_err batch_check_produced(const struct batch_header *header,
                                              struct pyr_error *reterr);
 
-/** Return the records' bytes, packed or not, of the batch at the front of @data whose header is
- * @header. Borrows: the result points into @data. */
+/** Return a view of the records section, which may be compressed, of the batch at the start of
+ * @data. */
 struct bytes batch_records(struct bytes data, const struct batch_header *header);
 
-/** Set base offset and epoch in the whole batch @data, in place. The crc stays right. */
+/** Set the base offset and leader epoch of the batch @data in place. The CRC stays valid. */
 void batch_set_offset_and_epoch(struct bytes_mut data, int64_t base_offset, int32_t epoch);
 
-/** Give all records of the whole batch @data the time @timestamp, in place: set it as max
- * timestamp with the flag that says so, and make the crc anew. */
+/** Switch the batch @data to LogAppendTime with the given @timestamp, in place, and recompute its
+ * CRC. */
 void batch_set_append_time(struct bytes_mut data, int64_t timestamp);
 
 /**
- * Write @header over the first BATCH_HEADER_BYTES of the whole batch @data, whose records stand
- * there already, and seal it.
+ * Write @header into the first BATCH_HEADER_BYTES of @data, which already contains the records, and
+ * compute the CRC.
  *
- * length, crc and bytes are taken from @data, not from @header.
+ * The length and CRC are derived from @data; those in @header are ignored.
  */
 void batch_seal(struct bytes_mut data, const struct batch_header *header);
 

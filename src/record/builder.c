@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/builder - encoding records at their final place.
- *
- * The common record (a key and a value of less than 8 KiB, deltas below 8192, no headers) has
- * varints of one or two bytes; these are written inline, and everything else takes the general
- * way.
+ * A typical record (key and value under 8 KiB, deltas under 8192, no headers) has only varints of
+ * one or two bytes, so those two cases are encoded inline.
  */
 #include "record/builder.h"
 
@@ -16,7 +13,7 @@
 #include "base/varint.h"
 
 enum {
-    /* A null key or value has this for a length. */
+    /* Encoded length of a null key or value. */
     NULL_LENGTH = -1,
 
     /* Length, attributes, timestamp delta, offset delta, key and value length, header count. */
@@ -25,7 +22,7 @@ enum {
     CONTROL_KEY_BYTES = 4,
 };
 
-ASSERT_STATIC(BATCH_BYTES_MAX <= INT32_MAX / 2, "a record's length fits into its varint");
+ASSERT_STATIC(BATCH_BYTES_MAX <= INT32_MAX / 2, "a record's length must fit in a 32-bit varint");
 
 void builder_init(struct builder *builder, struct bytes_mut memory)
 {
@@ -55,13 +52,13 @@ void builder_init_from(struct builder *builder,
     builder->base_timestamp = header->base_timestamp;
     builder->kept_offset_delta = header->last_offset_delta;
     builder->attributes = header->attributes & (uint16_t) ~(BATCH_ATTRIBUTE_CODEC_MASK);
-    /* All records of such a batch have its max timestamp, so it stays when some go. */
+    /* With LogAppendTime, the max timestamp applies to every record, so it must be preserved. */
     if (batch_has_append_time(header)) {
         builder->max_timestamp = header->max_timestamp;
     }
 }
 
-/* Write @value as a zig-zag varint at @out and return the place behind it. */
+/* Write @value as a zigzag varint, and return the position after it. */
 static inline uint8_t *put_varint(uint8_t *out, int64_t value)
 {
     uint64_t folded = ((uint64_t)value << 1) ^ (uint64_t)(value >> 63);
@@ -77,11 +74,11 @@ static inline uint8_t *put_varint(uint8_t *out, int64_t value)
     return out + varint_put(out, value);
 }
 
-/* Write @field with its length in front, -1 for a null one, and return the place behind it. */
+/* Write @field with its length prefix (-1 for null), and return the position after it. */
 static inline uint8_t *put_field(uint8_t *out, struct bytes field)
 {
     if (!field.data) {
-        *out = 1; /* -1 folded. */
+        *out = 1; /* -1 in zigzag encoding. */
         return out + 1;
     }
     out = put_varint(out, (int64_t)field.count);
@@ -122,11 +119,12 @@ static enum pyr_err too_large(const struct builder *builder, size_t bytes, struc
 {
     ASSERT(builder->used <= builder->capacity);
     ASSERT(bytes > builder->capacity - builder->used);
-    return err_set(reterr, PYR_ERR_TOO_LARGE, "record of %zu bytes, room for %zu", bytes,
+    return err_set(reterr, PYR_ERR_TOO_LARGE,
+                   "record of %zu bytes does not fit in the %zu bytes left in the batch", bytes,
                    builder->capacity - builder->used);
 }
 
-/* Count a record of @offset_delta and @timestamp that now ends at @used. */
+/* Update the builder's counters for a record that ends at position @used. */
 static inline void record_count_in(struct builder *builder,
                                    size_t used,
                                    int32_t offset_delta,
@@ -150,13 +148,13 @@ enum pyr_err builder_add(struct builder *builder,
 {
     ASSERT(builder->data);
     ASSERT(builder->used <= builder->capacity);
-    ASSERT(builder->last_offset_delta == builder->record_count - 1); /* No hole. */
-    ASSERT(builder->kept_offset_delta < 0); /* A continued batch takes only encoded records. */
+    ASSERT(builder->last_offset_delta == builder->record_count - 1); /* No offset gaps. */
+    ASSERT(builder->kept_offset_delta < 0); /* A rewritten batch accepts only encoded records. */
     ASSERT(record->headers || record->header_count == 0);
 
     int64_t base_timestamp =
         builder->record_count > 0 ? builder->base_timestamp : record->timestamp;
-    /* Wraps as the readers' addition does. */
+    /* May wrap around; the decoder's addition wraps back. */
     int64_t timestamp_delta = (int64_t)((uint64_t)record->timestamp - (uint64_t)base_timestamp);
     int32_t offset_delta = builder->last_offset_delta + 1;
 
@@ -297,7 +295,7 @@ void builder_seal_packed(const struct builder *builder,
 {
     ASSERT(codec != BATCH_CODEC_NONE);
     ASSERT(codec <= BATCH_CODEC_ZSTD);
-    ASSERT(!(builder->attributes & BATCH_ATTRIBUTE_CONTROL)); /* REC-1: never packed. */
+    ASSERT(!(builder->attributes & BATCH_ATTRIBUTE_CONTROL)); /* REC-1: never compressed. */
     ASSERT(packed.data != builder->data);
     ASSERT(packed.count > BATCH_HEADER_BYTES);
 

@@ -1,30 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/builder - build a batch record by record in memory that the caller gives.
+ * Builds a record batch in a buffer that the caller provides.
  *
- * Part of the path:  application -> [builder] -> (compress) -> seal -> journal
+ * The first 61 bytes are reserved for the header, and each record is encoded once, at its final
+ * position. Sealing writes the header and computes the checksum. A record starts with its length,
+ * so its size is known before it is written: a record that does not fit leaves the builder
+ * unchanged, and the caller can seal the batch as it is.
  *
- * The first 61 bytes of the memory are kept free for the header; each record is encoded behind the
- * one before, once, at its final place; sealing writes the header and makes one pass for the
- * checksum. A record begins with its own length as a varint, so its length is summed up before its
- * first byte is written, which also tells whether it fits: a record that does not fit changes
- * nothing, and the caller seals what there is.
- *
- *   memory   | header, free | record 0 | record 1 | ... | room |
- *            0              61                          used    capacity
+ *   buffer   | header | record 0 | record 1 | ... | free |
+ *            0        61                          used   capacity
  *
  *   record   | length | attributes | timestamp delta | offset delta | key | value | headers |
  *
- * A packed batch is sealed elsewhere: the caller packs builder_records() into other memory, behind
- * 61 free bytes, and builder_seal_packed writes the header in front of it.
+ * To make a compressed batch, compress builder_records() into another buffer, after 61 reserved
+ * bytes, and call builder_seal_packed to write the header there.
+ *
+ * Not thread-safe. See docs/reference/formats/batch.md.
  *
  * Invariants:
- *   REC-5  What is added is what a walk over the sealed batch yields: null, empty and bytes are
- *          three things for a key and a value. A record that is refused leaves the builder as it
- *          was.
- *
- * Threads: the builder belongs to one thread.   Memory: the caller's, from init to seal.
- * Reference: docs/reference/formats/batch.md.
+ *   REC-5  Iterating over a sealed batch returns exactly the records that were added, and preserves
+ *          the difference between null and empty. A rejected record leaves the builder unchanged.
  */
 #ifndef RECORD_BUILDER_H
 #define RECORD_BUILDER_H
@@ -38,13 +33,14 @@
 #include "base/err.h"
 #include "record/batch.h"
 
-/* One header of a record. The key is UTF-8 and never null; a value without data is null. */
+/* A record header. The key is UTF-8 and never null. The value is null if its data is NULL. */
 struct record_header {
     struct bytes key;
     struct bytes value;
 };
 
-/* A record to add. A key or value whose data is NULL is null; an empty one has data and count 0. */
+/* A record to add. A key or value is null if its data is NULL, and empty if it has data and a count
+ * of 0. */
 struct record {
     int64_t timestamp; /* Milliseconds. */
     struct bytes key;
@@ -53,12 +49,12 @@ struct record {
     size_t header_count;
 };
 
-/* What a batch says of itself beyond its records. Start from BATCH_STAMP_NONE. */
+/* Header fields that do not depend on the records. Initialize with BATCH_STAMP_NONE. */
 struct batch_stamp {
-    int64_t producer_id; /* -1 is none. */
+    int64_t producer_id; /* -1 if there is no producer ID. */
     int16_t producer_epoch;
     int32_t base_sequence;
-    int64_t base_offset; /* A leader patches it later; compaction keeps the old one. */
+    int64_t base_offset; /* The leader overwrites this; compaction passes the original. */
     int32_t epoch;
     bool is_transactional;
 };
@@ -69,52 +65,45 @@ struct batch_stamp {
                           .base_sequence = -1,                \
                           .epoch = -1})
 
-/* A batch being built. Fields are private but for reading. */
+/* A batch under construction. Callers may read the fields, but must not modify them. */
 struct builder {
     uint8_t *data;
     size_t capacity;
-    size_t used; /* BATCH_HEADER_BYTES and the records. */
+    size_t used; /* Bytes used, including the header. */
     int64_t base_timestamp;
     int64_t max_timestamp;
     int32_t record_count;
-    int32_t last_offset_delta; /* Of the last record added; -1 before the first. */
-    int32_t kept_offset_delta; /* The batch ends no earlier; -1 unless it continues another. */
-    uint16_t attributes;       /* Flags that the batch begins with: control. */
+    int32_t last_offset_delta; /* Offset delta of the last record added; -1 if empty. */
+    int32_t kept_offset_delta; /* Last offset delta of the batch being rewritten, or -1. */
+    uint16_t attributes;       /* Attribute flags, such as the control flag. */
 };
 
-/**
- * Begin a batch in @memory, which has room for BATCH_HEADER_BYTES at least.
- *
- * Keeps @memory until the batch is sealed or begun again. Room past BATCH_BYTES_MAX is not used.
- */
+/** Start a batch in @memory, which must hold at least BATCH_HEADER_BYTES and stay valid until the
+ * batch is sealed. At most BATCH_BYTES_MAX bytes are used. */
 void builder_init(struct builder *builder, struct bytes_mut memory);
 
-/**
- * Add @record with the next offset. Borrows.
- *
- * The first record's timestamp becomes the batch's base.
- * PYR_ERR_TOO_LARGE: it does not fit into the room left.
- */
+/** Encode @record at the next offset. The first record's timestamp becomes the base timestamp.
+ * Returns PYR_ERR_TOO_LARGE if the record does not fit in the remaining space. */
 MUST_CHECK enum pyr_err builder_add(struct builder *builder,
                                     const struct record *record,
                                     struct pyr_error *reterr);
 
 /**
- * Begin a batch that continues @header: its base timestamp, flags and offsets stay.
+ * Start rewriting the batch with the given @header, keeping its base timestamp, flags and offset
+ * range.
  *
- * For compaction, which takes records out of a batch: those kept are added by builder_add_encoded
- * with the bytes they have, and the batch's last offset stays even if its record goes. Keeps
- * @memory as builder_init does.
+ * Used by compaction, which adds the surviving records with builder_add_encoded. The batch keeps
+ * its last offset even if that record is removed. @memory is as for builder_init.
  */
 void builder_init_from(struct builder *builder,
                        struct bytes_mut memory,
                        const struct batch_header *header);
 
 /**
- * Add the encoded record @encoded, its length varint included, as it is.
+ * Copy an already encoded record, including its length varint, into the batch.
  *
- * @offset_delta and @timestamp are those that a walk found in it. Offset deltas ascend.
- * PYR_ERR_TOO_LARGE: it does not fit into the room left.
+ * @offset_delta and @timestamp are the record's decoded values; offset deltas must increase.
+ * Returns PYR_ERR_TOO_LARGE if the record does not fit in the remaining space.
  */
 MUST_CHECK enum pyr_err builder_add_encoded(struct builder *builder,
                                             struct bytes encoded,
@@ -123,9 +112,10 @@ MUST_CHECK enum pyr_err builder_add_encoded(struct builder *builder,
                                             struct pyr_error *reterr);
 
 /**
- * Make the empty @builder a control batch and add its one record: key (version 0, @type), @value.
+ * Turn the empty @builder into a control batch, and add its single record with the key (version 0,
+ * @type) and @value.
  *
- * Readers skip it. Type 0 is abort, 1 commit, 2 to 6 are Kafka's own. Borrows @value.
+ * Types 0 to 6 are Kafka's (0 is abort, 1 is commit). See record/control.h for ours.
  */
 MUST_CHECK enum pyr_err builder_add_control(struct builder *builder,
                                             int16_t type,
@@ -133,7 +123,7 @@ MUST_CHECK enum pyr_err builder_add_control(struct builder *builder,
                                             int64_t timestamp,
                                             struct pyr_error *reterr);
 
-/** Return the bytes of the batch so far, header included. */
+/** Return the current size of the batch, including the header. */
 static inline size_t builder_bytes(const struct builder *builder)
 {
     ASSERT(builder->used >= BATCH_HEADER_BYTES);
@@ -141,18 +131,18 @@ static inline size_t builder_bytes(const struct builder *builder)
     return builder->used;
 }
 
-/** Return the encoded records so far, for a compressor. Borrows the builder's memory. */
+/** Return a view of the records encoded so far, for compression. */
 struct bytes builder_records(const struct builder *builder);
 
-/** Return an upper bound of the bytes that builder_add takes for @record. */
+/** Return an upper bound of the encoded size of @record. */
 size_t builder_record_bytes_max(const struct record *record);
 
-/** Seal the batch where it stands and return it; it lies in the memory given at init. The builder
- * is done until it is begun again. A batch may be empty only if it continues another. */
+/** Seal the batch in place and return it. The builder must be initialized again before reuse. Only
+ * a batch started with builder_init_from may be empty. */
 struct bytes_mut builder_seal(struct builder *builder, const struct batch_stamp *stamp);
 
-/** Seal the batch in @packed, whose bytes behind BATCH_HEADER_BYTES hold builder_records() packed
- * with @codec; the builder gives the counts and times. @packed is then the batch. */
+/** Seal a compressed batch by writing the header into the first BATCH_HEADER_BYTES of @packed. The
+ * rest of @packed must be builder_records() compressed with @codec. */
 void builder_seal_packed(const struct builder *builder,
                          const struct batch_stamp *stamp,
                          enum batch_codec codec,

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/codec_gzip - unpack gzip, as clients other than ours may have packed.
+ * Gzip decompression, for batches produced by other Kafka clients.
  *
- * One member is unpacked in one call into the whole output. zlib takes its state and window from
- * the workspace through its allocation hooks: a pointer that only moves up.
+ * A single gzip member is decompressed in one call. zlib's state and window are bump-allocated from
+ * the caller's workspace.
  */
 #include <stdalign.h>
 
@@ -17,17 +17,18 @@
 #include "record/compress.h"
 
 enum {
-    /* 15 bits of window, which is deflate's largest, and 16: gzip's header and trailer only. */
+    /* The maximum window of 15 bits. Adding 16 makes zlib accept only the gzip format. */
     WINDOW_BITS = 15 + 16,
 
-    /* zlib 1.2 takes about 7 KiB of state and 32 KiB of window; twice that leaves room. */
+    /* zlib 1.2 needs about 7 KiB of state and a 32 KiB window; this is twice that. */
     WORKSPACE_BYTES = 80 * 1024,
 
     MEMBER_BYTES_MIN = 18,
-    TRAILER_BYTES_AT_END = 4, /* The size of the content, modulo 2^32. */
+    TRAILER_BYTES_AT_END = 4, /* The uncompressed size, modulo 2^32. */
 };
 
-ASSERT_STATIC(BATCH_UNPACKED_BYTES_MAX <= UINT32_MAX, "the trailer's size is not cut at our limit");
+ASSERT_STATIC(BATCH_UNPACKED_BYTES_MAX <= UINT32_MAX,
+              "the size limit must fit in the gzip trailer's 32-bit field");
 
 static void *workspace_take(void *opaque, unsigned count, unsigned bytes_each)
 {
@@ -61,7 +62,8 @@ static enum pyr_err gzip_bytes_max(struct bytes packed,
                                    struct pyr_error *reterr)
 {
     if (packed.count < MEMBER_BYTES_MIN) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "gzip cut after %zu bytes", packed.count);
+        return err_set(reterr, PYR_ERR_CORRUPT, "gzip data is truncated after %zu bytes",
+                       packed.count);
     }
     *ret_bytes = get_le32(packed.data + packed.count - TRAILER_BYTES_AT_END);
     *ret_is_exact = true;
@@ -90,25 +92,27 @@ static enum pyr_err gzip_unpack(struct bytes packed,
     };
     int status = inflateInit2(&stream, WINDOW_BITS);
     if (status != Z_OK) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED, "zlib does not start: status %d", status);
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot initialize zlib: status %d", status);
     }
     status = inflate(&stream, Z_FINISH);
     unsigned left_in = stream.avail_in;
     size_t bytes = out.count - stream.avail_out;
     ASSERT(bytes <= out.count); /* REC-6 */
-    (void)inflateEnd(&stream);  /* Nothing to release: the workspace is the caller's. */
+    (void)inflateEnd(&stream);  /* Frees nothing, because the caller owns the workspace. */
 
     if (status == Z_STREAM_END && left_in == 0) {
         *ret_bytes = bytes;
         return PYR_OK;
     }
     if (status == Z_STREAM_END) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "%u bytes are left over", left_in);
+        return err_set(reterr, PYR_ERR_CORRUPT, "%u trailing bytes after the compressed data",
+                       left_in);
     }
     if (status == Z_BUF_ERROR && bytes == out.count && left_in > 0) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "it reaches more than %zu bytes", out.count);
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "decompressed size exceeds %zu bytes", out.count);
     }
-    return err_set(reterr, PYR_ERR_CORRUPT, "damaged or cut after %zu bytes of output", bytes);
+    return err_set(reterr, PYR_ERR_CORRUPT,
+                   "data is corrupt or truncated after %zu bytes of output", bytes);
 }
 
 const struct codec_row codec_row_gzip = {

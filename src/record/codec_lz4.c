@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/codec_lz4 - LZ4 frames, written and read by hand over LZ4's block calls.
+ * The LZ4 frame format, implemented on top of liblz4's block API.
  *
- * LZ4's own frame calls keep their state on the heap; a frame is little more than a list of blocks,
- * so we go through that list ourselves, and the blocks need no memory but input and output.
+ * liblz4's frame API allocates on the heap. A frame is little more than a list of blocks, so this
+ * file parses it directly and needs no memory besides the input and output.
  *
  *   FLG bit   7-6 version 01 | 5 independent | 4 block checksums | 3 content size |
  *             2 content checksum | 1 reserved 0 | 0 dictionary
  *   BD        bits 6-4: 4, 5, 6, 7 for blocks of up to 64 KiB, 256 KiB, 1 MiB, 4 MiB
  *
- * Read is what any client may have made: linked blocks too, although Java refuses them, because the
- * blocks are unpacked next to one another in any case, so that the last 64 KiB are at hand.
+ * The decoder also accepts linked blocks, which Kafka's Java client rejects. Blocks are
+ * decompressed contiguously, so the previous 64 KiB are always available.
  */
 #include <lz4.h>
 
@@ -23,7 +23,7 @@
 
 #define LZ4_MAGIC UINT32_C(0x184D2204)
 
-/* A block whose bytes are stored as they are. */
+/* Flag in a block's length prefix: the block is stored uncompressed. */
 #define LZ4_STORED UINT32_C(0x80000000)
 
 enum {
@@ -33,11 +33,11 @@ enum {
     FLG_BLOCK_CHECKSUM = 0x10,
     FLG_CONTENT_BYTES = 0x08,
     FLG_CONTENT_CHECKSUM = 0x04,
-    FLG_REFUSED_MASK = 0x03, /* Reserved, and a dictionary that nobody has agreed on. */
+    FLG_REFUSED_MASK = 0x03, /* The reserved bit and the dictionary bit are not supported. */
 
     BD_REFUSED_MASK = 0x8f,
     BD_SHIFT = 4,
-    BD_MIN = 4, /* 64 KiB; each step is four times more. */
+    BD_MIN = 4, /* 64 KiB; each step multiplies the size by four. */
 
     MAGIC_BYTES = 4,
     FLG_POSITION = 4,
@@ -49,23 +49,23 @@ enum {
     CHECKSUM_BYTES = 4,
     WINDOW_BYTES = 64 * 1024,
     PACK_BLOCK_BYTES = 64 * 1024,
-    EXPANSION_MAX = 255, /* No block unpacks to more than this many times its bytes. */
+    EXPANSION_MAX = 255, /* Maximum compression ratio of an LZ4 block. */
 };
 
-/* A frame being read. */
+/* State for parsing a frame. */
 struct frame {
     struct bytes packed;
-    size_t position; /* Of the next block in `packed`. */
+    size_t position; /* Position of the next block in the input. */
     uint8_t flags;
     size_t block_bytes_max;
-    uint64_t content_bytes; /* If FLG_CONTENT_BYTES. */
+    uint64_t content_bytes; /* Valid only if FLG_CONTENT_BYTES is set. */
 };
 
 /* One block of a frame. */
 struct block {
     struct bytes data;
     bool is_stored;
-    bool is_end; /* No block, but the mark behind the last. */
+    bool is_end; /* This is the end mark, not a data block. */
 };
 
 static enum pyr_err corrupt(struct pyr_error *reterr, const char *reason)
@@ -74,7 +74,7 @@ static enum pyr_err corrupt(struct pyr_error *reterr, const char *reason)
     return err_set(reterr, PYR_ERR_CORRUPT, "%s", reason);
 }
 
-/* Return the checksum byte of the frame descriptor @data. */
+/* Return the header checksum byte for the frame descriptor @data. */
 static uint8_t header_check(const uint8_t *data, size_t count)
 {
     ASSERT(data);
@@ -88,22 +88,22 @@ static enum pyr_err frame_open(struct bytes packed,
                                struct pyr_error *reterr)
 {
     if (packed.count < HEADER_BYTES_MIN || get_le32(packed.data) != LZ4_MAGIC) {
-        return corrupt(reterr, "no frame");
+        return corrupt(reterr, "not an LZ4 frame");
     }
     uint8_t flags = packed.data[FLG_POSITION];
     uint8_t descriptor = packed.data[BD_POSITION];
     if ((flags & FLG_VERSION_MASK) != FLG_VERSION || (flags & FLG_REFUSED_MASK) ||
         (descriptor & BD_REFUSED_MASK) || descriptor >> BD_SHIFT < BD_MIN) {
-        return corrupt(reterr, "frame of an unknown kind");
+        return corrupt(reterr, "unsupported frame version or flags");
     }
     size_t header_bytes = flags & FLG_CONTENT_BYTES ? HEADER_BYTES_MAX : HEADER_BYTES_MIN;
     if (packed.count < header_bytes) {
-        return corrupt(reterr, "frame cut in its header");
+        return corrupt(reterr, "frame header is truncated");
     }
     const uint8_t *described = packed.data + FLG_POSITION;
     size_t described_bytes = header_bytes - MAGIC_BYTES - 1;
     if (packed.data[header_bytes - 1] != header_check(described, described_bytes)) {
-        return corrupt(reterr, "frame header does not match its check");
+        return corrupt(reterr, "frame header checksum mismatch");
     }
     ASSERT(header_bytes <= packed.count);
     *ret_frame = (struct frame){
@@ -116,7 +116,7 @@ static enum pyr_err frame_open(struct bytes packed,
     return PYR_OK;
 }
 
-/* Take the next block, or the mark behind the last. */
+/* Parse the next block or the end mark. */
 static enum pyr_err frame_next(struct frame *frame,
                                struct block *ret_block,
                                struct pyr_error *reterr)
@@ -125,7 +125,7 @@ static enum pyr_err frame_next(struct frame *frame,
 
     size_t rest = frame->packed.count - frame->position;
     if (rest < BLOCK_PREFIX_BYTES) {
-        return corrupt(reterr, "frame cut between blocks");
+        return corrupt(reterr, "frame is truncated between blocks");
     }
     const uint8_t *at = frame->packed.data + frame->position;
     uint32_t prefix = get_le32(at);
@@ -137,11 +137,11 @@ static enum pyr_err frame_next(struct frame *frame,
     size_t count = prefix & ~LZ4_STORED;
     size_t trailer = frame->flags & FLG_BLOCK_CHECKSUM ? CHECKSUM_BYTES : 0;
     if (count > frame->block_bytes_max || count + trailer > rest - BLOCK_PREFIX_BYTES) {
-        return corrupt(reterr, "block larger than its frame allows");
+        return corrupt(reterr, "block exceeds the maximum block size or the end of the frame");
     }
     struct bytes data = {.data = at + BLOCK_PREFIX_BYTES, .count = count};
     if (trailer > 0 && get_le32(data.data + count) != checksum_xxh32(data)) {
-        return corrupt(reterr, "block does not match its checksum");
+        return corrupt(reterr, "block checksum mismatch");
     }
     frame->position += BLOCK_PREFIX_BYTES + count + trailer;
     ASSERT(frame->position <= frame->packed.count);
@@ -149,7 +149,7 @@ static enum pyr_err frame_next(struct frame *frame,
     return PYR_OK;
 }
 
-/* Check what stands behind the last block: the content's checksum, and then nothing. */
+/* Verify the optional content checksum and size, and that no bytes follow the frame. */
 static enum pyr_err frame_close(const struct frame *frame,
                                 struct bytes content,
                                 struct pyr_error *reterr)
@@ -159,14 +159,14 @@ static enum pyr_err frame_close(const struct frame *frame,
     size_t rest = frame->packed.count - frame->position;
     size_t trailer = frame->flags & FLG_CONTENT_CHECKSUM ? CHECKSUM_BYTES : 0;
     if (rest < trailer) {
-        return corrupt(reterr, "frame cut in its checksum");
+        return corrupt(reterr, "content checksum is truncated");
     }
     if (rest > trailer) {
-        return corrupt(reterr, "bytes are left over behind the frame");
+        return corrupt(reterr, "trailing bytes after the frame");
     }
     const uint8_t *check = frame->packed.data + frame->position;
     if (trailer > 0 && get_le32(check) != checksum_xxh32(content)) {
-        return corrupt(reterr, "content does not match its checksum");
+        return corrupt(reterr, "content checksum mismatch");
     }
     if ((frame->flags & FLG_CONTENT_BYTES) && frame->content_bytes != content.count) {
         return corrupt(reterr, "content is shorter than declared");
@@ -174,7 +174,7 @@ static enum pyr_err frame_close(const struct frame *frame,
     return PYR_OK;
 }
 
-/* Unpack @block behind the @used bytes of @out, and return how many it gives, or -1. */
+/* Decompress @block into @out at position @used. Returns the decompressed size, or -1 on error. */
 static int block_unpack(const struct frame *frame,
                         const struct block *block,
                         struct bytes_mut out,
@@ -256,22 +256,23 @@ static enum pyr_err lz4_unpack(struct bytes packed,
     bool is_declared = (frame.flags & FLG_CONTENT_BYTES) != 0;
     if (is_declared) {
         if (frame.content_bytes > out.count) {
-            return err_set(reterr, PYR_ERR_TOO_LARGE, "it declares more than %zu bytes", out.count);
+            return err_set(reterr, PYR_ERR_TOO_LARGE, "declared size exceeds %zu bytes", out.count);
         }
         out.count = (size_t)frame.content_bytes;
     }
     size_t used = 0;
     struct block block = {.is_end = false};
-    /* Each turn takes four bytes of the input at least. */
+    /* Terminates because each iteration consumes at least four input bytes. */
     for (err = frame_next(&frame, &block, reterr); err == PYR_OK && !block.is_end;
          err = frame_next(&frame, &block, reterr)) {
         bool is_room_short = out.count - used < frame.block_bytes_max;
         int bytes = block_unpack(&frame, &block, out, used);
         if (bytes < 0 && is_room_short && !is_declared) {
-            return err_set(reterr, PYR_ERR_TOO_LARGE, "it reaches more than %zu bytes", out.count);
+            return err_set(reterr, PYR_ERR_TOO_LARGE, "decompressed size exceeds %zu bytes",
+                           out.count);
         }
         if (bytes < 0) {
-            return corrupt(reterr, "a block does not unpack");
+            return corrupt(reterr, "block is corrupt");
         }
         used += (size_t)bytes;
         ASSERT(used <= out.count); /* REC-6 */
@@ -301,14 +302,14 @@ size_t compress_pack_workspace_bytes(void)
 
 size_t compress_packed_bytes_max(size_t bytes)
 {
-    /* A block that does not shrink is stored. */
+    /* A block that does not shrink is stored uncompressed. */
     ASSERT((int64_t)bytes <= BATCH_UNPACKED_BYTES_MAX);
     size_t blocks = (bytes + PACK_BLOCK_BYTES - 1) / PACK_BLOCK_BYTES;
     return HEADER_BYTES_MAX + bytes + (blocks + 1) * BLOCK_PREFIX_BYTES;
 }
 
-/* Pack @data behind the room for its prefix at @out; return the bytes taken, 0 if it does not fit.
- */
+/* Write @data to @out as one block with its length prefix. Returns the size, or 0 if it does not
+ * fit. */
 static size_t block_pack(struct bytes data, struct bytes_mut workspace, struct bytes_mut out)
 {
     ASSERT(data.count > 0);
@@ -347,7 +348,7 @@ enum pyr_err compress_pack(struct bytes records,
     ASSERT((uintptr_t)workspace.data % COMPRESS_WORKSPACE_ALIGNMENT == 0);
 
     if (out.count < HEADER_BYTES_MAX + BLOCK_PREFIX_BYTES) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "no room for a frame");
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "output buffer is too small for an LZ4 frame");
     }
     put_le32(out.data, LZ4_MAGIC);
     out.data[FLG_POSITION] = FLG_VERSION | FLG_INDEPENDENT | FLG_CONTENT_BYTES;
@@ -357,7 +358,7 @@ enum pyr_err compress_pack(struct bytes records,
         header_check(out.data + FLG_POSITION, HEADER_BYTES_MAX - MAGIC_BYTES - 1);
 
     size_t used = HEADER_BYTES_MAX;
-    size_t out_end = out.count - BLOCK_PREFIX_BYTES; /* The end mark's room is kept. */
+    size_t out_end = out.count - BLOCK_PREFIX_BYTES; /* Reserve space for the end mark. */
     for (size_t position = 0; position < records.count; position += PACK_BLOCK_BYTES) {
         size_t rest = records.count - position;
         struct bytes data = {.data = records.data + position,
@@ -365,7 +366,7 @@ enum pyr_err compress_pack(struct bytes records,
         size_t bytes = block_pack(
             data, workspace, (struct bytes_mut){.data = out.data + used, .count = out_end - used});
         if (bytes == 0) {
-            return err_set(reterr, PYR_ERR_TOO_LARGE, "packing does not fit into %zu bytes",
+            return err_set(reterr, PYR_ERR_TOO_LARGE, "compressed data does not fit in %zu bytes",
                            out.count);
         }
         used += bytes;

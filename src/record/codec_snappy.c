@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/codec_snappy - unpack snappy, in the two forms that clients make.
+ * Snappy decompression, for both formats that Kafka clients produce:
  *
  *   librdkafka  one raw block
  *   Java        82 'S' 'N' 'A' 'P' 'P' 'Y' 00 | version 4 | compatible 4 | (bytes 4 | raw block)*
  *
- * The forms cannot be mixed up: a raw block that begins with Java's magic would copy from output
- * that is not there yet. Each block says its own unpacked size in front, so that it is held against
- * the room before anything is written. The library's call takes no memory of its own.
+ * The formats cannot be confused, because a raw block that started with the Java magic would be
+ * invalid: it would copy from output that does not exist yet. Each block declares its uncompressed
+ * size, which is checked against the output buffer before anything is written. libsnappy does not
+ * allocate memory here.
  */
 #include <snappy-c.h>
 
@@ -23,7 +24,7 @@ enum {
     JAVA_PREFIX_BYTES = 4,
 };
 
-/* The raw blocks of a blob, one after the other. */
+/* An iterator over the raw blocks of the input. */
 struct blocks {
     struct bytes rest;
     bool is_java;
@@ -47,7 +48,7 @@ static struct blocks blocks_of(struct bytes packed)
     return blocks;
 }
 
-/* Take the next raw block and how much it declares to unpack to. */
+/* Return the next raw block and its declared uncompressed size. */
 static enum pyr_err blocks_next(struct blocks *blocks,
                                 struct bytes *ret_block,
                                 size_t *ret_unpacked_bytes,
@@ -57,18 +58,18 @@ static enum pyr_err blocks_next(struct blocks *blocks,
     struct bytes block = blocks->rest;
     if (blocks->is_java) {
         if (block.count < JAVA_PREFIX_BYTES) {
-            return corrupt(reterr, "cut between blocks");
+            return corrupt(reterr, "data is truncated between blocks");
         }
         size_t count = get_be32(block.data);
         if (count > block.count - JAVA_PREFIX_BYTES) {
-            return corrupt(reterr, "block longer than what is left");
+            return corrupt(reterr, "block extends past the end of the input");
         }
         block = (struct bytes){.data = block.data + JAVA_PREFIX_BYTES, .count = count};
     }
     size_t unpacked_bytes = 0;
     if (snappy_uncompressed_length((const char *)block.data, block.count, &unpacked_bytes) !=
         SNAPPY_OK) {
-        return corrupt(reterr, "block without a size");
+        return corrupt(reterr, "block has no valid size prefix");
     }
     ASSERT(block.data >= blocks->rest.data);
     ASSERT(block.data + block.count <= blocks->rest.data + blocks->rest.count);
@@ -92,9 +93,9 @@ static enum pyr_err snappy_bytes_max(struct bytes packed,
     struct blocks blocks = blocks_of(packed);
     uint64_t bytes = 0;
     if (!blocks.is_java && packed.count == 0) {
-        return corrupt(reterr, "nothing there");
+        return corrupt(reterr, "input is empty");
     }
-    /* Each turn takes at least one byte of the input. */
+    /* Terminates because each iteration consumes at least one input byte. */
     while (blocks.rest.count > 0) {
         struct bytes block = {.data = NULL};
         size_t unpacked_bytes = 0;
@@ -118,7 +119,7 @@ static enum pyr_err snappy_unpack(struct bytes packed,
     (void)workspace;
     ASSERT(out.data);
     if (packed.count == 0) {
-        return corrupt(reterr, "nothing there");
+        return corrupt(reterr, "input is empty");
     }
     struct blocks blocks = blocks_of(packed);
     size_t used = 0;
@@ -130,11 +131,11 @@ static enum pyr_err snappy_unpack(struct bytes packed,
             return err;
         }
         if (bytes > out.count - used) {
-            return err_set(reterr, PYR_ERR_TOO_LARGE, "it declares more than %zu bytes", out.count);
+            return err_set(reterr, PYR_ERR_TOO_LARGE, "declared size exceeds %zu bytes", out.count);
         }
         if (snappy_uncompress((const char *)block.data, block.count, (char *)out.data + used,
                               &bytes) != SNAPPY_OK) {
-            return corrupt(reterr, "a block does not unpack");
+            return corrupt(reterr, "block is corrupt");
         }
         used += bytes;
         ASSERT(used <= out.count); /* REC-6 */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/codec_snappy_none - stands in for codec_snappy.c in a build without snappy.
+ * Stub that replaces codec_snappy.c in builds without snappy.
  */
 #include "record/codec_table.h"
 

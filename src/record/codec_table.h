@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/codec_table - what each codec brings, for compress.c alone.
+ * The interface that each decompression codec implements. Used only by compress.c.
  *
- * One file a codec; a codec that is left out of the build has a file with an empty row instead, so
- * that no function asks the preprocessor.
+ * A codec that is excluded from the build is replaced by a stub file with NULL functions, which
+ * avoids #ifdefs.
  */
 #ifndef RECORD_CODEC_TABLE_H
 #define RECORD_CODEC_TABLE_H
@@ -13,19 +13,19 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
-/* One codec. All pointers are NULL if it is not built in. */
+/* The functions of one codec. All are NULL if it is not built in. */
 struct codec_row {
-    /** Return the bytes of workspace that unpack needs. */
+    /** Return the workspace size that decompression needs. */
     size_t (*workspace_bytes)(void);
 
-    /** Tell the size of the unpacked bytes: declared exactly, or bounded from above. Both are held
-     * against the limit by the caller; @ret_is_exact says which it is. */
+    /** Compute the decompressed size, or an upper bound of it; @ret_is_exact says which. The caller
+     * checks it against the limit. */
     enum pyr_err (*bytes_max)(struct bytes packed,
                               uint64_t *ret_bytes,
                               bool *ret_is_exact,
                               struct pyr_error *reterr);
 
-    /** Unpack, as compress_unpack does. */
+    /** Decompress; see compress_unpack. */
     enum pyr_err (*unpack)(struct bytes packed,
                            struct bytes_mut workspace,
                            struct bytes_mut out,

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/codec_zstd - unpack zstd, as clients other than ours may have packed.
+ * Zstd decompression, for batches produced by other Kafka clients.
  *
- * One frame is unpacked in one call: the output is the window, so that a frame which asks for a
- * window of gigabytes costs nothing. The decoder's state is placed into the workspace; the calls
- * for that belong to zstd's "static" interface, which its shared library exports since 1.4 and
- * which the build checks for. Frames of zstd before 0.8 are refused: their decoders use the heap.
+ * A frame is decompressed in one call, with the output buffer as its window, so a frame that
+ * declares a huge window costs no extra memory. The decoder state lives in the caller's workspace,
+ * using zstd's static API, which the shared library has exported since 1.4 and which the build
+ * checks for. Frames from before zstd 0.8 are rejected, because their decoders use the heap.
  */
 #define ZSTD_STATIC_LINKING_ONLY
 #include <zstd.h>
@@ -22,18 +22,18 @@ static enum pyr_err corrupt(struct pyr_error *reterr, const char *reason)
     return err_set(reterr, PYR_ERR_CORRUPT, "%s", reason);
 }
 
-/* Check that @packed is one frame from its first byte to its last. */
+/* Check that the input is exactly one frame. */
 static enum pyr_err frame_check(struct bytes packed, struct pyr_error *reterr)
 {
     if (packed.count < sizeof(uint32_t) || get_le32(packed.data) != ZSTD_MAGICNUMBER) {
-        return corrupt(reterr, "no frame");
+        return corrupt(reterr, "not a zstd frame");
     }
     size_t frame_bytes = ZSTD_findFrameCompressedSize(packed.data, packed.count);
     if (ZSTD_isError(frame_bytes)) {
         return corrupt(reterr, ZSTD_getErrorName(frame_bytes));
     }
     if (frame_bytes != packed.count) {
-        return corrupt(reterr, "bytes are left over behind the frame");
+        return corrupt(reterr, "trailing bytes after the frame");
     }
     return PYR_OK;
 }
@@ -57,7 +57,7 @@ static enum pyr_err zstd_bytes_max(struct bytes packed,
     }
     unsigned long long bytes = ZSTD_getFrameContentSize(packed.data, packed.count);
     if (bytes == ZSTD_CONTENTSIZE_ERROR) {
-        return corrupt(reterr, "no frame");
+        return corrupt(reterr, "not a zstd frame");
     }
     *ret_is_exact = bytes != ZSTD_CONTENTSIZE_UNKNOWN;
     if (!*ret_is_exact) {
@@ -87,7 +87,7 @@ static enum pyr_err zstd_unpack(struct bytes packed,
         return PYR_OK;
     }
     if (ZSTD_getErrorCode(bytes) == ZSTD_error_dstSize_tooSmall) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "it reaches more than %zu bytes", out.count);
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "decompressed size exceeds %zu bytes", out.count);
     }
     return corrupt(reterr, ZSTD_getErrorName(bytes));
 }

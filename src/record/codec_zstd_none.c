@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/codec_zstd_none - stands in for codec_zstd.c in a build without zstd.
+ * Stub that replaces codec_zstd.c in builds without zstd.
  */
 #include "record/codec_table.h"
 

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * record/compress - choosing the codec, and the checks that all of them share.
- */
 #include "record/compress.h"
 
 #include <inttypes.h>
@@ -10,7 +7,7 @@
 #include "base/limits.h"
 #include "record/codec_table.h"
 
-/* Return the row of @codec, or NULL if it is none, unknown or not built in. */
+/* Return the functions of @codec, or NULL if it is BATCH_CODEC_NONE, unknown or not built in. */
 static const struct codec_row *row_find(enum batch_codec codec)
 {
     const struct codec_row *row = NULL;
@@ -41,8 +38,8 @@ static const struct codec_row *row_find(enum batch_codec codec)
 static enum pyr_err unsupported(enum batch_codec codec, struct pyr_error *reterr)
 {
     ASSERT(!row_find(codec));
-    return err_set(reterr, PYR_ERR_UNSUPPORTED, "codec %d (%s) is not built in", (int)codec,
-                   batch_codec_name(codec));
+    return err_set(reterr, PYR_ERR_UNSUPPORTED, "compression codec %d (%s) is not built in",
+                   (int)codec, batch_codec_name(codec));
 }
 
 bool compress_is_built_in(enum batch_codec codec)
@@ -54,7 +51,7 @@ size_t compress_unpack_workspace_bytes(enum batch_codec codec)
 {
     const struct codec_row *row = row_find(codec);
     size_t bytes = row ? row->workspace_bytes() : 0;
-    ASSERT((int64_t)bytes <= MIB); /* Small beside what it unpacks. */
+    ASSERT((int64_t)bytes <= MIB); /* Workspaces are expected to be small. */
     return bytes;
 }
 
@@ -79,7 +76,8 @@ enum pyr_err compress_unpacked_bytes_max(enum batch_codec codec,
     if (bytes > BATCH_UNPACKED_BYTES_MAX) {
         if (is_exact) {
             return err_set(reterr, PYR_ERR_TOO_LARGE,
-                           "%s declares %" PRIu64 " bytes, the limit is %" PRId64,
+                           "%s data declares a decompressed size of %" PRIu64
+                           " bytes, but the limit is %" PRId64,
                            batch_codec_name(codec), bytes, (int64_t)BATCH_UNPACKED_BYTES_MAX);
         }
         bytes = BATCH_UNPACKED_BYTES_MAX;
@@ -110,7 +108,7 @@ enum pyr_err compress_unpack(enum batch_codec codec,
     size_t bytes = 0;
     enum pyr_err err = row->unpack(packed, workspace, out, &bytes, reterr);
     if (err != PYR_OK) {
-        err_wrap(reterr, "unpack %s", batch_codec_name(codec));
+        err_wrap(reterr, "decompress %s", batch_codec_name(codec));
         return err;
     }
     ASSERT(bytes <= out.count); /* REC-6 */

@@ -1,34 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/compress - pack a batch's records, and unpack those that any client packed.
+ * Compression and decompression of the records in a batch.
  *
- * Part of the path:  builder -> [pack] -> seal;   batch_verify -> [unpack] -> walk
- *
- * All records of a batch are packed as one blob. We pack with LZ4 only, as one frame of independent
- * blocks of 64 KiB with the content's size in front: Java's reader refuses linked blocks, which
- * LZ4's own defaults make for anything above one block, and a reader that knows the size need not
- * guess. Gzip, snappy and zstd batches of other clients are stored and served as they are, and
- * unpacked only where a room needs the records; snappy and zstd are build options.
+ * All records of a batch are compressed together. Pyralog compresses only with LZ4, as one frame of
+ * independent 64 KiB blocks that declares its content size. (Kafka's Java client rejects linked
+ * blocks, which are LZ4's default.) Batches that other clients compressed with gzip, snappy or zstd
+ * are stored and served unchanged, and are decompressed only when their records are needed. Snappy
+ * and zstd are build options.
  *
  *   LZ4 frame   magic 4 | FLG | BD | content size 8 | HC | block | block | ... | 0 0 0 0
- *   block       bytes 4, bit 31: stored as it is | data
+ *   block       length 4 (bit 31: stored uncompressed) | data
  *
- * Unpacking writes into the caller's memory, at most as much as there is, and takes working memory
- * from the caller too: no call here uses the heap. What is unpacked is one frame to its last byte:
- * bytes left over behind it are refused, as librdkafka does. A bomb is refused twice: by what it
- * declares, before anything is written, and by what it reaches.
+ * Nothing here uses the heap: the caller provides the output buffer and a workspace, which can
+ * serve one call at a time. The input must be exactly one frame; trailing bytes are rejected, as in
+ * librdkafka. To stop decompression bombs, both the declared and the actual size are checked.
  *
- * Failure modes: damaged or cut input, bytes left over   -> PYR_ERR_CORRUPT
- *                more output than memory or limit        -> PYR_ERR_TOO_LARGE
- *                codec not built in                      -> PYR_ERR_UNSUPPORTED
- *                The output memory then holds anything.
+ * Errors, after which the contents of the output buffer are undefined:
+ *   PYR_ERR_CORRUPT      The input is corrupt or truncated, or has trailing bytes.
+ *   PYR_ERR_TOO_LARGE    The output exceeds the buffer or the size limit.
+ *   PYR_ERR_UNSUPPORTED  The codec is not built in.
  *
  * Invariants:
- *   REC-6  Unpacking writes no byte outside the memory given, whatever the input, and succeeds only
- *          if it used every byte of the input.
+ *   REC-6  For any input, decompression writes only inside the given buffers, and succeeds only if
+ *          it consumes the whole input.
  *
- * Threads: pure functions; a workspace serves one call at a time.
- * Reference: docs/reference/formats/batch.md; LZ4 frame format 1.6.
+ * References: docs/reference/formats/batch.md; LZ4 frame format 1.6.
  */
 #ifndef RECORD_COMPRESS_H
 #define RECORD_COMPRESS_H
@@ -40,27 +36,26 @@
 #include "base/err.h"
 #include "record/batch.h"
 
-/* A workspace begins at a multiple of this, as memory from an allocator does. */
+/* Required alignment of a workspace; the same as malloc's. */
 #define COMPRESS_WORKSPACE_ALIGNMENT 16
 
-/** Return whether this build can unpack @codec. */
+/** Return whether this build can decompress @codec. */
 bool compress_is_built_in(enum batch_codec codec);
 
-/** Return the bytes of workspace that compress_pack needs. */
+/** Return the workspace size that compress_pack needs. */
 size_t compress_pack_workspace_bytes(void);
 
-/** Return the bytes of workspace that compress_unpack needs for @codec; may be 0. */
+/** Return the workspace size that compress_unpack needs for @codec, which may be 0. */
 size_t compress_unpack_workspace_bytes(enum batch_codec codec);
 
-/** Return the most bytes that compress_pack makes of @bytes. */
+/** Return the worst-case output size of compress_pack for @bytes of input. */
 size_t compress_packed_bytes_max(size_t bytes);
 
 /**
- * Pack @records with LZ4 into @out.
+ * Compress @records with LZ4 into @out. @workspace must hold compress_pack_workspace_bytes().
  *
- * Borrows @workspace of compress_pack_workspace_bytes(). Give less room than
- * compress_packed_bytes_max() to have it stop when packing is not worth it.
- * PYR_ERR_TOO_LARGE: it does not fit into @out.
+ * Returns PYR_ERR_TOO_LARGE if the result does not fit in @out. Pass a buffer smaller than
+ * compress_packed_bytes_max() to stop early when compression is not worthwhile.
  */
 MUST_CHECK enum pyr_err compress_pack(struct bytes records,
                                       struct bytes_mut workspace,
@@ -69,11 +64,11 @@ MUST_CHECK enum pyr_err compress_pack(struct bytes records,
                                       struct pyr_error *reterr);
 
 /**
- * Tell how much memory unpacking @packed takes at most, in @ret_bytes, without unpacking it.
+ * Compute an upper bound of the decompressed size of @packed, without decompressing it.
  *
- * Exact where the format says the size (gzip, snappy, most of the others), never above
- * BATCH_UNPACKED_BYTES_MAX, never 0.
- * PYR_ERR_TOO_LARGE: it declares more than BATCH_UNPACKED_BYTES_MAX.
+ * The bound is exact if the format declares the size (always for gzip and snappy, and usually for
+ * the others). It is between 1 and BATCH_UNPACKED_BYTES_MAX. Returns PYR_ERR_TOO_LARGE if the
+ * declared size exceeds that limit.
  */
 MUST_CHECK enum pyr_err compress_unpacked_bytes_max(enum batch_codec codec,
                                                     struct bytes packed,
@@ -81,10 +76,11 @@ MUST_CHECK enum pyr_err compress_unpacked_bytes_max(enum batch_codec codec,
                                                     struct pyr_error *reterr);
 
 /**
- * Unpack @packed, made with @codec (not "none"), into @out; tell in @ret_bytes how much it is.
+ * Decompress @packed with @codec, which must not be BATCH_CODEC_NONE, into @out, and store the
+ * resulting size in @ret_bytes.
  *
- * Borrows @workspace of compress_unpack_workspace_bytes(). @out does not overlap @packed, has at
- * least one byte, and is the limit.
+ * @workspace must hold compress_unpack_workspace_bytes(). @out must not be empty or overlap the
+ * input.
  */
 MUST_CHECK enum pyr_err compress_unpack(enum batch_codec codec,
                                         struct bytes packed,

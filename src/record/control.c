@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * record/control - values in and out.
- */
 #include "record/control.h"
 
 #include "base/endian.h"
@@ -14,10 +11,10 @@ enum {
     VALUE_BYTES_MAX = 22,
 };
 
-/* Return the bytes of a value of @type; 0: it is none of ours, or has no fixed length. */
+/* Return the value size for @type, or 0 if the type is unknown or has no fixed size. */
 static size_t value_bytes(uint16_t type)
 {
-    ASSERT_STATIC(2 + 8 + 8 + 4 == VALUE_BYTES_MAX, "a gap is the longest");
+    ASSERT_STATIC(2 + 8 + 8 + 4 == VALUE_BYTES_MAX, "a gap must have the longest fixed-size value");
 
     switch (type) {
     case CONTROL_CLOCK:
@@ -33,7 +30,7 @@ static size_t value_bytes(uint16_t type)
     }
 }
 
-/* Put what @control says behind the version. */
+/* Encode the part of the value that follows the version. */
 static void value_put(const struct control *control, uint8_t *to)
 {
     const struct control_refusal *refusal = &control->as.refusal;
@@ -80,7 +77,7 @@ struct bytes_mut control_build(struct bytes_mut memory,
     size_t bytes_max = is_config ? CONTROL_CONFIG_BATCH_BYTES_MAX : CONTROL_BATCH_BYTES_MAX;
     ASSERT_STATIC(BATCH_HEADER_BYTES + 64 + CONTROL_CONFIG_BYTES_MAX <=
                       CONTROL_CONFIG_BATCH_BYTES_MAX,
-                  "a record's head is short");
+                  "a configuration batch must fit in its buffer");
     ASSERT(memory.count >= bytes_max);
     ASSERT(bytes > 0 && bytes <= VERSION_BYTES + CONTROL_CONFIG_BYTES_MAX);
 
@@ -101,7 +98,7 @@ struct bytes_mut control_build(struct bytes_mut memory,
     return builder_seal(&builder, &stamp);
 }
 
-/* Take from @from, behind the version, what a value of control->type says; false if it cannot. */
+/* Decode the part of the value that follows the version. Returns false if it is invalid. */
 static bool value_get(const uint8_t *from,
                       const struct batch_header *header,
                       struct control *control)
@@ -134,7 +131,7 @@ static bool value_get(const uint8_t *from,
                                     .offset_end = (int64_t)get_be64(from + 8),
                                     .epoch = (int32_t)get_be32(from + 16)};
         return gap->offset_first >= 0 && gap->offset_first < gap->offset_end && gap->epoch >= 0;
-    case CONTROL_CONFIG: /* Whoever reads it knows what it must be. */
+    case CONTROL_CONFIG: /* The configuration's own decoder validates it. */
         return true;
     }
     return false;

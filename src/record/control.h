@@ -1,38 +1,33 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/control - the catalogue of our control batches: what a log says to itself.
+ * Pyralog's control batches: internal records that are stored in a log but hidden from consumers.
  *
- * Part of the path:  leader -> [control_build] -> log -> [control_read] -> clock, fold
+ * A control batch has one record and uses one offset. As in Kafka, the key is a 2-byte version (0)
+ * and a 2-byte type. Kafka's types end at 6, and its clients skip unknown ones; ours start at 100.
+ * Each value starts with a 2-byte version (0). All integers are big-endian.
  *
- * A control batch holds one record and takes one offset; no reader sees it. Its key is Kafka's:
- * version 0 and a type, both of 2 bytes. Kafka's own types end at 6, and its clients skip those
- * that they do not know; ours begin at 100. A value begins with its version, 0. All numbers are
- * big-endian, as in the batch around them.
+ *   type  meaning            value after the version (field sizes in bytes)
+ *   100   log clock          milliseconds (8)
+ *   101   fencing token      token (8)
+ *   102   rejected append    reason (2), number of sequence numbers consumed (4); the producer
+ *                            and the first sequence number are in the batch header
+ *   103   gap (lost range)   first offset (8), end offset (8), epoch of the last lost batch (4)
+ *   104   log start offset   offset (8); earlier records may be removed once this commits
+ *   105   configuration      voters, learners and quorum rules; see
+ *         partition/state/config_history.h
  *
- *   type  what                       value, behind 2 bytes of version
- *   100   stamp of the log's clock   milliseconds (8)
- *   101   fencing token              token (8)
- *   102   refusal                    why (2): 1 the token, 2 the expected end; sequences that it
- *                                    takes (4). Whose they are, and the first, says the header
- *   103   gap: a range was lost      first offset (8), end (8), epoch of the last batch (4)
- *   104   the log's start            offset (8): what lies below may be removed once this is
- * committed 105   configuration              who votes and who learns, by which rules:
- * partition/state/config_history.h
- *
- * What is of another type, of a later version or of another length is none of ours, and is passed
- * over: a log outlives the program that wrote it.
+ * For forward compatibility, a control batch with an unknown type, version or length is ignored.
+ * All functions are pure. See docs/reference/formats/control.md.
  *
  * Invariants:
- *   REC-9  What control_build wrote, control_read gives back
- *
- * Threads: pure functions over the caller's memory.   Reference: docs/reference/formats/control.md.
+ *   REC-9  control_read returns exactly what control_build encoded.
  */
 #ifndef RECORD_CONTROL_H
 #define RECORD_CONTROL_H
 
 #include "record/builder.h"
 
-/* Types of control batches; on disk for ever. */
+/* Control batch types. They are stored on disk, so the values must never change. */
 enum control_type {
     CONTROL_CLOCK = 100,
     CONTROL_TOKEN = 101,
@@ -42,19 +37,20 @@ enum control_type {
     CONTROL_CONFIG = 105,
 };
 
-/* Room for any of them, but for a configuration, and for that. */
+/* Maximum size of a control batch, and the larger maximum for a configuration batch. */
 enum { CONTROL_BATCH_BYTES_MAX = 128, CONTROL_CONFIG_BATCH_BYTES_MAX = 1024 };
 
-/* The most that a configuration says. */
+/* Maximum size of an encoded configuration. */
 enum { CONTROL_CONFIG_BYTES_MAX = 800 };
 
-/* Why an append was refused; on disk for ever. */
+/* Why an append was rejected: a stale fencing token, or a wrong expected end offset. Stored on
+ * disk, so the values must never change. */
 enum control_reason {
     CONTROL_REASON_TOKEN = 1,
     CONTROL_REASON_END = 2,
 };
 
-/* An append of a producer that was refused takes its sequences. */
+/* Records that a producer's append was rejected. The append still consumes its sequence numbers. */
 struct control_refusal {
     int64_t producer_id;
     int16_t producer_epoch;
@@ -63,11 +59,11 @@ struct control_refusal {
     enum control_reason reason;
 };
 
-/* What stood at these offsets is not known any more. */
+/* A range of offsets whose records were lost. */
 struct control_gap {
     int64_t offset_first;
     int64_t offset_end;
-    int32_t epoch; /* Of the last batch lost. */
+    int32_t epoch; /* Leader epoch of the last lost batch. */
 };
 
 struct control {
@@ -75,23 +71,26 @@ struct control {
 
     union {
         int64_t clock_ms;
-        int64_t token; /* At least 0. */
-        int64_t start; /* Likewise. */
+        int64_t token; /* Not negative. */
+        int64_t start; /* Not negative. */
         struct control_refusal refusal;
         struct control_gap gap;
-        struct bytes config; /* Borrowed: from the batch, or the caller. */
+        struct bytes config; /* Points into the batch, or into the caller's memory. */
     } as;
 };
 
-/** Build the batch of @control, written at @timestamp_ms, at the front of @memory, which has room
- * for CONTROL_BATCH_BYTES_MAX, for a configuration CONTROL_CONFIG_BATCH_BYTES_MAX. Return it;
- * offset and epoch are the log's to set. */
+/**
+ * Encode @control as a batch with the timestamp @timestamp_ms at the start of @memory, and return
+ * the batch. The log assigns its offset and epoch later.
+ *
+ * @memory must hold CONTROL_BATCH_BYTES_MAX, or CONTROL_CONFIG_BATCH_BYTES_MAX for a configuration.
+ */
 struct bytes_mut control_build(struct bytes_mut memory,
                                const struct control *control,
                                int64_t timestamp_ms);
 
-/** Return whether the whole @batch, which @header was read from, is one of ours, and what it says.
- * Its checksum is not looked at. Borrows, also for as.config. */
+/** Decode @batch into @ret_control, and return whether it is a control batch of a known type.
+ * @header must come from @batch. The checksum is not verified, and as.config points into @batch. */
 bool control_read(struct bytes batch,
                   const struct batch_header *header,
                   struct control *ret_control);

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/iterator - the decoder of records, written for bytes that nobody has vouched for.
+ * The record decoder. It treats all input as untrusted.
  *
- * A record is decoded by a cursor that is held by value in one function's registers. A mistake is
- * not returned from each step but kept: the cursor goes to its end and is marked, so that the
- * common way has few branches, and they are the ones that never happen.
+ * Decoding uses a cursor that is small enough to stay in registers. Errors are sticky: a failed
+ * step marks the cursor and moves it to the end instead of returning an error, which keeps the fast
+ * path to a few well-predicted branches.
  */
 #include "record/iterator.h"
 
@@ -13,7 +13,7 @@
 #include "base/assert.h"
 #include "base/varint.h"
 
-/* Bytes left to decode, and whether every step so far was well. */
+/* The bytes left to decode, and a sticky error flag. */
 struct cursor {
     const uint8_t *at;
     const uint8_t *end;
@@ -54,14 +54,14 @@ static inline int64_t cursor_varint64(struct cursor *cursor)
     return value;
 }
 
-/* Take a field with its length in front; -1 is null. */
+/* Decode a length-prefixed field. A length of -1 means null. */
 static inline struct bytes cursor_field(struct cursor *cursor)
 {
     int32_t count = cursor_varint32(cursor);
     if (count == -1) {
         return (struct bytes){.data = NULL};
     }
-    /* REC-3: a negative length becomes larger than any rest. */
+    /* REC-3: the unsigned comparison also rejects negative lengths. */
     if ((uint64_t)(int64_t)count > (uint64_t)(cursor->end - cursor->at)) {
         cursor_break(cursor);
         return (struct bytes){.data = NULL};
@@ -71,7 +71,7 @@ static inline struct bytes cursor_field(struct cursor *cursor)
     return field;
 }
 
-/* Step over @count headers. Each takes two bytes at least, so the loop is bound by the bytes. */
+/* Skip @count headers. Each takes at least two bytes, so the input size bounds the loop. */
 static void cursor_headers(struct cursor *cursor, int32_t count)
 {
     ASSERT(cursor->at <= cursor->end); /* REC-3 */
@@ -116,7 +116,7 @@ static bool walk_break(struct walk *walk, const char *reason)
     return false;
 }
 
-/* All records were seen, or it is broken already. */
+/* Finish the iteration, after the last record or after an error. */
 static bool walk_stop(struct walk *walk)
 {
     if (walk->state != WALK_STATE_GOING) {
@@ -125,7 +125,7 @@ static bool walk_stop(struct walk *walk)
     ASSERT(walk->records_seen == walk->record_count);
     ASSERT(!walk->reason);
     if (walk->next != walk->end) {
-        return walk_break(walk, "bytes are left over behind the last record");
+        return walk_break(walk, "trailing bytes after the last record");
     }
     walk->state = WALK_STATE_ENDED;
     return false;
@@ -143,9 +143,9 @@ bool walk_next(struct walk *walk, struct record_view *ret_view)
     struct cursor cursor = {.at = walk->next, .end = walk->end};
     int32_t bytes = cursor_varint32(&cursor);
     if (bytes < BATCH_RECORD_BYTES_MIN - 1 || bytes > cursor.end - cursor.at) {
-        return walk_break(walk, "its length does not fit into the batch");
+        return walk_break(walk, "record length is invalid or extends past the end of the batch");
     }
-    /* From here on the record's own end is the bound. */
+    /* Limit the cursor to this record. */
     cursor.end = cursor.at + bytes;
     cursor.at++; /* Attributes: none are defined, and Kafka's readers ignore them. */
     int64_t timestamp_delta = cursor_varint64(&cursor);
@@ -158,13 +158,14 @@ bool walk_next(struct walk *walk, struct record_view *ret_view)
         cursor_headers(&cursor, header_count);
     }
     if (cursor.is_broken || header_count < 0 || cursor.at != cursor.end) {
-        return walk_break(walk, "its parts do not fill its length");
+        return walk_break(walk, "record fields are malformed or do not match the record length");
     }
     if (offset_delta <= walk->offset_delta_seen || offset_delta > walk->last_offset_delta) {
-        return walk_break(walk, "its offset does not follow, or passes the batch's last");
+        return walk_break(walk,
+                          "record offset does not increase, or exceeds the batch's last offset");
     }
 
-    /* Wraps, as the builder's subtraction does. */
+    /* May wrap around, like the builder's subtraction. */
     int64_t timestamp = (int64_t)((uint64_t)walk->base_timestamp + (uint64_t)timestamp_delta);
     *ret_view = (struct record_view){
         .offset = walk->base_offset + offset_delta,
@@ -208,7 +209,7 @@ bool record_header_next(struct bytes *headers, struct record_header *ret_header)
     struct cursor cursor = {.at = headers->data, .end = headers->data + headers->count};
     struct record_header header = {.key = cursor_field(&cursor)};
     header.value = cursor_field(&cursor);
-    /* The walk has stepped over these very bytes. */
+    /* walk_next has already validated these bytes. */
     ASSERT(!cursor.is_broken);
     ASSERT(header.key.data);
 
@@ -249,7 +250,7 @@ bool record_ttl_ms(const struct record_view *view, int64_t *ret_ttl_ms)
     if (!record_header_find(view, bytes_of_text(RECORD_TTL_HEADER), &header)) {
         return false;
     }
-    /* As many digits as fit into the number for sure. */
+    /* 18 digits always fit in an int64_t. */
     if (header.value.count == 0 || header.value.count > DIGITS_MAX) {
         return false;
     }

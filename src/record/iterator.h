@@ -1,19 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/iterator - visit the records of a batch where they lie.
+ * A zero-copy iterator over the records of a batch.
  *
- * Part of the path:  journal, segment, network -> batch_verify -> [walk] -> application, index
+ * Each step decodes one record into a view that points into the batch. Every length is
+ * bounds-checked before use, and a record's fields must add up exactly to its declared length.
+ * Record headers are validated too, so iterating over them later cannot fail.
  *
- * A walk is a place in the records' bytes. Each step decodes one record into a view that points
- * into those bytes; nothing is allocated and nothing copied. Every length is held against what is
- * left before it is used, and a record's parts must fill its stated length to the byte. The headers
- * are stepped over too, so that going through them later cannot fail.
- *
- *   records  | record | record | record | ... |
- *                     ^ next                  ^ end
- *
- * A step returns false at the end and at the first mistake alike, so that a loop is one line;
- * walk_end then says which of the two it was.
+ * walk_next returns false both at the end and on an error; walk_end says which it was:
  *
  *     struct walk walk;
  *     walk_init(&walk, &header, records);
@@ -23,14 +16,13 @@
  *     }
  *     err = walk_end(&walk, reterr);
  *
- * Invariants:
- *   REC-3  No byte outside the records is read, and every view lies inside them, whatever they
- *          hold.
- *   REC-4  A walk that ends well has seen as many records as the header says, their offsets
- *          ascending within the header's bounds, and no byte is left over.
+ * See docs/reference/formats/batch.md.
  *
- * Threads: a walk belongs to one thread.   Memory: the views live as long as the records' bytes.
- * Reference: docs/reference/formats/batch.md.
+ * Invariants:
+ *   REC-3  For any input, the iterator reads only inside the records buffer, and every view points
+ *          inside it.
+ *   REC-4  An iteration that ends without error has seen exactly the header's number of records,
+ *          with increasing offsets inside the header's range, and has left no trailing bytes.
  */
 #ifndef RECORD_ITERATOR_H
 #define RECORD_ITERATOR_H
@@ -44,62 +36,60 @@
 #include "record/batch.h"
 #include "record/builder.h"
 
-/* The header that lets a record expire: milliseconds as a decimal number, "60000". */
+/* The record header that sets a time to live, in decimal milliseconds, such as "60000". */
 #define RECORD_TTL_HEADER "pyr.ttl"
 
-/* A record where it lies. A null key or value has data NULL; an empty one has data and count 0. */
+/* A view of a record inside a batch. A key or value is null if its data is NULL, and empty if it
+ * has data and a count of 0. */
 struct record_view {
     int64_t offset;
     int64_t timestamp; /* Milliseconds. */
     struct bytes key;
     struct bytes value;
-    struct bytes headers; /* Encoded; record_header_next goes through them. */
+    struct bytes headers; /* Still encoded; iterate with record_header_next. */
     int32_t header_count;
     int32_t offset_delta;
     struct bytes encoded; /* The whole record, its length varint included. */
 };
 
-/* What ended a walk. */
+/* The state of a record iterator. */
 enum walk_state {
     WALK_STATE_GOING = 0,
-    WALK_STATE_ENDED, /* All records were seen, and nothing is left over. */
+    WALK_STATE_ENDED, /* All records were read, with no trailing bytes. */
     WALK_STATE_BROKEN,
 };
 
-/* A place in the records. Fields are private. */
+/* A record iterator. Fields are private. */
 struct walk {
     const uint8_t *next;
     const uint8_t *end;
     const uint8_t *first;
     int64_t base_offset;
     int64_t base_timestamp;
-    int64_t append_time; /* Every record's time if has_append_time. */
+    int64_t append_time; /* Timestamp of every record, if has_append_time. */
     int32_t record_count;
     int32_t records_seen;
-    int32_t offset_delta_seen; /* -1 before the first. */
+    int32_t offset_delta_seen; /* -1 before the first record. */
     int32_t last_offset_delta;
     bool has_append_time;
     enum walk_state state;
-    const char *reason; /* Of WALK_STATE_BROKEN. */
+    const char *reason; /* Error description, in WALK_STATE_BROKEN. */
 };
 
 /**
- * Begin a walk over @records, the unpacked records of the batch that @header describes.
+ * Start iterating over @records, the uncompressed records of the batch described by @header.
  *
- * @header has passed batch_verify. Keeps @records as long as the walk or a view is used. For a
- * batch that is not packed @records is batch_records(); for others what compress_unpack made.
+ * @header must have passed batch_verify. @records is batch_records() for an uncompressed batch, and
+ * otherwise the output of compress_unpack. It must stay valid while the iterator or any view is in
+ * use.
  */
 void walk_init(struct walk *walk, const struct batch_header *header, struct bytes records);
 
-/** Step to the next record and return whether there was one; @ret_view is untouched if not. */
+/** Advance to the next record and return whether there is one. If not, @ret_view is unchanged. */
 bool walk_next(struct walk *walk, struct record_view *ret_view);
 
-/**
- * Return whether the walk saw the whole batch.
- *
- * Called after walk_next returned false. PYR_ERR_CORRUPT names the first mistake and the number of
- * its record.
- */
+/** Return PYR_OK if the whole batch was decoded, or PYR_ERR_CORRUPT with a message that identifies
+ * the first bad record. Call this after walk_next has returned false. */
 MUST_CHECK enum pyr_err walk_end(const struct walk *walk, struct pyr_error *reterr);
 
 /** Return whether the key or value @field is null, which is not the same as empty. */
@@ -108,10 +98,8 @@ static inline bool record_is_null(struct bytes field)
     return field.data == NULL;
 }
 
-/**
- * Take the first header off @headers, a view's headers or what an earlier call left of them, and
- * return whether there was one.
- */
+/** Decode the first record header in @headers and advance past it. Returns false if none is left.
+ * Initialize @headers from a view's `headers` field. */
 bool record_header_next(struct bytes *headers, struct record_header *ret_header);
 
 /** Find the last header of @view named @key and return whether there is one. */
@@ -119,7 +107,7 @@ bool record_header_find(const struct record_view *view,
                         struct bytes key,
                         struct record_header *ret_header);
 
-/** Return whether @view carries a well-formed time to live; if so put it into @ret_ttl_ms. */
+/** Return whether @view has a well-formed TTL header, and if so store its value in @ret_ttl_ms. */
 bool record_ttl_ms(const struct record_view *view, int64_t *ret_ttl_ms);
 
 #endif /* RECORD_ITERATOR_H */

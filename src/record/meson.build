@@ -12,7 +12,7 @@ record_sources = files(
   'iterator.c')
 record_dependencies = [base_dep, dep_lz4, dep_zlib]
 
-# The decoder of zstd is placed into our memory by calls that its header calls static; without them there is none.
+# The zstd decoder needs zstd's static API to run in caller-provided memory. Without it, zstd is disabled.
 has_zstd = dep_zstd.found() and cc.has_function('ZSTD_initStaticDCtx', dependencies: dep_zstd,
   prefix: '#define ZSTD_STATIC_LINKING_ONLY\n#include <zstd.h>')
 if has_zstd

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/partitioner - murmur2, with Kafka's seed.
- *
- * Reference: A. Appleby's MurmurHash2; org.apache.kafka.common.utils.Utils.murmur2.
+ * References: A. Appleby's MurmurHash2; org.apache.kafka.common.utils.Utils.murmur2.
  */
 #include "record/partitioner.h"
 
@@ -28,7 +26,7 @@ uint32_t partitioner_murmur2(struct bytes key)
         hash = hash * MURMUR_FACTOR ^ word;
     }
     if (rest > 0) {
-        /* The last bytes, the first of them lowest. */
+        /* Load the remaining bytes in little-endian order. */
         uint32_t tail = 0;
         for (size_t index = rest; index > 0; index--) {
             tail = tail << 8 | at[index - 1];

@@ -1,17 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/partitioner - from a record's key to its partition, as Kafka's clients do it.
+ * Maps a record key to a partition, in the same way as Kafka's default partitioner.
  *
- * Part of the path:  producer -> [partitioner] -> builder of that partition
- *
- * Two programs that write the same key must come to the same partition, whatever they are written
- * in. So it is Java's default: murmur2 of the key's bytes, its sign bit cleared, modulo the number
- * of partitions. Records without a key are spread by the producer.
+ * Clients in any language must agree on a key's partition, so this follows the Java client: murmur2
+ * of the key, with the sign bit cleared, modulo the number of partitions. The producer distributes
+ * records without a key itself.
  *
  * Invariants:
- *   REC-8  A key's partition is the one that Kafka's Java client computes.
- *
- * Threads: pure functions.
+ *   REC-8  A key maps to the same partition as in Kafka's Java client.
  */
 #ifndef RECORD_PARTITIONER_H
 #define RECORD_PARTITIONER_H
@@ -20,10 +16,10 @@
 
 #include "base/bytes.h"
 
-/** Return the 32-bit murmur2 of @key under Kafka's seed. Borrows. */
+/** Return the 32-bit murmur2 hash of @key, with Kafka's seed. */
 uint32_t partitioner_murmur2(struct bytes key);
 
-/** Return the partition of @key among @partition_count, which is at least 1. Borrows. */
+/** Return the partition for @key. @partition_count must be at least 1. */
 int32_t partitioner_partition(struct bytes key, int32_t partition_count);
 
 #endif /* RECORD_PARTITIONER_H */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * record/public_record - checking what a program gave, before anything is taken of it.
- */
 #include "record/public_record.h"
 
 static struct record record_of(const struct pyr_record *record, int64_t now_ms)
@@ -15,7 +12,7 @@ static struct record record_of(const struct pyr_record *record, int64_t now_ms)
     };
 }
 
-/* Return an upper bound of what @record takes, without copying its headers. */
+/* Return an upper bound of the encoded size of @record. */
 static size_t record_bytes_max(const struct pyr_record *record)
 {
     ASSERT(record);
@@ -29,8 +26,6 @@ static size_t record_bytes_max(const struct pyr_record *record)
     return bytes;
 }
 
-/* Return whether @record could not be stored as it is: NULL with a length, a header without a key,
- * a negative timestamp. */
 static bool record_is_odd(const struct pyr_record *record)
 {
     ASSERT(record);
@@ -45,8 +40,8 @@ static bool record_is_odd(const struct pyr_record *record)
     return is_odd;
 }
 
-/* Add what @record takes at most to *@bytes. False if it is above @bytes_max: no sum wraps, since
- * each part is compared first. */
+/* Add the maximum encoded size of @record to *@bytes. Returns false if the total exceeds
+ * @bytes_max. Each length is checked before it is added, so the sum cannot overflow. */
 static bool record_bytes_add(const struct pyr_record *record, size_t bytes_max, size_t *bytes)
 {
     ASSERT(record);
@@ -72,27 +67,26 @@ enum pyr_err given_check(const struct pyr_record *records,
     ASSERT(limit->bytes_max > BATCH_HEADER_BYTES);
 
     if (!records || count == 0) {
-        return err_set(reterr, PYR_ERR_INVALID, "there is no record to append");
+        return err_set(reterr, PYR_ERR_INVALID, "an append must contain at least one record");
     }
     size_t bytes = BATCH_HEADER_BYTES;
     for (size_t index = 0; index < count; index++) {
         const struct pyr_record *record = &records[index];
         if (record->header_count > RECORD_HEADERS_MAX) {
             return err_set(reterr, PYR_ERR_TOO_LARGE,
-                           "record %zu has %zu headers; at most %d are taken", index,
+                           "record %zu has %zu headers; the maximum is %d", index,
                            record->header_count, RECORD_HEADERS_MAX);
         }
         if (record_is_odd(record)) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "record %zu: NULL with a length, a header without a key, or a negative "
-                           "timestamp",
+                           "record %zu is invalid: it has a NULL pointer with a nonzero length, a "
+                           "header without a key, or a negative timestamp",
                            index);
         }
         if (!record_bytes_add(record, limit->bytes_max, &bytes)) {
             return err_set(reterr, PYR_ERR_TOO_LARGE,
-                           "with record %zu the batch is above the %zu bytes that it may have "
-                           "here: %s",
-                           index, limit->bytes_max, limit->reason);
+                           "record %zu would make the batch larger than %zu bytes: %s", index,
+                           limit->bytes_max, limit->reason);
         }
     }
     *ret_bytes = bytes;

@@ -1,13 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/public_record - records as programs give and get them: struct pyr_record, and ours.
+ * Validates the public struct pyr_record, and converts it to and from the internal record types.
  *
- * Part of the path:  program -> [given] -> builder;   walk -> [given] -> program
- *
- * The log inside a program and the client of a cluster take the same struct, refuse the same
- * mistakes with the same words, and hand out the same views.
- *
- * Threads: pure functions.   Memory: views lie where the record lies.
+ * The embedded log and the cluster client share this code, so they apply the same checks and report
+ * the same errors. All functions are pure.
  */
 #ifndef RECORD_PUBLIC_RECORD_H
 #define RECORD_PUBLIC_RECORD_H
@@ -16,18 +12,18 @@
 #include "record/builder.h"
 #include "record/iterator.h"
 
-/* How large a batch may be, and what says so, for people. */
+/* The maximum batch size, and an explanation of it for error messages. */
 struct given_limit {
     size_t bytes_max;
     const char *reason;
 };
 
 /**
- * Check @count records that a program gave, and tell in @ret_bytes how large a batch of them can
- * become, its header included.
+ * Validate @count records from the application, and store in @ret_bytes an upper bound of the size
+ * of a batch that contains them.
  *
- * PYR_ERR_INVALID: there is none, or one that could not be stored as it is.
- * PYR_ERR_TOO_LARGE: one has too many headers, or the batch would be above @limit.
+ * Returns PYR_ERR_INVALID if there are no records or one is malformed, and PYR_ERR_TOO_LARGE if a
+ * record has too many headers or the batch would exceed @limit.
  */
 MUST_CHECK enum pyr_err given_check(const struct pyr_record *records,
                                     size_t count,
@@ -35,15 +31,15 @@ MUST_CHECK enum pyr_err given_check(const struct pyr_record *records,
                                     size_t *ret_bytes,
                                     struct pyr_error *reterr);
 
-/** Add @record, which was checked, with its headers; one without a time gets @now_ms. As
- * builder_add. */
+/** Add the validated @record to @builder, like builder_add. A timestamp of 0 is replaced by
+ * @now_ms. */
 MUST_CHECK enum pyr_err given_add(struct builder *builder,
                                   const struct pyr_record *record,
                                   int64_t now_ms,
                                   struct pyr_error *reterr);
 
-/** Return @view as programs see it. @headers has room for @view's, or for RECORD_HEADERS_MAX, which
- * is the most that is shown; it is kept as long as the result is used. */
+/** Convert @view to a struct pyr_record, without copying its data. At most RECORD_HEADERS_MAX
+ * headers are stored in @headers, which must be large enough and must outlive the result. */
 struct pyr_record given_view(const struct record_view *view, struct pyr_header *headers);
 
 #endif /* RECORD_PUBLIC_RECORD_H */
