@@ -1,34 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/buffered_append - the open flush: entries that are with the kernel when wal_append returns.
+ * Appends that are in the page cache when wal_append() returns (WAL_NEED_WRITTEN_NOW).
  *
- * Part of the path:  wal_append, WAL_NEED_WRITTEN_NOW -> [handover] -> page cache
- *
- * A flush for each such entry would cost a block of journal and a device write. Instead an extent
- * is set aside with a header that is marked open, and each entry is written behind the one before
- * by a small buffered write through a second handle. The header cannot know how many entries will
- * come: each proves itself by its own checksum, and the header of the next flush says where they
- * ended.
+ * A flush per entry would cost a WAL block and a device write. Instead an extent is reserved as an
+ * "open flush", and each entry is added by a small buffered write through a second descriptor. The
+ * header cannot hold the entry count, so each entry is validated by its own checksum, and the next
+ * flush's header records where the entries ended.
  *
  *   +--------+-------+-------+----+- - - - - - - - - -+--------------------------
- *   | header | entry | entry | e  |  not yet written   | the next flush: says how
- *   | open   |       |       |    |                    | far this one was used
+ *   | header | entry | entry | e  |  not yet written   | next flush: records how
+ *   | open   |       |       |    |                    | much of this one is used
  *   +--------+-------+-------+----+- - - - - - - - - -+--------------------------
  *   P                             P + used             P + extent
  *
- * The first write to a page covers it whole, from a zeroed buffer: otherwise the kernel would read
- * the page from the device first, which takes as long as a hundred writes.
+ * The first write to a page covers all of it. Otherwise the kernel would first read the page from
+ * the device, which takes as long as a hundred writes.
  *
- * Positions report P + used, never P + extent: what lies between holds nothing, and a durable_upto
- * that covered it would make replay miss it.
+ * Positions report P + used, never P + extent: replay would treat a durable_upto that covers the
+ * unused part as data loss.
  *
- * The extent ends when the next entry does not fit or needs something else, and before a sync: a
- * block that holds durable bytes is not written again (WAL-2). Extents begin small and
- * double while nothing comes between, so that a mixture of policies does not waste the journal.
+ * The extent is closed when an entry does not fit or needs another policy, and before a sync, since
+ * a block with durable bytes is never rewritten (WAL-2). Extents start small and double, so that
+ * mixed sync policies waste little space.
  *
- * Failure modes: a write fails -> the journal fails, and the entry was not appended
- *
- * Threads: the journal's owner; the write blocks, for as long as the page cache takes.
+ * A write error fails the WAL.
  */
 #include "base/assert.h"
 #include "wal/internal.h"
@@ -38,7 +33,7 @@ enum {
     EXTENT_BYTES_MAX = 256 << 10,
 };
 
-/* Return the handle of @file that goes through the page cache. */
+/* Open file->buffered if it is not open yet. */
 static int handle_get(struct wal *wal, struct wal_file *file)
 {
     ASSERT(file->file);
@@ -52,7 +47,6 @@ static int handle_get(struct wal *wal, struct wal_file *file)
     return io_open(wal->io, path, IO_OPEN_WRITE, &file->buffered);
 }
 
-/* Report what of the open flush is written, if nothing before it is still on its way. */
 void wal_handover_progress(struct wal *wal)
 {
     ASSERT(!wal->open || wal->open->state == WAL_FLUSH_STATE_OPEN);
@@ -70,8 +64,8 @@ void wal_handover_progress(struct wal *wal)
     ASSERT(wal->written_position >= wal->durable_position);
 }
 
-/* Write the bytes of the open flush from where it was written to where it is used; a page that was
- * not touched before is written to its end. */
+/* Write the new bytes of the open flush. A page that is touched for the first time is written
+ * whole. */
 static enum pyr_err extent_write(struct wal *wal, struct wal_flush *flush, struct pyr_error *reterr)
 {
     uint32_t from = flush->written;
@@ -93,7 +87,7 @@ static enum pyr_err extent_write(struct wal *wal, struct wal_flush *flush, struc
                             flush->file->slot);
         reason.code = PYR_ERR_IO;
         wal_fail(wal, &reason);
-        return err_set(reterr, PYR_ERR_FAILED, "the journal has failed: %s", reason.message);
+        return err_set(reterr, PYR_ERR_FAILED, "the WAL has failed: %s", reason.message);
     }
     flush->written = flush->used;
     return PYR_OK;
@@ -114,7 +108,7 @@ void wal_handover_close(struct wal *wal)
     };
     wal->tail_end = flush->header.position + flush->used;
     wal->is_last_empty = false;
-    wal->repeat_count = 0; /* Entries of state never stand in an open flush. */
+    wal->repeat_count = 0; /* An open flush never holds state entries. */
     wal->repeat_list = 1 - wal->repeat_list;
     flush->state = WAL_FLUSH_STATE_WRITTEN;
     wal->open = NULL;
@@ -123,7 +117,6 @@ void wal_handover_close(struct wal *wal)
     wal_flush_retire(wal);
 }
 
-/* Begin an extent that takes an entry of @entry_bytes. */
 static enum pyr_err extent_begin(struct wal *wal, uint64_t entry_bytes, struct pyr_error *reterr)
 {
     ASSERT(!wal->gathering || !wal->open);

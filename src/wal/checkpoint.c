@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/checkpoint - the two twin files, the landmarks, and the course of a checkpoint.
+ * States of a checkpoint:
  *
  *               begin            job done         mark appended         mark durable
  *   NONE -----------> WRITING ------------> MARKING ----------> MARKED ------------> NONE
  *     ^                  |
- *     +------------------+  no space, no memory: the old checkpoint stands
+ *     +------------------+  out of space or memory: the old checkpoint remains
  */
 #include "wal/checkpoint.h"
 
@@ -13,7 +13,6 @@
 #include "base/endian.h"
 #include "wal/internal.h"
 
-/* A landmark is set when this share of a file was written since the last. */
 enum { LANDMARKS_PER_FILE = 64 };
 
 void wal_checkpoint_encode(const struct wal_checkpoint *checkpoint,
@@ -69,7 +68,7 @@ bool wal_checkpoint_decode(struct bytes body, struct wal_checkpoint *ret_checkpo
     return true;
 }
 
-/* -- The twin files -- */
+/* -- The checkpoint and run files -- */
 
 enum pyr_err wal_checkpoint_write(struct io *io,
                                   const char *folder,
@@ -85,7 +84,8 @@ enum pyr_err wal_checkpoint_write(struct io *io,
     ASSERT(image.count >= body_bytes);
     image.data = io_alloc(io, image.count, BLOCK_BYTES);
     if (!image.data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a checkpoint of %llu bytes",
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory for a WAL checkpoint of %llu bytes",
                        (unsigned long long)body_bytes);
     }
     uint8_t *body = image.data + WAL_TWIN_HEADER_BYTES;
@@ -119,7 +119,8 @@ enum pyr_err wal_checkpoint_read(struct io *io,
     ASSERT(twin.memory);
     if (!wal_checkpoint_decode(twin.body, ret_checkpoint)) {
         wal_twin_free(io, &twin);
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' makes no sense", folder);
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "'%s/checkpoint' is corrupt: invalid file size or resume position", folder);
     }
     *ret_twin = twin;
     return PYR_OK;
@@ -137,7 +138,7 @@ enum pyr_err wal_run_write(struct io *io,
     struct bytes_mut image = {.count = (size_t)wal_twin_image_bytes(WAL_RUN_BYTES)};
     image.data = io_alloc(io, image.count, BLOCK_BYTES);
     if (!image.data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to write '%s/run'", folder);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory writing '%s/run'", folder);
     }
     put_le64(image.data + WAL_TWIN_HEADER_BYTES, run->run);
     put_le64(image.data + WAL_TWIN_HEADER_BYTES + 8, run->random);
@@ -166,7 +167,8 @@ enum pyr_err wal_run_read(struct io *io,
     }
     if (twin.body.count != WAL_RUN_BYTES) {
         wal_twin_free(io, &twin);
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/run' makes no sense", folder);
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "'%s/run' is corrupt: its body has the wrong length", folder);
     }
     *ret_run = (struct wal_run){
         .run = get_le64(twin.body.data),
@@ -177,7 +179,7 @@ enum pyr_err wal_run_read(struct io *io,
     return PYR_OK;
 }
 
-/* -- Landmarks -- */
+/* -- Resume points -- */
 
 void wal_landmark_add(struct wal *wal, const struct wal_link *link)
 {
@@ -194,8 +196,7 @@ void wal_landmark_add(struct wal *wal, const struct wal_link *link)
             return;
         }
     }
-    /* The table holds all that the files can; more files than that were left by other options, and
-     * their replay begins a little earlier. */
+    /* The table can fill up only if files_max was lowered. Replay then starts a little earlier. */
     if (wal->landmark_count < wal->landmarks_max) {
         wal->landmarks[wal->landmark_count++] = *link;
     }
@@ -234,7 +235,7 @@ static void landmarks_trim(struct wal *wal, uint64_t position)
     wal->landmark_count = kept;
 }
 
-/* -- The course of a checkpoint -- */
+/* -- Running a checkpoint -- */
 
 static void work_run(struct io_job *job)
 {
@@ -264,7 +265,7 @@ static void work_done(struct io_job *job)
         work->state = WAL_CHECKPOINT_NONE;
         bool can_wait = work->err == PYR_ERR_DISK_FULL || work->err == PYR_ERR_NO_MEMORY;
         if (!can_wait) {
-            wal_fail(wal, &work->reason); /* WAL-4: a failed sync is not tried again. */
+            wal_fail(wal, &work->reason); /* WAL-4: a failed sync is never retried. */
         }
     }
     wal_pump(wal);
@@ -275,17 +276,18 @@ static enum pyr_err begin_check(const struct wal *wal, struct bytes body, struct
     ASSERT(body.data || body.count == 0);
 
     if (wal->state == WAL_STATE_FAILED) {
-        return err_set(reterr, PYR_ERR_FAILED, "the journal has failed: %s", wal->reason.message);
+        return err_set(reterr, PYR_ERR_FAILED, "the WAL has failed: %s", wal->reason.message);
     }
     if (wal->state != WAL_STATE_OPEN) {
-        return err_set(reterr, PYR_ERR_CLOSED, "the journal in '%s' is closing", wal->folder);
+        return err_set(reterr, PYR_ERR_CLOSED, "cannot checkpoint: the WAL in '%s' is closing",
+                       wal->folder);
     }
     if (wal->checkpoint.state != WAL_CHECKPOINT_NONE) {
-        return err_set(reterr, PYR_ERR_BUSY, "a checkpoint is being made");
+        return err_set(reterr, PYR_ERR_BUSY, "a WAL checkpoint is in progress; retry later");
     }
     if (body.count > (size_t)WAL_CHECKPOINT_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "a checkpoint of %zu bytes is above the limit",
-                       body.count);
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "WAL checkpoint of %zu bytes exceeds the size limit", body.count);
     }
     return PYR_OK;
 }
@@ -304,7 +306,7 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
     struct bytes_mut image = {.count = (size_t)wal_twin_image_bytes(body_bytes)};
     image.data = io_alloc(wal->io, image.count, BLOCK_BYTES);
     if (!image.data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a checkpoint of %zu bytes",
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a WAL checkpoint of %zu bytes",
                        body.count);
     }
     struct wal_checkpoint checkpoint = {
@@ -332,8 +334,8 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
     return PYR_OK;
 }
 
-/* Append the mark. What keeps it out ends by itself, but for a full disk at the stop: then the
- * checkpoint stands and nothing is freed. */
+/* Try to append the checkpoint's mark; the next poll retries. If the disk is full during shutdown,
+ * give up: the checkpoint is valid, but no files are freed. */
 static void mark_append(struct wal *wal)
 {
     ASSERT(wal->checkpoint.state == WAL_CHECKPOINT_MARKING);
@@ -367,7 +369,7 @@ static void files_free(struct wal *wal)
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         if (file->state == WAL_FILE_USED && file->generation < generation) {
-            ASSERT(!file->is_unsynced); /* WAL-5: the mark behind it is durable, so it is too. */
+            ASSERT(!file->is_unsynced); /* WAL-5: it precedes the durable mark. */
             file->state = WAL_FILE_FREE;
         }
     }
@@ -400,7 +402,7 @@ enum pyr_err wal_checkpoint_result(const struct wal *wal, struct pyr_error *rete
 {
     const struct wal_checkpoint_work *work = &wal->checkpoint;
     if (work->state == WAL_CHECKPOINT_WRITING) {
-        return err_set(reterr, PYR_ERR_BUSY, "a checkpoint is being made");
+        return err_set(reterr, PYR_ERR_BUSY, "a WAL checkpoint is in progress; retry later");
     }
     ASSERT(!work->image.data);
     return work->err == PYR_OK ? PYR_OK : err_set(reterr, work->err, "%s", work->reason.message);

@@ -1,32 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/checkpoint - what replay begins at, and the run number: the journal's two twin files.
+ * The WAL's two metadata files: `checkpoint` (where replay starts) and `run` (the number of
+ * starts).
  *
- * Body of `checkpoint`:   0 u64 number        32 u64 run of the flush before
- *                         8 u64 file bytes    40 u64 sequence of it
- *                        16 u64 durable_upto  48 u64 checksum of its header
- *                        24 u64 resume at     56 u32 bytes used of it   60 u32 zero
- *                        64 the caller's body
- * Body of `run`:          0 u64 run            8 u64 a random number drawn at that start
- *                        16 u64 files that the journal had then at least
+ *   Body of `checkpoint`:   0 u64 number        32 u64 run of the previous flush
+ *                           8 u64 file bytes    40 u64 its sequence number
+ *                          16 u64 durable_upto  48 u64 its header checksum
+ *                          24 u64 resume at     56 u32 its bytes used   60 u32 zero
+ *                          64 the caller's body
+ *   Body of `run`:          0 u64 run            8 u64 random number drawn at that start
+ *                          16 u64 number of WAL files at that start
  *
- * A checkpoint:   1. the job replaces `checkpoint` (new, sync, rename, sync folder)
- *                 2. its mark, with number and place, goes into the journal, durable
- *                 3. files wholly below the place are FREE, to be recycled
+ * A checkpoint has three steps:
+ *   1. A job atomically replaces the `checkpoint` file.
+ *   2. A mark with the checkpoint's number and position is appended to the WAL and made durable.
+ *   3. Files entirely below that position become FREE and can be recycled.
  *
- * The mark says that this checkpoint was made: should an older `checkpoint` come back, replay finds
- * a mark with a higher number and refuses, rather than begin at files that hold something else now.
+ * If an older `checkpoint` file is ever restored, replay finds a mark with a higher number and
+ * fails, instead of reading files that have been recycled.
  *
- * A replay can begin only where a flush does, with that flush's predecessor known. Such links are
- * remembered while the journal is written, some 64 a file (landmarks); a checkpoint begins at the
- * last one at or below the position that its caller names.
+ * Replay can start only at a flush whose predecessor is known. About 64 such resume points per file
+ * are kept in memory, and a checkpoint uses the last one at or below its caller's position.
  *
  * Invariants:
- *   CHK-1  A checkpoint never resumes above the position that its caller named.
- *   CHK-2  A new checkpoint has a higher number and resumes no earlier than the one before.
+ *   CHK-1  A checkpoint never resumes above the position that its caller gave.
+ *   CHK-2  A new checkpoint has a higher number than the previous one and resumes no earlier.
  *
- * Threads: the journal's owner; the job touches its struct only.   Memory: one image, from begin to
- * the end of the job.
+ * Threads: the WAL's owner; the job touches only its own struct.
  */
 #ifndef WAL_CHECKPOINT_H
 #define WAL_CHECKPOINT_H
@@ -47,16 +47,16 @@ struct wal_checkpoint {
 
 struct wal_run {
     uint64_t run;
-    uint64_t random; /* Tells a rolled-back storage that counts up again from its former self. */
-    uint64_t files;  /* Fewer than these at a start: some are missing. */
+    uint64_t random; /* Distinguishes a rolled-back disk that reaches the same run again. */
+    uint64_t files;  /* Finding fewer files at startup means that some are missing. */
 };
 
-/* A checkpoint on its way. */
+/* A checkpoint in progress. */
 struct wal_checkpoint_work {
     int state;       /* enum wal_checkpoint_state. */
-    uint64_t number; /* Of the last one that is durable, or of the one on its way. */
+    uint64_t number; /* Number of the last checkpoint written. */
     struct wal_link resume;
-    uint64_t mark_end; /* Journal position of the mark's end. */
+    uint64_t mark_end; /* WAL position of the mark's end. */
     struct io_job job;
     struct io *io;
     const char *folder;
@@ -65,14 +65,14 @@ struct wal_checkpoint_work {
     struct pyr_error reason;
 };
 
-/** Write what stands before the caller's body to @data. */
+/** Encode the checkpoint fields that precede the caller's body into @data. */
 void wal_checkpoint_encode(const struct wal_checkpoint *checkpoint,
                            uint8_t data[WAL_CHECKPOINT_HEADER_BYTES]);
 
-/** Read a checkpoint from @body, which it borrows; return whether it makes sense. */
+/** Decode a checkpoint and return whether it is valid. The result points into @body. */
 bool wal_checkpoint_decode(struct bytes body, struct wal_checkpoint *ret_checkpoint);
 
-/** Write a checkpoint file at once, for a new journal or a repair. Blocks. */
+/** Write a checkpoint file synchronously, for a new WAL or a repair. */
 MUST_CHECK enum pyr_err wal_checkpoint_write(struct io *io,
                                              const char *folder,
                                              const struct wal_identity *identity,
@@ -93,8 +93,8 @@ MUST_CHECK enum pyr_err wal_run_read(struct io *io,
                                      struct wal_run *ret_run,
                                      struct pyr_error *reterr);
 
-/** Read the file `checkpoint`; errors as wal_twin_read(). @ret_checkpoint's body lies in @ret_twin,
- * which gives: wal_twin_free. Blocks. */
+/** Read the `checkpoint` file; errors as for wal_twin_read(). The body points into @ret_twin, which
+ * the caller must free with wal_twin_free(). Blocks. */
 MUST_CHECK enum pyr_err wal_checkpoint_read(struct io *io,
                                             const char *folder,
                                             const struct wal_identity *identity,

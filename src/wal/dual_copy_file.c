@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * wal/dual_copy_file - writing, reading and judging the two copies.
- */
 #include "wal/dual_copy_file.h"
 
 #include <errno.h>
@@ -66,7 +63,7 @@ void wal_twin_seal(struct bytes_mut image,
     memset(data + used, 0, image.count - used);
 }
 
-/* Let @file have room for @bytes; where there is none, it keeps what it had (TWIN-3). */
+/* Preallocate @bytes for @file. On failure the file keeps its previous space (TWIN-3). */
 static int room_take(struct io *io, struct io_file *file, int64_t bytes)
 {
     ASSERT(bytes > 0);
@@ -79,14 +76,14 @@ static int room_take(struct io *io, struct io_file *file, int64_t bytes)
     }
     error = io_allocate(io, file, bytes);
     if (error != 0 && error != EOPNOTSUPP) {
-        int ignored = io_truncate(io, file, before); /* What it got of the rest is for others. */
+        int ignored = io_truncate(io, file, before); /* Release the partial allocation. */
         (void)ignored;
         return error;
     }
     return 0;
 }
 
-/* Make both copies of @image the synced contents of @file; return 0 or an errno value. */
+/* Write both copies of @image to @file and sync it. Return 0 or an errno value. */
 static int twin_fill(struct io *io, struct io_file *file, struct bytes image)
 {
     ASSERT(image.count > 0);
@@ -98,7 +95,7 @@ static int twin_fill(struct io *io, struct io_file *file, struct bytes image)
         error = io_write_whole(io, file, image, (int64_t)(copy * image.count), false);
     }
     if (error == 0) {
-        error = io_truncate(io, file, bytes); /* The room may be that of a longer one. */
+        error = io_truncate(io, file, bytes); /* The reserved space may be longer. */
     }
     return error != 0 ? error : io_sync(io, file);
 }
@@ -121,15 +118,15 @@ static int twin_write_new(struct io *io, const char *path, struct bytes image)
     error = twin_fill(io, file, image);
     io_close(io, file);
     if (error != 0) {
-        /* What a failed sync has forgotten, the next one of the same file may not bring back. */
+        /* A later sync of the same file may not write the pages that a failed sync dropped. */
         int ignored = io_remove(io, path);
         (void)ignored;
     }
     return error;
 }
 
-/* Keep @bytes at @path_new for the next replacement: what the old file had is free now. Where that
- * is gone already, the next one tries its luck. */
+/* Reserve @bytes at @path_new for the next replacement, using the space that the old file freed.
+ * Best effort. */
 static void spare_keep(struct io *io, const char *path_new, int64_t bytes)
 {
     ASSERT(path_new);
@@ -169,8 +166,8 @@ enum pyr_err wal_twin_write(struct io *io,
     }
     error = io_sync_folder(io, name->folder); /* TWIN-1 */
     if (error != 0) {
-        /* Whether the rename is durable is not known: no code that invites to try again. */
-        (void)err_set_errno(reterr, error, "sync folder '%s'", name->folder);
+        /* The rename may or may not be durable, so return a code that is not retried. */
+        (void)err_set_errno(reterr, error, "sync directory '%s'", name->folder);
         return err_recode(reterr, PYR_ERR_IO);
     }
     spare_keep(io, path_new, (int64_t)(COPIES * image.count));
@@ -220,16 +217,18 @@ static enum pyr_err verdict_error(enum verdict verdict, const char *path, struct
     case VERDICT_GOOD:
         return PYR_OK;
     case VERDICT_VERSION:
-        return err_set(reterr, PYR_ERR_VERSION, "'%s' was written by a newer version", path);
+        return err_set(reterr, PYR_ERR_VERSION, "'%s' was written by a newer version of Pyralog",
+                       path);
     case VERDICT_FOREIGN:
-        return err_set(reterr, PYR_ERR_FOREIGN, "'%s' belongs to another storage or shard", path);
+        return err_set(reterr, PYR_ERR_FOREIGN, "'%s' belongs to another data directory or shard",
+                       path);
     case VERDICT_BAD:
         break;
     }
     return err_set(reterr, PYR_ERR_CORRUPT, "'%s': both copies fail their checksum", path);
 }
 
-/* Judge the copies in the @count bytes at @memory and fill *@ret_twin from the first good one. */
+/* Validate both copies in @whole, and fill @twin from a good one. */
 static enum verdict twin_choose(struct bytes whole,
                                 enum wal_twin_kind kind,
                                 const struct wal_identity *identity,
@@ -251,7 +250,6 @@ static enum verdict twin_choose(struct bytes whole,
     return twin->body.data ? VERDICT_GOOD : worst; /* TWIN-2 */
 }
 
-/* Read all of @file into memory of @twin and tell how much it is in @ret_bytes. */
 static enum pyr_err twin_load(struct io *io,
                               struct io_file *file,
                               const char *path,
@@ -265,15 +263,15 @@ static enum pyr_err twin_load(struct io *io,
     int64_t bytes = 0;
     int error = io_bytes(io, file, &bytes);
     if (error != 0) {
-        return err_set_errno(reterr, error, "measure '%s'", path);
+        return err_set_errno(reterr, error, "get the length of '%s'", path);
     }
     if (bytes <= 0 || bytes > TWIN_BYTES_MAX || bytes % (INT64_C(1) * COPIES * BLOCK_BYTES) != 0) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s' has %lld bytes, which cannot be", path,
-                       (long long)bytes);
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s' is corrupt: invalid length of %lld bytes",
+                       path, (long long)bytes);
     }
     twin->memory = io_alloc(io, (size_t)bytes, BLOCK_BYTES);
     if (!twin->memory) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to read '%s'", path);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", path);
     }
     error = wal_disk_read(io, file, (struct bytes_mut){twin->memory, (size_t)bytes}, 0);
     if (error != 0) {

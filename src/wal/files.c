@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/files - the table of files, and the making and recycling of one.
- *
- * The table has a row per file and is small (at most WAL_FILES_MAX and the reserved ones), so it is
- * searched from end to end: rolls and checkpoints are the only ones who ask.
+ * The file table is small and is not searched per append, so all lookups are linear.
  */
 #include "wal/files.h"
 
@@ -25,8 +22,7 @@ void wal_files_path(const struct wal_files *files, uint32_t slot, char path[PATH
     (void)snprintf(path, PATH_BYTES_MAX, "%s/%08u.wal", files->folder, slot);
 }
 
-/* Return whether @name is that of a journal file, and its slot; or of one half made, with @suffix
- * ".new". */
+/* Return whether @name is a slot number followed by @suffix, and parse the number. */
 static bool name_has_slot(const char *name, const char *suffix, uint32_t *ret_slot)
 {
     ASSERT(name);
@@ -46,7 +42,7 @@ static bool name_has_slot(const char *name, const char *suffix, uint32_t *ret_sl
     return true;
 }
 
-/* Open the file at @path, past the page cache where the file system can. */
+/* Open @path with O_DIRECT if the file system supports it. */
 static int file_open(struct io *io,
                      const char *path,
                      uint32_t flags,
@@ -81,10 +77,12 @@ static enum pyr_err identity_check(const struct wal_files *files,
     bool is_ours = memcmp(ours->storage_id, its->storage_id, WAL_STORAGE_ID_BYTES) == 0 &&
                    ours->shard == its->shard;
     if (!is_ours) {
-        return err_set(reterr, PYR_ERR_FOREIGN, "'%s' belongs to another storage or shard", path);
+        return err_set(reterr, PYR_ERR_FOREIGN, "'%s' belongs to another data directory or shard",
+                       path);
     }
     if (ours->file_bytes != its->file_bytes) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s' is one of files of %llu bytes, not of %llu",
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "'%s' is from a WAL with a file size of %llu bytes, but this WAL uses %llu",
                        path, (unsigned long long)its->file_bytes,
                        (unsigned long long)ours->file_bytes);
     }
@@ -109,7 +107,8 @@ static enum pyr_err headers_judge(struct wal_files *files,
         enum wal_header_verdict verdict =
             wal_file_header_decode(blocks + copy * BLOCK_BYTES, &headers[copy]);
         if (verdict == WAL_HEADER_VERSION) {
-            return err_set(reterr, PYR_ERR_VERSION, "'%s' was written by a newer version", path);
+            return err_set(reterr, PYR_ERR_VERSION,
+                           "'%s' was written by a newer version of Pyralog", path);
         }
         if (verdict != WAL_HEADER_GOOD) {
             file->headers_bad++;
@@ -119,7 +118,7 @@ static enum pyr_err headers_judge(struct wal_files *files,
             files->identity.file_bytes = headers[copy].identity.file_bytes;
         }
         if (!files->has_identity) {
-            files->identity = headers[copy].identity; /* An inspection takes what is there. */
+            files->identity = headers[copy].identity; /* Inspection accepts any identity. */
             files->has_identity = true;
         }
         enum pyr_err err = identity_check(files, &headers[copy], path, reterr);
@@ -162,7 +161,7 @@ static enum pyr_err length_check(const struct wal_files *files,
     return PYR_OK;
 }
 
-/* Sync what was found before it is trusted, and read its headers. */
+/* Sync the file, so that whatever replay reads is durable, and read its headers. */
 static enum pyr_err file_examine(struct wal_files *files,
                                  struct wal_file *file,
                                  uint8_t *blocks,
@@ -179,11 +178,11 @@ static enum pyr_err file_examine(struct wal_files *files,
     int64_t bytes = 0;
     error = io_bytes(files->io, file->file, &bytes);
     if (error != 0) {
-        return err_set_errno(reterr, error, "measure '%s'", path);
+        return err_set_errno(reterr, error, "get the length of '%s'", path);
     }
     if (bytes < WAL_FILE_DATA_POSITION) {
         file->state = WAL_FILE_DAMAGED;
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s' was cut to %lld bytes", path,
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s' is truncated to %lld bytes", path,
                        (long long)bytes);
     }
     error =
@@ -227,15 +226,16 @@ static enum pyr_err file_add(struct wal_files *files,
         is_twice = is_twice || files->rows[index].generation == file->generation;
     }
     if (is_twice && !files->is_read_only) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s' has the generation %llu of another file",
-                       path, (unsigned long long)file->generation);
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "'%s' has the same generation (%llu) as another WAL file", path,
+                       (unsigned long long)file->generation);
     }
     files->generation_next =
         file->generation >= files->generation_next ? file->generation + 1 : files->generation_next;
     return PYR_OK;
 }
 
-/* Remove what a crash left half made, and count the others. */
+/* Remove partly created files that a crash left behind, and count the complete ones. */
 static enum pyr_err entries_sift(struct wal_files *files,
                                  const struct io_entries *entries,
                                  uint32_t *ret_count,
@@ -274,7 +274,7 @@ static enum pyr_err entries_add(struct wal_files *files,
 
     uint8_t *blocks = io_alloc(files->io, WAL_FILE_DATA_POSITION, BLOCK_BYTES);
     if (!blocks) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to read '%s'", files->folder);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", files->folder);
     }
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < entries->count && err == PYR_OK; index++) {
@@ -317,7 +317,8 @@ enum pyr_err wal_files_open(struct wal_files *files,
         files->rows = io_alloc(files->io, (files->rows_max + 1) * sizeof files->rows[0],
                                _Alignof(struct wal_file));
         err = files->rows ? entries_add(files, &entries, reterr)
-                          : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %u files", count);
+                          : err_set(reterr, PYR_ERR_NO_MEMORY,
+                                    "out of memory for a table of %u WAL files", count);
     }
     io_entries_free(files->io, &entries);
     return err;
@@ -384,7 +385,7 @@ uint32_t wal_files_count(const struct wal_files *files, enum wal_file_state stat
 
 /* -- Preparing -- */
 
-/* Write both headers of @file, one after the other if @is_durable. Return 0 or an errno value. */
+/* Write both header copies. If @is_durable, the first is durable before the second is written. */
 static int headers_write(const struct wal_prepare *prepare, bool is_durable)
 {
     ASSERT(prepare->file);
@@ -421,7 +422,6 @@ static int zeros_write(struct wal_prepare *prepare)
     return error;
 }
 
-/* Write the name of the file of @prepare, with @suffix, to @path. */
 static void prepare_path(const struct wal_prepare *prepare,
                          const char *suffix,
                          char path[PATH_BYTES_MAX])
@@ -433,7 +433,7 @@ static void prepare_path(const struct wal_prepare *prepare,
                    suffix);
 }
 
-/* Give the filled file at @path_new its headers and its name. Return 0 or an errno value. */
+/* Write the headers of the filled file at @path_new, sync it and rename it. */
 static int file_finish(struct wal_prepare *prepare, const char *path_new)
 {
     ASSERT(prepare->file);
@@ -463,7 +463,8 @@ void wal_prepare_give_up(struct wal_prepare *prepare)
     prepare_path(prepare, ".new", path_new);
     io_close(prepare->io, prepare->file);
     prepare->file = NULL;
-    int ignored = io_remove(prepare->io, path_new); /* Gives back its space; open does so too. */
+    /* Best effort; the next startup removes it too. */
+    int ignored = io_remove(prepare->io, path_new);
     (void)ignored;
 }
 
@@ -488,7 +489,7 @@ static void file_make(struct wal_prepare *prepare)
         error = file_finish(prepare, path_new);
     }
     if (error != 0) {
-        prepare->err = err_set_errno(&prepare->reason, error, "fill '%s'", path_new);
+        prepare->err = err_set_errno(&prepare->reason, error, "preallocate '%s'", path_new);
         wal_prepare_give_up(prepare);
     }
 }
@@ -639,7 +640,7 @@ enum pyr_err wal_files_heal(struct wal_files *files,
 
     uint8_t *block = io_alloc(files->io, BLOCK_BYTES, BLOCK_BYTES);
     if (!block) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to heal a header");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory repairing a WAL file header");
     }
     struct wal_prepare prepare = {
         .io = files->io,
@@ -650,7 +651,7 @@ enum pyr_err wal_files_heal(struct wal_files *files,
     int error = headers_write(&prepare, true);
     io_free(files->io, block);
     if (error != 0) {
-        return err_set_errno(reterr, error, "heal the header of '%s/%08u.wal'", files->folder,
+        return err_set_errno(reterr, error, "repair the header of '%s/%08u.wal'", files->folder,
                              file->slot);
     }
     file->headers_bad = 0;

@@ -1,33 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/files - the journal's files: found at open, made and recycled in the background.
+ * The table of WAL files, and the creation, growth and recycling of a file.
  *
- * Part of the path:  flush -> [files] -> io
+ * A file is named after its slot number and is never renamed or shortened. The generation in its
+ * header increases each time the file is reused, and orders the files in the WAL.
  *
- * A file is named by its slot number and keeps its name, length and extents for life. What it holds
- * is said by the generation in its header, which is raised each time the file is used anew;
- * generations give the order of the files in the journal.
- *
- *        made (job)                        a flush goes there         checkpoint's mark is durable
- *   -- --------------> READY (generation) ------------------> USED ---------------------------+
+ *       created (job)                       first flush              checkpoint mark is durable
+ *   -----------------> READY (generation) ------------------> USED ---------------------------+
  *                        ^                                                                    |
- *                        +---- PREPARING <---- recycled (job): a raised generation ---- FREE <+
+ *                        +---- PREPARING <---- recycled (job): a new generation ------- FREE <+
  *
- * Making:     1. create `<slot>.new`, reserve its space   2. write zeros and both headers
- *             3. sync   4. rename to `<slot>.wal`   5. sync the folder
- * Recycling:  1. write header copy 0 durably   2. copy 1 durably
+ *   Creating:   create and preallocate `<slot>.new`, write zeros and both headers, sync,
+ *               rename to `<slot>.wal`, sync the directory.
+ *   Recycling:  write header copy 0 durably, then copy 1.
+ *   Growing:    extend the file durably, then rewrite both headers as for recycling.
  *
- * So a file named .wal always has its full length, written extents, and one good header at least;
- * if none is good, something else than a crash did it.
+ * So after any crash a .wal file has at least one good header and at least the length that the
+ * header records. Anything else is corruption.
  *
- * Failure modes: disk full while making -> the .new file is removed, PYR_ERR_DISK_FULL
- *                anything else -> the journal fails (a file that may be half made is not trusted)
+ * If the disk fills up during creation, the .new file is removed and the error is
+ * PYR_ERR_DISK_FULL. An I/O error fails the WAL.
  *
  * Invariants:
- *   WALX-1  A READY or USED file has two good headers on stable storage, and its name too.
- *   WALX-2  Generations are never used twice, whatever crashes come between.
+ *   WALX-1  The name and both headers of a READY or USED file are on stable storage.
+ *   WALX-2  A generation is never used twice, even across crashes.
  *
- * Threads: the journal's owner; wal_prepare_run() on a pool thread, touching its own struct only.
+ * Threads: the WAL's owner. wal_prepare_run() and wal_prepare_grow() run on a pool thread.
  */
 #ifndef WAL_FILES_H
 #define WAL_FILES_H
@@ -35,16 +33,15 @@
 #include "io/io.h"
 #include "wal/format.h"
 
-/* Zeros are written in pieces of this size: each holds up the journal, on the same device, for as
- * long as it takes. */
+/* Zeros are written in chunks of this size, since each write delays appends on the same device. */
 #define WAL_ZERO_BYTES (1 << 17)
 
 enum wal_file_state {
-    WAL_FILE_FREE,      /* Nothing in it is needed. */
-    WAL_FILE_PREPARING, /* A job has it. */
-    WAL_FILE_READY,     /* A spare. */
-    WAL_FILE_USED,      /* Flushes of the journal are in it, or go to it. */
-    WAL_FILE_DAMAGED,   /* Both headers are bad; only met by an inspection. */
+    WAL_FILE_FREE,      /* Holds nothing that is still needed. */
+    WAL_FILE_PREPARING, /* Being recycled by a job. */
+    WAL_FILE_READY,     /* Preallocated and ready for use. */
+    WAL_FILE_USED,      /* Active, or holds flushes that replay needs. */
+    WAL_FILE_DAMAGED,   /* Bad headers or length; only during inspection. */
 };
 
 struct wal_file {
@@ -53,21 +50,21 @@ struct wal_file {
     uint64_t generation; /* 0: not known. */
     uint64_t bytes;      /* Usable length; less than identity.file_bytes until fully grown. */
     struct io_file *file;
-    struct io_file *buffered; /* Through the page cache; opened when it is needed. */
+    struct io_file *buffered; /* Descriptor without O_DIRECT; opened on demand. */
     bool is_unsynced;         /* Has written bytes that no sync or durable write covers. */
-    bool is_sync_due;         /* The sync round has it before it. */
-    bool is_half;             /* Its two headers differ: a crash met its recycling. */
-    uint8_t headers_bad;      /* How many of the two failed their check. */
+    bool is_sync_due;         /* The running sync round has yet to sync it. */
+    bool is_half;             /* A crash interrupted a header update. */
+    uint8_t headers_bad;      /* Header copies that failed validation. */
 };
 
 struct wal_files {
     struct io *io;
     struct wal_identity identity;
     bool has_identity;
-    const char *folder; /* Borrowed from the journal. */
+    const char *folder; /* Borrowed from the WAL. */
     bool is_direct;
     bool is_read_only;
-    bool is_frugal; /* Files are recycled, but none is made. */
+    bool is_frugal; /* Recycle files, but do not create or grow any. */
     struct wal_file *rows;
     uint32_t count;
     uint32_t short_count; /* Files that are not fully grown. */
@@ -79,15 +76,15 @@ struct wal_files_options {
     struct io *io;
     const char *folder;
     const struct wal_identity
-        *identity;     /* file_bytes 0: not known yet. NULL: take what is there. */
-    uint32_t rows_max; /* At least; more if more are there. */
+        *identity;     /* file_bytes may be 0 if unknown. NULL accepts any identity. */
+    uint32_t rows_max; /* Table capacity; raised if more files exist. */
     bool is_read_only; /* Inspection: sync nothing, change nothing. */
     bool without_direct;
 };
 
-/** Open all files in the folder, sync them, and read their headers. @files is deinit'ed after
- * failure too. PYR_ERR_CORRUPT names a file whose headers are both bad or whose length is wrong
- * (but for a read-only opening, which marks it). Blocks. */
+/** Open and sync all files in the directory, and read their headers. Call wal_files_close() even
+ * after a failure. A file with two bad headers or a wrong length causes PYR_ERR_CORRUPT, or in
+ * read-only mode is marked as damaged. Blocks. */
 MUST_CHECK enum pyr_err wal_files_open(struct wal_files *files,
                                        const struct wal_files_options *options,
                                        struct pyr_error *reterr);
@@ -98,16 +95,16 @@ void wal_files_close(struct wal_files *files);
 /** Return the file of @generation, or NULL. */
 struct wal_file *wal_files_find(const struct wal_files *files, uint64_t generation);
 
-/** Return the file with the lowest generation above @generation that is not damaged, or NULL. */
+/** Return the READY or USED file with the lowest generation above @generation, or NULL. */
 struct wal_file *wal_files_after(const struct wal_files *files, uint64_t generation);
 
 /** Return how many files are in @state. */
 uint32_t wal_files_count(const struct wal_files *files, enum wal_file_state state);
 
-/** Write the name of the file in @slot, with its folder, to @path. */
+/** Write the path of the file in @slot to @path. */
 void wal_files_path(const struct wal_files *files, uint32_t slot, char path[PATH_BYTES_MAX]);
 
-/** Write both headers of @file anew, durably, where one was found bad or old. Blocks. */
+/** Durably rewrite both headers of @file, after one was found bad or stale. Blocks. */
 MUST_CHECK enum pyr_err wal_files_heal(struct wal_files *files,
                                        struct wal_file *file,
                                        struct pyr_error *reterr);
@@ -132,24 +129,24 @@ static inline size_t wal_zero_bytes(const struct wal_identity *identity)
     return bytes < WAL_ZERO_BYTES ? (size_t)bytes : WAL_ZERO_BYTES;
 }
 
-/* -- Preparation: the making or recycling of one file, as straight-line blocking code -- */
+/* -- Creating, recycling or growing one file, as a blocking job -- */
 
 struct wal_prepare {
     struct io *io;
-    struct wal_file_header header; /* Slot and generation to be. */
-    struct io_file *file;          /* Recycling: the open file. Making: the result. */
+    struct wal_file_header header; /* The header to write. */
+    struct io_file *file;          /* The file to recycle, or the newly created file. */
     bool is_direct;
     bool is_recycling;
     const char *folder;
     uint8_t *zeros;          /* wal_zero_bytes() of them, aligned, borrowed. */
     uint8_t *block;          /* BLOCK_BYTES, aligned, borrowed; holds the header. */
-    int64_t zeros_end;       /* Making: how far this run fills the file. */
-    int64_t zeros_done;      /* Result: how far it is filled. */
+    int64_t zeros_end;       /* Fill the file up to here in this job. */
+    int64_t zeros_done;      /* Result: bytes filled so far. */
     enum pyr_err err;        /* Result. */
     struct pyr_error reason; /* Result. */
 };
 
-/** Return whether @prepare has a file that is begun, and wants another run. */
+/** Return whether @prepare has a partly filled new file that needs another job. */
 static inline bool wal_prepare_is_halfway(const struct wal_prepare *prepare)
 {
     ASSERT(prepare->zeros_done <= prepare->zeros_end);
@@ -158,17 +155,17 @@ static inline bool wal_prepare_is_halfway(const struct wal_prepare *prepare)
            (uint64_t)prepare->zeros_done < prepare->header.bytes;
 }
 
-/** Close and remove the file that @prepare has begun. Blocks. */
+/** Close and remove the partly created file of @prepare. Blocks. */
 void wal_prepare_give_up(struct wal_prepare *prepare);
 
 /** Take a FREE file, or the next slot, for @prepare, and give it the next generation. Return false
  * if there is neither. A new file gets the length @new_bytes; a recycled one keeps its length. */
 bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_prepare *prepare);
 
-/** Do the work; touches nothing but @prepare. Blocks; any thread. */
+/** Create or recycle the file. Touches nothing but @prepare. Blocks; any thread. */
 void wal_prepare_run(struct wal_prepare *prepare);
 
-/** Put the outcome into the table: READY, or as it was before. */
+/** Record the result in the table: the file becomes READY unless the job failed. */
 void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare);
 
 /** Extend the file in prepare->header.slot from prepare->zeros_done to prepare->header.bytes, then

@@ -1,21 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/flush - gathering entries into flushes, handing them over, and what their completions mean.
+ * Gathers entries into flushes, submits them, and advances the written and durable positions.
  *
- * Part of the path:  wal_append -> [gather -> close -> submit -> complete -> retire] -> positions
+ * A flush's position is fixed when its first entry arrives: directly after the previous flush if it
+ * fits, otherwise at the start of the next ready file. Entry checksums, which cover the position,
+ * can therefore be computed while copying, and wal_append() can return a final position.
  *
- * The place of a flush is fixed when its first entry comes: behind the flush before it if it fits
- * there, else at the start of the next ready file. So entries are sealed as they are copied (their
- * checksum covers the place), and wal_append can return a final journal position.
+ * Writes complete in any order (IO-3), but flushes are retired strictly in WAL order. A durable
+ * write covers only its own bytes, so after a non-durable flush the durable position waits for a
+ * sync (sync.c).
  *
- * Completions come in any order (IO-3). They are retired from the front of the order only. A flush
- * written with the durable flag makes itself durable, nothing before it; behind one written without
- * the flag the durable position waits for a sync (sync.c).
- *
- * Failure modes: error of a write or sync -> wal_fail; a short write is resumed by io/full_io
- * before anything is reported
- *
- * Threads: the journal's owner; completions arrive inside io_loop_dispatch().
+ * Any write or sync error fails the WAL.
  */
 #include <errno.h>
 
@@ -24,7 +19,7 @@
 #include "base/mutant.h"
 #include "wal/internal.h"
 
-/* -- The order and the pool -- */
+/* -- Flush list and buffer pool -- */
 
 static struct wal_flush *pool_take(struct wal *wal, bool is_large)
 {
@@ -54,7 +49,7 @@ static void pool_give(struct wal *wal, struct wal_flush *flush)
     if (is_large) {
         wal->large = flush;
     } else {
-        flush->next = wal->free_first; /* Last in, first out: its memory is still in the cache. */
+        flush->next = wal->free_first; /* LIFO, since this buffer is still in the CPU cache. */
         wal->free_first = flush;
     }
 }
@@ -72,9 +67,9 @@ static void order_push(struct wal *wal, struct wal_flush *flush)
     wal->order_last = flush;
 }
 
-/* -- The place of a flush -- */
+/* -- Placing a flush -- */
 
-/* Return whether an entry of @class may go on where the journal stands, or into a new file. */
+/* Return whether an entry of @class may use the active file or, if @is_roll, the next one. */
 static bool class_may(const struct wal *wal, enum wal_class class, bool is_roll)
 {
     ASSERT(class <= WAL_CLASS_MARK);
@@ -160,9 +155,10 @@ static enum pyr_err place_find(struct wal *wal,
     if (!is_allowed) {
         wal->counters.waits_spare++;
         return wal->is_disk_full
-                   ? err_set(reterr, PYR_ERR_DISK_FULL, "no journal file can be made in '%s'",
-                             wal->folder)
-                   : err_set(reterr, PYR_ERR_BUSY, "no journal file is ready in '%s'", wal->folder);
+                   ? err_set(reterr, PYR_ERR_DISK_FULL,
+                             "cannot create a WAL file in '%s': the disk is full", wal->folder)
+                   : err_set(reterr, PYR_ERR_BUSY,
+                             "no preallocated WAL file is ready in '%s'; retry", wal->folder);
     }
     if (is_roll) {
         struct wal_file *next = wal_files_after(&wal->files, wal->active->generation);
@@ -184,7 +180,7 @@ static struct wal_repeat *repeats_of(struct wal *wal, uint32_t list)
     return wal->repeats + (size_t)list * WAL_STATE_ENTRIES_MAX;
 }
 
-/* Return the bytes of a flush's header and of what it repeats. */
+/* Return the size of a flush header plus the repeated state entries. */
 static uint64_t repeats_bytes(struct wal *wal)
 {
     ASSERT(wal->repeat_count <= WAL_STATE_ENTRIES_MAX);
@@ -198,7 +194,7 @@ static uint64_t repeats_bytes(struct wal *wal)
     return bytes;
 }
 
-/* Place @flush at the journal's end, with the repeats of the flush before. */
+/* Place @flush at the end of the WAL, and repeat the previous flush's state entries in it. */
 static void flush_place(struct wal *wal, struct wal_flush *flush)
 {
     ASSERT(!wal->gathering);
@@ -313,12 +309,13 @@ enum pyr_err wal_flush_begin(struct wal *wal,
     struct wal_flush *flush = pool_take(wal, is_large);
     if (!flush) {
         wal->counters.waits_gather++;
-        return err_set(reterr, PYR_ERR_BUSY, "all gather buffers of '%s' are in use", wal->folder);
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "all write buffers of the WAL in '%s' are in use; retry", wal->folder);
     }
     wanted = align_up(wanted, BLOCK_BYTES);
     enum pyr_err err = place_find(wal, wanted, class, reterr);
     if (err != PYR_OK) {
-        flush->state = WAL_FLUSH_STATE_WRITTEN; /* As if it had been: it goes back unused. */
+        flush->state = WAL_FLUSH_STATE_WRITTEN; /* The state that pool_give() expects. */
         pool_give(wal, flush);
         return err;
     }
@@ -331,7 +328,6 @@ enum pyr_err wal_flush_begin(struct wal *wal,
     return PYR_OK;
 }
 
-/* Have a gathering flush that @bytes of entry fit into. */
 static enum pyr_err gathering_open(struct wal *wal,
                                    uint64_t bytes,
                                    enum wal_class class,
@@ -343,7 +339,7 @@ static enum pyr_err gathering_open(struct wal *wal,
     return wal_flush_begin(wal, bytes, 0, class, &wal->gathering, reterr);
 }
 
-/* Keep a copy of the entry of state @entry for the next flush. */
+/* Keep a copy of the state entry @entry, for the next flush to repeat. */
 static void repeat_add(struct wal *wal, const struct wal_entry *entry)
 {
     struct wal_flush *flush = wal->gathering;
@@ -427,7 +423,7 @@ void wal_flush_fail(struct wal *wal, const struct wal_file *file, const char *wh
     wal_fail(wal, &reason);
 }
 
-/* Take @flush, the first of the order, out of it: everything up to its end is written. */
+/* Remove the oldest flush from the list. Everything up to its end has been written. */
 static void flush_retire(struct wal *wal, struct wal_flush *flush)
 {
     bool is_open = (flush->header.flags & WAL_FLUSH_OPEN) != 0;
@@ -445,7 +441,7 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
     }
     wal->written_position = end;
     if (!flush->needs_durable) {
-        /* A sync makes it durable; of an open flush, perhaps one has. */
+        /* A sync will make it durable, or for an open flush may already have. */
     } else if (wal->unsynced_end == 0) {
         wal->durable_position = end; /* WAL-1 */
     } else {
@@ -474,7 +470,7 @@ static void flush_complete(struct io_transfer *transfer)
 
     wal->in_flight--;
     if (wal->state == WAL_STATE_FAILED) {
-        return; /* WAL-4: what comes after the failure counts for nothing. */
+        return; /* WAL-4: ignore completions after a failure. */
     }
     if (transfer->error != 0) {
         wal_flush_fail(wal, flush->file, "write", transfer->error);
@@ -490,7 +486,6 @@ static void flush_complete(struct io_transfer *transfer)
 
 /* -- Submitting -- */
 
-/* Hand @flush to the device. */
 static void flush_start(struct wal *wal, struct wal_flush *flush)
 {
     ASSERT(flush->state == WAL_FLUSH_STATE_QUEUED);
@@ -518,7 +513,7 @@ static void flush_start(struct wal *wal, struct wal_flush *flush)
     }
 }
 
-/* Return whether the gathering flush should go now, or else have the timer watch its deadline. */
+/* Return whether the gathering flush is due. If it is not, set the timer to its deadline. */
 static bool gathering_is_due(struct wal *wal)
 {
     ASSERT(wal->gathering);
@@ -536,8 +531,8 @@ static bool gathering_is_due(struct wal *wal)
     return false;
 }
 
-/* Return the next flush of the queue behind @flush, or NULL. Open flushes, which are written
- * without the queue, may stand between. */
+/* Return the next queued flush after @flush, or NULL. Open flushes bypass the queue and are
+ * skipped. */
 static struct wal_flush *queued_behind(const struct wal_flush *flush)
 {
     struct wal_flush *next = flush->next;

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/format - encoding and decoding; the byte tables stand in the header.
- *
- * Every length is compared with what encloses it before it is used, and the checksum is asked
- * before any other field but those lengths is believed.
+ * The decoders bounds-check every length before using it, and verify the checksum before trusting
+ * any other field. The layouts are in format.h.
  */
 #include "wal/format.h"
 
@@ -13,9 +11,9 @@
 #include "base/mutant.h"
 
 enum {
-    FILE_CHECKED_BYTES = 48,  /* The file header's checksum covers what stands before it. */
-    FLUSH_CHECKED_BYTES = 64, /* Likewise the flush header's. */
-    ENTRY_CHECKED_FROM = 8,   /* An entry's covers what follows it. */
+    FILE_CHECKED_BYTES = 48,  /* The file header checksum covers the bytes before it. */
+    FLUSH_CHECKED_BYTES = 64, /* So does the flush header checksum. */
+    ENTRY_CHECKED_FROM = 8,   /* An entry checksum covers the bytes after it. */
 };
 
 ASSERT_STATIC(FILE_CHECKED_BYTES + 8 == WAL_FILE_HEADER_BYTES, "the checksum comes last");
@@ -194,7 +192,7 @@ uint64_t wal_entry_seed(const struct wal_identity *identity, const struct wal_pl
     return checksum_hash64(seed, (struct bytes){data, sizeof data});
 }
 
-/* The checksum of the entry whose header stands at @entry, at @at of its flush. */
+/* Return the checksum of @entry, which is at offset @at of its flush. */
 static uint64_t entry_checksum(uint64_t seed, const uint8_t *entry, uint32_t at, uint32_t checked)
 {
     ASSERT(at >= WAL_FLUSH_HEADER_BYTES || at == 0);
@@ -291,7 +289,7 @@ void wal_entry_encode(const struct wal_entry *entry,
     put_le64(data, entry_checksum(seed, data, at, checked));
 }
 
-/* What must hold of an entry's kind beside its checksum. */
+/* Return whether the kind is known and the payload lengths are valid for it. */
 static bool kind_is_known(const struct wal_entry *entry, uint32_t payload_bytes)
 {
     ASSERT(entry->checked_bytes <= payload_bytes); /* WALF-1 */

@@ -1,55 +1,54 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/format - the bytes of a journal file: its header, flushes and entries.
+ * The on-disk format of a WAL file: its header, flushes and entries.
  *
- * Everything is little-endian. A file holds two copies of its header, a block each, and then
- * flushes, each a whole number of blocks:
+ * All integers are little-endian. A file holds two copies of its header, one block each, followed
+ * by flushes of whole blocks:
  *
  *   +---------+---------+-------------------------+----------------+------------------
- *   | header  | header  | flush                   | flush          | what was here
- *   | copy 0  | copy 1  | head entry entry zeros  | head entry ... | before, or zeros
+ *   | header  | header  | flush                   | flush          | stale data
+ *   | copy 0  | copy 1  | head entry entry zeros  | head entry ... | or zeros
  *   +---------+---------+-------------------------+----------------+------------------
  *   0         4096      8192
  *
- * The last block of a file is never used. Two copies, because a header is overwritten when its file
- * is recycled: they are written one after the other, so that a crash can harm one of them only, and
- * a header that is bad in both is damage and not a crash.
+ * The last block is never used. The header copies are rewritten one after the other, so a crash can
+ * damage only one of them; two bad copies mean corruption.
  *
- * file header                          flush header                      entry header
- *   0  u32 magic                         0  u32 magic                      0  u64 checksum
- *   4  u16 version                       4  u16 version                    8  u32 bytes
- *   6  u16 short length                  6  u16 flags                     12  u8  kind
- *   8  16  storage id                    8  u64 position                  13  u8  flags
- *  24  u32 shard                        16  u64 sequence                  14  u16 zero
- *  28  u32 slot                         24  u64 run                       16  16  log id
- *  32  u64 generation                   32  u64 durable_upto              32  i64 offset
- *  40  u64 file bytes                   40  u64 checksum of the header    40  u64 number
- *  48  u64 checksum of 0 to 48                  before                    48  i32 epoch
- *  56  zeros                            48  u32 bytes                     52  u32 payload bytes
- *                                       52  u32 bytes used                56  u32 checked bytes
- *                                       56  u32 entry count               60  u32 commit lag
- *                                       60  u32 bytes used before         64  payload, zeros to 8
- *                                       64  u64 checksum of 0 to 64
- *                                       72  entries
+ *   file header                 flush header                    entry header
+ *    0  u32 magic                0  u32 magic                    0  u64 checksum
+ *    4  u16 version              4  u16 version                  8  u32 bytes
+ *    6  u16 short length         6  u16 flags                   12  u8  kind
+ *    8  16  storage id           8  u64 position                13  u8  flags
+ *   24  u32 shard               16  u64 sequence                14  u16 zero
+ *   28  u32 slot                24  u64 run                     16  16  log id
+ *   32  u64 generation          32  u64 durable_upto            32  i64 offset
+ *   40  u64 file bytes          40  u64 previous checksum       40  u64 number
+ *   48  u64 checksum of 0-48    48  u32 bytes                   48  i32 epoch
+ *   56  zeros                   52  u32 bytes used              52  u32 payload bytes
+ *                               56  u32 entry count             56  u32 checked bytes
+ *                               60  u32 previous bytes used     60  u32 commit lag
+ *                               64  u64 checksum of 0-64        64  payload, padded to 8
+ *                               72  entries
  *
- * "Short length" is 0 for a full-size file. For a file that is still growing it is the length that
- * the file has at least, in units of WAL_GROWTH_UNIT_BYTES.
+ * "Short length" is 0 for a full-size file. For a file that is still growing it is the minimum
+ * length, in units of WAL_GROWTH_UNIT_BYTES. durable_upto is the WAL's durable position when the
+ * flush was closed.
  *
- * The payload of an indirect append begins with 32 bytes: i64 segment base, i64 position, u32
- * count, u32 crc, u64 zero. That of a checkpoint's mark is u64 number, u64 resume position.
+ * The payload of an indirect append starts with i64 segment base, i64 position, u32 count, u32 crc
+ * and u64 zero. The payload of a checkpoint mark is u64 number and u64 resume position.
  *
- * Checksums are 64-bit hashes under a seed that nobody outside the data folder knows: they resist a
- * record that was made to look like a flush. The seed of a flush header comes from storage id,
- * shard and generation, that of an entry from its flush's place too, so that bytes that are right
- * at another place, or were right here before, fail.
+ * Checksums are 64-bit hashes with a seed that clients cannot know, so a record cannot be crafted
+ * to look like a flush. The seed includes the storage ID, shard and generation, and for entries
+ * also the position. Misplaced or stale data therefore fails validation.
  *
  * Invariants:
- *   WALF-1  Whatever the bytes, decoding reads only inside them and gives lengths that lie inside.
- *   WALF-2  A flush header is valid only at the position, and in the generation, that it names.
- *   WALF-3  An entry's checksum holds only at its place in its flush.
+ *   WALF-1  For any input, decoding reads only inside the buffer and returns lengths that fit in
+ *           it.
+ *   WALF-2  A flush header is valid only at the position and in the generation that it records.
+ *   WALF-3  An entry's checksum is valid only at its own position in its own flush.
  *
- * When you change a field, also change docs/reference/formats/wal.md, the golden test and the version.
- * Threads: pure functions.
+ * When you change a field, also update docs/reference/formats/wal.md, the golden test and the
+ * version.
  */
 #ifndef WAL_FORMAT_H
 #define WAL_FORMAT_H
@@ -74,18 +73,17 @@
 #define WAL_GROWTH_UNIT_BYTES  (64 * KIB)
 
 enum wal_flush_flag {
-    WAL_FLUSH_EMPTY = 1 << 0, /* Holds no new entry; it carries durable_upto, and repeats. */
-    WAL_FLUSH_CLEAN = 1 << 1, /* The last one of a clean stop. */
-    WAL_FLUSH_OPEN =
-        1 << 2,             /* Grows by small writes; its entries end where the next header says. */
-    WAL_FLUSH_CUT = 1 << 3, /* Written by a repair: what follows by place was given up. */
+    WAL_FLUSH_EMPTY = 1 << 0, /* No new entries; records durable_upto and repeats. */
+    WAL_FLUSH_CLEAN = 1 << 1, /* The last flush of a clean shutdown. */
+    WAL_FLUSH_OPEN = 1 << 2,  /* Filled by buffered appends; the next header records its end. */
+    WAL_FLUSH_CUT = 1 << 3,   /* Written by a repair, which discarded everything after it. */
 };
 
 enum wal_entry_flag {
-    WAL_ENTRY_REPEAT = 1 << 0, /* Stood in the flush before already. */
+    WAL_ENTRY_REPEAT = 1 << 0, /* A copy of a state entry in the previous flush. */
 };
 
-/* Which journal: what all its seeds come from. */
+/* Identifies a WAL; the source of its checksum seeds. */
 struct wal_identity {
     uint8_t storage_id[WAL_STORAGE_ID_BYTES];
     uint32_t shard;
@@ -109,11 +107,11 @@ struct wal_flush_header {
     uint32_t bytes;         /* A multiple of BLOCK_BYTES. */
     uint32_t bytes_used;    /* Header and entries. */
     uint32_t entry_count;   /* Repeats included. */
-    uint32_t previous_used; /* bytes_used of the flush before, as it really was. */
+    uint32_t previous_used; /* Final bytes_used of the previous flush. */
     uint64_t checksum;      /* Of this header. */
 };
 
-/* Where an entry stands: what its checksum covers beside its bytes. */
+/* The location of a flush, which its entries' checksums cover. */
 struct wal_place {
     uint64_t position; /* Of the flush. */
     uint64_t run;
@@ -122,20 +120,20 @@ struct wal_place {
 
 /* The end of a chain of flushes: what the next flush must follow (WAL-3). */
 struct wal_link {
-    uint64_t position; /* Where the next flush goes, if its file has room. */
-    uint64_t sequence; /* Of the last flush, and so on. */
+    uint64_t position; /* Where the next flush goes, if it fits in the file. */
+    uint64_t sequence; /* This and the following fields describe the last flush. */
     uint64_t run;
     uint64_t checksum;
     uint32_t used;
 };
 
-/* The mark of a checkpoint, as a payload. */
+/* The payload of a checkpoint mark. */
 struct wal_mark {
     uint64_t number;
     uint64_t resume_position;
 };
 
-/** Return the generation of the file that holds the journal position @position. */
+/** Return the generation of the file that holds the WAL position @position. */
 static inline uint64_t wal_generation_of(const struct wal_identity *identity, uint64_t position)
 {
     ASSERT(identity->file_bytes > 0);
@@ -143,7 +141,7 @@ static inline uint64_t wal_generation_of(const struct wal_identity *identity, ui
     return position / identity->file_bytes;
 }
 
-/** Return the position inside its file of the journal position @position. */
+/** Return the file offset of the WAL position @position. */
 static inline int64_t wal_file_position_of(const struct wal_identity *identity, uint64_t position)
 {
     ASSERT(identity->file_bytes > 0);
@@ -151,8 +149,8 @@ static inline int64_t wal_file_position_of(const struct wal_identity *identity, 
     return (int64_t)(position % identity->file_bytes);
 }
 
-/** Return the bytes that flushes may take in a file. The last block stays unused, so that the end
- * of a flush is a position in its own file. */
+/** Return the space for flushes in a full-size file. The last block stays unused, so that a flush's
+ * end position never belongs to the next file. */
 static inline uint64_t wal_file_room(const struct wal_identity *identity)
 {
     ASSERT(identity->file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN);
@@ -161,7 +159,7 @@ static inline uint64_t wal_file_room(const struct wal_identity *identity)
     return identity->file_bytes - WAL_FILE_DATA_POSITION - BLOCK_BYTES;
 }
 
-/** Return the bytes that flushes may take from the journal position @position on, in its file. */
+/** Return the space for flushes from the WAL position @position to the end of a full-size file. */
 static inline uint64_t wal_file_left(const struct wal_identity *identity, uint64_t position)
 {
     ASSERT(identity->file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN);
@@ -191,10 +189,8 @@ void wal_flush_header_encode(const struct wal_identity *identity,
                              struct wal_flush_header *header,
                              uint8_t data[WAL_FLUSH_HEADER_BYTES]);
 
-/**
- * Read the header of a flush that stands at the journal position @position from @data, and return
- * whether it is valid there (WALF-2). *@ret_header is set only if so.
- */
+/** Decode the flush header at @data, and return whether it is valid at the WAL position @position
+ * (WALF-2). *@ret_header is set only if it is. */
 bool wal_flush_header_decode(const struct wal_identity *identity,
                              uint64_t position,
                              const uint8_t data[WAL_FLUSH_HEADER_BYTES],
@@ -209,21 +205,19 @@ uint64_t wal_entry_payload_bytes(const struct wal_entry *entry);
 /** Return the bytes that @entry takes in a flush, or UINT64_MAX if it can never fit. */
 uint64_t wal_entry_bytes(const struct wal_entry *entry);
 
-/**
- * Write @entry at @flush + @at, where wal_entry_bytes() are free; @seed is wal_entry_seed() of the
- * flush.
- */
+/** Encode @entry at @flush + @at, which must have space for wal_entry_bytes(). @seed is the flush's
+ * wal_entry_seed(). */
 void wal_entry_encode(const struct wal_entry *entry,
                       uint8_t flags,
                       uint64_t seed,
                       uint8_t *flush,
                       uint32_t at);
 
-/* An entry as it was read, with what only the format knows. */
+/* A decoded entry with its on-disk flags and size. */
 struct wal_entry_view {
     struct wal_entry entry; /* parts[0] points into the flush. */
     uint8_t flags;
-    uint32_t bytes; /* To the next entry. */
+    uint32_t bytes; /* Distance to the next entry. */
 };
 
 /**

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * wal/inspect - the offline view over replay, and the cut.
- */
 #include "wal/inspect.h"
 
 #include <stdio.h>
@@ -26,14 +23,14 @@ struct wal_inspect {
     struct wal_inspect_end end;
 };
 
-/* Stands in where the caller has no way to check payloads. */
+/* The default payload verifier, which accepts everything. */
 static bool believe(void *ctx, const struct wal_replay_entry *entry)
 {
     (void)ctx;
     return entry != NULL;
 }
 
-/* Tell the files that a replay reads from the others, as an opening does. */
+/* Mark the files that replay needs as USED and the others as FREE, as wal_open() does. */
 static void files_classify(struct wal_inspect *inspect)
 {
     ASSERT(inspect->checkpoint.file_bytes == inspect->files.identity.file_bytes);
@@ -96,7 +93,7 @@ enum pyr_err wal_inspect_open(struct io *io,
 
     struct wal_inspect *inspect = io_alloc(io, sizeof *inspect, _Alignof(struct wal_inspect));
     if (!inspect) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to look at '%s'", folder);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory inspecting '%s'", folder);
     }
     inspect->io = io;
     (void)snprintf(inspect->folder, sizeof inspect->folder, "%s", folder);
@@ -180,8 +177,8 @@ static void run_note(struct wal_inspect *inspect, const struct wal_flush_header 
     inspect->run_highest = header->run > inspect->run_highest ? header->run : inspect->run_highest;
 }
 
-/* Write into @reason why a start refuses the journal whatever its chain says; false if it does not.
- */
+/* Return whether startup would fail for a reason other than a bad flush, and describe it in
+ * @reason. */
 static bool is_refused(const struct wal_inspect *inspect,
                        const struct wal_file *last,
                        char reason[PYR_ERROR_MESSAGE_MAX])
@@ -191,7 +188,7 @@ static bool is_refused(const struct wal_inspect *inspect,
     ASSERT(files->is_read_only);
 
     if (!last || files->count < inspect->run.files) {
-        (void)snprintf(reason, PYR_ERROR_MESSAGE_MAX, "'%s': journal files are missing",
+        (void)snprintf(reason, PYR_ERROR_MESSAGE_MAX, "'%s': WAL files are missing",
                        inspect->folder);
         return true;
     }
@@ -200,7 +197,7 @@ static bool is_refused(const struct wal_inspect *inspect,
         if (files->rows[index].state == WAL_FILE_DAMAGED) {
             wal_files_path(files, files->rows[index].slot, path);
             (void)snprintf(reason, PYR_ERROR_MESSAGE_MAX,
-                           "'%s': its headers are damaged, or it was cut", path);
+                           "'%s': its headers are damaged, or it is truncated", path);
             return true;
         }
     }
@@ -212,7 +209,6 @@ static bool is_refused(const struct wal_inspect *inspect,
     return false;
 }
 
-/* Keep where and how the chain ended. */
 static void end_note(struct wal_inspect *inspect, enum pyr_err err, const struct pyr_error *error)
 {
     ASSERT(err == PYR_OK || err == PYR_ERR_CORRUPT);
@@ -234,7 +230,7 @@ static void end_note(struct wal_inspect *inspect, enum pyr_err err, const struct
         err == PYR_ERR_CORRUPT ? error->message : inspect->replay.report.cut_reason;
     (void)snprintf(inspect->end.reason, sizeof inspect->end.reason, "%s", reason);
     char refusal[PYR_ERROR_MESSAGE_MAX];
-    bool is_silent = err == PYR_OK || !file; /* Else what the chain says is more exact. */
+    bool is_silent = err == PYR_OK || !file; /* Otherwise replay's own error is more precise. */
     if (is_refused(inspect, file, refusal)) {
         inspect->end.is_corrupt = true;
         if (is_silent) {
@@ -318,7 +314,7 @@ enum pyr_err wal_inspect_rest(struct wal_inspect *inspect,
 
 /* -- Repair -- */
 
-/* See every header behind the end, so that the new run lies above all of them. */
+/* Scan every header past the end, so that the new run number exceeds them all. */
 static enum pyr_err runs_see(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
     ASSERT(inspect->is_ended);
@@ -335,7 +331,6 @@ static enum pyr_err runs_see(struct wal_inspect *inspect, struct pyr_error *rete
     return PYR_OK;
 }
 
-/* Keep files without a readable header beside the journal, under another name. */
 static enum pyr_err damaged_put_aside(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
     ASSERT(inspect->is_ended);
@@ -356,11 +351,12 @@ static enum pyr_err damaged_put_aside(struct wal_inspect *inspect, struct pyr_er
         }
     }
     int error = io_sync_folder(inspect->io, inspect->folder);
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "sync folder '%s'", inspect->folder);
+    return error == 0 ? PYR_OK
+                      : err_set_errno(reterr, error, "sync directory '%s'", inspect->folder);
 }
 
-/* Return the file that takes the cut's flush, and where: behind the last good flush, or, if its
- * file is full, at the start of the next, if there is one. */
+/* Return the file and position for the repair's flush: after the last good flush, or at the start
+ * of the next file if that one is full. */
 static const struct wal_file *cut_place(const struct wal_inspect *inspect, uint64_t *ret_position)
 {
     ASSERT(ret_position);
@@ -381,8 +377,8 @@ static const struct wal_file *cut_place(const struct wal_inspect *inspect, uint6
     return file;
 }
 
-/* Let the checkpoint claim no more than is there: neither as durable, nor as the place to begin at
- * if the file of that place is gone. */
+/* Lower the checkpoint's durable position to the end of the chain, and move its resume position if
+ * that file is missing. */
 static enum pyr_err checkpoint_lower(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
     ASSERT(inspect->is_ended);
@@ -394,8 +390,8 @@ static enum pyr_err checkpoint_lower(struct wal_inspect *inspect, struct pyr_err
     const struct wal_file *first =
         wal_files_find(&inspect->files, wal_generation_of(identity, checkpoint->resume.position));
     if (!target) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED, "'%s' has no journal file left to repair",
-                       inspect->folder);
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "cannot repair '%s': no usable WAL file is left", inspect->folder);
     }
     bool is_lower = checkpoint->durable_upto > inspect->replay.good_end || !first;
     if (!is_lower) {
@@ -432,7 +428,7 @@ static enum pyr_err cut_write(struct wal_inspect *inspect, uint64_t run, struct 
     wal_files_path(&inspect->files, target->slot, path);
     uint8_t *block = io_alloc(inspect->io, BLOCK_BYTES, BLOCK_BYTES);
     if (!block) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to repair '%s'", path);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory repairing '%s'", path);
     }
     wal_flush_header_encode(identity, &header, block);
     struct io_file *file = NULL;
@@ -443,7 +439,8 @@ static enum pyr_err cut_write(struct wal_inspect *inspect, uint64_t run, struct 
         io_close(inspect->io, file);
     }
     io_free(inspect->io, block);
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "write the cut to '%s'", path);
+    return error == 0 ? PYR_OK
+                      : err_set_errno(reterr, error, "write the repair marker to '%s'", path);
 }
 
 enum pyr_err wal_inspect_repair(struct wal_inspect *inspect, struct pyr_error *reterr)

@@ -1,11 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/internal - struct wal itself, shared by the files of this room and by nobody else.
+ * struct wal and the functions that the files in src/wal share. Private to this module.
  *
- * Who owns which part: open.c fills it and takes it apart; flush.c has the flushes and the
- * positions; checkpoint.c the checkpoint and the landmarks; wal.c the state, the timers and the
- * preparation of files, and the one function, wal_pump(), that looks at everything and moves what
- * can be moved.
+ * Unfinished flushes form a list in WAL order:
  *
  *   order_first                                                        order_last
  *     IN_FLIGHT -> WRITTEN -> IN_FLIGHT -> QUEUED -> QUEUED -> GATHERING
@@ -13,7 +10,7 @@
  *         +- retired from the front, in       +- queue_first
  *            order, once it is WRITTEN
  *
- * Threads: the journal's owner.
+ * Threads: the WAL's owner.
  */
 #ifndef WAL_INTERNAL_H
 #define WAL_INTERNAL_H
@@ -23,16 +20,16 @@
 #include "wal/files.h"
 #include "wal/replay.h"
 
-/* The payload of an entry of state, kept for its repetition. */
+/* Maximum payload of a state entry, which is copied so that the next flush can repeat it. */
 #define WAL_STATE_PAYLOAD_BYTES_MAX 128
 
 enum wal_flush_state {
     WAL_FLUSH_STATE_FREE,
-    WAL_FLUSH_STATE_GATHERING, /* Takes entries; its place is known. */
-    WAL_FLUSH_STATE_QUEUED,    /* Closed: its header is written. */
+    WAL_FLUSH_STATE_GATHERING, /* Accepts entries; its position is fixed. */
+    WAL_FLUSH_STATE_QUEUED,    /* Closed and ready to submit. */
     WAL_FLUSH_STATE_IN_FLIGHT, /* The buffer is pinned. */
     WAL_FLUSH_STATE_OPEN,      /* Grows by small writes that block (buffered_append.c). */
-    WAL_FLUSH_STATE_WRITTEN,   /* Done; waits for those before it. */
+    WAL_FLUSH_STATE_WRITTEN,   /* Complete; waits for earlier flushes. */
 };
 
 /* One flush and its buffer. */
@@ -41,40 +38,40 @@ struct wal_flush {
     uint8_t *data;
     uint32_t capacity;
     struct wal *wal;
-    struct wal_flush *next; /* In the order, or in the list of free ones. */
+    struct wal_flush *next; /* In the ordered list or the free list. */
     struct wal_file *file;
     struct wal_flush_header header;
-    uint64_t seed;        /* Of its entries. */
+    uint64_t seed;        /* Checksum seed of its entries. */
     uint32_t used;        /* Header, repeats and entries. */
     uint32_t entry_count; /* Repeats included. */
-    uint32_t state_count; /* Entries of state, for the next flush to repeat. */
-    uint32_t written;     /* Open: how much of `used` is with the kernel. */
+    uint32_t state_count; /* State entries, which the next flush repeats. */
+    uint32_t written;     /* Open flush only: bytes already in the page cache. */
     bool needs_durable;   /* Some entry needs stable storage. */
-    bool is_due;          /* Goes at once. */
-    uint64_t deadline_ns; /* Goes then at the latest. */
-    uint64_t start_ns;    /* When it went, if its time is asked for. */
+    bool is_due;          /* Submit as soon as possible. */
+    uint64_t deadline_ns; /* Submit by this time. */
+    uint64_t start_ns;    /* Submission time, if latency is measured. */
     struct io_transfer transfer;
 };
 
-/* An entry of state as the next flush repeats it. */
+/* A copy of a state entry, to be repeated in the next flush. */
 struct wal_repeat {
     struct wal_entry entry;
     uint8_t payload[WAL_STATE_PAYLOAD_BYTES_MAX];
 };
 
-/* What an append may take of the files that are ready. */
+/* An entry's priority, which determines how many preallocated files it must leave unused. */
 enum wal_class {
     WAL_CLASS_DATA,  /* Leaves two. */
     WAL_CLASS_STATE, /* Leaves one. */
-    WAL_CLASS_MARK,  /* May take the last: it is what frees others. */
+    WAL_CLASS_MARK,  /* Checkpoint marks may use the last, since they free files. */
 };
 
-/* A sync of what was written without the durable flag, file by file. */
+/* A sync round: syncs, one by one, the files that have non-durable writes. */
 struct wal_sync {
     bool is_running;
     struct io_op op;
     uint64_t upto;         /* Everything written below it is durable when the round ends. */
-    struct wal_file *file; /* In flight. */
+    struct wal_file *file; /* The file being synced. */
 };
 
 /* Growth of files that are not yet full size (grow.c). Shares the prepare job with prealloc.c. */
@@ -88,71 +85,71 @@ struct wal_growth {
 
 enum wal_checkpoint_state {
     WAL_CHECKPOINT_NONE,
-    WAL_CHECKPOINT_WRITING, /* The job has the image. */
-    WAL_CHECKPOINT_MARKING, /* The file is durable; its mark is not in the journal yet. */
-    WAL_CHECKPOINT_MARKED,  /* The mark is in the journal, and not yet durable. */
+    WAL_CHECKPOINT_WRITING, /* A job is writing the checkpoint file. */
+    WAL_CHECKPOINT_MARKING, /* The file is durable; its mark is not appended yet. */
+    WAL_CHECKPOINT_MARKED,  /* The mark is appended but not yet durable. */
 };
 
 struct wal {
-    /* What it was opened with. */
+    /* Configuration. */
     struct io_loop *loop;
     struct io *io;
     char folder[PATH_BYTES_MAX];
-    struct wal_options options; /* Defaults filled in; folder points to the copy. */
+    struct wal_options options; /* With defaults filled in. */
     struct wal_identity identity;
 
     /* State. */
     enum wal_state state;
-    struct pyr_error reason; /* Of FAILED. */
+    struct pyr_error reason; /* Why the WAL failed. */
     struct wal_counters counters;
 
     /* Files. */
     struct wal_files files;
     struct wal_file *active; /* Where the next flush goes, if it fits. */
     uint64_t run;
-    bool is_reserve_taken; /* An entry of state took a reserved file: data wait till it is back. */
+    bool is_reserve_taken; /* A reserved file was used; data waits until it is replaced. */
     bool is_prepare_due;   /* Fewer files may be ready than wanted. */
-    bool is_disk_full;     /* The last try to make a file met a full disk. */
+    bool is_disk_full;     /* The last file creation failed for lack of space. */
     bool is_preparing;
-    uint64_t waits_spare_before; /* That counter, when the file was begun. */
+    uint64_t waits_spare_before; /* counters.waits_spare when the current file was started. */
     struct io_job prepare_job;
     struct wal_prepare prepare;
-    uint8_t *zeros; /* wal_zero_bytes() and one block behind. */
+    uint8_t *zeros; /* wal_zero_bytes() of zeros, then a block for headers. */
     struct wal_growth growth;
 
     /* Opening. */
-    struct wal_twin twin;         /* The checkpoint as it was read, */
-    struct bytes body;            /* its body, */
-    uint64_t replay_durable_upto; /* and how far it knows the journal durable. */
+    struct wal_twin twin;         /* The loaded checkpoint file. */
+    struct bytes body;            /* The caller's part of it. */
+    uint64_t replay_durable_upto; /* The durable position that it records. */
     struct wal_replay replay;
 
     /* Flushes. */
     struct wal_link link; /* The end of the last closed flush. */
     uint64_t entries_end; /* The end of the last entry. */
     struct wal_flush *flushes;
-    uint32_t flush_count;   /* gather_count, and the large one behind them. */
-    uint8_t *gather_memory; /* Of all but the large one. */
+    uint32_t flush_count;   /* gather_count + 1 for the large buffer. */
+    uint8_t *gather_memory; /* Backs all buffers but the large one. */
     uint8_t *large_memory;
     struct wal_flush *free_first;
-    struct wal_flush *large; /* For an entry that fits no other; NULL while it is in use. */
+    struct wal_flush *large; /* For oversized entries; NULL while in use. */
     struct wal_flush *order_first;
     struct wal_flush *order_last;
     struct wal_flush *queue_first;
     struct wal_flush *gathering;
     struct wal_flush *open; /* The open flush, or NULL. */
-    uint32_t extent_bytes;  /* Its extent; the next one's is double. */
-    uint64_t tail_end;      /* What positions report at the end of the last closed flush. */
+    uint32_t extent_bytes;  /* Size of the open flush; the next one doubles it. */
+    uint64_t tail_end;      /* End of the last closed flush, as reported to callers. */
     uint32_t in_flight;
     bool is_last_empty;         /* The last flush closed is an empty one. */
-    struct wal_repeat *repeats; /* Two lists of WAL_STATE_ENTRIES_MAX. */
-    uint32_t repeat_list;       /* Which one the gathering flush fills. */
-    uint32_t repeat_count;      /* How many the flush before had. */
+    struct wal_repeat *repeats; /* Two alternating lists of WAL_STATE_ENTRIES_MAX. */
+    uint32_t repeat_list;       /* The list that the gathering flush fills. */
+    uint32_t repeat_count;      /* State entries in the previous flush. */
 
     /* Positions. */
     uint64_t written_position;
     uint64_t durable_position;
-    uint64_t durable_wanted; /* Somebody waits for this much to be durable. */
-    uint64_t unsynced_end; /* End of the last flush written without the flag; 0: all are synced. */
+    uint64_t durable_wanted; /* A caller is waiting for this position to be durable. */
+    uint64_t unsynced_end;   /* End of the last non-durable flush; 0 if all are synced. */
     struct wal_sync sync;
 
     /* Timers. */
@@ -161,9 +158,9 @@ struct wal {
     struct io_timer retry_timer;
     uint64_t gather_timer_ns; /* IO_TIME_NEVER: not running. */
     bool is_idle_timed;
-    uint64_t idle_position; /* The tail that was seen durable, */
-    uint64_t idle_from_ns;  /* and when. */
-    bool is_clean_written;  /* Stopping: the last empty flush is on its way. */
+    uint64_t idle_position; /* The durable position when the WAL became idle. */
+    uint64_t idle_from_ns;  /* When the WAL became idle. */
+    bool is_clean_written;  /* The final flush of a shutdown has been started. */
 
     /* Checkpoint. */
     struct wal_checkpoint_work checkpoint;
@@ -175,14 +172,13 @@ struct wal {
 
 /* -- wal.c -- */
 
-/** Look at everything and move what can be moved. Called after each append, completion and timer.
- */
+/** Advance checkpoints, flushes, syncs, preallocation and shutdown as far as possible. */
 void wal_pump(struct wal *wal);
 
-/** Go to FAILED with @error (WAL-4), unless it is there already. */
+/** Put the WAL into the FAILED state with @error, unless it has already failed (WAL-4). */
 void wal_fail(struct wal *wal, const struct pyr_error *error);
 
-/** Take the edge to @state; asserts that it is in the table. */
+/** Change to @state, asserting that the transition is allowed. */
 void wal_state_set(struct wal *wal, enum wal_state state);
 
 /** Set up the timers of a zeroed @wal. */
@@ -200,12 +196,11 @@ MUST_CHECK enum pyr_err wal_flush_append(struct wal *wal,
 /** Close the gathering flush: write its header and queue it. */
 void wal_flush_close(struct wal *wal);
 
-/** Queue an empty flush with @flags; return false if there is no place for it. */
+/** Queue an empty flush with @flags. Return false if there is no space or buffer for it. */
 bool wal_flush_empty(struct wal *wal, uint16_t flags);
 
-/** Take a buffer and a place for a flush whose first entry takes @entry_bytes, whatever gathers or
- * is open being closed; it is the last of the order, with its repeats in it. If @extent_bytes is
- * not 0, header.bytes is set to that much, as far as it fits. Errors as wal_append(). */
+/** Close any current flush and start a new one with space for an entry of @entry_bytes. A nonzero
+ * @extent_bytes sets header.bytes, as far as that fits. Errors as for wal_append(). */
 MUST_CHECK enum pyr_err wal_flush_begin(struct wal *wal,
                                         uint64_t entry_bytes,
                                         uint32_t extent_bytes,
@@ -213,24 +208,24 @@ MUST_CHECK enum pyr_err wal_flush_begin(struct wal *wal,
                                         struct wal_flush **ret_flush,
                                         struct pyr_error *reterr);
 
-/** Take what is written from the front of the order, and move the positions. */
+/** Retire completed flushes from the front of the list, and advance the positions. */
 void wal_flush_retire(struct wal *wal);
 
-/** Hand over queued flushes, and the gathering one if it should go, while `depth` allows. */
+/** Submit queued flushes, and the gathering one if it is due, while `depth` allows. */
 void wal_flush_submit(struct wal *wal);
 
-/** Fail the journal: @what was done to @file ended with the errno value @error. */
+/** Fail the WAL because the operation @what on @file returned the errno value @error. */
 void wal_flush_fail(struct wal *wal, const struct wal_file *file, const char *what, int error);
 
 /* -- sync.c -- */
 
-/** Begin a sync round if one is wanted and none runs. */
+/** Start a sync round if one is needed and none is running. */
 void wal_flush_sync(struct wal *wal);
 
 /* -- buffered_append.c -- */
 
-/** Write @entry into the open flush, beginning one if need be; it is with the kernel on return.
- * Errors as wal_append(); a failed write fails the journal. Blocks on the page cache. */
+/** Write @entry to the page cache as part of the open flush, starting one if needed. Errors as for
+ * wal_append(); a write error fails the WAL. May block. */
 MUST_CHECK enum pyr_err wal_handover_append(struct wal *wal,
                                             const struct wal_entry *entry,
                                             uint64_t *ret_position,
@@ -239,23 +234,23 @@ MUST_CHECK enum pyr_err wal_handover_append(struct wal *wal,
 /** Close the open flush. */
 void wal_handover_close(struct wal *wal);
 
-/** Report what of the open flush is written, if nothing before it is still on its way. */
+/** Advance the written position over the open flush, if all earlier flushes are complete. */
 void wal_handover_progress(struct wal *wal);
 
 /* -- checkpoint.c -- */
 
-/** Remember the current link as a place where a replay can begin, if the last is far enough. */
+/** Record @link as a point at which replay can resume, if the previous one is far enough back. */
 void wal_landmark_add(struct wal *wal, const struct wal_link *link);
 
-/** Move the running checkpoint on: append its mark, or free files once that is durable (WAL-5). */
+/** Advance the running checkpoint: append its mark, or free files once that is durable (WAL-5). */
 void wal_checkpoint_advance(struct wal *wal);
 
 /* -- prealloc.c -- */
 
-/** Go on with the file that is being made, or begin the next if fewer are ready than wanted. */
+/** Continue preallocating the current file, or start another if too few are ready. */
 void wal_spares_start(struct wal *wal);
 
-/** Let a rest, or the wait for room, be over: what the retry timer does. */
+/** Resume preallocation after a pause or a full disk. This is the callback of retry_timer. */
 void wal_spares_fire(struct io_timer *timer);
 
 /* -- grow.c -- */

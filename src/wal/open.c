@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/open - opening, creating, starting and destroying a journal; all of it blocks.
+ * Creates, opens, starts and destroys a WAL. All of these calls block.
  *
- * Creating: 1. the folder, and its parent is synced   2. the first file   3. checkpoint number 0
- *           4. the file `run`, with 0. It comes last and says that all is there: a folder without
- *              it is a creation that a crash broke off, and is done again, unless a flush stands in
- *              it.
- * Opening:  1. run, checkpoint   2. each file is synced, then its headers are read
- *           3. memory. Nothing has been changed but half-made files that were removed.
- * Starting: 1. one-sided headers are healed, of spares too   2. the run is raised (WAL-7)
- *           3. files behind the end of the chain become spares
+ * Creating writes the directory, the first file, checkpoint 0, and last the `run` file. A directory
+ * without `run` is an interrupted creation and is created again, unless it contains a flush.
+ *
+ * Opening reads `run` and `checkpoint`, then syncs each file and reads its headers. The only change
+ * that it makes is to remove partly created files.
+ *
+ * Starting repairs bad or stale file headers, marks the files past the end of the chain as ready,
+ * and increments the run number (WAL-7).
  */
 #include <errno.h>
 #include <stdio.h>
@@ -19,20 +19,20 @@
 #include "wal/internal.h"
 #include "wal/read_exact.h"
 
-/* Landmarks in a file: 64 steps, one at its start, one for what rounding leaves. */
+/* Resume points per file: 64 steps, plus one at the start and one for rounding. */
 enum { LANDMARKS_PER_FILE_MAX = 66 };
 
-/* What a buffer holds beside the payload of its first entry. */
+/* Buffer space needed in addition to the first entry's payload. */
 #define FLUSH_OVERHEAD_BYTES                                                                 \
     (WAL_FLUSH_HEADER_BYTES + WAL_ENTRY_HEADER_BYTES + WAL_SEGMENT_REF_BYTES + BLOCK_BYTES + \
      INT64_C(1) * WAL_STATE_ENTRIES_MAX * (WAL_ENTRY_HEADER_BYTES + WAL_STATE_PAYLOAD_BYTES_MAX))
 
-/* A buffer of the pool takes this much more than what makes a flush full. */
+/* Buffer space beyond flush_bytes_target, for the entry that crosses it. */
 #define FLUSH_SLACK_BYTES (64 * KIB)
 
 ASSERT_STATIC(WAL_FILE_BYTES_MIN - WAL_FILE_DATA_POSITION - BLOCK_BYTES >
                   2 * (FLUSH_OVERHEAD_BYTES),
-              "the smallest file takes a flush that repeats all it can and an entry beside");
+              "the smallest file holds a flush with all repeats and an entry");
 
 /* -- Options -- */
 
@@ -42,26 +42,27 @@ static enum pyr_err options_check(const struct wal_options *options, struct pyr_
     ASSERT(options->depth > 0);
 
     if (strlen(options->folder) + sizeof "/checkpoint.new" > PATH_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "the journal's path is too long");
+        return err_set(reterr, PYR_ERR_INVALID, "the WAL directory path is too long");
     }
     bool is_file = options->file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN &&
                    options->file_bytes <= (uint64_t)WAL_FILE_BYTES_MAX &&
                    options->file_bytes % BLOCK_BYTES == 0;
     if (!is_file) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "journal files of %llu bytes: must be 64 KiB to 1 GiB, in whole blocks",
-                       (unsigned long long)options->file_bytes);
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "invalid WAL file size %llu: must be a multiple of 4096 from 64 KiB to 1 GiB",
+            (unsigned long long)options->file_bytes);
     }
     if (options->files_max < WAL_FILES_MIN || options->files_max > WAL_FILES_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "%u journal files: must be %d to %d",
+        return err_set(reterr, PYR_ERR_INVALID, "invalid WAL file count %u: must be %d to %d",
                        options->files_max, WAL_FILES_MIN, WAL_FILES_MAX);
     }
     if (options->depth > WAL_DEPTH_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "%u flushes in flight: must be 1 to %d",
+        return err_set(reterr, PYR_ERR_INVALID, "invalid WAL flush depth %u: must be 1 to %d",
                        options->depth, WAL_DEPTH_MAX);
     }
     if (options->gather_count < 2 || options->gather_count > WAL_GATHER_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "%u gather buffers: must be 2 to %d",
+        return err_set(reterr, PYR_ERR_INVALID, "invalid WAL buffer count %u: must be 2 to %d",
                        options->gather_count, WAL_GATHER_MAX);
     }
     return PYR_OK;
@@ -86,7 +87,7 @@ static struct wal_options options_default(const struct wal_options *given)
     return options;
 }
 
-/* Fit what depends on the length of a file, which is known now, into it. */
+/* Validate or default entry_bytes_max, now that the file size is known. */
 static enum pyr_err options_fit(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->identity.file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN);
@@ -95,10 +96,11 @@ static enum pyr_err options_fit(struct wal *wal, struct pyr_error *reterr)
     uint64_t entry_bytes = wal_file_room(&wal->identity) - FLUSH_OVERHEAD_BYTES;
     uint64_t fits = entry_bytes < (uint64_t)BATCH_BYTES_MAX ? entry_bytes : BATCH_BYTES_MAX;
     if (options->entry_bytes_max > fits) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "entries of %u bytes: journal files of %llu bytes take at most %llu",
-                       options->entry_bytes_max, (unsigned long long)wal->identity.file_bytes,
-                       (unsigned long long)fits);
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "maximum entry size %u is too large: WAL files of %llu bytes allow at most %llu",
+            options->entry_bytes_max, (unsigned long long)wal->identity.file_bytes,
+            (unsigned long long)fits);
     }
     options->entry_bytes_max = options->entry_bytes_max ? options->entry_bytes_max : (uint32_t)fits;
     ASSERT(options->entry_bytes_max > 0);
@@ -115,20 +117,20 @@ static uint8_t *memory_take(struct wal *wal, size_t bytes)
     return io_alloc(wal->io, bytes, BLOCK_BYTES);
 }
 
-/* A buffer that goes to the device: in large pages, if it fills one. */
+/* Allocate an I/O buffer, in huge pages if it is large enough. */
 static uint8_t *buffer_take(struct wal *wal, size_t bytes)
 {
     ASSERT(wal->io);
     ASSERT(bytes > 0);
 
-    /* Entries, padding and header are all written before they go to the device. */
+    /* No zeroing needed: every byte is written before submission. */
     return io_alloc_raw(wal->io, bytes,
                         bytes >= IO_LARGE_PAGE_BYTES ? IO_LARGE_PAGE_BYTES : BLOCK_BYTES);
 }
 
-/* Give each flush its buffer; the last one takes the largest entry, the others stand side by side.
- * A virtual disk's queue has room for a request of a few hundred pieces of memory: of small pages,
- * one write of 1 MiB is cut in two and fills it, and the next flush waits outside. */
+/* Allocate the flush buffers: one for the largest entry, and the rest contiguously. Huge pages
+ * matter because a virtual disk's queue holds only a few hundred memory segments. In small pages,
+ * one 1 MiB write fills the queue and blocks the next flush. */
 static bool flushes_alloc(struct wal *wal)
 {
     ASSERT(wal->flushes);
@@ -173,7 +175,8 @@ static enum pyr_err memory_alloc(struct wal *wal, struct pyr_error *reterr)
     wal->flushes = (void *)memory_take(wal, wal->flush_count * sizeof wal->flushes[0]);
     bool is_whole = wal->zeros && wal->repeats && wal->landmarks && wal->flushes;
     if (!is_whole || !flushes_alloc(wal)) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the journal in '%s'", wal->folder);
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory for the buffers of the WAL in '%s'", wal->folder);
     }
     return PYR_OK;
 }
@@ -193,7 +196,7 @@ static void memory_free(struct wal *wal)
 
 /* -- Creating -- */
 
-/* A folder without the file `run`: refuse if a flush stands in it, since then it was complete. */
+/* The `run` file is missing. Fail if any file holds a flush, since creation had then completed. */
 static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->files.count <= wal->files.rows_max);
@@ -201,7 +204,7 @@ static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
 
     uint8_t *block = memory_take(wal, BLOCK_BYTES);
     if (!block) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to create '%s'", wal->folder);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating '%s'", wal->folder);
     }
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < wal->files.count && err == PYR_OK; index++) {
@@ -211,9 +214,9 @@ static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
         struct wal_flush_header header;
         uint64_t place = file->generation * wal->identity.file_bytes + WAL_FILE_DATA_POSITION;
         if (error != 0) {
-            err = err_set_errno(reterr, error, "read a file of '%s'", wal->folder);
+            err = err_set_errno(reterr, error, "read a WAL file in '%s'", wal->folder);
         } else if (wal_flush_header_decode(&wal->identity, place, block, &header)) {
-            err = err_set(reterr, PYR_ERR_CORRUPT, "'%s/run' is missing, but flushes are there",
+            err = err_set(reterr, PYR_ERR_CORRUPT, "'%s/run' is missing, but the WAL contains data",
                           wal->folder);
         }
     }
@@ -221,14 +224,13 @@ static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
     return err;
 }
 
-/* Make the first file of a new journal. */
 static enum pyr_err create_first_file(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->files.count == 0);
 
     wal->prepare.zeros = memory_take(wal, wal_zero_bytes(&wal->identity) + BLOCK_BYTES);
     if (!wal->prepare.zeros) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to create '%s'", wal->folder);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating '%s'", wal->folder);
     }
     wal->prepare.block = wal->prepare.zeros + wal_zero_bytes(&wal->identity);
     bool has_place = wal_prepare_begin(&wal->files, wal_new_file_bytes(wal), &wal->prepare);
@@ -250,7 +252,7 @@ static enum pyr_err create_folder(struct wal *wal, struct pyr_error *reterr)
 
     int error = io_make_folder(wal->io, wal->folder);
     if (error != 0 && error != EEXIST) {
-        return err_set_errno(reterr, error, "make folder '%s'", wal->folder);
+        return err_set_errno(reterr, error, "create directory '%s'", wal->folder);
     }
     char parent[PATH_BYTES_MAX];
     (void)snprintf(parent, sizeof parent, "%s", wal->folder);
@@ -260,10 +262,10 @@ static enum pyr_err create_folder(struct wal *wal, struct pyr_error *reterr)
     }
     const char *name = !slash ? "." : (slash == parent ? "/" : parent);
     error = io_sync_folder(wal->io, name);
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "sync folder '%s'", name);
+    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "sync directory '%s'", name);
 }
 
-/* Make the journal; wal->files is open afterwards and closed again. */
+/* Create the WAL. Leaves wal->files closed. */
 static enum pyr_err create(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->options.may_create);
@@ -318,23 +320,23 @@ static enum pyr_err folder_check(struct wal *wal, struct pyr_error *reterr)
         return PYR_OK;
     }
     if (error == ENOENT) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "the journal '%s' is missing", wal->folder);
+        return err_set(reterr, PYR_ERR_CORRUPT, "the WAL directory '%s' is missing", wal->folder);
     }
     if (error != 0) {
-        return err_set_errno(reterr, error, "open the journal '%s'", wal->folder);
+        return err_set_errno(reterr, error, "open the WAL directory '%s'", wal->folder);
     }
     if (stat.kind != IO_KIND_FOLDER) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a folder", wal->folder);
+        return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a directory", wal->folder);
     }
     if (stat.block_bytes > BLOCK_BYTES) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "'%s' lies on a device with blocks of %u bytes; at most %d are supported",
+                       "'%s' is on a device with blocks of %u bytes; at most %d are supported",
                        wal->folder, stat.block_bytes, BLOCK_BYTES);
     }
     return PYR_OK;
 }
 
-/* Tell the files that the chain may be in from those that hold nothing needed. */
+/* Mark the files that replay may need as USED, and older ones as FREE. */
 static enum pyr_err files_classify(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->resume.position >= wal->identity.file_bytes);
@@ -347,7 +349,7 @@ static enum pyr_err files_classify(struct wal *wal, struct pyr_error *reterr)
     const struct wal_file *first = wal_files_find(&wal->files, generation);
     if (!first || first->state == WAL_FILE_FREE) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s': the file of generation %llu, where replay begins, is missing",
+                       "'%s': the WAL file of generation %llu, where replay starts, is missing",
                        wal->folder, (unsigned long long)generation);
     }
     ASSERT(wal->files.generation_next > generation);
@@ -378,7 +380,7 @@ static enum pyr_err journal_read(struct wal *wal, struct pyr_error *reterr)
     err =
         wal_checkpoint_read(wal->io, wal->folder, &wal->identity, &checkpoint, &wal->twin, reterr);
     if (err != PYR_OK) {
-        /* It was there when `run` was written. */
+        /* The checkpoint is created before `run`, so it must exist. */
         return err == PYR_ERR_NOT_FOUND
                    ? err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", wal->folder)
                    : err;
@@ -400,7 +402,7 @@ static enum pyr_err journal_read(struct wal *wal, struct pyr_error *reterr)
                          },
                          reterr);
     if (err == PYR_OK && wal->files.count < run.files) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s': %u journal files of %llu are there",
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s': WAL files are missing: found %u of %llu",
                        wal->folder, wal->files.count, (unsigned long long)run.files);
     }
     return err == PYR_OK ? files_classify(wal, reterr) : err;
@@ -418,7 +420,7 @@ enum pyr_err wal_open(struct io_loop *loop,
     struct io *io = io_loop_io(loop);
     struct wal *wal = io_alloc(io, sizeof *wal, _Alignof(struct wal));
     if (!wal) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a journal");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening the WAL");
     }
     wal->loop = loop;
     wal->io = io;
@@ -482,7 +484,7 @@ enum pyr_err wal_replay_next(struct wal *wal,
     if (err != PYR_OK || !*ret_entry) {
         return err;
     }
-    /* The run of the flush before is not at hand; that of this one is as good a bound. */
+    /* The previous flush's run is not available; this flush's run works as the bound too. */
     const struct wal_flush_header *header = &wal->replay.header;
     wal_landmark_add(wal, &(struct wal_link){
                               .position = header->position,
@@ -517,20 +519,20 @@ void wal_replay_report(const struct wal *wal, struct wal_replay_report *ret_repo
     *ret_report = wal->replay.report;
 }
 
-/* Make spares of the files behind the end of the chain, and the one it ends in the active one. */
+/* Make the file in which the chain ends active, and mark later files as ready. */
 static enum pyr_err files_settle(struct wal *wal, struct pyr_error *reterr)
 {
     uint64_t generation = wal_generation_of(&wal->identity, wal->link.position);
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
-        /* A spare too: passed over, the next replay would still look for the chain in it. */
+        /* Repair unused files too, since the next replay may look for the chain in them. */
         bool is_ill = file->state == WAL_FILE_USED && (file->headers_bad > 0 || file->is_half);
         enum pyr_err err = is_ill ? wal_files_heal(&wal->files, file, reterr) : PYR_OK;
         if (err != PYR_OK) {
             return err;
         }
         if (file->state == WAL_FILE_USED && file->generation > generation) {
-            file->state = WAL_FILE_READY; /* What it holds is of lower runs from now on. */
+            file->state = WAL_FILE_READY; /* Any flushes in it now belong to older runs. */
         }
     }
     wal->active = wal_files_find(&wal->files, generation);
@@ -546,9 +548,10 @@ enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
 
     wal->link = wal->replay.link;
     if (wal->link.run > wal->run) {
-        return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s/run' says %llu, but the journal was written by run %llu", wal->folder,
-                       (unsigned long long)wal->run, (unsigned long long)wal->link.run);
+        return err_set(
+            reterr, PYR_ERR_CORRUPT,
+            "'%s/run' is out of date: it has run number %llu, but the WAL was written by run %llu",
+            wal->folder, (unsigned long long)wal->run, (unsigned long long)wal->link.run);
     }
     enum pyr_err err = files_settle(wal, reterr);
     if (err != PYR_OK) {
@@ -567,7 +570,7 @@ enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
     wal->tail_end = wal->replay.good_end;
     wal->entries_end = wal->tail_end;
     wal->written_position = wal->tail_end;
-    wal->durable_position = wal->tail_end; /* Synced at the opening, before it was read. */
+    wal->durable_position = wal->tail_end; /* wal_open() synced the files. */
     wal->is_last_empty = wal->replay.report.flushes == 0 || wal->replay.is_last_empty;
     wal->is_prepare_due = true;
     wal->body = (struct bytes){0};

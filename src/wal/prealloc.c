@@ -1,39 +1,36 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/prealloc - files that are ready before the journal comes to them.
+ * Paces the preallocation of spare WAL files.
  *
- * Part of the path:  wal_pump -> [spares] -> a job -> wal/files
- *
- * A file is recycled by two small writes. But until a journal has all its files, each is filled
- * with zeros first, on the device that appends wait for; and a device with a write cache lets the
- * next durable write wait for all the zeros that it has taken. So the spare is not filled at once,
- * but in step with the file that it will follow, half as fast again:
+ * Recycling a file takes two small writes, but a new file must be filled with zeros on the device
+ * that appends use. With a write cache, the next durable write waits for all zeros submitted before
+ * it. A spare is therefore filled gradually, at 1.5 times the rate of the active file:
  *
  *      active   |#########.....................|      written
- *      spare    |0000000000000.................|      owed
+ *      spare    |0000000000000.................|      zero-filled
  *
- * While nothing is owed, one piece is written after each rest. Files of the reserve (WAL-8), and
- * one that somebody waits for, are filled at once.
+ * When the spare is ahead of that target, one chunk is written per pause. Reserved files (WAL-8),
+ * and a file that an append is waiting for, are filled at once.
  *
- * Failure modes: no room, no memory -> tried again later;  any other error -> wal_fail
+ * Lack of space or memory is retried; any other error fails the WAL.
  *
- * Threads: the journal's owner; the job's thread has wal->prepare while is_preparing.
- * Reference: docs/internals/decisions/0013-wal-preallocation-is-paced.md.
+ * Threads: the WAL's owner; the job owns wal->prepare while is_preparing is set. Reference:
+ * docs/internals/decisions/0013-wal-preallocation-is-paced.md.
  */
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "wal/internal.h"
 
-/* A file that could not be made is tried again after this. */
+/* Delay before retrying a failed file creation. */
 #define PREPARE_RETRY_NS (100 * NS_PER_MS)
 
-/* Between two pieces of zeros that are not owed: a file of 64 MiB in two seconds. */
+/* Pause between chunks when ahead of the target; fills 64 MiB in two seconds. */
 #define PREPARE_REST_NS (4 * NS_PER_MS)
 
-/* Ready files that are wanted: one spare, and those in reserve. */
+/* One spare plus the reserved files. */
 enum { FILES_READY_WANTED = 1 + WAL_FILES_RESERVED };
 
-/* Return how far the file that is being made should be filled by now. */
+/* Return how far the new file should be filled by now. */
 static int64_t zeros_owed(const struct wal *wal)
 {
     ASSERT(!wal->is_preparing);
@@ -87,12 +84,12 @@ static void prepare_done(struct io_job *job)
                            io_now_mono_ns(wal->io) + PREPARE_RETRY_NS);
         }
     } else {
-        wal_fail(wal, &prepare->reason); /* A file that may be half made is not built upon. */
+        wal_fail(wal, &prepare->reason); /* The file's state is unknown. */
     }
     wal_pump(wal);
 }
 
-/* Return whether a job should run now: for the file that is begun, or for the next. */
+/* Return whether a job should run now, to continue the current file or to start the next. */
 static bool prepare_choose(struct wal *wal)
 {
     ASSERT(!wal->is_preparing);

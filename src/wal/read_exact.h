@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/read_exact - one reading call of the blocking paths: all of it or an error.
+ * A blocking read that treats a short result as an error.
  */
 #ifndef WAL_READ_EXACT_H
 #define WAL_READ_EXACT_H
@@ -9,8 +9,7 @@
 
 #include "io/full_io.h"
 
-/** Read into all of @span at @position of @file, blocking. Return 0 or an errno value, EIO if the
- * file ends inside. */
+/** Fill @span from @position of @file. Return 0 or an errno value; EIO if the file ends early. */
 MUST_CHECK static inline int wal_disk_read(struct io *io,
                                            struct io_file *file,
                                            struct bytes_mut span,

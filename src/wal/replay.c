@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * wal/replay - the walk along the chain and the verdict at its end; the rule stands in the header.
- */
 #include "wal/replay.h"
 
 #include <stdio.h>
@@ -11,11 +8,11 @@
 #include "base/mutant.h"
 #include "wal/read_exact.h"
 
-/* What stands where the next flush should. */
+/* What was found at the expected position of the next flush. */
 enum verdict {
     VERDICT_GOOD,
     VERDICT_ABSENT, /* No flush that continues the chain. */
-    VERDICT_BAD,    /* One whose header does, but an entry fails. */
+    VERDICT_BAD,    /* The header continues the chain, but an entry is bad. */
 };
 
 void wal_replay_init(struct wal_replay *replay, const struct wal_replay_options *options)
@@ -41,7 +38,7 @@ void wal_replay_deinit(struct wal_replay *replay)
     *replay = (struct wal_replay){0};
 }
 
-/* Give @bytes of @file at @position, until the next call. */
+/* Read @bytes of @file at @position. The data is valid until the next call. */
 static enum pyr_err look_at(struct wal_replay *replay,
                             const struct wal_file *file,
                             int64_t position,
@@ -70,7 +67,6 @@ static bool flush_continues(const struct wal_link *link, const struct wal_flush_
            header->previous_used == link->used && header->run >= link->run;
 }
 
-/* Put @view, at the current place, into replay->entry. */
 static void entry_fill(struct wal_replay *replay, const struct wal_entry_view *view, uint32_t at)
 {
     ASSERT(view->bytes >= WAL_ENTRY_HEADER_BYTES);
@@ -85,7 +81,7 @@ static void entry_fill(struct wal_replay *replay, const struct wal_entry_view *v
     };
 }
 
-/* Return whether the bytes of an append that the entry's checksum leaves out pass their own. */
+/* Verify the part of an append's payload that the entry checksum does not cover. */
 static bool payload_is_whole(struct wal_replay *replay, const struct wal_entry_view *view)
 {
     ASSERT(view->bytes >= WAL_ENTRY_HEADER_BYTES);
@@ -123,7 +119,8 @@ static bool entries_are_good(struct wal_replay *replay)
     return is_open || (at == flush.count && count == replay->header.entry_count);
 }
 
-/* Judge what stands at @position of @file, and make it the current flush if its header fits. */
+/* Validate the flush at @position of @file, and make it current if its header continues the
+ * chain. */
 static enum pyr_err flush_judge(struct wal_replay *replay,
                                 const struct wal_file *file,
                                 int64_t position,
@@ -165,7 +162,8 @@ static enum pyr_err flush_judge(struct wal_replay *replay,
     return PYR_OK;
 }
 
-/* The same, asking the device again where the page cache is not to be believed. */
+/* Like flush_judge(), but reread a bad or open flush from the device if it came from the page
+ * cache. */
 static enum pyr_err flush_try(struct wal_replay *replay,
                               const struct wal_file *file,
                               int64_t position,
@@ -193,12 +191,12 @@ static enum pyr_err flush_try(struct wal_replay *replay,
 
 /* -- The end of the chain -- */
 
-/* What lies behind the last good flush. */
+/* Results of the scan past the last good flush. */
 struct rest {
     uint64_t bad_position; /* Where the next flush should have been. */
-    uint64_t good_end;     /* What is durable beyond it is missing. */
+    uint64_t good_end;     /* Durable data past this position has been lost. */
     uint64_t proof_upto;   /* The highest durable_upto found; 0: none. */
-    uint64_t proof_where;  /* The flush that said so; 0: the checkpoint. */
+    uint64_t proof_where;  /* Position of the flush that recorded it; 0: the checkpoint. */
     uint64_t cut_bytes;    /* Of flushes of the chain's run or later. */
     uint64_t leftovers;    /* Flushes of lower runs. */
 };
@@ -237,8 +235,7 @@ void wal_replay_rest_begin(struct wal_replay *replay)
     replay->end = 0;
 }
 
-/* Look at the block where the search stands, and set *@ret_is_flush if a flush begins there; then
- * its header is in replay->header. */
+/* Check whether a flush starts at the scan position, and if so decode it into replay->header. */
 static enum pyr_err rest_look(struct wal_replay *replay,
                               bool *ret_is_flush,
                               struct pyr_error *reterr)
@@ -317,7 +314,6 @@ enum pyr_err wal_replay_rest_entries(struct wal_replay *replay, struct pyr_error
     return PYR_OK;
 }
 
-/* Say in the report why and how much is cut. */
 static void rest_report(struct wal_replay *replay, const struct rest *rest, const char *path)
 {
     ASSERT(rest->proof_upto <= rest->good_end); /* WAL-9 */
@@ -329,14 +325,13 @@ static void rest_report(struct wal_replay *replay, const struct rest *rest, cons
         report->cut = WAL_CUT_TORN;
         report->bytes_cut = rest->cut_bytes;
         (void)snprintf(report->cut_reason, sizeof report->cut_reason,
-                       "'%s' at position %lld: a flush that was not yet durable is torn", path,
-                       (long long)position);
+                       "'%s' at position %lld: discarded a torn write that was not yet durable",
+                       path, (long long)position);
     } else if (rest->leftovers > 0) {
         report->cut = WAL_CUT_LEFTOVER;
     }
 }
 
-/* Look at everything behind the last good flush. */
 static enum pyr_err rest_search(struct wal_replay *replay,
                                 struct rest *rest,
                                 struct pyr_error *reterr)
@@ -358,8 +353,8 @@ static enum pyr_err rest_search(struct wal_replay *replay,
     return PYR_OK;
 }
 
-/* Return whether no flush can stand behind the last good one: it ended a clean stop of the newest
- * run, or no run has ever written here. */
+/* Return whether the scan can be skipped: the latest run shut down cleanly, or the WAL was never
+ * started. */
 static bool nothing_follows(const struct wal_replay *replay)
 {
     ASSERT(!replay->is_ended);
@@ -394,8 +389,8 @@ static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *rete
     replay->proof_upto = rest.proof_upto;
     if (rest.proof_upto > rest.good_end && !MUTANT(corrupt_tail_as_torn)) { /* REPL-2 */
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s' at position %lld: a flush is damaged, but %s says that the journal "
-                       "was durable up to %llu; 'pyralog log repair' says what would be lost",
+                       "'%s' at position %lld: a WAL write is damaged, but %s shows that the WAL "
+                       "was durable up to %llu; run 'pyralog log repair' to see what would be lost",
                        path, (long long)wal_file_position_of(&files->identity, rest.bad_position),
                        rest.proof_where > 0 ? "a later one" : "the checkpoint",
                        (unsigned long long)rest.proof_upto);
@@ -405,14 +400,14 @@ static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *rete
     return PYR_OK;
 }
 
-/* -- Walking -- */
+/* -- Iteration -- */
 
-/* Take the current flush, which is good, as the end of the chain. */
+/* Extend the chain with the current, verified flush. */
 static void flush_accept(struct wal_replay *replay)
 {
     const struct wal_flush_header *header = &replay->header;
     ASSERT(header->bytes % BLOCK_BYTES == 0);
-    /* Outside of the assertion, whose text is kept in the program: no mistake's name is. */
+    /* Kept outside the assertion, whose text would put the mutant's name into release binaries. */
     bool may_follow = header->run >= replay->link.run || MUTANT(recycled_flush_accepted);
     ASSERT(may_follow);
 
@@ -479,14 +474,14 @@ bool wal_replay_entry(struct wal_replay *replay, struct wal_entry_view *ret_view
     }
     struct bytes flush = {replay->flush, replay->end};
     bool is_good = wal_entry_decode(flush, replay->at, replay->seed, ret_view);
-    ASSERT(is_good); /* REPL-1: entries_are_good() has passed it. */
+    ASSERT(is_good); /* REPL-1: entries_are_good() verified it. */
     entry_fill(replay, ret_view, replay->at);
     replay->at += ret_view->bytes;
     return true;
 }
 
-/* A mark of a later checkpoint than the one at hand: that one was lost, or replaced by an older
- * one, and files that it needs may have been recycled. */
+/* A mark newer than the checkpoint file means that the file was rolled back, and the WAL files that
+ * it needs may have been recycled. */
 static enum pyr_err mark_check(const struct wal_replay *replay,
                                const struct wal_entry_view *view,
                                struct pyr_error *reterr)
@@ -499,14 +494,13 @@ static enum pyr_err mark_check(const struct wal_replay *replay,
     if (mark.number <= replay->options.checkpoint_number) {
         return PYR_OK;
     }
-    return err_set(reterr, PYR_ERR_CORRUPT,
-                   "'%s/checkpoint' has number %llu, but the journal marks number %llu as made",
-                   replay->options.files->folder,
-                   (unsigned long long)replay->options.checkpoint_number,
-                   (unsigned long long)mark.number);
+    return err_set(
+        reterr, PYR_ERR_CORRUPT,
+        "'%s/checkpoint' is out of date: it has number %llu, but the WAL records checkpoint %llu",
+        replay->options.files->folder, (unsigned long long)replay->options.checkpoint_number,
+        (unsigned long long)mark.number);
 }
 
-/* Give the next entry of the current flush that a caller wrote, or NULL if there is none left. */
 static enum pyr_err flush_entry_next(struct wal_replay *replay,
                                      const struct wal_replay_entry **ret_entry,
                                      struct pyr_error *reterr)
@@ -522,8 +516,8 @@ static enum pyr_err flush_entry_next(struct wal_replay *replay,
         if (err != PYR_OK) {
             return err;
         }
-        /* A repeat's original stood in the flush before, which was good or is covered by the
-         * checkpoint. Repeats are there for a repair. */
+        /* Repeats exist only for repair. The original was in the previous flush, which was replayed
+         * or is covered by the checkpoint. */
         bool is_repeat = (view.flags & WAL_ENTRY_REPEAT) != 0;
         *ret_entry = is_mark || is_repeat ? NULL : &replay->entry;
     }

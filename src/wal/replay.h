@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/replay - reading the chain of flushes, and telling a torn tail from corruption.
+ * WAL replay: follows the chain of flushes, and distinguishes a torn tail from corruption.
  *
- * Part of the path:  files -> [replay] -> wal_replay_next, inspect
- *
- * Begins at a link (the checkpoint's) and follows it: the flush at the link's position, or, if none
- * stands there, the first flush of the next file. A flush continues the chain if its header is
- * valid at its place, names the checksum and the used bytes of the header before it, is the next in
- * sequence and has a run not below that of the one before. It is good if all its entries are too.
- * Each flush is verified whole before its first entry is handed out.
+ * Replay starts at the checkpoint's resume point. The next flush is either directly after the last
+ * one or at the start of the next file. It continues the chain if its header is valid at that
+ * position, holds its predecessor's checksum and used bytes, has the next sequence number, and does
+ * not have a lower run number. A flush is verified completely before its first entry is returned.
  *
  *   run    4        4         5             5          4 (left over)    5
  *        +------+ +------+ +------+      +------+    +------+        +------+
@@ -16,31 +13,27 @@
  *        +------+ +------+ +------+      +------+    +------+        +------+
  *                                 P
  *
- * At the first flush that is not good, at P, the whole rest of the journal is searched for proof
- * that P was durable once: a valid header whose run is not below that of the last good flush, with
- * durable_upto past P; or the checkpoint's durable_upto past P. With proof it is corruption,
- * reported and never cut. Without, nobody was ever told that P is durable for longer than the idle
- * time, and the tail is cut at P: a crash tore it. Flushes of lower runs are left over from before
- * an earlier crash; they neither continue the chain nor prove anything.
+ * At the first bad flush, at P, replay scans the rest of the WAL for proof that P was once durable:
+ * a durable_upto past P in the checkpoint, or in a valid header of the same or a later run. With
+ * proof, it reports corruption. Without proof, it treats the tail as torn by a crash and discards
+ * it; P cannot have been durable for longer than the idle flush interval.
  *
- * Why the run: after a crash that lost flush A at P but kept its successor B behind it, the next
- * start writes A' at P. If B could follow A' it would be replayed, with entries that were cut
- * before and perhaps answered differently since. B names the checksum of A, not of A', and its run
- * is lower than that of A'.
+ * Flushes of lower runs are left over from an earlier crash and are ignored. Suppose that a crash
+ * loses flush A but keeps its successor B, and the next run writes A' in place of A. B must not be
+ * replayed after A', because its entries were already discarded. It is rejected both by its
+ * predecessor checksum and by its lower run number.
  *
- * The search is left out where nothing can be found: behind the flush of a clean stop of the newest
- * run, which was the last of its run, and in a journal that no run has written to.
- *
- * Failure modes: a read fails -> PYR_ERR_IO with file and position; nothing is cut for it
+ * The scan is skipped after a clean shutdown of the latest run, and in a WAL that was never
+ * started. A read error returns PYR_ERR_IO and discards nothing.
  *
  * Invariants:
- *   REPL-1  What is handed out is a prefix of what was appended, in order, without gaps.
- *   REPL-2  Nothing is cut that a durable_upto of the same chain, or the checkpoint's, covers.
- *   REPL-3  Nothing is written.
- *   REPL-4  The chain ends only where the device says so, and an open flush counts only as far as
- *           the device has it, whatever the page cache holds.
+ *   REPL-1  Replay returns a prefix of the appended entries, in order and without gaps.
+ *   REPL-2  Replay discards nothing that a durable_upto of the chain or of the checkpoint covers.
+ *   REPL-3  Replay writes nothing.
+ *   REPL-4  The end of the chain and the length of an open flush are read from the device, never
+ *           from the page cache.
  *
- * Threads: the caller's; blocks.   Memory: a window of the file, grown for a longer flush.
+ * Threads: the caller's; blocks.
  */
 #ifndef WAL_REPLAY_H
 #define WAL_REPLAY_H
@@ -49,12 +42,12 @@
 
 struct wal_replay_options {
     const struct wal_files *files; /* Borrowed until deinit. */
-    struct io_loop *loop;          /* For reading ahead; NULL: nothing is. */
+    struct io_loop *loop;          /* For read-ahead; NULL disables it. */
     struct wal_link start;
     uint64_t checkpoint_number;
     uint64_t checkpoint_durable_upto;
     bool has_run;         /* `run` is known. */
-    uint64_t run;         /* No flush was ever written in a higher one (WAL-7). */
+    uint64_t run;         /* No flush has a higher run number (WAL-7). */
     wal_verify_fn verify; /* May be NULL. */
     void *verify_ctx;
 };
@@ -62,7 +55,7 @@ struct wal_replay_options {
 struct wal_replay {
     struct wal_replay_options options;
     struct wal_link link; /* Of the last good flush. */
-    uint64_t good_end;    /* Of the last good flush; of an open one, where its good entries end. */
+    uint64_t good_end;    /* End of the last good flush, or of its valid entries if it is open. */
     bool is_ended;
     bool is_last_empty; /* The last good flush is an empty one. */
     struct wal_window window;
@@ -70,11 +63,11 @@ struct wal_replay {
     struct wal_flush_header header;
     const uint8_t *flush;
     uint64_t seed;
-    uint32_t at;  /* Of the next entry. */
+    uint32_t at;  /* Offset of the next entry. */
     uint32_t end; /* Where the entries end. */
     struct wal_replay_entry entry;
     struct wal_replay_report report;
-    /* The search behind the end. */
+    /* State of the scan past the end of the chain. */
     const struct wal_file *rest_file; /* NULL: done. */
     int64_t rest_position;
     uint64_t proof_upto; /* The highest durable_upto known at the end. */
@@ -86,35 +79,35 @@ void wal_replay_init(struct wal_replay *replay, const struct wal_replay_options 
 /** Free the memory. Accepts a zeroed @replay. */
 void wal_replay_deinit(struct wal_replay *replay);
 
-/** Go to the next good flush and give its header, or NULL at the end of the chain; the entries left
- * of the one before are skipped. Errors as wal_replay_next(). Blocks. */
+/** Advance to the next good flush and return its header, or NULL at the end of the chain. Errors as
+ * for wal_replay_next(). Blocks. */
 MUST_CHECK enum pyr_err wal_replay_flush(struct wal_replay *replay,
                                          const struct wal_flush_header **ret_header,
                                          struct pyr_error *reterr);
 
-/** Give the next entry of the current flush, of any kind, repeats and marks included; false if
- * there is none left. */
+/** Read the next entry of the current flush, including repeats and checkpoint marks. Return false
+ * if there is none. */
 bool wal_replay_entry(struct wal_replay *replay, struct wal_entry_view *ret_view);
 
-/** Give the next entry that a caller of the journal wrote, or NULL at the end of the chain. Errors
- * as wal_replay_next(). Blocks. */
+/** Return the next entry that was appended with wal_append(), or NULL at the end of the chain.
+ * Errors as for wal_replay_next(). Blocks. */
 MUST_CHECK enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
                                               const struct wal_replay_entry **ret_entry,
                                               struct pyr_error *reterr);
 
-/* -- What lies behind the end, for the verdict and for an inspection -- */
+/* -- Scanning past the end of the chain -- */
 
-/** Begin to search behind the last good flush, once the chain has ended, well or not. */
+/** Start scanning after the last good flush. The chain must have ended. */
 void wal_replay_rest_begin(struct wal_replay *replay);
 
-/** Give the next header that is valid at its place, or NULL behind the last file. It belongs to the
- * chain that was lost, or to an older run. Blocks. */
+/** Return the next valid flush header, or NULL after the last file. It belongs to the lost part of
+ * the chain or to an older run. Blocks. */
 MUST_CHECK enum pyr_err wal_replay_rest_next(struct wal_replay *replay,
                                              const struct wal_flush_header **ret_header,
                                              struct pyr_error *reterr);
 
-/** Read the entries of the flush that wal_replay_rest_next gave; wal_replay_entry then gives those
- * before the first bad one. Blocks. */
+/** Load the flush that wal_replay_rest_next() returned. wal_replay_entry() then returns its entries
+ * up to the first bad one. Blocks. */
 MUST_CHECK enum pyr_err wal_replay_rest_entries(struct wal_replay *replay,
                                                 struct pyr_error *reterr);
 

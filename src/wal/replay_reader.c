@@ -1,15 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * wal/replay_reader - reading the journal in big pieces; what is taken from where stands in the header.
- */
 #include "wal/replay_reader.h"
 
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "wal/read_exact.h"
 
-/* Whether a piece is in memory is asked of one page in so many bytes: a hole costs time and nothing
- * else, and asking for each page costs as much as copying it. */
+/* Residency is sampled once per this many bytes. A wrong guess only costs time, and checking every
+ * page costs as much as copying it. */
 #define SAMPLE_BYTES (128 << 10)
 
 void wal_window_init(struct wal_window *window, const struct wal_files *files, struct io_loop *loop)
@@ -27,7 +24,7 @@ void wal_window_init(struct wal_window *window, const struct wal_files *files, s
     ASSERT(window->room_bytes % BLOCK_BYTES == 0);
 }
 
-/* -- The page cache's view -- */
+/* -- Buffered access -- */
 
 static void view_close(struct wal_window *window)
 {
@@ -43,7 +40,8 @@ static void view_close(struct wal_window *window)
     window->view_file = NULL;
 }
 
-/* Open the view of @file, or leave it NULL: then everything is read from the device. */
+/* Open and map @file without O_DIRECT. On failure the view stays NULL and reads go to the
+ * device. */
 static void view_open(struct wal_window *window, const struct wal_file *file)
 {
     ASSERT(file->file);
@@ -115,7 +113,6 @@ static void piece_done(struct io_job *job)
     piece->is_running = false;
 }
 
-/* Return the read of @span at @position of @file. */
 static struct wal_piece piece_of(struct wal_window *window,
                                  const struct wal_file *file,
                                  int64_t position,
@@ -139,7 +136,7 @@ static struct wal_piece piece_of(struct wal_window *window,
 
 /* -- The buffers -- */
 
-/* Make buffer @turn hold at least @bytes; what the window holds in it is kept. */
+/* Enlarge buffer @turn to at least @bytes, keeping its contents. */
 static enum pyr_err buffer_grow(struct wal_window *window,
                                 uint32_t turn,
                                 size_t bytes,
@@ -157,7 +154,7 @@ static enum pyr_err buffer_grow(struct wal_window *window,
     size_t alignment = wanted >= IO_LARGE_PAGE_BYTES ? IO_LARGE_PAGE_BYTES : BLOCK_BYTES;
     uint8_t *buffer = io_alloc_raw(io, wanted, alignment);
     if (!buffer) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to read %llu bytes of the journal",
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading %llu bytes of the WAL",
                        (unsigned long long)wanted);
     }
     if (window->buffers[turn] && turn == window->turn && window->count > 0) {
@@ -173,7 +170,6 @@ static enum pyr_err buffer_grow(struct wal_window *window,
 
 /* -- Reading ahead -- */
 
-/* Wait until nothing reads ahead. */
 static void ahead_wait(struct wal_window *window)
 {
     ASSERT(window->loop || !window->ahead.is_running);
@@ -192,7 +188,7 @@ static void ahead_drop(struct wal_window *window)
     window->has_ahead = false;
 }
 
-/* Begin to read what follows in the file. Without memory for it nothing is read ahead. */
+/* Start reading the next piece of the file, if memory allows. */
 static void ahead_start(struct wal_window *window)
 {
     ASSERT(!window->has_ahead);
@@ -215,8 +211,8 @@ static void ahead_start(struct wal_window *window)
     io_job_start(window->loop, &piece->job);
 }
 
-/* Return how many bytes of the window are of @file from @position on; -1 if it neither holds that
- * position nor ends there. */
+/* Return how many bytes of @file from @position on are buffered, or -1 if @position is outside the
+ * window. */
 static int64_t window_kept(const struct wal_window *window,
                            const struct wal_file *file,
                            int64_t position)
@@ -229,7 +225,7 @@ static int64_t window_kept(const struct wal_window *window,
     return is_near ? end - position : -1;
 }
 
-/* Let the piece read ahead follow what the window holds from @position on, if it does. */
+/* Switch to the read-ahead buffer if it continues the data from @position on. */
 static bool ahead_take(struct wal_window *window, const struct wal_file *file, int64_t position)
 {
     ASSERT(!window->has_ahead || window->count > 0);
@@ -245,7 +241,7 @@ static bool ahead_take(struct wal_window *window, const struct wal_file *file, i
     const struct wal_piece *piece = &window->ahead;
     ASSERT(piece->position == position + (int64_t)kept);
     if (piece->error != 0) {
-        return false; /* Read again, and reported, if it is needed. */
+        return false; /* The caller rereads it and reports the error. */
     }
     uint8_t *begin = piece->span.data - kept;
     memcpy(begin, window->data + (position - window->position), kept);
@@ -293,7 +289,7 @@ void wal_window_trust(struct wal_window *window)
     window->is_distrusted = false;
 }
 
-/* Read on behind what is kept from @position on, until @bytes are there. */
+/* Keep the buffered data from @position on, and read until @bytes are available. */
 static enum pyr_err window_fill(struct wal_window *window,
                                 const struct wal_file *file,
                                 int64_t position,

@@ -1,40 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/replay_reader - the piece of the journal that replay looks at: read ahead, from memory or the
- * device.
+ * A buffered reader with read-ahead, for WAL replay.
  *
- * Part of the path:  files -> [window] -> replay
- *
- * A window of a few MiB moves forwards over one file after the other. Its two buffers take turns:
- * while the caller looks at one, a job reads the next piece into the other, so that checking and
- * copying on one side and reading on the other overlap. What is left of the last piece, the begin
- * of a flush, is put before the new one, into the room that each buffer has for it. They are made
- * of large pages, since the device moves a contiguous buffer twice as fast as one of scattered
- * pages.
+ * A window of a few MiB moves forward over the files. While the caller parses one buffer, a job
+ * reads the next piece into the other. The unconsumed end of the previous piece is copied into
+ * headroom in front of the new one. The buffers use huge pages, which the device fills twice as
+ * fast.
  *
  *      file       ....[ flush ][ flush ][ flush ][ fl|ush ]..........
  *      buffer 0        |<-------- held ------------->|
- *      buffer 1                          [ room |kept|<-- read ahead -->|
+ *      buffer 1                          [ free |kept|<-- read ahead -->|
  *
- * The journal is written past the page cache, so normally nothing of it is there, and the window is
- * read past it too. What does happen to be in memory (a copy was made, another program looked) is
- * taken from there, at a multiple of the device's rate. The two can differ:
+ * The WAL is normally written and read with O_DIRECT. Data that happens to be in the page cache is
+ * read from there, which is much faster. But the cache can differ from the device:
  *
- * - An open flush (wal/buffered_append) is written through the page cache. If its sync failed, the cache
- *   holds bytes, marked clean, that the device never got: they would be believed now and be gone
- *   after the next power cut.
- * - Some file systems let a cached page outlive a direct write below it.
+ *   - After a failed sync, buffered appends remain cached as clean pages that the device never
+ *     received. They would disappear at the next power loss.
+ *   - Some file systems keep a stale cached page after a direct write.
  *
- * So the caller believes the page cache only where it proves a flush that was written past it, and
- * else says wal_window_distrust() and looks again, at what the device says (REPL-4).
- *
- * Failure modes: the page cache's view cannot be opened or read -> the device is read instead
- *                the device cannot be read -> PYR_ERR_IO with file and position
+ * The caller therefore trusts the cache only for a valid flush that was written with O_DIRECT.
+ * Otherwise it calls wal_window_distrust() and rereads from the device (REPL-4).
  *
  * Invariants:
- *   WIN-1  While a job reads ahead, nobody touches its piece, its buffer, or the view it reads.
+ *   WIN-1  While a read-ahead job runs, nothing else touches its piece, buffer or descriptor.
  *
- * Threads: the caller's; blocks.   Memory: two buffers, one of them grown for a longer flush.
+ * Threads: the caller's; blocks. Memory: two buffers, enlarged for a long flush.
  */
 #ifndef WAL_REPLAY_READER_H
 #define WAL_REPLAY_READER_H
@@ -44,30 +34,30 @@
 /* The file is read in pieces of this size, or of an eighth of a smaller file. */
 #define WAL_WINDOW_BYTES (4 << 20)
 
-/* One read of the journal. */
+/* One read of a WAL file. */
 struct wal_piece {
     const struct wal_file *file;
     struct io *io;
     struct io_file *device;
-    struct io_file *view; /* NULL: the device is read. */
+    struct io_file *view; /* Buffered descriptor; NULL forces a direct read. */
     const uint8_t *map;
     int64_t position;
     struct bytes_mut span;
-    int error;      /* Result: 0 or an errno value, */
-    bool is_cached; /* and whether it came from the page cache. */
+    int error;      /* Result: 0 or an errno value. */
+    bool is_cached; /* Result: read from the page cache. */
     struct io_job job;
     bool is_running;
 };
 
 struct wal_window {
     const struct wal_files *files; /* Borrowed. */
-    struct io_loop *loop;          /* Where jobs run; NULL: nothing is read ahead. */
-    size_t piece_bytes;            /* What is read at a time. */
-    size_t room_bytes;             /* What a buffer has before a piece, for the rest of the last. */
+    struct io_loop *loop;          /* Runs read-ahead jobs; NULL disables read-ahead. */
+    size_t piece_bytes;            /* Size of one read. */
+    size_t room_bytes;             /* Headroom for the unconsumed end of the previous piece. */
     uint8_t *buffers[2];
     size_t bytes_max[2];
-    uint32_t turn; /* Which buffer holds what the caller sees. */
-    /* What it holds: `count` bytes of `file` from `position`. */
+    uint32_t turn; /* Index of the current buffer. */
+    /* The current contents: `count` bytes of `file` from `position`. */
     const uint8_t *data;
     const struct wal_file *file;
     int64_t position;
@@ -78,13 +68,14 @@ struct wal_window {
     /* The next piece, in the other buffer. */
     bool has_ahead;
     struct wal_piece ahead;
-    /* The page cache's view of one file. */
+    /* Buffered access to the current file. */
     const struct wal_file *view_file;
-    struct io_file *view; /* NULL: it cannot be had. */
-    const uint8_t *map;   /* Asked what is resident, never touched. */
+    struct io_file *view; /* NULL if unavailable. */
+    const uint8_t *map;   /* Used only for mincore, never read. */
 };
 
-/** Set up an empty window over @files, which reads ahead by jobs on @loop (NULL: it does not). */
+/** Initialize an empty window over @files. It reads ahead with jobs on @loop, unless that is
+ * NULL. */
 void wal_window_init(struct wal_window *window,
                      const struct wal_files *files,
                      struct io_loop *loop);
@@ -92,9 +83,8 @@ void wal_window_init(struct wal_window *window,
 /** Free the buffers. Accepts a zeroed @window. */
 void wal_window_deinit(struct wal_window *window);
 
-/** Give @bytes of @file at @position in *@ret_data, which stay where they are until the next call.
- * What the window holds from there on is kept, the rest is read. PYR_ERR_NO_MEMORY, PYR_ERR_IO.
- * Blocks. */
+/** Point *@ret_data at @bytes of @file at @position, reading whatever is not buffered yet. The data
+ * is valid until the next call. Errors: PYR_ERR_NO_MEMORY, PYR_ERR_IO. Blocks. */
 MUST_CHECK enum pyr_err wal_window_need(struct wal_window *window,
                                         const struct wal_file *file,
                                         int64_t position,
@@ -102,10 +92,10 @@ MUST_CHECK enum pyr_err wal_window_need(struct wal_window *window,
                                         const uint8_t **ret_data,
                                         struct pyr_error *reterr);
 
-/** Forget what the window holds, and read from the device only, until wal_window_trust(). */
+/** Discard the buffered data, and bypass the page cache until wal_window_trust(). */
 void wal_window_distrust(struct wal_window *window);
 
-/** Read from memory again where something is there. */
+/** Allow reads from the page cache again. */
 void wal_window_trust(struct wal_window *window);
 
 #endif /* WAL_REPLAY_READER_H */

@@ -1,20 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/sync - making durable what was written without the durable flag.
+ * Syncs flushes that were written without the durable flag (RWF_DSYNC).
  *
- * The flag of a later write does not cover an earlier one, so behind a plain flush a sync is needed
- * before any position moves:
+ * A durable write does not cover earlier writes. After a non-durable flush, the durable position
+ * therefore advances only with a sync:
  *
- *   order        F1 plain     F2 durable     F3 durable            unsynced_end = end of F1
+ *   WAL order    F1 plain     F2 durable     F3 durable            unsynced_end = end of F1
  *                written      written        written               written_position = end of F3
- *                                                                  durable_position = begin of F1
- *   sync round of all files with plain writes done                 durable_position = end of F3
+ *                                                                  durable_position = start of F1
+ *   after syncing every file with plain writes                     durable_position = end of F3
  *
- * If F4, plain, was retired while the round ran, only what lies below its upto is known durable.
+ * If another plain flush completes during the sync round, only the data below the round's `upto` is
+ * known to be durable.
  *
- * Failure modes: error of a sync -> wal_fail; it is never tried again (WAL-4)
- *
- * Threads: the journal's owner; completions arrive inside io_loop_dispatch().
+ * A sync error fails the WAL and is never retried (WAL-4).
  */
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -35,7 +34,7 @@ static struct wal_file *sync_next(struct wal *wal)
     return found;
 }
 
-/* Nothing of the round is left: what was written below its upto is durable. */
+/* Finish the round: everything written below its `upto` is durable. */
 static void sync_end(struct wal *wal)
 {
     ASSERT(wal->sync.is_running);
@@ -108,7 +107,7 @@ void wal_flush_sync(struct wal *wal)
         return;
     }
     if (wal->open) {
-        /* WAL-2: what comes after the sync must not share a block with what it made durable. */
+        /* WAL-2: later appends must not share a block with the synced data. */
         wal_handover_close(wal);
     }
     /* Only what has been retired is certainly written; the round covers no more. */

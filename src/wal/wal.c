@@ -1,18 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal/wal - the state machine, the calls of the hot path, and the timers.
+ * The WAL's state machine, append path and timers.
  *
- *   edge                     taken by
- *   REPLAYING -> OPEN        wal_start, when the raised run number is durable
- *   REPLAYING -> CLOSED      wal_stop
- *   OPEN      -> STOPPING    wal_stop
- *   OPEN      -> FAILED      wal_fail
- *   STOPPING  -> FAILED      wal_fail
- *   STOPPING  -> CLOSED      stop_advance, when everything is durable and no job runs
- *
- * Everything that can move on its own is moved by wal_pump(), which is called after whatever may
- * have unblocked it: a kick, a completion, a timer, the end of a job. It asks each part in turn and
- * costs a few comparisons when there is nothing to do.
+ * wal_pump() drives all background progress. It runs after every kick, completion, timer and
+ * finished job, and costs a few comparisons when there is nothing to do.
  */
 #include "wal/wal.h"
 
@@ -86,9 +77,8 @@ enum wal_state wal_state(const struct wal *wal, struct pyr_error *ret_reason)
     return wal->state;
 }
 
-/* -- The idle tail and the stop -- */
+/* -- Idle flush and shutdown -- */
 
-/* Return whether everything that was appended is durable. */
 static bool tail_is_durable(const struct wal *wal)
 {
     ASSERT(!wal->gathering || !wal->open);
@@ -118,11 +108,11 @@ static void idle_fire(struct io_timer *timer)
         io_timer_start(wal->loop, &wal->idle_timer, deadline_ns);
         return;
     }
-    (void)wal_flush_empty(wal, 0); /* Nobody waits for it; without room it stays out. */
+    (void)wal_flush_empty(wal, 0); /* Best effort: skipped if there is no space. */
     wal_pump(wal);
 }
 
-/* See to it that a durable tail gets its empty flush (WAL-6). */
+/* Schedule an empty flush that records that the idle tail is durable (WAL-6). */
 static void idle_watch(struct wal *wal)
 {
     ASSERT(wal->state == WAL_STATE_OPEN);
@@ -140,7 +130,7 @@ static void idle_watch(struct wal *wal)
     }
 }
 
-/* Move the stop on: everything durable, then the empty flush, then CLOSED. */
+/* Advance the shutdown: make everything durable, write the final empty flush, then close. */
 static void stop_advance(struct wal *wal)
 {
     ASSERT(wal->state == WAL_STATE_STOPPING);
@@ -166,7 +156,6 @@ static void stop_advance(struct wal *wal)
     }
 }
 
-/* What holds of a running journal between any two steps. */
 static void invariants_check(const struct wal *wal)
 {
     ASSERT(wal->durable_position <= wal->written_position);
@@ -223,7 +212,7 @@ static void gather_fire(struct io_timer *timer)
     wal_pump(wal);
 }
 
-/* Let @flush go as soon, and be as safe, as @need asks. */
+/* Tighten the deadline and durability of @flush to satisfy @need. */
 static void need_apply(struct wal_flush *flush, struct wal_need need)
 {
     ASSERT(need.kind <= WAL_NEED_WRITTEN_NOW);
@@ -244,7 +233,7 @@ static void need_apply(struct wal_flush *flush, struct wal_need need)
         flush->is_due = flush->is_due || flush->used >= WAL_WRITTEN_BYTES_MAX;
         break;
     case WAL_NEED_WRITTEN_NOW:
-        flush->is_due = true; /* Only for entries of state, which are durable now anyway. */
+        flush->is_due = true; /* Reached only for state entries, which are durable at once. */
         break;
     }
 }
@@ -257,17 +246,17 @@ static enum pyr_err append_check(const struct wal *wal,
     ASSERT(entry->kind >= WAL_ENTRY_APPEND);
 
     if (wal->state == WAL_STATE_FAILED) {
-        return err_set(reterr, PYR_ERR_FAILED, "the journal has failed: %s", wal->reason.message);
+        return err_set(reterr, PYR_ERR_FAILED, "the WAL has failed: %s", wal->reason.message);
     }
     if (wal->state != WAL_STATE_OPEN) {
-        return err_set(reterr, PYR_ERR_CLOSED, "the journal in '%s' is not open", wal->folder);
+        return err_set(reterr, PYR_ERR_CLOSED, "the WAL in '%s' is not open", wal->folder);
     }
     bool is_state = wal_kind_is_state(entry->kind);
     uint64_t bytes_max = is_state ? WAL_STATE_PAYLOAD_BYTES_MAX : wal->options.entry_bytes_max;
     if (entry->parts[0].count > bytes_max || entry->parts[1].count > bytes_max ||
         entry->parts[0].count + entry->parts[1].count > bytes_max) {
         return err_set(
-            reterr, PYR_ERR_TOO_LARGE, "an entry of %zu bytes is above the journal's limit of %llu",
+            reterr, PYR_ERR_TOO_LARGE, "entry of %zu bytes exceeds the WAL's limit of %llu bytes",
             entry->parts[0].count + entry->parts[1].count, (unsigned long long)bytes_max);
     }
     return PYR_OK;
@@ -359,7 +348,7 @@ uint64_t wal_durable_position(const struct wal *wal)
     return wal->durable_position;
 }
 
-/* -- Numbers -- */
+/* -- Statistics -- */
 
 void wal_usage(const struct wal *wal, struct wal_usage *ret_usage)
 {
@@ -433,7 +422,6 @@ bool wal_is_quiet(const struct wal *wal)
     return wal->state == WAL_STATE_CLOSED || (wal->state == WAL_STATE_FAILED && is_drained);
 }
 
-/* The rest of the room's files set the timers up through this. */
 void wal_timers_init(struct wal *wal)
 {
     ASSERT(wal->state == WAL_STATE_REPLAYING);

@@ -399,7 +399,7 @@ TEST(log_verify, tells_two_journals_apart)
     CHECK_INT(rename("store/wal/1.1", "store/wal/1.0"), 0);
     CHECK_INT(rename("store/wal/x", "store/wal/1.1"), 0);
 
-    const char *message = "belongs to another storage or shard";
+    const char *message = "belongs to another data directory or shard";
     check_end(PROGRAM("pyralog", "log", "verify", "store"), 1, message);
     check_end(PROGRAM("pyralog", "log", "repair", "--yes", "store"), 1, message);
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--mode=read"), 1, message);
@@ -428,7 +428,7 @@ TEST(log_verify, misses_a_journal)
     check_end(PROGRAM("pyralog", "log", "repair", "store"), 3,
               "'store/wal/1.0/checkpoint' is miss");
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--mode=read"), 3,
-              "the journal 'store/wal/1.0' is missing");
+              "the WAL directory 'store/wal/1.0' is missing");
 }
 
 /* What cannot be read is not called whole. */

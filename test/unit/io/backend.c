@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/seam - helpers of the shared suite that are the same for every implementation.
+ * Test helpers that are the same for every I/O backend.
  */
 #include "backend.h"
 

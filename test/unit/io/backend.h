@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/seam - what the shared suite of the seam needs to know about the implementation under test.
+ * The hooks through which the shared I/O tests use the backend under test.
  *
- * The same tests (test_seam_*.c) are linked into one runner for each implementation; only the file
- * seam_<implementation>.c differs. So a difference in behaviour between them fails a test.
+ * The same tests (test_files.c, test_loop.c) are linked into one program per backend; only
+ * backend_<name>.c differs. Any difference in behavior between backends fails a test.
  */
 #ifndef IO_BACKEND_H
 #define IO_BACKEND_H
 
 #include "io/io.h"
 
-/* What a test may ask of its environment beyond the defaults. */
+/* Optional settings for a test's I/O environment. */
 struct seam_options {
     bool without_direct;
     bool without_dsync;
@@ -21,13 +21,13 @@ struct seam_options {
 /** Create an environment of the implementation under test. */
 struct io *seam_create(const struct seam_options *options);
 
-/** Return an empty folder in @io. The runner owns the string. */
+/** Return an empty directory in @io. The caller must not free the string. */
 const char *seam_folder(struct io *io);
 
 /** Return the path of @name below @folder, in one of a few rotating buffers. */
 const char *seam_path(const char *folder, const char *name);
 
-/** Return a loop of @io. */
+/** Create an event loop on @io. */
 struct io_loop *seam_loop(struct io *io, const struct seam_options *options);
 
 /** Wait and dispatch until nothing is pending on @loop. */

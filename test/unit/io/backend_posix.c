@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/seam_posix - the shared suite on the backend posix.
+ * Runs the shared I/O tests on the posix backend.
  */
 #include "backend.h"
 #include "lib/case.h"

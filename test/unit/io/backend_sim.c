@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/seam_sim - the shared suite on the simulator.
+ * Runs the shared I/O tests on the simulator.
  */
 #include "backend.h"
 #include "lib/case.h"
@@ -12,7 +12,7 @@ struct io *seam_create(const struct seam_options *options)
     static size_t turn;
 
     struct sim_disk **disk = &disks[turn++ % 4];
-    sim_disk_destroy(*disk); /* That of an earlier test, whose environment is gone. */
+    sim_disk_destroy(*disk); /* Left by an earlier test. */
     *disk = sim_disk_create();
     return sim_io(sim_create(&(struct sim_options){.disk = *disk,
                                                    .seed = 1,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * io/seam_uring - the shared suite on the backend uring.
+ * Runs the shared I/O tests on the io_uring backend.
  */
 #include "backend.h"
 #include "lib/case.h"

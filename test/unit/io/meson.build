@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# The shared suite of the seam, once per implementation. What has threads is in the suite `threads`
-# as well, which also runs under the thread sanitizer.
+# The shared I/O tests, once per backend. Backends with threads are also in the `threads` suite, which runs under the
+# thread sanitizer.
 backend_tests = files('backend.c', 'test_files.c', 'test_loop.c')
 backend_tests_of = {
   'posix': files('backend_posix.c', 'test_flush.c', 'test_real.c', 'test_timers.c'),

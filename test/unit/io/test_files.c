@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The blocking calls of the seam, on every implementation: io/io.c, and on a real kernel
- * io/file_posix.c and io/dir_posix.c.
+ * Tests the blocking I/O calls on every backend. Covers io/io.c, io/file_posix.c and
+ * io/dir_posix.c.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -40,7 +40,6 @@ static bool holds(struct io *io, struct io_file *file, int64_t position, const c
 
 /* -- Opening -- */
 
-/* Who makes a file must be able to tell that it was not there before. */
 TEST(io_open, makes_a_file_only_once_when_exclusive)
 {
     struct io *io = seam_create(&(struct seam_options){0});
@@ -57,7 +56,6 @@ TEST(io_open, makes_a_file_only_once_when_exclusive)
     io_destroy(io);
 }
 
-/* CREATE without EXCLUSIVE takes what is there, bytes and all. */
 TEST(io_open, takes_the_existing_file_without_exclusive)
 {
     struct io *io = seam_create(&(struct seam_options){0});
@@ -87,7 +85,6 @@ TEST(io_open, reports_what_is_missing_or_a_folder)
     io_destroy(io);
 }
 
-/* Some file systems have no direct I/O. The refusal must leave nothing behind. */
 TEST(io_open, refuses_direct_where_there_is_none_and_makes_no_file)
 {
     struct io *io = seam_create(&(struct seam_options){.without_direct = true});
@@ -121,8 +118,7 @@ TEST(io_write_at, gives_back_what_was_written_and_ends_at_the_files_end)
     io_destroy(io);
 }
 
-/* A loop may ask for what it has no time to wait for: it gets all of that, up to the file's end, or
- * is told to wait elsewhere. */
+/* The read returns everything up to the end of the file, or EAGAIN. */
 TEST(io_read_resident, gives_all_that_there_is_or_nothing)
 {
     struct io *io = seam_create(&(struct seam_options){0});
@@ -146,7 +142,6 @@ TEST(io_read_resident, gives_all_that_there_is_or_nothing)
     io_destroy(io);
 }
 
-/* A gap reads as zeros: zero-filling and holes look alike to a reader. */
 TEST(io_write_at, leaves_zeros_in_a_gap)
 {
     struct io *io = seam_create(&(struct seam_options){0});
@@ -163,7 +158,7 @@ TEST(io_write_at, leaves_zeros_in_a_gap)
     io_destroy(io);
 }
 
-/* The journal's way: direct, aligned, durable, into a file that is there already. */
+/* The WAL's write pattern: direct, aligned and durable. */
 TEST(io_write_at, writes_direct_and_durable_with_and_without_the_flag)
 {
     for (int without = 0; without < 2; without++) {
@@ -250,7 +245,7 @@ TEST(io_map, shows_the_files_bytes)
     io_destroy(io);
 }
 
-/* A folder with more entries than a listing has room for at first: none is missing or twice. */
+/* More entries than the initial capacity of a listing. */
 TEST(io_list, gives_every_entry_of_a_large_folder)
 {
     enum { FILES = 300 };
@@ -341,7 +336,7 @@ TEST(io_remove, takes_files_and_empty_folders_only)
     io_destroy(io);
 }
 
-/* A folder that moves takes its files along: a deleted partition is renamed first. */
+/* Deleting a partition relies on this: its directory is renamed first. */
 TEST(io_rename, moves_a_folder_with_its_files)
 {
     struct io *io = seam_create(&(struct seam_options){0});
@@ -357,7 +352,7 @@ TEST(io_rename, moves_a_folder_with_its_files)
     io_destroy(io);
 }
 
-/* A forced block size lets a test see the refusal of a device with large blocks. */
+/* The block size override lets tests simulate a device with large blocks. */
 TEST(io_stat, tells_kind_length_mode_owner_and_block)
 {
     struct io *io = seam_create(&(struct seam_options){.block_bytes = 16384});
@@ -383,7 +378,7 @@ TEST(io_stat, tells_kind_length_mode_owner_and_block)
 
 /* -- The lock -- */
 
-/* Two handles of one process must not share a folder either. */
+/* The lock also excludes a second handle in the same process. */
 TEST(io_lock, keeps_a_second_handle_out_and_names_the_holder)
 {
     struct io *io = seam_create(&(struct seam_options){0});
@@ -406,7 +401,7 @@ TEST(io_lock, keeps_a_second_handle_out_and_names_the_holder)
 
 /* -- Memory and seeds -- */
 
-/* Each allocation can be made to fail, once, and nothing is leaked by it. IO-9 */
+/* An injected allocation failure happens once and leaks nothing. IO-9 */
 TEST(io_alloc, fails_the_nth_time_when_told)
 {
     struct io *io = seam_create(&(struct seam_options){0});
@@ -426,7 +421,6 @@ TEST(io_alloc, fails_the_nth_time_when_told)
     io_destroy(io);
 }
 
-/* Memory in large pages is memory like any other: aligned, whole, counted, and made to fail. */
 TEST(io_alloc_raw, gives_large_pages_that_are_counted_and_fail_when_told)
 {
     struct io *io = seam_create(&(struct seam_options){0});
@@ -464,7 +458,7 @@ TEST(io_open, reports_no_memory_and_leaks_nothing)
     io_destroy(io);
 }
 
-/* The same seed gives the same seeds to the subsystems: a run can be repeated. */
+/* The same seed yields the same subsystem seeds, so runs are repeatable. */
 TEST(io_random_seed, follows_from_the_environments_seed)
 {
     struct io *one = seam_create(&(struct seam_options){0});

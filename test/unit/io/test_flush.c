@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The real backends are shown to sync: the device itself counts the flushes.
+ * Verifies that durable writes on the real backends reach the device as cache flushes.
  *
- * On a loop device of its own, with a file system, N single durable writes must raise the device's
- * count of flushes (field 16 of its stat) by at least N. A backend that drops the durable flag does
- * not: no other test can see that, since the bytes are there either way.
+ * On a private loop device, N durable writes must raise the device's flush counter (field 16 of its
+ * stat file) by at least N. No other test can detect a dropped RWF_DSYNC, since the data reads back
+ * either way.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -31,7 +31,7 @@ struct device {
     char folder[256];
 };
 
-/* Run `command` and return its first line, without its end; empty if it failed. */
+/* Run `command` and return its first line of output, or an empty string on failure. */
 static const char *run(const char *command)
 {
     static char line[256];
@@ -57,7 +57,7 @@ static void device_destroy(const struct device *device)
     (void)run(command);
 }
 
-/* Make a loop device with an ext4 file system. Return why not, or NULL. */
+/* Create a loop device with ext4. Return NULL, or the reason for failure. */
 static const char *device_create(const char *folder, struct device *device)
 {
     char command[COMMAND_BYTES];
@@ -135,7 +135,7 @@ static int write_durably(struct io *io, struct io_loop *loop, const char *folder
     return error;
 }
 
-/* Fill the file, so that the writes that count change neither its length nor its blocks. */
+/* Fill the file, so that the measured writes change no file metadata. */
 static int fill_file(struct io *io, const char *folder)
 {
     struct io_file *file = NULL;
@@ -149,11 +149,11 @@ static int fill_file(struct io *io, const char *folder)
     error = error != 0 ? error : io_sync(io, file);
     io_free(io, data);
     io_close(io, file);
-    sync(); /* The file system's own first commits are over when we begin to count. */
+    sync(); /* Finish the file system's own commits before counting. */
     return error;
 }
 
-/* Return by how much the device's flushes rise; -1 after an error. */
+/* Return the increase in the device's flush counter, or -1 on error. */
 static long count_flushes(const struct device *device,
                           const struct seam_options *options,
                           bool by_loop)
@@ -169,7 +169,7 @@ static long count_flushes(const struct device *device,
     return error == 0 ? after - before : -1;
 }
 
-/* IO-2 on a loop, in blocking calls, and with the flag refused. */
+/* IO-2 for asynchronous writes, blocking writes, and without RWF_DSYNC. */
 TEST(device, counts_a_flush_for_every_durable_write)
 {
     struct device device = {{0}, {0}};

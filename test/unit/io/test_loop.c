@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Loops of the seam, on every implementation: operations, timers, jobs, mail; the code of
- * io/loop.c, io/mailbox.c, io/full_io.c, and on a real kernel io/posix.c or io/uring.c.
+ * Tests event loops on every backend: operations, timers, jobs and mailboxes. Covers io/loop.c,
+ * io/mailbox.c, io/full_io.c, io/posix.c and io/uring.c.
  */
 #include <errno.h>
 
@@ -132,7 +132,6 @@ TEST(io_submit, reads_and_syncs)
     fixture_destroy(&fixture);
 }
 
-/* An error of the kernel arrives in the operation, not anywhere else. */
 TEST(io_submit, reports_the_kernels_error_in_the_operation)
 {
     struct fixture fixture = fixture_create(&(struct seam_options){0});
@@ -253,7 +252,7 @@ static void note_fire(struct io_timer *timer)
     order->fired[order->count++] = container_of(timer, struct numbered_timer, timer)->number;
 }
 
-/* IO-6, and equal deadlines in the order of starting. */
+/* IO-6. Equal deadlines fire in start order. */
 TEST(io_timer, fires_in_order_of_deadline_and_never_early)
 {
     struct fixture fixture = fixture_create(&(struct seam_options){0});
@@ -365,7 +364,7 @@ static void receive(struct io_mailbox *mailbox, void *letter)
     mail->letters[mail->count++] = *(int *)letter;
 }
 
-/* IO-7, IO-8: in order, and a full box refuses. */
+/* IO-7, IO-8. */
 TEST(io_mailbox, delivers_in_order_and_refuses_when_full)
 {
     struct fixture fixture = fixture_create(&(struct seam_options){0});

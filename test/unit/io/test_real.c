@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What only a real kernel can show, on both real backends: threads, modes, signals, limits; the
- * code of io/system.c, io/job_pool.c, io/posix.c and io/file_posix.c.
+ * Tests that need a real kernel, on both real backends: threads, file modes, signals and limits.
+ * Covers io/system.c, io/job_pool.c, io/posix.c and io/file_posix.c.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -75,7 +75,7 @@ static struct io_op write_op(struct fixture *fixture, int64_t block, int *count)
 
 /* -- A guest's manners -- */
 
-/* Files are 0600 and folders 0700 whatever the umask, and the umask is nobody's to change. */
+/* Files get 0600 and directories 0700, and the umask stays unchanged. */
 TEST(file_posix, makes_exact_modes_under_any_umask)
 {
     static const mode_t masks[] = {0, 022, 0777};
@@ -115,7 +115,6 @@ TEST(file_posix, makes_exact_modes_under_any_umask)
     io_destroy(io);
 }
 
-/* A program that our host starts must not inherit our files. */
 TEST(file_posix, closes_every_descriptor_on_exec)
 {
     struct fixture fixture = fixture_create(true);
@@ -133,7 +132,7 @@ TEST(file_posix, closes_every_descriptor_on_exec)
     fixture_destroy(&fixture);
 }
 
-/* Opening a pipe would wait for its other end for ever; it is refused instead. */
+/* Opening a FIFO would block forever. */
 TEST(file_posix, refuses_what_is_not_a_plain_file)
 {
     struct io *io = seam_create(&(struct seam_options){0});
@@ -161,7 +160,7 @@ static void ignore_done(struct io_job *job)
     (void)job;
 }
 
-/* The host's signals go to the host's threads. */
+/* Library threads must not receive the host program's signals. */
 TEST(pool, blocks_all_signals)
 {
     struct fixture fixture = fixture_create(false);
@@ -176,12 +175,12 @@ TEST(pool, blocks_all_signals)
     fixture_destroy(&fixture);
 }
 
-/* In a child: with RLIMIT_FSIZE at two blocks, everything above is EFBIG, and no signal kills us.
- */
+/* Runs in a child: writes past RLIMIT_FSIZE return EFBIG and raise no signal. */
 static int write_above_the_limit(void)
 {
     struct rlimit limit = {.rlim_cur = (rlim_t)2 * BLOCK_BYTES, .rlim_max = RLIM_INFINITY};
-    bool is_good = setrlimit(RLIMIT_FSIZE, &limit) == 0; /* Seen when the next file is opened. */
+    /* The limit is reread when a file is opened. */
+    bool is_good = setrlimit(RLIMIT_FSIZE, &limit) == 0;
     struct fixture fixture = fixture_create(true);
     int count = 0;
     struct io_op below = write_op(&fixture, 0, &count);
@@ -219,7 +218,7 @@ TEST(file_posix, takes_a_file_size_limit_for_a_full_disk)
     CHECK_INT(WEXITSTATUS(status), 0);
 }
 
-/* The lock names the process that has it, and ends with it. */
+/* The lock reports its holder and is released when that process exits. */
 TEST(io_lock, is_held_across_processes)
 {
     if (!SEAM_CAN_FORK) {
@@ -252,7 +251,7 @@ TEST(io_lock, is_held_across_processes)
     for (int round = 0; round < 1000 && later == EWOULDBLOCK; round++) {
         int64_t ignored = 0;
         later = io_lock(io, path, &ignored, &lock);
-        (void)sched_yield(); /* io_uring may keep the dead one's file for a moment. */
+        (void)sched_yield(); /* io_uring may briefly keep the dead process's file open. */
     }
 
     CHECK_INT(byte, 'y');
@@ -268,7 +267,7 @@ TEST(io_lock, is_held_across_processes)
 
 struct waker {
     struct io_loop *loop;
-    atomic_int rounds; /* Raised by the loop's thread; the waker wakes it once per round. */
+    atomic_int rounds; /* Incremented by the loop's thread, which is woken once per round. */
     atomic_bool is_over;
 };
 
@@ -285,7 +284,7 @@ static void *wake_again_and_again(void *ctx)
     return NULL;
 }
 
-/* A wake-up is never lost, whether it comes before, at or in the sleep. IO-5 */
+/* A wake-up is never lost, whether it arrives before or during the sleep. IO-5 */
 TEST(io_loop_wake, is_never_lost)
 {
     for (int helps = 0; helps < 2; helps++) {
@@ -314,7 +313,7 @@ enum { POSTERS = 4, LETTERS = 5000 };
 
 struct post_box {
     struct io_mailbox mailbox;
-    int next[POSTERS]; /* The letter that each poster must send next. */
+    int next[POSTERS]; /* The next item expected from each sender. */
     int count;
     bool is_in_order;
 };
@@ -349,7 +348,7 @@ static void *post_all(void *ctx)
     return NULL;
 }
 
-/* Many posters against one sleeping loop: each letter once, each poster's in order. IO-5, IO-7,
+/* Many senders and one sleeping loop: each item arrives once, in its sender's order. IO-5, IO-7,
  * IO-8 */
 TEST(io_mailbox, delivers_every_letter_of_many_threads)
 {
@@ -383,7 +382,7 @@ TEST(io_mailbox, delivers_every_letter_of_many_threads)
     fixture_destroy(&fixture);
 }
 
-/* The embedded log's way: one lock for the owner's calls; the wait without it. */
+/* As in the embedded store: the owner's calls hold a lock, and the wait does not. */
 struct shared {
     struct fixture *fixture;
     pthread_mutex_t lock;
@@ -404,7 +403,7 @@ static void *drive(void *ctx)
     return NULL;
 }
 
-/* Submit the operation of a round; return how many are done with it, or `round` if time is up. */
+/* Submit one round's operation. Return the number completed, or `round` on timeout. */
 static int submit_and_await(struct shared *shared, int round, uint64_t end_ns)
 {
     (void)pthread_mutex_lock(&shared->lock);
@@ -422,7 +421,7 @@ static int submit_and_await(struct shared *shared, int round, uint64_t end_ns)
     return done;
 }
 
-/* What is submitted while another thread sleeps in the wait starts at once, not at its deadline. */
+/* An operation submitted while another thread is waiting starts at once. */
 TEST(io_submit, is_picked_up_while_another_thread_waits)
 {
     for (int helps = 0; helps < 2; helps++) {
@@ -467,7 +466,7 @@ static void *start_timer(void *ctx)
     return NULL;
 }
 
-/* A timer that becomes the earliest shortens a sleep that began before. IO-5 */
+/* A new earliest timer shortens a sleep that is in progress. IO-5 */
 TEST(io_timer, ends_the_sleep_of_another_thread)
 {
     struct fixture fixture = fixture_create(true);
@@ -514,8 +513,8 @@ static void *submit_and_leave(void *ctx)
     return NULL;
 }
 
-/* An appending thread may end while its writes are in flight: nothing is lost by that, and nothing
- * fails. The kernel takes back what an ended thread had queued (ECANCELED); it is issued again. */
+/* A thread may exit with writes in flight. The kernel cancels them (ECANCELED), and the backend
+ * resubmits them. */
 TEST(io_submit, survives_the_end_of_the_submitting_thread)
 {
     for (int round = 0; round < 50; round++) {
@@ -536,7 +535,7 @@ TEST(io_submit, survives_the_end_of_the_submitting_thread)
     }
 }
 
-/* The thread that kept the wake-up in the ring may end as well. */
+/* The thread that armed the ring's wake-up read may also exit. */
 TEST(io_loop_wake, reaches_a_loop_whose_last_driver_has_ended)
 {
     struct fixture fixture = fixture_create(true);
@@ -574,8 +573,7 @@ static void wake_in_handler(int number)
     errno = errno_before;
 }
 
-/* A program wakes its loop from a signal handler to end, while the loop sleeps, and finds errno as
- * it was. */
+/* A signal handler can wake a sleeping loop, and errno is preserved. */
 TEST(io_loop_wake, may_be_called_in_a_signal_handler)
 {
     struct fixture fixture = fixture_create(true);
@@ -604,7 +602,7 @@ struct feeder {
     _Atomic uint32_t taken;
 };
 
-/* Write a byte once the one before was taken. */
+/* Write a byte once the previous one was read. */
 static void *feed(void *ctx)
 {
     struct feeder *feeder = ctx;
@@ -617,7 +615,7 @@ static void *feed(void *ctx)
     return NULL;
 }
 
-/* A node's thread waits for its disk and its clients in one place: neither may be slept past. */
+/* A node's thread waits for the disk and the network in one call, and must wake for either. */
 TEST(io_loop_watch, ends_a_wait_when_there_is_something_to_read)
 {
     struct fixture fixture = fixture_create(true);
@@ -649,7 +647,7 @@ TEST(io_loop_watch, ends_a_wait_when_there_is_something_to_read)
     CHECK_INT(feeder.taken, case_scale(5000));
     CHECK(io_now_mono_ns(fixture.io) < end_ns);
 
-    /* What is not watched any more ends no wait: this would turn thousands of times. */
+    /* An unwatched descriptor must not end a wait, or this loop would spin. */
     CHECK_INT(io_loop_watch(fixture.loop, -1), 0);
     CHECK_INT(write(pipe_fds[1], "a", 1), 1);
     uint32_t waits = 0;
@@ -666,7 +664,7 @@ TEST(io_loop_watch, ends_a_wait_when_there_is_something_to_read)
 
 /* -- Memory -- */
 
-/* Every allocation on the way to a working loop may fail, and nothing is leaked. IO-9 */
+/* Any allocation while creating a loop may fail without a leak. IO-9 */
 TEST(io_alloc, may_fail_at_every_place)
 {
     struct io *io = seam_create(&(struct seam_options){0});

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The heap of timers against a slow, obvious oracle.
+ * Compares the timer heap with a simple reference implementation.
  */
 #include "io/timers.h"
 #include "lib/case.h"
 
 enum { TIMERS = 60, STEPS = 20000 };
 
-/* Return the timer that must be first, by looking at all. */
+/* Return the earliest timer by linear search. */
 static struct io_timer *first_of(struct io_timer *timers)
 {
     struct io_timer *first = NULL;
@@ -22,7 +22,7 @@ static struct io_timer *first_of(struct io_timer *timers)
     return first;
 }
 
-/* Whatever is added and removed, in whatever order, the root is the earliest. IO-6 */
+/* After any sequence of adds and removes, the root is the earliest timer. IO-6 */
 TEST(timers, always_have_the_earliest_first)
 {
     static struct io_timer timers[TIMERS];

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What io_uring may do to us: a kernel that is short of something, a ring that dies, a host that
- * refuses it.
+ * Tests the io_uring backend under kernel faults: transient errors, a failed ring, and a host that
+ * forbids io_uring.
  */
 #include <dlfcn.h>
 #include <errno.h>
@@ -29,13 +29,13 @@
  */
 
 static struct {
-    int submit_result; /* What io_uring_submit says, submit_count times, without doing it. */
+    int submit_result; /* Injected result of the next submit_count calls to io_uring_submit. */
     int submit_count;
-    int result; /* What the next result_count completions of operations say. */
+    int result; /* Injected result of the next result_count completions. */
     int result_count;
-    int cut; /* By how much the next cut_count results are cut. */
+    int cut; /* The next cut_count transfers are shortened by this much. */
     int cut_count;
-    int completions; /* Of operations, so far. */
+    int completions; /* Operation completions so far. */
 } kernel;
 
 int io_uring_submit(struct io_uring *ring)
@@ -129,8 +129,7 @@ static bool file_is_whole(struct fixture *fixture)
            count == sizeof back && memcmp(back, fixture->data, count) == 0;
 }
 
-/* A kernel without memory takes nothing for a while; the operation waits, and nobody else sees it.
- */
+/* While the kernel rejects submissions, the operation waits and the caller sees no error. */
 TEST(uring, submits_again_what_the_kernel_did_not_take)
 {
     static const int refusals[] = {-EAGAIN, -EBUSY, -EINTR};
@@ -151,8 +150,7 @@ TEST(uring, submits_again_what_the_kernel_did_not_take)
     }
 }
 
-/* What the kernel put off or took back was not reported to anybody: it is issued again, and
- * reported once. IO-1 */
+/* A deferred or canceled operation is resubmitted and completes once. IO-1 */
 TEST(uring, issues_again_what_was_put_off)
 {
     static const int results[] = {-EAGAIN, -EINTR, -ECANCELED};
@@ -173,7 +171,6 @@ TEST(uring, issues_again_what_was_put_off)
     }
 }
 
-/* Not for ever. */
 TEST(uring, reports_what_is_put_off_again_and_again)
 {
     struct fixture fixture = fixture_create();
@@ -189,7 +186,7 @@ TEST(uring, reports_what_is_put_off_again_and_again)
     fixture_destroy(&fixture);
 }
 
-/* An error of the device is final: a durable write is not tried again. IO-4 */
+/* A device error is final: a durable write is not retried. IO-4 */
 TEST(uring, reports_an_error_of_the_device_at_once)
 {
     struct fixture fixture = fixture_create();
@@ -206,8 +203,7 @@ TEST(uring, reports_an_error_of_the_device_at_once)
     fixture_destroy(&fixture);
 }
 
-/* Without the flag a durable write is a write and then a sync, and nothing is said before the sync.
- * IO-2 */
+/* Without RWF_DSYNC a durable write completes only after a separate sync. IO-2 */
 TEST(uring, syncs_by_hand_where_the_flag_is_refused)
 {
     struct fixture fixture = fixture_create();
@@ -234,8 +230,7 @@ static void transfer_done(struct io_transfer *transfer)
     (*count)++;
 }
 
-/* Short writes end in the middle of a block; the rest goes out from that block's start, before
- * anything is said. IO-10 */
+/* A write that ends mid-block resumes at the start of that block before it completes. IO-10 */
 TEST(uring, resumes_short_writes_before_it_reports)
 {
     struct fixture fixture = fixture_create();
@@ -260,7 +255,7 @@ TEST(uring, resumes_short_writes_before_it_reports)
     fixture_destroy(&fixture);
 }
 
-/* More operations than the rings have room for: none is lost, the rings do not overflow. IO-1 */
+/* No operation is lost, and the ring does not overflow. IO-1 */
 TEST(uring, takes_more_operations_than_its_rings_hold)
 {
     enum { OPS = 500 };
@@ -283,7 +278,7 @@ TEST(uring, takes_more_operations_than_its_rings_hold)
 
 /* -- A ring that dies -- */
 
-/* Put /dev/null in the place of the process's ring, so that entering it fails. */
+/* Replace the ring's descriptor with /dev/null, so that io_uring_enter fails. */
 static bool ring_kill(void)
 {
     int null_fd = open("/dev/null", O_RDWR | O_CLOEXEC);
@@ -312,8 +307,8 @@ static void count_job(struct io_job *job)
     (*count)++;
 }
 
-/* Everything submitted fails with EIO, exactly once; timers, jobs and wake-ups go on, so that the
- * log above can say why it stopped and close. IO-1 */
+/* Every operation fails once with EIO. Timers, jobs and wake-ups keep working, so that the store
+ * can report the error and close. IO-1 */
 TEST(uring, fails_every_operation_when_the_ring_dies)
 {
     struct io *io = seam_create(&(struct seam_options){0});
@@ -352,7 +347,7 @@ TEST(uring, fails_every_operation_when_the_ring_dies)
     io_loop_wake(loop);
     io_loop_wait(loop, IO_TIME_NEVER);
 
-    /* What is watched still ends a sleep, and nothing else does. */
+    /* Only the watched descriptor ends the sleep. */
     int fds[2];
     int waits = 0;
     CHECK_INT(pipe2(fds, O_CLOEXEC), 0);
@@ -394,7 +389,7 @@ static bool refuse_io_uring(int refusal)
            prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) == 0;
 }
 
-/* Return 0 if `auto` then gives posix and says why, and `uring` is refused. */
+/* Return 0 if `auto` falls back to posix with a reason, and `uring` fails. */
 static int open_refused(int refusal, const char *description)
 {
     struct io *io = NULL;
@@ -415,7 +410,7 @@ static int open_refused(int refusal, const char *description)
     return result;
 }
 
-/* Docker's default profile, an old kernel, a low memory limit: the log works on, and says how. */
+/* This happens under Docker's default profile, on old kernels and with low memory limits. */
 TEST(io_create, falls_back_to_posix_where_io_uring_is_refused)
 {
     static const struct {

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The journal's suite, once per implementation of the seam.
+# The WAL tests, once per I/O backend.
 wal_tests = files(
   'wal_case.c',
   'test_flush.c',
@@ -16,6 +16,6 @@ foreach implementation : ['posix', 'uring', 'sim']
     dependencies: [wal_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')
 endforeach
 
-# What only a disk with faults can show.
+# Tests that need the simulated disk's fault injection.
 test('wal_fault', executable('test_wal_fault', 'test_crash.c', 'test_replay_reader.c',
   dependencies: [wal_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')

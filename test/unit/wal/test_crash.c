@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The journal on a disk that forgets, tears, fails and fills up.
+ * Tests the WAL under crashes, torn writes, I/O errors and a full disk.
  *
- * The workload numbers its entries; the payload of entry n is made from n. What must hold after a
- * crash is then easy to say: the checkpoint's body names the first number that replay has to give
- * (it may give some before it), the numbers follow each other without a gap, each payload is its
- * number's, and the last one is not below the last that was acknowledged.
+ * Entries are numbered, and each payload is derived from its number. The checkpoint body holds the
+ * first number that replay must return. After a crash, replay must return consecutive numbers with
+ * the right payloads, from that number or earlier through at least the last acknowledged one.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -24,7 +23,7 @@ enum {
     PAYLOAD_BYTES_MAX = 12000,
 };
 
-/* One life of a journal on a disk. */
+/* One session of a WAL on a simulated disk, from open to close. */
 struct life {
     struct sim *sim;
     struct io *io;
@@ -93,7 +92,7 @@ static void life_end(struct life *life)
     life->sim = NULL;
 }
 
-/* Take what replay gives: numbers that follow each other, each with its payload. */
+/* Check that a replayed entry has the next number and the right payload. */
 static void life_take(struct life *life, const struct wal_replay_entry *got)
 {
     if (got->entry.kind != WAL_ENTRY_APPEND) {
@@ -112,7 +111,7 @@ static void life_take(struct life *life, const struct wal_replay_entry *got)
     life->next = number + 1;
 }
 
-/* Begin a life on @disk: open, replay, start. */
+/* Open, replay and start a WAL on @disk. */
 static enum pyr_err life_begin(struct life *life, struct sim_disk *disk, uint64_t seed)
 {
     memset(life, 0, sizeof *life);
@@ -157,7 +156,7 @@ static void life_turn(struct life *life)
     }
 }
 
-/* Append the next number; return what wal_append says. */
+/* Append the next entry and return the result of wal_append(). */
 static enum pyr_err life_append(struct life *life)
 {
     static uint8_t payload[PAYLOAD_BYTES_MAX + 8];
@@ -190,7 +189,7 @@ static void life_checkpoint(struct life *life)
     CHECK(err == PYR_OK || err == PYR_ERR_BUSY || err == PYR_ERR_FAILED);
 }
 
-/* Append up to @burst entries, ending at @end or where the journal refuses one. */
+/* Append up to @burst entries, stopping at @end or at the first error. */
 static void life_burst(struct life *life, uint64_t burst, uint64_t end)
 {
     for (uint64_t index = 0; index < burst && life->next < end; index++) {
@@ -200,7 +199,7 @@ static void life_burst(struct life *life, uint64_t burst, uint64_t end)
     }
 }
 
-/* Append @count entries, with checkpoints, promises, truncates and rests between. */
+/* Append @count entries, mixed with checkpoints, state entries and idle periods. */
 static void life_work(struct life *life, struct sim_disk *disk, uint64_t count)
 {
     uint64_t end = life->next + count;
@@ -230,7 +229,7 @@ static void life_work(struct life *life, struct sim_disk *disk, uint64_t count)
     }
 }
 
-/* Check @life, begun on a crash image of a workload that had acknowledged @acked numbers. */
+/* Check that @life recovered at least the @acked acknowledged entries, without a gap. */
 static void life_check(const struct life *life, uint64_t acked, const char *text)
 {
     bool is_gapless = life->first == UINT64_MAX || life->first <= life->covered;
@@ -243,7 +242,7 @@ static void life_check(const struct life *life, uint64_t acked, const char *text
     CHECK(life->next >= acked);
 }
 
-/* Open the image of @disk's recording before event @index with @seed, and check what it gives. */
+/* Recover from a crash just before event @index of the recording, and check the result. */
 static void image_check(struct sim_disk *disk, size_t index, uint64_t seed)
 {
     static struct life life;
@@ -261,7 +260,7 @@ static void image_check(struct sim_disk *disk, size_t index, uint64_t seed)
     sim_disk_destroy(image);
 }
 
-/* Open every image of @disk's recording, @seeds times each, and check what it gives. */
+/* Recover from a crash at each recorded event, with @seeds seeds each. */
 static void images_check(struct sim_disk *disk, uint64_t seeds, size_t step)
 {
     size_t count = sim_record_count(disk);
@@ -272,9 +271,9 @@ static void images_check(struct sim_disk *disk, uint64_t seeds, size_t step)
     }
 }
 
-/* Every event of a workload that rolls, recycles and checkpoints, with what was not flushed kept,
- * lost or torn at random: nothing acknowledged is missing, nothing comes back that was not next,
- * and checkpoint and run are always the old or the new ones (TWIN-1). */
+/* Crash at every event of a workload that rolls, recycles and checkpoints, with unsynced writes
+ * randomly kept, lost or torn. No acknowledged entry may be lost, and `checkpoint` and `run` must
+ * be either old or new (TWIN-1). */
 static void crash_everywhere(enum wal_need_kind need, uint64_t entries, uint64_t seeds)
 {
     static struct life life;
@@ -309,8 +308,8 @@ TEST(crash, loses_nothing_that_was_acknowledged_under_batch)
     crash_everywhere(WAL_NEED_DURABLE_BY, 200, 2);
 }
 
-/* Entries that are not durable by themselves, with a sync now and then: what the sync covered is
- * there. The plain writes before a durable one are the trap: its flag does not cover them. */
+/* Mix non-durable appends with syncs and durable appends. A durable write does not cover earlier
+ * non-durable ones, so the WAL must sync those before it acknowledges. */
 static void crash_with_syncs(enum wal_need_kind need)
 {
     static struct life life;
@@ -349,14 +348,14 @@ TEST(crash, loses_nothing_that_a_sync_covered)
     crash_with_syncs(WAL_NEED_WRITTEN_BY);
 }
 
-/* Likewise for entries handed over at once, in open flushes. */
+/* The same for buffered appends in open flushes. */
 TEST(crash, loses_nothing_of_an_open_flush_that_a_sync_covered)
 {
     crash_with_syncs(WAL_NEED_WRITTEN_NOW);
 }
 
-/* A crash, a short life, and a crash again: flushes of the first life that were cut lie behind what
- * the second one wrote, and must not come back. */
+/* Crash, run briefly, and crash again. Flushes discarded after the first crash are still on disk
+ * and must not be replayed. */
 static void crash_twice(void)
 {
     static struct life life;
@@ -390,7 +389,7 @@ TEST(crash, loses_and_revives_nothing_when_it_crashes_again)
 
 /* -- Faults -- */
 
-/* Turn until everything appended is durable, or the journal has failed. */
+/* Dispatch until everything is durable or the WAL has failed. */
 static void life_sync(struct life *life)
 {
     uint64_t position = wal_sync(life->wal);
@@ -400,7 +399,7 @@ static void life_sync(struct life *life)
     }
 }
 
-/* Check that @life has failed for good, and says why. */
+/* Check that the WAL has failed permanently and reports why. */
 static void life_check_failed(struct life *life)
 {
     struct pyr_error reason = {0};
@@ -413,8 +412,8 @@ static void life_check_failed(struct life *life)
     CHECK(wal_durable_position(life->wal) == position);
 }
 
-/* Work while the @nth call of @kind fails, then restart and check. Return whether it came so far.
- */
+/* Run with the @nth call of @kind failing, then restart and check. Return whether the fault was
+ * hit. */
 static bool fail_nth(enum sim_kind kind, uint64_t nth)
 {
     static struct life life;
@@ -442,8 +441,8 @@ static bool fail_nth(enum sim_kind kind, uint64_t nth)
     return was_hit;
 }
 
-/* The n-th write of a journal file fails, for every n: the journal fails and says why, and what was
- * acknowledged before is there after a restart (WAL-4). */
+/* Fail the n-th write, sync or rename, for every n. The WAL must fail, and keep every acknowledged
+ * entry after a restart (WAL-4). */
 static void fail_everywhere(void)
 {
     static const enum sim_kind kinds[] = {SIM_WRITE, SIM_SYNC, SIM_SYNC_FOLDER, SIM_RENAME};
@@ -462,8 +461,8 @@ TEST(fault, fails_for_good_when_any_write_or_sync_fails)
     fail_everywhere();
 }
 
-/* A failed sync loses what it should have flushed, and the next one succeeds: believing that one
- * is the mistake that lost data in many systems. */
+/* A failed fsync drops the dirty pages, and the next one succeeds. Trusting that success has lost
+ * data in many systems. */
 TEST(fault, never_believes_a_sync_after_a_failed_one)
 {
     static struct life life;
@@ -486,7 +485,7 @@ TEST(fault, never_believes_a_sync_after_a_failed_one)
         life_turn(&life);
     }
 
-    /* Written with the durable flag, no sync was needed: then nothing failed. */
+    /* A durable write needs no sync, in which case nothing fails. */
     bool is_failed = wal_state(life.wal, NULL) == WAL_STATE_FAILED;
     CHECK(is_failed || wal_durable_position(life.wal) >= position);
     CHECK(!is_failed || wal_durable_position(life.wal) == before);
@@ -494,8 +493,8 @@ TEST(fault, never_believes_a_sync_after_a_failed_one)
     sim_disk_destroy(disk);
 }
 
-/* Handing over writes while the caller waits: when that fails nobody knows what the file holds, so
- * it is refused there and then, and for good. */
+/* After a failed buffered append the file's contents are unknown, so the WAL fails at once and
+ * permanently. */
 TEST(fault, fails_for_good_when_a_write_at_once_fails)
 {
     static struct life life;
@@ -515,7 +514,7 @@ TEST(fault, fails_for_good_when_a_write_at_once_fails)
     CHECK(strstr(life.error.message, "write to ") != NULL);
     CHECK_INT(wal_state(life.wal, NULL), WAL_STATE_FAILED);
     CHECK(wal_written_position(life.wal) == written);
-    CHECK_INT(life_append(&life), PYR_ERR_FAILED); /* The disk would take it now. */
+    CHECK_INT(life_append(&life), PYR_ERR_FAILED); /* Although the disk works again. */
     life_end(&life);
     CHECK_INT(life_begin(&life, disk, 2), PYR_OK);
     CHECK(life.next >= 1);
@@ -523,7 +522,7 @@ TEST(fault, fails_for_good_when_a_write_at_once_fails)
     sim_disk_destroy(disk);
 }
 
-/* The same behind a plain write that is already out: here only a sync can help. */
+/* Here the non-durable write has completed, so only a sync can make it durable. */
 TEST(fault, fails_when_the_sync_of_a_plain_write_fails)
 {
     static struct life life;
@@ -553,7 +552,6 @@ TEST(fault, fails_when_the_sync_of_a_plain_write_fails)
     sim_disk_destroy(disk);
 }
 
-/* Short writes everywhere change nothing but the time it takes. */
 TEST(fault, resumes_short_writes_before_it_acknowledges)
 {
     static struct life life;
@@ -576,8 +574,7 @@ TEST(fault, resumes_short_writes_before_it_acknowledges)
     sim_disk_destroy(disk);
 }
 
-/* A full disk stops the making of files, not the journal: appends are refused with that word, and
- * go on by themselves when there is room. */
+/* On a full disk appends get PYR_ERR_DISK_FULL, and succeed again once there is space. */
 TEST(fault, refuses_appends_on_a_full_disk_and_resumes)
 {
     static struct life life;
@@ -613,7 +610,7 @@ TEST(fault, refuses_appends_on_a_full_disk_and_resumes)
     sim_disk_destroy(disk);
 }
 
-/* Let a checkpoint with @body end, and return how it did. */
+/* Run a checkpoint with @body to completion and return its result. */
 static enum pyr_err life_checkpoint_whole(struct life *life, struct bytes body)
 {
     uint64_t position = life->ends[(life->acked - 1) % 1024];
@@ -624,8 +621,8 @@ static enum pyr_err life_checkpoint_whole(struct life *life, struct bytes body)
     return wal_checkpoint_result(life->wal, &life->error);
 }
 
-/* TWIN-3: a full disk keeps nobody from a checkpoint as long as the last one, nor from a start. One
- * that needs more leaves the old one, and a later one works. */
+/* TWIN-3: startup and a checkpoint of the same size work on a full disk. A larger checkpoint fails
+ * and leaves the old one intact. */
 TEST(fault, makes_checkpoints_on_a_full_disk)
 {
     static struct life life;
@@ -660,7 +657,7 @@ TEST(fault, makes_checkpoints_on_a_full_disk)
     sim_disk_destroy(disk);
 }
 
-/* Begin a checkpoint, which may fail for want of memory. */
+/* Start a checkpoint, which may run out of memory. */
 static void life_checkpoint_scarce(struct life *life)
 {
     uint8_t body[8];
@@ -670,7 +667,7 @@ static void life_checkpoint_scarce(struct life *life)
     CHECK(err == PYR_OK || err == PYR_ERR_BUSY || err == PYR_ERR_NO_MEMORY);
 }
 
-/* Append 40 entries one by one, and begin a checkpoint behind every fifth. */
+/* Append 40 entries, with a checkpoint after every fifth. */
 static void life_work_scarce(struct life *life)
 {
     for (int count = 0; count < 40; count++) {
@@ -682,8 +679,7 @@ static void life_work_scarce(struct life *life)
     }
 }
 
-/* The n-th allocation of a running journal fails, for every n: a checkpoint is put off, nothing
- * else notices. */
+/* Fail the n-th allocation, for every n. At worst a checkpoint is postponed. */
 TEST(fault, survives_the_failure_of_any_allocation)
 {
     static struct life life;
@@ -703,7 +699,7 @@ TEST(fault, survives_the_failure_of_any_allocation)
     }
 }
 
-/* Work while the @nth write has @effect, then restart and check. Return whether it was noticed. */
+/* Run with @effect on the @nth write, then restart. Return whether corruption was reported. */
 static bool lose_nth(enum sim_effect effect, uint64_t nth)
 {
     static struct life life;
@@ -729,8 +725,8 @@ static bool lose_nth(enum sim_effect effect, uint64_t nth)
     return err == PYR_ERR_CORRUPT;
 }
 
-/* A lost or misdirected write that the device called done: found by the chain, or, at the very tail
- * that no later flush covers, the stated limit. Never a wrong record. */
+/* Replay detects a lost, misdirected or corrupted write, unless it is at the very tail. It never
+ * returns a wrong record. */
 TEST(fault, reports_a_write_that_the_device_lost)
 {
     static const enum sim_effect effects[] = {SIM_LOST, SIM_MISDIRECTED, SIM_FLIP};

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The two small files that every start needs, and what happens when they are damaged or stale
- * (wal/dual_copy_file.c, wal/checkpoint.c).
+ * Tests damaged, missing and stale `checkpoint` and `run` files. Covers wal/dual_copy_file.c and
+ * wal/checkpoint.c.
  */
 #include <stdio.h>
 
 #include "unit/wal/wal_case.h"
 
-/* Set up a journal with one checkpoint that a kill left. */
+/* Set up a WAL that was killed after one checkpoint. */
 static void killed_with_checkpoint(struct journal_case *c)
 {
     journal_case_init(c);
@@ -25,8 +25,7 @@ static int64_t file_bytes(struct journal_case *c, const char *name)
     return stat.bytes;
 }
 
-/* One bad sector in a file that is needed at every start must not keep the journal shut
- * (TWIN-2). */
+/* One bad sector must not prevent startup (TWIN-2). */
 TEST(twin, reads_on_when_one_copy_is_bad)
 {
     static const char *const names[] = {"checkpoint", "run"};
@@ -46,7 +45,7 @@ TEST(twin, reads_on_when_one_copy_is_bad)
     }
 }
 
-/* Two are corruption, by name, and not the start of a new journal. */
+/* Two bad copies are corruption, and must not be mistaken for a new WAL. */
 TEST(twin, refuses_when_both_copies_are_bad)
 {
     static const char *const names[] = {"checkpoint", "run"};
@@ -64,7 +63,6 @@ TEST(twin, refuses_when_both_copies_are_bad)
     }
 }
 
-/* A file that is gone is not a file that never was. */
 TEST(twin, refuses_when_a_file_is_missing)
 {
     static const char *const names[] = {"checkpoint", "run"};
@@ -80,7 +78,6 @@ TEST(twin, refuses_when_a_file_is_missing)
     }
 }
 
-/* Every byte of either file with one bit flipped: the contents are the same. */
 TEST(twin, gives_the_same_for_any_flipped_bit)
 {
     struct journal_case c;
@@ -101,8 +98,8 @@ TEST(twin, gives_the_same_for_any_flipped_bit)
     journal_case_deinit(&c);
 }
 
-/* An older checkpoint that came back (from a backup, by a lost rename) is found out by the mark of
- * the newer one: what it needs may have been recycled. */
+/* The newer checkpoint's mark exposes a restored older checkpoint, whose files may have been
+ * recycled. */
 TEST(wal_checkpoint, refuses_a_checkpoint_older_than_its_mark)
 {
     struct journal_case c;
@@ -121,7 +118,7 @@ TEST(wal_checkpoint, refuses_a_checkpoint_older_than_its_mark)
     journal_case_deinit(&c);
 }
 
-/* A run number that came back is found out by the flushes of the later run. */
+/* Flushes of a later run expose a restored older `run` file. */
 TEST(wal_start, refuses_a_run_below_that_of_the_journal)
 {
     struct journal_case c;
@@ -142,7 +139,6 @@ TEST(wal_start, refuses_a_run_below_that_of_the_journal)
     journal_case_deinit(&c);
 }
 
-/* A half-made file of a crash is removed and made again; nothing else is touched. */
 TEST(wal_open, removes_half_made_files_only)
 {
     struct journal_case c;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Groups, needs and positions: which entries share a flush, when it goes, and what is reported
- * (wal/flush.c, wal/sync.c, wal/buffered_append.c).
+ * Tests group commit, sync policies and reported positions. Covers wal/flush.c, wal/sync.c and
+ * wal/buffered_append.c.
  */
 #include <stdio.h>
 
@@ -27,8 +27,7 @@ static uint64_t flush_count(const struct journal_case *c)
     return counters.flushes;
 }
 
-/* What is appended before the kick, and while flushes are in flight, shares a flush: group commit
- * without a timer. */
+/* Entries appended before a kick, or while flushes are in flight, share one flush. */
 TEST(flush, gathers_while_others_are_in_flight)
 {
     struct journal_case c;
@@ -54,7 +53,7 @@ TEST(flush, gathers_while_others_are_in_flight)
     journal_case_deinit(&c);
 }
 
-/* Two in flight: the second goes before the first has come back. */
+/* The second flush is submitted before the first completes. */
 TEST(flush, keeps_as_many_in_flight_as_it_may)
 {
     struct journal_case c;
@@ -72,7 +71,7 @@ TEST(flush, keeps_as_many_in_flight_as_it_may)
     journal_case_deinit(&c);
 }
 
-/* Policy batch: nothing goes before its milliseconds, everything by then, and it is durable. */
+/* Policy `batch`: nothing is written before the deadline, and everything is durable after it. */
 TEST(flush, waits_for_the_deadline_of_a_batch)
 {
     struct journal_case c;
@@ -95,7 +94,7 @@ TEST(flush, waits_for_the_deadline_of_a_batch)
     journal_case_deinit(&c);
 }
 
-/* One that needs it now takes those that could wait along. */
+/* An urgent entry flushes the waiting ones with it. */
 TEST(flush, goes_at_once_when_one_entry_needs_it)
 {
     struct journal_case c;
@@ -112,7 +111,7 @@ TEST(flush, goes_at_once_when_one_entry_needs_it)
     journal_case_deinit(&c);
 }
 
-/* Policy os: written at the deadline, and nothing is said about stable storage. */
+/* Policy `os`: entries are written at the deadline but not reported as durable. */
 TEST(flush, writes_os_entries_without_calling_them_durable)
 {
     struct journal_case c;
@@ -127,7 +126,7 @@ TEST(flush, writes_os_entries_without_calling_them_durable)
     }
     CHECK(wal_durable_position(c.wal) == before);
 
-    /* A durable entry behind it is durable only with everything before it: a sync comes first. */
+    /* A later durable entry forces a sync of the earlier ones. */
     uint64_t durable = append_need(&c, "b", (struct wal_need){WAL_NEED_DURABLE_NOW, 0});
     journal_case_wait(&c, durable);
     struct wal_counters counters;
@@ -137,7 +136,7 @@ TEST(flush, writes_os_entries_without_calling_them_durable)
     journal_case_deinit(&c);
 }
 
-/* Past 256 KiB os entries go without waiting for the deadline. */
+/* Above 256 KiB, `os` entries are written before their deadline. */
 TEST(flush, hands_over_much_os_data_before_its_deadline)
 {
     struct journal_case c;
@@ -161,7 +160,6 @@ TEST(flush, hands_over_much_os_data_before_its_deadline)
     journal_case_deinit(&c);
 }
 
-/* wal_sync makes waiting entries durable now. */
 TEST(wal_sync, makes_everything_durable_whatever_it_needed)
 {
     struct journal_case c;
@@ -178,7 +176,6 @@ TEST(wal_sync, makes_everything_durable_whatever_it_needed)
     journal_case_deinit(&c);
 }
 
-/* Nothing to sync: the position is there already. */
 TEST(wal_sync, has_nothing_to_do_when_all_is_durable)
 {
     struct journal_case c;
@@ -191,8 +188,8 @@ TEST(wal_sync, has_nothing_to_do_when_all_is_durable)
     journal_case_deinit(&c);
 }
 
-/* Handed over at once: it is with the kernel when the call returns, so it survives a kill of the
- * process without any dispatch. */
+/* A buffered append is in the page cache on return, so it survives a process kill without a
+ * dispatch. */
 TEST(handover, survives_a_kill_right_after_the_append)
 {
     struct journal_case c;
@@ -217,7 +214,7 @@ TEST(handover, survives_a_kill_right_after_the_append)
     journal_case_deinit(&c);
 }
 
-/* Open flushes and ordinary ones follow each other in one order. */
+/* Open and ordinary flushes share one order. */
 TEST(handover, keeps_the_order_among_other_needs)
 {
     struct journal_case c;
@@ -245,8 +242,8 @@ TEST(handover, keeps_the_order_among_other_needs)
     journal_case_deinit(&c);
 }
 
-/* Flushes that wait for the device on both sides of one that was handed over all go in the end: the
- * second was forgotten once, and the journal stood still. */
+/* Regression test: a flush queued after an open flush was never submitted, which stalled the
+ * WAL. */
 TEST(handover, goes_on_with_what_is_queued_behind_an_open_flush)
 {
     const struct wal_need durable = {WAL_NEED_DURABLE_NOW, 0};
@@ -274,7 +271,7 @@ TEST(handover, goes_on_with_what_is_queued_behind_an_open_flush)
     journal_case_deinit(&c);
 }
 
-/* Damage inside an open flush below what a sync covered is corruption; beyond, a torn tail. */
+/* Damage in the synced part of an open flush is corruption; after that part it is a torn tail. */
 TEST(handover, tells_damage_below_a_sync_from_a_torn_tail)
 {
     for (int damaged = 0; damaged < 3; damaged++) {
@@ -303,7 +300,6 @@ TEST(handover, tells_damage_below_a_sync_from_a_torn_tail)
     }
 }
 
-/* A clean stop closes the open flush, makes it durable and says so. */
 TEST(handover, is_durable_after_a_clean_stop)
 {
     struct journal_case c;
@@ -319,7 +315,6 @@ TEST(handover, is_durable_after_a_clean_stop)
     journal_case_deinit(&c);
 }
 
-/* An indirect append carries its reference and what is kept inline. */
 TEST(flush, carries_a_reference_to_segment_bytes)
 {
     struct journal_case c;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The bytes of docs/reference/formats/wal.md, held against what the encoder makes, and damaged at random.
+ * Checks the encoders against docs/reference/formats/wal.md, and the decoders against random
+ * damage.
  */
 #include "base/bytes.h"
 #include "base/endian.h"
@@ -15,7 +16,7 @@ static const struct wal_identity identity = {
     .file_bytes = 64 << 10,
 };
 
-/* Yesterday's journals must be readable tomorrow: the bytes are pinned. */
+/* The bytes are pinned so that existing WALs stay readable. */
 TEST(format, writes_the_file_header_as_documented)
 {
     static uint8_t block[BLOCK_BYTES];
@@ -38,7 +39,7 @@ TEST(format, writes_the_file_header_as_documented)
     CHECK_INT(got.identity.shard, identity.shard);
 }
 
-/* The flush header, with its checksum: a change of the seed or of a field's place changes it. */
+/* The pinned checksum detects any change to the seed or the layout. */
 TEST(format, writes_the_flush_header_as_documented)
 {
     uint8_t data[WAL_FLUSH_HEADER_BYTES];
@@ -89,7 +90,7 @@ TEST(format, binds_a_flush_header_to_its_place)
     CHECK(!wal_flush_header_decode(&other, header.position, data, &got));
 }
 
-/* An entry is valid only at its place in its flush (WALF-3), and every field comes back. */
+/* An entry round-trips, and is valid only at its own position (WALF-3). */
 TEST(format, binds_an_entry_to_its_place)
 {
     static uint8_t flush[4096];
@@ -126,7 +127,7 @@ TEST(format, binds_an_entry_to_its_place)
     CHECK(!wal_entry_decode(bytes, 72, seed, &view));
 }
 
-/* Any bytes, any length: decoding stays inside them (WALF-1). */
+/* Decoding never reads outside its input (WALF-1). */
 TEST(format, decodes_any_bytes_without_leaving_them)
 {
     struct prng prng = prng_of(7, 0);
@@ -152,7 +153,6 @@ TEST(format, decodes_any_bytes_without_leaving_them)
     }
 }
 
-/* A checkpoint that names a place that cannot be is refused. */
 TEST(checkpoint, refuses_a_place_that_cannot_be)
 {
     uint8_t data[WAL_CHECKPOINT_HEADER_BYTES];
@@ -168,7 +168,7 @@ TEST(checkpoint, refuses_a_place_that_cannot_be)
     good.resume.position = 8192; /* Generation 0. */
     wal_checkpoint_encode(&good, data);
     CHECK(!wal_checkpoint_decode((struct bytes){data, sizeof data}, &got));
-    good.resume.position = (64 << 10) + 4096; /* In the file's headers. */
+    good.resume.position = (64 << 10) + 4096; /* Inside the file headers. */
     wal_checkpoint_encode(&good, data);
     CHECK(!wal_checkpoint_decode((struct bytes){data, sizeof data}, &got));
     put_le64(data + 8, 5000); /* Files of 5,000 bytes. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Looking at a damaged journal, saying what a repair would lose, and the repair.
+ * Tests offline inspection and repair of a damaged WAL.
  */
 #include <stdio.h>
 
@@ -33,11 +33,11 @@ struct findings {
     int entries;
     int lost_flushes;
     int lost_entries;
-    int64_t lost_first; /* Offset of the first whole entry behind the end; -1: none. */
+    int64_t lost_first; /* Offset of the first intact entry past the end; -1 if none. */
     struct wal_inspect_end end;
 };
 
-/* Look at the journal of @c, count, and repair it if @is_repair. */
+/* Inspect the WAL of @c, and repair it if @is_repair. */
 static struct findings look(struct journal_case *c, bool is_repair)
 {
     struct findings found = {.lost_first = -1};
@@ -71,7 +71,6 @@ static struct findings look(struct journal_case *c, bool is_repair)
     return found;
 }
 
-/* A sound journal is read to its end and left as it is by a repair. */
 TEST(inspect, reads_a_sound_journal_and_repairs_nothing)
 {
     struct journal_case c;
@@ -90,7 +89,6 @@ TEST(inspect, reads_a_sound_journal_and_repairs_nothing)
     journal_case_deinit(&c);
 }
 
-/* An inspection gives file, generation and identity of each file. */
 TEST(inspect, describes_journal_and_files)
 {
     struct journal_case c;
@@ -114,8 +112,8 @@ TEST(inspect, describes_journal_and_files)
     journal_case_deinit(&c);
 }
 
-/* Damage that is covered: what is whole behind it is shown before it is lost, the repair cuts there
- * and nowhere else (INSP-2), and the journal goes on; what was given up never comes back. */
+/* Inspection lists the intact entries past the damage. The repair truncates exactly there (INSP-2),
+ * and the discarded entries never reappear. */
 TEST(inspect, shows_what_a_repair_loses_and_cuts_there)
 {
     struct journal_case c;
@@ -133,7 +131,7 @@ TEST(inspect, shows_what_a_repair_loses_and_cuts_there)
     CHECK(found.end.is_corrupt);
     CHECK_INT(found.end.in_file, place(2));
     CHECK_INT(found.lost_flushes, 3);
-    CHECK_INT(found.lost_entries, 2); /* Flush 2 itself cannot be read: 2 is missing before 3. */
+    CHECK_INT(found.lost_entries, 2); /* Flush 2 is unreadable, so the first entry found is 3. */
     CHECK_INT(found.lost_first, 3);
     journal_case_start(&c);
     CHECK_TEXT(journal_case_texts(&c), "0 1");
@@ -144,7 +142,7 @@ TEST(inspect, shows_what_a_repair_loses_and_cuts_there)
     journal_case_deinit(&c);
 }
 
-/* After a repair the flushes that were given up prove nothing, even if the next flush is torn. */
+/* Discarded flushes must not make a later torn write look like corruption. */
 TEST(inspect, leaves_no_proof_behind_the_cut)
 {
     struct journal_case c;
@@ -152,7 +150,7 @@ TEST(inspect, leaves_no_proof_behind_the_cut)
     journal_case_flip(&c, first_file, place(1) + 80, 0);
     (void)look(&c, true);
     journal_case_start(&c);
-    journal_case_durable(&c, "new"); /* At place 2: the cut took place 1. */
+    journal_case_durable(&c, "new"); /* Flush 2, since the repair wrote flush 1. */
     journal_case_kill(&c);
     journal_case_flip(&c, first_file, place(2) + WAL_FLUSH_HEADER_BYTES + 64, 0);
 
@@ -163,7 +161,6 @@ TEST(inspect, leaves_no_proof_behind_the_cut)
     journal_case_deinit(&c);
 }
 
-/* The tail that only the checkpoint covers. */
 TEST(inspect, repairs_a_tail_that_the_checkpoint_covers)
 {
     struct journal_case c;
@@ -185,14 +182,14 @@ TEST(inspect, repairs_a_tail_that_the_checkpoint_covers)
     struct findings found = look(&c, true);
 
     CHECK(found.end.is_corrupt);
-    CHECK_INT(found.lost_flushes, 0); /* Nothing behind can be read: the report says so. */
+    CHECK_INT(found.lost_flushes, 0); /* No later flush is readable. */
     CHECK(found.end.durable_upto > found.end.position);
     journal_case_start(&c);
     CHECK_TEXT(c.body, "body");
     journal_case_deinit(&c);
 }
 
-/* A file whose headers are both bad is kept aside, and what stands before it is kept. */
+/* A file with two bad headers is renamed, and earlier files are kept. */
 TEST(inspect, puts_a_file_without_headers_aside)
 {
     struct journal_case c;
@@ -219,7 +216,7 @@ TEST(inspect, puts_a_file_without_headers_aside)
     journal_case_deinit(&c);
 }
 
-/* So is the file that replay begins at: everything in it is lost, and the rest goes on. */
+/* If replay's first file is damaged, its entries are lost but the WAL becomes usable again. */
 TEST(inspect, repairs_a_journal_whose_first_file_is_gone)
 {
     struct journal_case c;
@@ -243,7 +240,7 @@ TEST(inspect, repairs_a_journal_whose_first_file_is_gone)
     journal_case_deinit(&c);
 }
 
-/* A lost run number is found again from the flushes. */
+/* The run number is recovered from the flush headers. */
 TEST(inspect, repairs_a_lost_run_number)
 {
     struct journal_case c;
@@ -259,7 +256,6 @@ TEST(inspect, repairs_a_lost_run_number)
     journal_case_deinit(&c);
 }
 
-/* So is one whose file is gone altogether, which a start refuses too: the end says so. */
 TEST(inspect, says_that_the_run_is_missing_and_repairs_it)
 {
     struct journal_case c;
@@ -277,8 +273,8 @@ TEST(inspect, says_that_the_run_is_missing_and_repairs_it)
     journal_case_deinit(&c);
 }
 
-/* A start refuses a spare without headers, although no flush is missing: so does the end, and a
- * repair puts it aside. */
+/* Startup rejects a spare with bad headers even though no data is lost, so inspection must report
+ * it too. */
 TEST(inspect, says_that_a_spare_is_damaged_and_puts_it_aside)
 {
     struct journal_case c;
@@ -297,7 +293,6 @@ TEST(inspect, says_that_a_spare_is_damaged_and_puts_it_aside)
     journal_case_deinit(&c);
 }
 
-/* Without a checkpoint nothing can be said, and that is said. */
 TEST(inspect, refuses_without_a_checkpoint)
 {
     struct journal_case c;
@@ -316,8 +311,8 @@ TEST(inspect, refuses_without_a_checkpoint)
     journal_case_deinit(&c);
 }
 
-/* A promise and a truncation stand in the next flush again, where a repair finds them if their own
- * flush cannot be read; a replay gives each once. */
+/* The next flush repeats promised epochs and truncations, so that a repair can recover them. Replay
+ * returns each only once. */
 TEST(inspect, finds_promises_and_truncations_repeated)
 {
     struct journal_case c;
@@ -350,7 +345,7 @@ TEST(inspect, finds_promises_and_truncations_repeated)
         }
     } while (header && count < 4);
 
-    CHECK_INT(count, 4); /* Two repeats, "next", and in the flush after that no repeat: "later". */
+    CHECK_INT(count, 4); /* Two repeats and "next"; the following flush has only "later". */
     CHECK(entries[0].is_repeat);
     CHECK_INT(entries[0].entry.kind, WAL_ENTRY_PROMISE);
     CHECK_INT(entries[0].entry.epoch, 8);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The spare file is filled in step with the active one.
+ * Tests that a spare WAL file is preallocated in step with the active file.
  */
 #include "unit/wal/wal_case.h"
 #include "wal/internal.h"
@@ -8,7 +8,7 @@
 #define FILE_BYTES (16 * MIB)
 #define TURN_NS    UINT64_C(1000000)
 
-/* Dispatch until no job fills a file, and return how far the spare is. */
+/* Dispatch until no preallocation job runs, and return how far the spare is filled. */
 static int64_t spare_rest(struct journal_case *c)
 {
     while (c->wal->is_preparing) {
@@ -17,7 +17,7 @@ static int64_t spare_rest(struct journal_case *c)
     return c->wal->prepare.zeros_done;
 }
 
-/* Start a journal whose reserve is made, and whose spare is begun. */
+/* Start a WAL with its reserved files complete and its spare partly filled. */
 static void begin(struct journal_case *c)
 {
     journal_case_init(c);
@@ -30,7 +30,7 @@ static void begin(struct journal_case *c)
     CHECK(wal_prepare_is_halfway(&c->wal->prepare));
 }
 
-/* However fast the journal grows, the spare is ahead of it; and an idle one gets it by and by. */
+/* The spare stays ahead under load, and is completed gradually when idle. */
 TEST(spares, keep_ahead_of_the_active_file)
 {
     struct journal_case c;
@@ -44,7 +44,7 @@ TEST(spares, keep_ahead_of_the_active_file)
     journal_case_deinit(&c);
 }
 
-/* An entry that does not fit what is left of the active file must not wait for all the rests. */
+/* An append that needs the spare must not wait for the pacing pauses. */
 TEST(spares, are_filled_at_once_for_who_waits)
 {
     struct journal_case c;
@@ -60,7 +60,7 @@ TEST(spares, are_filled_at_once_for_who_waits)
     journal_case_deinit(&c);
 }
 
-/* A stop does not wait for the spare, and leaves no half of it. WALX-1. */
+/* Shutdown does not wait for the spare, and removes the partial file. WALX-1. */
 TEST(spares, are_given_up_at_a_stop)
 {
     struct journal_case c;

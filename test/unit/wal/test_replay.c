@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Where replay ends: torn, corrupt, left over.
+ * Tests how replay handles torn tails, corruption and flushes left over from earlier runs.
  *
- * The single flushes of these tests take one block each and follow the two header blocks, so flush
- * number n stands at position 8192 + 4096 * n of the first file.
+ * Each flush in these tests takes one block, so flush n is at position 8192 + 4096 * n of the first
+ * file.
  */
 #include <stdio.h>
 
@@ -18,7 +18,7 @@ static int64_t place(int number)
     return WAL_FILE_DATA_POSITION + (int64_t)number * BLOCK_BYTES;
 }
 
-/* Set up a journal that a kill left with @count flushes of one entry each, named "0", "1", ... */
+/* Set up a killed WAL with @count flushes of one entry each, named "0", "1" and so on. */
 static void killed_with(struct journal_case *c, int count)
 {
     journal_case_init(c);
@@ -31,7 +31,7 @@ static void killed_with(struct journal_case *c, int count)
     journal_case_kill(c);
 }
 
-/* Zeros over the last flush: nobody says that it was durable, so it counts as never written. */
+/* A zeroed last flush that nothing records as durable counts as never written. */
 TEST(replay, ends_quietly_where_nothing_follows)
 {
     struct journal_case c;
@@ -47,7 +47,7 @@ TEST(replay, ends_quietly_where_nothing_follows)
     journal_case_deinit(&c);
 }
 
-/* A torn last flush is cut, and the report says where and how much. */
+/* A torn last flush is discarded, and the report gives its position and size. */
 TEST(replay, cuts_a_torn_tail_and_says_so)
 {
     struct journal_case c;
@@ -63,7 +63,7 @@ TEST(replay, cuts_a_torn_tail_and_says_so)
     journal_case_deinit(&c);
 }
 
-/* The journal goes on where it was cut, and the cut flush never comes back. */
+/* Appends continue at the torn flush, which never reappears. */
 TEST(replay, goes_on_where_it_cut)
 {
     struct journal_case c;
@@ -79,8 +79,8 @@ TEST(replay, goes_on_where_it_cut)
     journal_case_deinit(&c);
 }
 
-/* Damage in the middle: a later flush knows that it was durable, so it is corruption, whatever
- * follows: never cut (REPL-2). The error names file and position. */
+/* A later flush records that the damaged one was durable, so replay reports corruption with file
+ * and position (REPL-2). */
 TEST(replay, reports_damage_that_a_later_flush_covers)
 {
     for (int number = 0; number < 3; number++) {
@@ -99,7 +99,6 @@ TEST(replay, reports_damage_that_a_later_flush_covers)
     }
 }
 
-/* The same for a damaged header. */
 TEST(replay, reports_a_damaged_header_that_a_later_flush_covers)
 {
     struct journal_case c;
@@ -111,7 +110,7 @@ TEST(replay, reports_a_damaged_header_that_a_later_flush_covers)
     journal_case_deinit(&c);
 }
 
-/* An acknowledged flush at an idle tail is covered by the empty flush behind it. */
+/* The empty flush written when idle proves that the last entries were durable. */
 TEST(replay, reports_damage_to_an_idle_tail)
 {
     struct journal_case c;
@@ -132,7 +131,6 @@ TEST(replay, reports_damage_to_an_idle_tail)
     journal_case_deinit(&c);
 }
 
-/* So is the tail of a clean stop. */
 TEST(replay, reports_damage_to_the_tail_of_a_clean_stop)
 {
     struct journal_case c;
@@ -147,7 +145,7 @@ TEST(replay, reports_damage_to_the_tail_of_a_clean_stop)
     journal_case_deinit(&c);
 }
 
-/* What the checkpoint knows to be durable is covered too, though no flush follows. */
+/* The checkpoint's durable position is proof too, even if no flush follows. */
 TEST(replay, reports_damage_that_the_checkpoint_covers)
 {
     struct journal_case c;
@@ -157,7 +155,7 @@ TEST(replay, reports_damage_that_the_checkpoint_covers)
     journal_case_wait(&c, first);
     journal_case_durable(&c, "1");
     journal_case_durable(&c, "2");
-    /* The checkpoint is durable, its mark is not yet written: the kill comes between. */
+    /* Kill after the checkpoint is durable but before its mark is written. */
     CHECK_INT(wal_checkpoint_begin(c.wal, (struct bytes){0}, first, &c.error), PYR_OK);
     while (io_loop_pending(c.loop) > 0) {
         io_loop_wait(c.loop, IO_TIME_NEVER);
@@ -173,20 +171,20 @@ TEST(replay, reports_damage_that_the_checkpoint_covers)
 
     enum pyr_err err = journal_case_open(&c);
 
-    /* The copy may have been taken before the rename: then nothing covers it. */
+    /* If the copy preceded the rename, nothing proves the flush durable. */
     CHECK(err == PYR_ERR_CORRUPT || err == PYR_OK);
     journal_case_deinit(&c);
 }
 
-/* The case that only the run number decides, shown by a model: run 1 loses flush A at P but keeps
- * its successor B. Run 2 writes A' at P and dies. B must neither be replayed behind A' nor prove
- * that something is missing; and what run 2 acknowledged must come back. */
+/* Run 1 loses flush A but keeps its successor B. Run 2 writes A' in place of A and crashes. B must
+ * neither be replayed nor count as proof of lost data, and run 2's entries must be recovered. */
 TEST(replay, ignores_flushes_of_lower_runs)
 {
     struct journal_case c;
     killed_with(&c, 4);
-    journal_case_flip(&c, first_file, place(2) + 90, 1); /* A torn, B behind it whole: but B says */
-    uint8_t header[WAL_FLUSH_HEADER_BYTES];              /* that A was durable. Make it not so. */
+    /* A is torn and B is intact, but B records. */
+    journal_case_flip(&c, first_file, place(2) + 90, 1);
+    uint8_t header[WAL_FLUSH_HEADER_BYTES]; /* that A was durable. Remove that proof. */
     journal_case_read(&c, first_file, place(3), (struct bytes_mut){header, sizeof header});
     struct wal_identity identity = {.shard = 7, .file_bytes = CASE_FILE_BYTES};
     memcpy(identity.storage_id, c.options.storage_id, sizeof identity.storage_id);
@@ -208,7 +206,7 @@ TEST(replay, ignores_flushes_of_lower_runs)
     journal_case_deinit(&c);
 }
 
-/* The same flush copied to another place is not valid there (WALF-2). */
+/* A flush copied to another position is invalid there (WALF-2). */
 TEST(replay, does_not_take_a_flush_from_another_place)
 {
     struct journal_case c;
@@ -223,8 +221,7 @@ TEST(replay, does_not_take_a_flush_from_another_place)
     journal_case_deinit(&c);
 }
 
-/* Two entries of one flush, of equal length, swapped: each is whole, and at the wrong place
- * (WALF-3). */
+/* Swap two entries of equal length in one flush (WALF-3). */
 TEST(replay, does_not_take_an_entry_from_another_place)
 {
     struct journal_case c;
@@ -248,12 +245,12 @@ TEST(replay, does_not_take_an_entry_from_another_place)
 
     CHECK_INT(journal_case_replay(&c), PYR_OK);
 
-    CHECK_INT(c.replayed_count, 0); /* The flush is cut whole. */
+    CHECK_INT(c.replayed_count, 0); /* The whole flush is discarded. */
     CHECK_INT(c.report.cut, WAL_CUT_TORN);
     journal_case_deinit(&c);
 }
 
-/* A payload whose own check fails spoils its flush, as a bad checksum does. */
+/* A payload that fails the caller's check invalidates its flush. */
 static bool refuse_two(void *ctx, const struct wal_replay_entry *entry)
 {
     (void)ctx;
@@ -279,14 +276,13 @@ TEST(replay, asks_the_caller_about_what_the_entry_does_not_check)
 
     journal_case_start(&c);
 
-    CHECK_INT(c.replayed_count, 0); /* All three stand in one flush. */
+    CHECK_INT(c.replayed_count, 0); /* All three are in one flush. */
     CHECK_INT(c.report.cut, WAL_CUT_TORN);
     journal_case_deinit(&c);
 }
 
-/* Every bit of a small journal that says something, flipped one at a time: the replay is the same,
- * or it is a prefix that only the uncovered tail is missing from, or it is refused. Never another
- * record (WAL-9), and the files stay as they are (REPL-3): the flips are taken back one by one. */
+/* Flip each bit of a small WAL in turn. Replay must return the same entries, lose only the unproven
+ * tail, or fail. It never returns a wrong record (WAL-9) or changes the files (REPL-3). */
 TEST(replay, never_gives_a_wrong_record_for_any_flipped_bit)
 {
     struct journal_case c;
@@ -298,7 +294,7 @@ TEST(replay, never_gives_a_wrong_record_for_any_flipped_bit)
         int64_t position = number / 8;
         bool is_in = position % BLOCK_BYTES < 144;
         if ((!is_in && number % 1021 != 0) || (seam_is_real() && number % 97 != 0)) {
-            continue; /* The padding is sampled, and a real disk's time is spared. */
+            continue; /* Only sample the padding, to save time on real disks. */
         }
         unsigned bit = (unsigned)(number % 8);
         journal_case_flip(&c, first_file, position, bit);
@@ -323,7 +319,6 @@ TEST(replay, never_gives_a_wrong_record_for_any_flipped_bit)
     journal_case_deinit(&c);
 }
 
-/* A file cut short, at any block, is refused or loses only what nothing covers. */
 TEST(replay, refuses_a_shortened_file)
 {
     struct journal_case c;
@@ -339,7 +334,7 @@ TEST(replay, refuses_a_shortened_file)
     journal_case_deinit(&c);
 }
 
-/* One bad file header is healed; two are corruption, never an empty file. */
+/* One bad header copy is repaired; two are corruption. */
 TEST(replay, heals_one_file_header_and_reports_two)
 {
     struct journal_case c;
@@ -350,7 +345,7 @@ TEST(replay, heals_one_file_header_and_reports_two)
     CHECK_TEXT(journal_case_texts(&c), "0 1 2");
     journal_case_kill(&c);
     journal_case_flip(&c, first_file, BLOCK_BYTES + 10, 0);
-    journal_case_start(&c); /* The first was healed, so the second may go bad. */
+    journal_case_start(&c); /* The first copy was repaired, so damage to the second is tolerated. */
     journal_case_kill(&c);
     journal_case_flip(&c, first_file, 10, 0);
     journal_case_flip(&c, first_file, BLOCK_BYTES + 10, 0);
@@ -360,7 +355,7 @@ TEST(replay, heals_one_file_header_and_reports_two)
     journal_case_deinit(&c);
 }
 
-/* Append until the journal is in its file of @generation, by one flush; return where that ends. */
+/* Append until one flush is in the file of @generation, and return its end position. */
 static uint64_t fill_up_to(struct journal_case *c, uint64_t generation)
 {
     uint64_t position = 0;
@@ -372,10 +367,10 @@ static uint64_t fill_up_to(struct journal_case *c, uint64_t generation)
     return position;
 }
 
-/* The next spare of a journal that spare_leave has left. */
+/* The next spare after spare_leave(). */
 #define SPARE_NAME "00000004.wal"
 
-/* Leave a journal by a kill, with three files that are free. */
+/* Kill a WAL that has three free files. */
 static void spare_leave(struct journal_case *c)
 {
     journal_case_init(c);
@@ -387,7 +382,7 @@ static void spare_leave(struct journal_case *c)
     journal_case_kill(c);
 }
 
-/* Start, append into the next file and kill; return how many entries a replay has to give. */
+/* Start, append into the next file and kill. Return how many entries replay must find. */
 static uint64_t spare_reach(struct journal_case *c)
 {
     journal_case_start(c);
@@ -399,8 +394,8 @@ static uint64_t spare_reach(struct journal_case *c)
     return before + appended;
 }
 
-/* A spare with one bad header is in its place in the order of files. If it were passed over while
- * others are recycled, the next replay would end in it, and lose what was written behind. */
+/* A spare with one bad header must keep its place in the file order. If it were skipped, the next
+ * replay would stop at it and lose later files. */
 TEST(replay, goes_on_through_a_spare_with_one_bad_header)
 {
     struct journal_case c;
@@ -414,8 +409,7 @@ TEST(replay, goes_on_through_a_spare_with_one_bad_header)
     journal_case_deinit(&c);
 }
 
-/* So is a file that a crash left half recycled: damage to its older header would make it look like
- * any other. */
+/* The same for a file whose recycling a crash interrupted. */
 TEST(replay, goes_on_through_a_file_that_was_half_recycled)
 {
     struct journal_case c;
@@ -436,7 +430,6 @@ TEST(replay, goes_on_through_a_file_that_was_half_recycled)
     journal_case_deinit(&c);
 }
 
-/* A missing file of the chain is missed, not skipped. */
 TEST(replay, misses_a_file_of_the_chain)
 {
     struct journal_case c;
@@ -454,7 +447,6 @@ TEST(replay, misses_a_file_of_the_chain)
     journal_case_deinit(&c);
 }
 
-/* The first file missing is not a journal that begins later. */
 TEST(replay, misses_the_file_that_it_begins_at)
 {
     struct journal_case c;
@@ -466,7 +458,7 @@ TEST(replay, misses_the_file_that_it_begins_at)
     journal_case_deinit(&c);
 }
 
-/* The last file missing breaks no chain, but it was there at the last start. */
+/* The chain is intact without the last file, but `run` records the number of files. */
 TEST(replay, misses_a_file_behind_the_chain)
 {
     struct journal_case c;

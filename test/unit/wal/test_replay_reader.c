@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What replay takes from the page cache, and what only from the device.
+ * Tests replay's read-ahead, and when it may read from the page cache instead of the device.
  */
 #include <stdio.h>
 
@@ -15,7 +15,7 @@
 
 enum { FILE_BYTES = 64 << 10, ENTRIES_BIG = 40, ENTRY_BYTES = 6000 };
 
-/* One life of a journal whose entries say their number in their first byte. */
+/* One session of a WAL whose entries hold their number in their first byte. */
 struct reader {
     struct sim *sim;
     struct io *io;
@@ -33,8 +33,7 @@ static void reader_turn(struct reader *reader)
     (void)io_loop_dispatch(reader->loop);
 }
 
-/* Replay the journal on @disk, with cached pages stale if @is_stale, and start it if all is well.
- */
+/* Replay and start the WAL on @disk, with stale cached pages if @is_stale. */
 static enum pyr_err reader_begin(struct reader *reader, struct sim_disk *disk, bool is_stale)
 {
     memset(reader, 0, sizeof *reader);
@@ -100,9 +99,8 @@ static void reader_end(struct reader *reader)
     sim_destroy(reader->sim);
 }
 
-/* REPL-4: a page that missed a direct write says that the chain ends there; the device knows
- * better. Nothing of the journal is lost, over several files, after a clean stop and after a kill.
- */
+/* REPL-4: a stale cached page makes the chain appear to end early. Replay must reread the device
+ * and lose nothing. */
 TEST(window, asks_the_device_before_it_ends_the_chain)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -128,8 +126,8 @@ TEST(window, asks_the_device_before_it_ends_the_chain)
     sim_disk_destroy(disk);
 }
 
-/* REPL-4: after a failed sync the page cache shows an open flush that the device never got. It must
- * not be taken for durable: what is appended behind it would be lost with it. */
+/* REPL-4: after a failed sync the page cache holds an open flush that the device never received.
+ * Trusting it would later lose everything appended after it. */
 TEST(window, does_not_believe_an_open_flush_that_a_failed_sync_forgot)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -152,13 +150,13 @@ TEST(window, does_not_believe_an_open_flush_that_a_failed_sync_forgot)
     sim_disk_destroy(disk);
 }
 
-/* Behind a clean stop nothing can stand, so nothing is read there; behind a kill all of it is. */
+/* Replay scans the spare files after a crash, but not after a clean shutdown. */
 TEST(window, reads_the_spares_after_a_kill_only)
 {
     struct sim_disk *disk = sim_disk_create();
     struct reader reader;
     CHECK_INT(reader_begin(&reader, disk, false), PYR_OK);
-    CHECK(reader.report.bytes_scanned < UINT64_C(2) * FILE_BYTES); /* Just made. */
+    CHECK(reader.report.bytes_scanned < UINT64_C(2) * FILE_BYTES); /* Newly created. */
     sim_record_start(disk);
     reader_append(&reader, WAL_NEED_DURABLE_NOW);
     while (io_loop_pending(reader.loop) > 0) {
@@ -183,7 +181,7 @@ TEST(window, reads_the_spares_after_a_kill_only)
 
 enum { WALK_PIECE_BYTES = FILE_BYTES / 8, WALK_ROOM_BYTES = WALK_PIECE_BYTES / 2 };
 
-/* A window over one file whose blocks say their number in every byte. */
+/* A window over a file in which each block is filled with its own number. */
 struct walk {
     struct sim_disk *disk;
     struct sim *sim;
@@ -231,7 +229,7 @@ static void walk_end(struct walk *walk)
     sim_disk_destroy(walk->disk);
 }
 
-/* Ask for @blocks from block @first on, and hold what comes against the file. */
+/* Read @blocks starting at block @first, and compare them with the file. */
 static enum pyr_err walk_need(struct walk *walk, size_t first, size_t blocks)
 {
     const uint8_t *data = NULL;
@@ -244,9 +242,8 @@ static enum pyr_err walk_need(struct walk *walk, size_t first, size_t blocks)
     return err;
 }
 
-/* The next piece is under way while the caller looks at this one, nothing is read twice, and what
- * lies across the border of two pieces comes in one. Flushes of three blocks lie across every one.
- */
+/* Read-ahead overlaps with parsing, nothing is read twice, and a flush that spans two pieces is
+ * contiguous. */
 TEST(window, reads_the_next_piece_while_this_one_is_looked_at)
 {
     struct walk walk;
@@ -265,24 +262,24 @@ TEST(window, reads_the_next_piece_while_this_one_is_looked_at)
     walk_end(&walk);
 }
 
-/* What a buffer has no room for before a piece, and what does not follow, is read by itself. */
+/* Reads that are not sequential or exceed the headroom bypass the read-ahead buffer. */
 TEST(window, reads_by_itself_what_does_not_follow)
 {
     struct walk walk;
     walk_begin(&walk);
 
     CHECK_INT(walk_need(&walk, 0, 1), PYR_OK);
-    CHECK_INT(walk_need(&walk, 9, 2), PYR_OK);  /* Further on, */
-    CHECK_INT(walk_need(&walk, 1, 2), PYR_OK);  /* back, */
-    CHECK_INT(walk_need(&walk, 1, 12), PYR_OK); /* more than a buffer holds, */
-    CHECK_INT(walk_need(&walk, 2, 14), PYR_OK); /* and with more before it than there is room. */
+    CHECK_INT(walk_need(&walk, 9, 2), PYR_OK);  /* A jump forward. */
+    CHECK_INT(walk_need(&walk, 1, 2), PYR_OK);  /* A jump back. */
+    CHECK_INT(walk_need(&walk, 1, 12), PYR_OK); /* More than a buffer holds. */
+    CHECK_INT(walk_need(&walk, 2, 14), PYR_OK); /* More left over than the headroom holds. */
 
     CHECK(!walk.window.has_ahead); /* The file ends here. */
     walk_end(&walk);
 }
 
-/* A piece read ahead that fails is not reported before it is needed, and then read again: it may
- * lie behind the journal's end, where nobody misses it. */
+/* A read-ahead error is ignored until the data is needed, since it may lie past the end of the
+ * WAL. */
 TEST(window, reports_what_cannot_be_read_when_it_is_needed)
 {
     struct walk walk;
@@ -296,8 +293,8 @@ TEST(window, reports_what_cannot_be_read_when_it_is_needed)
     CHECK_INT(walk_need(&walk, 0, 2), PYR_OK);
     io_loop_wait(walk.loop, io_now_mono_ns(walk.io) + NS_PER_MS);
     (void)io_loop_dispatch(walk.loop);
-    CHECK_INT(sim_fault_count(walk.sim), 1);   /* It has failed in the job, */
-    CHECK_INT(walk_need(&walk, 2, 2), PYR_OK); /* and is read again. */
+    CHECK_INT(sim_fault_count(walk.sim), 1);   /* The read-ahead job has failed. */
+    CHECK_INT(walk_need(&walk, 2, 2), PYR_OK); /* The piece is read again. */
 
     sim_faults_clear(walk.sim);
     bad.times = UINT64_MAX;
@@ -306,12 +303,11 @@ TEST(window, reports_what_cannot_be_read_when_it_is_needed)
     CHECK_INT(walk_need(&walk, 2, 2), PYR_ERR_IO);
     CHECK(strstr(walk.error.message, "'/0/") != NULL);
     CHECK(strstr(walk.error.message, "position 8192") != NULL);
-    CHECK_INT(walk_need(&walk, 0, 2), PYR_OK); /* It goes on, if the caller does. */
+    CHECK_INT(walk_need(&walk, 0, 2), PYR_OK); /* The window still works after the error. */
     walk_end(&walk);
 }
 
-/* REPL-4, WIN-1: what a job reads from a page cache that is not to be believed is thrown away, and
- * from then on everything comes from the device, until the caller trusts again. */
+/* REPL-4, WIN-1: bypassing the page cache also discards data that was read ahead from it. */
 TEST(window, throws_away_what_was_read_ahead_from_a_cache_it_distrusts)
 {
     struct walk walk;
@@ -338,13 +334,13 @@ TEST(window, throws_away_what_was_read_ahead_from_a_cache_it_distrusts)
     walk_end(&walk);
 }
 
-/* Without memory for a second buffer nothing is read ahead, and nothing fails. */
+/* Without memory for a second buffer, reads work without read-ahead. */
 TEST(window, does_without_the_second_buffer)
 {
     struct walk walk;
     walk_begin(&walk);
-    walk.files.is_direct = false;           /* No view, which would take memory too. */
-    io_testing_fail_allocation(walk.io, 2); /* The first buffer is the first. */
+    walk.files.is_direct = false;           /* No buffered descriptor, which would also allocate. */
+    io_testing_fail_allocation(walk.io, 2); /* Allocation 1 is the first buffer. */
 
     for (size_t first = 0; first < FILE_BYTES / BLOCK_BYTES; first++) {
         CHECK_INT(walk_need(&walk, first, 1), PYR_OK);

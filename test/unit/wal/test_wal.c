@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The journal's life: append, acknowledge, roll, checkpoint, recycle, stop, open. Covers
- * wal/open.c, wal/checkpoint.c and wal/files.c beside wal/wal.c.
+ * Tests the WAL's life cycle: append, roll, checkpoint, recycle, stop and reopen. Covers wal/wal.c,
+ * wal/open.c, wal/checkpoint.c and wal/files.c.
  */
 #include <stdio.h>
 
@@ -12,7 +12,6 @@
 #include "unit/wal/wal_case.h"
 #include "wal/dual_copy_file.h"
 
-/* What was acknowledged comes back, in order, with all its fields. */
 TEST(wal, gives_back_what_was_durable_in_order)
 {
     struct journal_case c;
@@ -35,7 +34,6 @@ TEST(wal, gives_back_what_was_durable_in_order)
     journal_case_deinit(&c);
 }
 
-/* A position is final when it is returned, and grows with every entry. */
 TEST(wal, returns_positions_that_grow)
 {
     struct journal_case c;
@@ -52,7 +50,7 @@ TEST(wal, returns_positions_that_grow)
     journal_case_deinit(&c);
 }
 
-/* Nothing is durable before the device said so: the number that answers a producer (WAL-1). */
+/* Producers are acknowledged by the durable position (WAL-1). */
 TEST(wal, does_not_call_an_entry_durable_before_its_write_completed)
 {
     struct journal_case c;
@@ -69,7 +67,6 @@ TEST(wal, does_not_call_an_entry_durable_before_its_write_completed)
     journal_case_deinit(&c);
 }
 
-/* Entries larger than a file's rest go to the next file; the journal reads on there. */
 TEST(wal, rolls_over_files_and_replays_them_all)
 {
     struct journal_case c;
@@ -93,7 +90,7 @@ TEST(wal, rolls_over_files_and_replays_them_all)
     journal_case_deinit(&c);
 }
 
-/* Try to append 30000 bytes for 50 turns, until the journal has room; return what it said last. */
+/* Retry an append of 30000 bytes for up to 50 loop iterations, and return the last result. */
 static enum pyr_err try_for_room(struct journal_case *c, uint64_t *ret_position)
 {
     enum pyr_err err = PYR_ERR_BUSY;
@@ -104,8 +101,7 @@ static enum pyr_err try_for_room(struct journal_case *c, uint64_t *ret_position)
     return err;
 }
 
-/* A full journal refuses data, takes state, and goes on after a checkpoint: it can always get out
- * of being full (WAL-8). */
+/* A full WAL rejects data but accepts state entries, and a checkpoint frees it again (WAL-8). */
 TEST(wal, keeps_two_files_for_state_when_it_is_full)
 {
     struct journal_case c;
@@ -143,7 +139,7 @@ TEST(wal, keeps_two_files_for_state_when_it_is_full)
     journal_case_deinit(&c);
 }
 
-/* Recycled files hold old flushes between the new ones; none of them comes back. */
+/* Stale flushes in recycled files are never replayed. */
 TEST(wal, replays_only_what_follows_the_checkpoint_in_recycled_files)
 {
     struct journal_case c;
@@ -175,7 +171,7 @@ TEST(wal, replays_only_what_follows_the_checkpoint_in_recycled_files)
     journal_case_deinit(&c);
 }
 
-/* The journal never has more files than it was told, and none of them grows. */
+/* The number of files and their size stay within the configured limits. */
 TEST(wal, bounds_its_files)
 {
     struct journal_case c;
@@ -205,7 +201,6 @@ TEST(wal, bounds_its_files)
     journal_case_deinit(&c);
 }
 
-/* The checkpoint's body is what the owner gave, and entries below it are not read again. */
 TEST(wal_checkpoint, gives_its_body_back_and_shortens_the_replay)
 {
     struct journal_case c;
@@ -223,7 +218,7 @@ TEST(wal_checkpoint, gives_its_body_back_and_shortens_the_replay)
     journal_case_deinit(&c);
 }
 
-/* A checkpoint below the end starts at a flush at or below its position: nothing above is lost. */
+/* A checkpoint resumes at or below its position, so no later entry is lost. */
 TEST(wal_checkpoint, never_resumes_above_its_position)
 {
     struct journal_case c;
@@ -246,7 +241,7 @@ TEST(wal_checkpoint, never_resumes_above_its_position)
     journal_case_deinit(&c);
 }
 
-/* Only one empty flush follows a busy time, however long the idling lasts (WAL-6). */
+/* Only one empty flush is written, however long the WAL is idle (WAL-6). */
 TEST(wal, writes_one_empty_flush_when_idle)
 {
     struct journal_case c;
@@ -267,7 +262,7 @@ TEST(wal, writes_one_empty_flush_when_idle)
     journal_case_deinit(&c);
 }
 
-/* A small gather pool refuses rather than grows, and takes more when flushes have completed. */
+/* Appends are rejected while all buffers are in use, and accepted once flushes complete. */
 TEST(wal, refuses_when_the_gather_pool_is_full)
 {
     struct journal_case c;
@@ -291,7 +286,6 @@ TEST(wal, refuses_when_the_gather_pool_is_full)
     journal_case_deinit(&c);
 }
 
-/* What can never fit is refused by name, not waited for. */
 TEST(wal, refuses_an_entry_above_its_limit)
 {
     struct journal_case c;
@@ -306,7 +300,6 @@ TEST(wal, refuses_an_entry_above_its_limit)
     journal_case_deinit(&c);
 }
 
-/* The largest entry that the options allow fits, in every size of file. */
 TEST(wal, takes_the_largest_entry_that_fits)
 {
     struct journal_case c;
@@ -329,7 +322,6 @@ TEST(wal, takes_the_largest_entry_that_fits)
     journal_case_deinit(&c);
 }
 
-/* After the stop nothing is taken, and everything that was is durable. */
 TEST(wal_stop, makes_everything_durable_and_takes_nothing_more)
 {
     struct journal_case c;
@@ -353,8 +345,7 @@ TEST(wal_stop, makes_everything_durable_and_takes_nothing_more)
     journal_case_deinit(&c);
 }
 
-/* A journal is made only where its caller allows it: a missing one is not taken for an empty one.
- */
+/* Without may_create, a missing WAL is an error and not an empty WAL. */
 TEST(wal_open, does_not_make_a_journal_that_should_be_there)
 {
     struct journal_case c;
@@ -369,7 +360,6 @@ TEST(wal_open, does_not_make_a_journal_that_should_be_there)
     journal_case_deinit(&c);
 }
 
-/* Another storage's journal, copied here by mistake, is refused and left alone. */
 TEST(wal_open, refuses_the_journal_of_another_storage_or_shard)
 {
     struct journal_case c;
@@ -387,8 +377,8 @@ TEST(wal_open, refuses_the_journal_of_another_storage_or_shard)
     journal_case_deinit(&c);
 }
 
-/* Give the block at @position of @file the next version, with a checksum that fits: over @checked
- * bytes, and then over the body if there is one at @body_position. */
+/* Increment the version of the block at @position of @file, and fix its checksum. That covers
+ * @checked bytes, plus any body at @body_position. */
 static void make_newer(struct journal_case *c,
                        const char *file,
                        int64_t position,
@@ -407,8 +397,8 @@ static void make_newer(struct journal_case *c,
     journal_case_damage(c, file, position, (struct bytes){block, sizeof block});
 }
 
-/* A newer version's journal is neither damaged nor empty: it is refused with a code of its own, so
- * that nobody repairs it. One header of a journal file is enough, of `run` both copies. */
+/* A newer format gets PYR_ERR_VERSION, so that operators do not mistake it for corruption and
+ * repair it. */
 TEST(wal_open, refuses_what_a_newer_version_wrote)
 {
     for (int kind = 0; kind < 2; kind++) {
@@ -432,7 +422,6 @@ TEST(wal_open, refuses_what_a_newer_version_wrote)
     }
 }
 
-/* A journal keeps the length of its files, whatever the options say later. */
 TEST(wal_open, keeps_the_length_of_an_existing_journals_files)
 {
     struct journal_case c;
@@ -451,7 +440,6 @@ TEST(wal_open, keeps_the_length_of_an_existing_journals_files)
     journal_case_deinit(&c);
 }
 
-/* Options that make no sense are named before anything is touched. */
 TEST(wal_open, refuses_options_that_make_no_sense)
 {
     struct wal_options bad[] = {
@@ -478,7 +466,7 @@ TEST(wal_open, refuses_options_that_make_no_sense)
     }
 }
 
-/* A device that may tear more than our block is refused by its number. */
+/* A device with larger blocks could tear data outside the block being written. */
 TEST(wal_open, refuses_a_device_with_larger_blocks)
 {
     struct journal_case c;
@@ -501,7 +489,6 @@ TEST(wal_open, refuses_a_device_with_larger_blocks)
     journal_case_deinit(&c);
 }
 
-/* Hosts without direct I/O or without the durable flag lose speed and nothing else. */
 TEST(wal_open, works_without_direct_io_and_without_the_durable_flag)
 {
     struct journal_case c;
@@ -525,7 +512,7 @@ TEST(wal_open, works_without_direct_io_and_without_the_durable_flag)
     journal_case_deinit(&c);
 }
 
-/* Every allocation of an opening may fail: an error, no leak, and the next opening works. */
+/* Any allocation in wal_open() may fail without a leak, and the next open works. */
 TEST(wal_open, survives_the_failure_of_any_allocation)
 {
     struct journal_case c;
@@ -555,7 +542,7 @@ TEST(wal_open, survives_the_failure_of_any_allocation)
     journal_case_deinit(&c);
 }
 
-/* Likewise while a journal is created: what is half made is made again. */
+/* The same during creation, which the next open then redoes. */
 TEST(wal_open, creates_after_the_failure_of_any_allocation)
 {
     struct journal_case c;
@@ -576,7 +563,7 @@ TEST(wal_open, creates_after_the_failure_of_any_allocation)
     journal_case_deinit(&c);
 }
 
-/* The run number rises at each start, and a checkpoint or a kill does not bring it down (WAL-7). */
+/* The run number increases at each start, including after checkpoints and kills (WAL-7). */
 TEST(wal_start, raises_the_run_at_each_start)
 {
     struct journal_case c;

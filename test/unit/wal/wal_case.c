@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * unit/wal/wal_case - the fixture of the journal's tests.
+ * The fixture of the WAL tests.
  */
 #include "unit/wal/wal_case.h"
 
@@ -59,7 +59,7 @@ static void replayed_add(struct journal_case *c, const struct wal_replay_entry *
     }
 }
 
-/* Open the journal and read it to its end; it stays open if it was opened at all. */
+/* Open the WAL and replay it to the end, leaving it open. */
 static enum pyr_err journal_case_read_all(struct journal_case *c)
 {
     assert_null(c->wal);
@@ -200,7 +200,7 @@ void journal_case_checkpoint(struct journal_case *c, const char *body, uint64_t 
     CHECK_INT(wal_checkpoint_result(c->wal, &c->error), PYR_OK);
 }
 
-/* Copy the file @name; both paths are folders. */
+/* Copy the file @name from the directory @from to @to. */
 static void file_copy(struct journal_case *c, const char *from, const char *to, const char *name)
 {
     char path[2 * PATH_BYTES_MAX];
@@ -238,7 +238,7 @@ void journal_case_kill(struct journal_case *c)
     static unsigned turn;
     char *to = paths[turn++ % 8];
     (void)snprintf(to, PATH_BYTES_MAX, "%s/killed-%u", seam_folder(c->io), turn);
-    seam_drain(c->loop); /* Files are not copied while they are being made. */
+    seam_drain(c->loop); /* Do not copy a file that is being created. */
     journal_case_copy(c, c->options.folder, to);
     journal_case_stop(c);
     c->options.folder = to;

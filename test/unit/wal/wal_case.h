@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * unit/wal/wal_case - a journal under test: its environment, and short names for what tests do.
+ * The fixture of the WAL tests: a WAL, its I/O environment and helpers.
  *
- * Everything goes through the seam, damage included, so the same tests run on every implementation
- * of it. A "kill" is a copy of the folder taken at that moment: what a program that dies there
- * leaves behind (test/fault does the same with a disk that forgets what was not synced).
+ * All access, including injected damage, goes through io.h, so the tests run on every backend. A
+ * "kill" copies the directory as a killed process would leave it. Power loss is tested in
+ * test_crash.c and test/fault.
  */
 #ifndef WAL_WAL_CASE_H
 #define WAL_WAL_CASE_H
@@ -20,7 +20,7 @@ enum {
     CASE_TEXT_BYTES_MAX = 64,
 };
 
-/* An entry as replay gave it, its payload cut to a text. */
+/* A replayed entry, with its payload shortened to a string. */
 struct case_replayed {
     enum wal_entry_kind kind;
     int64_t offset;
@@ -43,16 +43,16 @@ struct journal_case {
     char body[64]; /* The checkpoint's body, as a text. */
 };
 
-/** Set up an environment and the options of a journal with small files and no idle flush. */
+/** Set up an I/O environment, and options for a WAL with small files and no idle flush. */
 void journal_case_init(struct journal_case *c);
 
-/** Give everything back; the journal is closed cleanly if it is open. */
+/** Close the WAL cleanly if it is open, and free everything. */
 void journal_case_deinit(struct journal_case *c);
 
-/** Open and replay the journal without starting it, and close it: nothing in it changes. */
+/** Open, replay and close the WAL without starting or changing it. */
 enum pyr_err journal_case_replay(struct journal_case *c);
 
-/** Open, replay and start the journal; return the first error. */
+/** Open, replay and start the WAL, and return the first error. */
 enum pyr_err journal_case_open(struct journal_case *c);
 
 /** Open and start, and require that it works. */
@@ -61,13 +61,13 @@ void journal_case_start(struct journal_case *c);
 /** Stop cleanly and destroy. */
 void journal_case_stop(struct journal_case *c);
 
-/** Append @text, padded with dots to @bytes if that is more, and return what wal_append says. */
+/** Append @text, padded with dots to @bytes, and return the result of wal_append(). */
 enum pyr_err journal_case_try(struct journal_case *c,
                               const char *text,
                               size_t bytes,
                               uint64_t *ret_position);
 
-/** Append @text, durable now, waiting for room; return its end position. */
+/** Append @text with policy `always`, retrying while busy. Return its end position. */
 uint64_t journal_case_append(struct journal_case *c, const char *text, size_t bytes);
 
 /** Append @text and wait until it is durable. */
@@ -76,7 +76,7 @@ void journal_case_durable(struct journal_case *c, const char *text);
 /** Kick and dispatch once, waiting at most @wait_ns. */
 void journal_case_turn(struct journal_case *c, uint64_t wait_ns);
 
-/** Kick and dispatch until everything up to @position is durable or the journal has failed. */
+/** Kick and dispatch until @position is durable or the WAL has failed. */
 void journal_case_wait(struct journal_case *c, uint64_t position);
 
 /** Dispatch until the three spare files are ready. */
@@ -85,10 +85,10 @@ void journal_case_settle(struct journal_case *c);
 /** Checkpoint everything up to @position with @body as body, and wait until files are freed. */
 void journal_case_checkpoint(struct journal_case *c, const char *body, uint64_t position);
 
-/** Leave the running journal as a kill would, stop it, and let the case go on with the copy. */
+/** Simulate a kill: copy the running WAL's directory, stop the WAL, and continue with the copy. */
 void journal_case_kill(struct journal_case *c);
 
-/** Write @bytes at @position of the file @name in the journal's folder. */
+/** Write @bytes at @position of the file @name in the WAL directory. */
 void journal_case_damage(struct journal_case *c,
                          const char *name,
                          int64_t position,
@@ -103,7 +103,7 @@ void journal_case_read(struct journal_case *c,
                        int64_t position,
                        struct bytes_mut span);
 
-/** Copy the files of the folder @from into the new folder @to. */
+/** Copy the files of the directory @from into the new directory @to. */
 void journal_case_copy(struct journal_case *c, const char *from, const char *to);
 
 /** Return the texts replayed, joined by spaces; padding is left out. Rotating buffer. */
