@@ -4,7 +4,7 @@
 
     failover.py                             everything, a row each; some minutes
     failover.py kill pause --rounds 20      these rows only
-    failover.py --results docs/results/failover.md
+    failover.py --results failover.md
 
 Real processes, default settings, sync always, W = 2 of 3. One prober a node keeps asking its node to
 append a record of 100 bytes: a node that does not lead refuses, the leader acknowledges. So the pause

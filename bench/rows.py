@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """bench/rows - the figures that bench/run knows: which program measures which promise.
 
-A row is one promise of docs/promises.md; an entry is one figure of it. Fields of an entry:
+A row is one target of docs/benchmarks.md; an entry is one figure of it. Fields of an entry:
 
     row       the promise, or "machine" and "peers" for what the others are read against, or "scrub"
               and "core" (the decisions of replication), "wire" (messages) and "transport" (frames)

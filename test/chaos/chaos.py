@@ -4,7 +4,7 @@
 
     chaos.py                                   one chapter of a minute
     chaos.py --seconds 7200 --resume FILE      go on where FILE ends, until two hours are in it
-    chaos.py --kills 1000 --faults kill,kill_again --resume FILE --results docs/results/kills.md
+    chaos.py --kills 1000 --faults kill,kill_again --resume FILE --results kills.md
     chaos.py --seed 4711                       the chapter of that seed
 
 A chapter is a new cluster with settings, load and faults drawn from its seed. Producers and consumers

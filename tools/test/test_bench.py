@@ -109,24 +109,24 @@ class TestBench(unittest.TestCase):
                 for name in names:
                     self.assertIn(f'"{name}"', source_of(program))
 
-    def test_promises(self):
+    def test_targets(self):
         """every documented numeric target is measured, against the documented number"""
-        promises = {}
-        for text in (ROOT / "docs" / "promises.md").read_text(encoding="utf-8").splitlines():
+        targets = {}
+        for text in (ROOT / "docs" / "benchmarks.md").read_text(encoding="utf-8").splitlines():
             cells = [cell.strip() for cell in text.strip("|").split("|")]
             if re.fullmatch(r"[A-Z]\d+", cells[0]):
-                promises[cells[0]] = cells[2] if cells[3] != "planned" else ""
+                targets[cells[0]] = f"{targets.get(cells[0], '')} {cells[2]}"
         measured = {entry["row"] for entry in bench.ROWS}
-        self.assertEqual(measured - set(promises),
+        self.assertEqual(measured - set(targets),
                          {"core", "machine", "peers", "scrub", "transport", "wire"})
-        wanted = {row for row, text in promises.items() if FIGURE.search(text)}
+        wanted = {row for row, text in targets.items() if FIGURE.search(text)}
         self.assertEqual(wanted - measured, set())
         for entry in bench.ROWS:
             for name, _, number in bench.read_aim(entry["aim"]):
-                if name != "ratio" and entry["row"] in promises:
+                if name != "ratio" and entry["row"] in targets:
                     forms = (f"{number:,.0f}", f"{number:g}", f"{number / 1e9:g} GB/s",
                              f"{number / 1000:g} ms")
-                    self.assertTrue(any(form in promises[entry["row"]] for form in forms), entry)
+                    self.assertTrue(any(form in targets[entry["row"]] for form in forms), entry)
 
     def test_group(self):
         """all results of one case come from the same runs"""
