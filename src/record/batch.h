@@ -218,8 +218,8 @@ void batch_set_append_time(struct bytes_mut data, int64_t timestamp);
  */
 void batch_seal(struct bytes_mut data, const struct batch_header *header);
 
-/** Shorten @batches, which are valid, to the whole batches that fit in @bytes_max, but keep at least
- * one. Returns the end offset of the last batch kept. */
+/** Shorten @batches, which must be valid, to the whole batches that fit in @bytes_max, but keep at
+ * least one. Returns the end offset of the last batch kept. */
 int64_t batches_limit(struct bytes *batches, size_t bytes_max);
 
 #endif /* RECORD_BATCH_H */

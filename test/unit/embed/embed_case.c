@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/embed_case - what the tests of the embedded log share.
+ * Implements the helpers declared in embed_case.h.
  */
 #include "embed_case.h"
 
@@ -21,22 +21,23 @@ void embed_check(enum pyr_err actual,
 {
     if (actual != expected) {
         const char *message = actual == PYR_OK ? "" : error->message;
-        print_error("%s where %s was expected: %s\n", pyr_err_name(actual), pyr_err_name(expected),
+        print_error("got %s, expected %s: %s\n", pyr_err_name(actual), pyr_err_name(expected),
                     message);
         _fail(file, line);
     }
     if (actual != PYR_OK && (error->code != actual || error->message[0] == '\0')) {
-        print_error("%s, but its error says %s: '%s'\n", pyr_err_name(actual),
+        print_error("returned %s, but the error struct has %s: '%s'\n", pyr_err_name(actual),
                     pyr_err_name(error->code), error->message);
         _fail(file, line);
     }
 }
 
-/* End the case where the kernel has no io_uring, or does not let us: a null pointer tells. */
+/* Skip the test if io_uring is missing or forbidden. The probe passes NULL, so it creates no
+ * ring. */
 static void skip_without_uring(void)
 {
     if (syscall(SYS_io_uring_setup, 1, NULL) < 0 && (errno == ENOSYS || errno == EPERM)) {
-        case_skip("io_uring is not to be had here");
+        case_skip("io_uring is not available");
     }
 }
 
@@ -180,7 +181,7 @@ int embed_reap(pid_t child)
     return status;
 }
 
-/* -- A crowd -- */
+/* -- Concurrent appends -- */
 
 struct crowd_writer {
     pthread_t thread;

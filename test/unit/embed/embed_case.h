@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * embed/embed_case - what the tests of the embedded log share: stores with small files, records of
- * text, a child that is killed.
+ * Helpers for the embedded library's tests: stores with small files, text records, and child
+ * processes.
  *
- * The tests use the public header only. $PYRALOG_TEST_BACKEND picks the backend: "posix", "uring"
- * or, unset, auto.
+ * $PYRALOG_TEST_BACKEND selects the I/O backend: "posix", "uring", or automatic if unset.
  */
 #ifndef EMBED_EMBED_CASE_H
 #define EMBED_EMBED_CASE_H
@@ -16,46 +15,47 @@
 
 #include "lib/case.h"
 
-/* A wait that no machine takes so long for: it fails a test that would otherwise hang. */
+/* A timeout that is only reached by a test that would otherwise hang. */
 #define PATIENCE_MS INT64_C(60000)
 
-/** Check that @call returned PYR_OK, and show the message of @error if it did not. */
+/** Check that @call returns PYR_OK, and print the message in @error if not. */
 #define CHECK_OK(call, error) embed_check(call, PYR_OK, &(error), __FILE__, __LINE__)
 
-/** Check that @call returned @expected and filled @error with the same code and a sentence. */
+/** Check that @call returns @expected, and fills @error with that code and a message. */
 #define CHECK_ERR(call, expected, error) embed_check(call, expected, &(error), __FILE__, __LINE__)
 
-/** The macros' function. */
+/** Implement CHECK_OK and CHECK_ERR. */
 void embed_check(enum pyr_err actual,
                  enum pyr_err expected,
                  const struct pyr_error *error,
                  const char *file,
                  int line);
 
-/** Set @options to defaults with the backend under test and small journal files. */
+/** Set @options to the defaults, with the backend under test and small WAL files. */
 void embed_store_options(struct pyr_store_options *options);
 
-/** Set @options to defaults with @policy. */
+/** Set @options to the defaults, with the sync policy @policy. */
 void embed_log_options(struct pyr_log_options *options, enum pyr_sync policy);
 
-/** Open the log in @folder with @options (NULL: defaults) and a store as above. Gives:
- * pyr_log_close. */
+/** Open the log in @folder with @options (NULL for the defaults) and embed_store_options. The
+ * caller must close it with pyr_log_close. */
 struct pyr_log *embed_open(const char *folder, const struct pyr_log_options *options);
 
-/** Open the store in @folder as above. Gives: pyr_store_close. */
+/** Open the store in @folder with embed_store_options. The caller must close it with
+ * pyr_store_close. */
 struct pyr_store *embed_open_store(const char *folder);
 
-/** Return a record whose value is @text. Borrows. */
+/** Return a record whose value points to @text. */
 struct pyr_record embed_record(const char *text);
 
 /** Append @text to @log and return its receipt. */
 struct pyr_receipt embed_append(struct pyr_log *log, const char *text);
 
-/** Append @count records, "record <first>" and so on. */
+/** Append @count records with the values "record <n>", starting at n = @first. */
 void embed_append_numbered(struct pyr_log *log, int64_t first, int64_t count);
 
-/** Append @rounds records to each of @count logs, from @threads threads at once, and check that all
- * were taken. */
+/** Append @rounds records to each of @count logs from each of @threads concurrent threads, and
+ * check that all appends succeed. */
 void embed_append_crowd(struct pyr_log **logs, int count, int threads, int rounds);
 
 /** Check that @reader's next record is @text at @offset. */
@@ -64,10 +64,10 @@ void embed_expect(struct pyr_reader *reader, int64_t offset, const char *text);
 /** Check that @log holds "record <n>" at offset n, for n from @first to @end, and nothing after. */
 void embed_expect_numbered(struct pyr_log *log, int64_t first, int64_t end);
 
-/** Return "@folder/@name" in memory of this file; the last eight stay valid. */
+/** Return "@folder/@name" in a static buffer. The last eight results stay valid. */
 const char *embed_path(const char *folder, const char *name);
 
-/** Return @text as a pointer to pass on; the receiver does not change it. */
+/** Return @text as a non-const pointer, for a callback that does not modify it. */
 static inline void *bytes_of(const char *text)
 {
     union {
@@ -78,7 +78,7 @@ static inline void *bytes_of(const char *text)
     return both.out;
 }
 
-/** Run @body with @ctx in a child process whose stdout is the returned stream. Gives: fclose;
+/** Run @body in a child process, and return a stream of its stdout. The caller must call fclose and
  * embed_reap. */
 FILE *embed_child(void (*body)(void *ctx), void *ctx, pid_t *ret_child);
 

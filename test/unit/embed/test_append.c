@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_append - appending one, many, and without waiting; what the receipts say under each policy.
- * Covers embed/append.c, embed/wait.c and record/public_record.c.
+ * Tests single, batch, conditional and asynchronous appends, and their receipts under each sync
+ * policy. Covers embed/append.c, embed/wait.c and record/public_record.c.
  */
 #include <inttypes.h>
 #include <pthread.h>
@@ -13,9 +13,8 @@
 #include "embed_case.h"
 #include "partition/shard/internal.h"
 
-/* -- What a record keeps -- */
+/* -- Record contents -- */
 
-/* Null, empty and full are three different things, and all come back as they were. */
 TEST(append, keeps_null_and_empty_apart)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -46,7 +45,6 @@ TEST(append, keeps_null_and_empty_apart)
     pyr_log_close(log);
 }
 
-/* Headers, and bytes that are no text, come back as they were. */
 TEST(append, keeps_headers_and_timestamps)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -85,7 +83,6 @@ TEST(append, keeps_headers_and_timestamps)
     pyr_log_close(log);
 }
 
-/* A timestamp of 0 means now. */
 TEST(append, stamps_a_record_without_a_time)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -107,7 +104,7 @@ TEST(append, stamps_a_record_without_a_time)
     pyr_log_close(log);
 }
 
-/* From one byte to the largest record there is, before and after a restart. */
+/* From an empty value to the maximum size, before and after a restart. */
 TEST(append, takes_records_of_every_length)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -149,10 +146,10 @@ TEST(append, takes_records_of_every_length)
     free(data);
 }
 
-/* -- What is refused -- */
+/* -- Rejected appends -- */
 
-/* A batch lies in one journal file: with small ones its limit is lower, and the message says why.
- * (Such an append once hung for ever: the journal's refusal came when nobody listened.) */
+/* A batch must fit in one WAL file, so small files lower the limit. Regression test: this used to
+ * hang. */
 TEST(append, refuses_what_no_journal_file_can_hold)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -170,7 +167,7 @@ TEST(append, refuses_what_no_journal_file_can_hold)
     pyr_log_close(log);
 }
 
-/* A mistake of the caller is named, nothing is appended, and the receipt is left as it was. */
+/* Nothing is appended, and the receipt is not modified. */
 TEST(append, refuses_records_that_make_no_sense)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -200,7 +197,7 @@ TEST(append, refuses_records_that_make_no_sense)
     pyr_log_close(log);
 }
 
-/* Above the limit is refused whole, by one record or by many; the log goes on. */
+/* The whole append is rejected, and the log stays usable. */
 TEST(append, refuses_what_is_above_the_limit)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -234,7 +231,6 @@ TEST(append, refuses_what_is_above_the_limit)
 
 /* -- Batches -- */
 
-/* A batch has consecutive offsets, in its own order. */
 TEST(append_batch, gives_consecutive_offsets)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -257,7 +253,6 @@ TEST(append_batch, gives_consecutive_offsets)
     pyr_log_close(log);
 }
 
-/* A thousand records of one batch: many, but one. */
 TEST(append_batch, takes_a_thousand_records)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -279,9 +274,8 @@ TEST(append_batch, takes_a_thousand_records)
     pyr_log_close(log);
 }
 
-/* -- Without waiting -- */
+/* -- Asynchronous appends -- */
 
-/* Started appends have their offsets at once; the wait says when they are safe. */
 TEST(append_start, is_durable_after_the_wait)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -293,7 +287,7 @@ TEST(append_start, is_durable_after_the_wait)
     for (int index = 0; index < COUNT; index++) {
         char text[32];
         (void)snprintf(text, sizeof text, "record %d", index);
-        struct pyr_record record = embed_record(text); /* Copied: the text changes at once. */
+        struct pyr_record record = embed_record(text); /* The append copies the text. */
         CHECK_OK(pyr_log_append_start(log, &record, 1, &receipt, &error), error);
         CHECK_INT(receipt.offset, index);
         CHECK_INT(receipt.offset_end, index + 1);
@@ -309,7 +303,6 @@ TEST(append_start, is_durable_after_the_wait)
     pyr_log_close(log);
 }
 
-/* Nobody waits, and yet it becomes durable: the store looks after it. */
 TEST(append_start, becomes_durable_though_nobody_waits)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -327,7 +320,7 @@ TEST(append_start, becomes_durable_though_nobody_waits)
     pyr_log_close(log);
 }
 
-/* Return how many journal entries @count appends took that were started and then waited for. */
+/* Start @count appends, wait for them, and return the number of WAL entries that they used. */
 static uint64_t entries_of_started(struct pyr_log *log, int count)
 {
     struct wal_counters before;
@@ -348,8 +341,8 @@ static uint64_t entries_of_started(struct pyr_log *log, int count)
     return after.entries - before.entries;
 }
 
-/* Were the first to go alone, the others would wait for its flush, and each round take two. A round
- * in which this thread lost the processor for longer than appends linger may take more. */
+/* Without lingering, the first append would be flushed alone and every round would need two
+ * flushes. A round in which this thread is descheduled may still need more than one. */
 TEST(append_start, shares_one_flush_with_all_that_were_started)
 {
     enum { ROUNDS = 200, COUNT = 16 };
@@ -363,7 +356,7 @@ TEST(append_start, shares_one_flush_with_all_that_were_started)
     pyr_log_close(log);
 }
 
-/* A wait for what was never handed out would last for ever. */
+/* Such a wait would never end. */
 TEST(append_start, wait_refuses_offsets_not_handed_out)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -379,7 +372,7 @@ TEST(append_start, wait_refuses_offsets_not_handed_out)
 
 enum { FLOOD_RECORDS = 70, FLOOD_BYTES = 1 << 20 };
 
-/* Append faster than the journal gets its files. */
+/* Append faster than the WAL can preallocate files. */
 static void *flood(void *log)
 {
     static const char data[FLOOD_BYTES];
@@ -390,15 +383,15 @@ static void *flood(void *log)
     return NULL;
 }
 
-/* A sync meets a batch that the journal has no file for yet. Under os nobody else would have that
- * made durable: this hangs if the sync does not ask again. */
+/* The sync starts while a batch is still waiting for a WAL file. With the policy `os`, nothing else
+ * would sync that batch, so this hangs unless the sync is reissued. */
 TEST(append_sync, covers_what_still_waited_for_the_journal)
 {
     struct pyr_store_options store;
     embed_store_options(&store);
-    store.wal_file_bytes = 64 << 20; /* Smaller ones are ready too soon. */
+    store.wal_file_bytes = 64 << 20; /* Smaller files would be preallocated too quickly. */
     store.cache_max_size = 256 << 20;
-    store.wal_files_max = 256; /* No checkpoint comes to the rescue. */
+    store.wal_files_max = 256; /* Avoid checkpoints, which would also sync. */
     struct pyr_log_options options;
     embed_log_options(&options, PYR_SYNC_OS);
     options.store = &store;
@@ -420,7 +413,6 @@ TEST(append_sync, covers_what_still_waited_for_the_journal)
     pyr_log_close(log);
 }
 
-/* More than the cache holds: appends wait for room instead of failing or growing. */
 TEST(append_start, waits_for_room_and_loses_nothing)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -432,7 +424,7 @@ TEST(append_start, waits_for_room_and_loses_nothing)
     memset(data, 'x', 100000);
     struct pyr_error error;
 
-    enum { COUNT = 400 }; /* 40 MB through a cache of 8. */
+    enum { COUNT = 400 }; /* 40 MB through an 8 MB cache. */
 
     for (int index = 0; index < COUNT; index++) {
         struct pyr_record record = {.value = data, .value_bytes = 100000};
@@ -454,7 +446,6 @@ TEST(append_start, waits_for_room_and_loses_nothing)
 
 /* -- Receipts -- */
 
-/* Under `always` an acknowledgement is on stable storage, and says so. */
 TEST(receipt, says_durable_under_always)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -472,7 +463,7 @@ TEST(receipt, says_durable_under_always)
     pyr_log_close(log);
 }
 
-/* Under `batch` it is in memory, says so, and is on stable storage soon after. */
+/* The record becomes durable once the sync interval has passed. */
 TEST(receipt, says_memory_under_batch)
 {
     struct pyr_log_options options;
@@ -495,7 +486,6 @@ TEST(receipt, says_memory_under_batch)
     pyr_log_close(log);
 }
 
-/* Under `os` likewise; a sync puts it on stable storage whatever the policy. */
 TEST(receipt, says_memory_under_os_until_a_sync)
 {
     for (int at_once = 0; at_once < 2; at_once++) {
@@ -518,12 +508,12 @@ TEST(receipt, says_memory_under_os_until_a_sync)
     }
 }
 
-/* -- What is there after kill -9, under the other policies -- */
+/* -- Surviving kill -9 under the policies batch and os -- */
 
 struct killed {
     const char *folder;
     struct pyr_log_options options;
-    unsigned pause_us; /* After the last append, before its last word. */
+    unsigned pause_us; /* Pause between the last append and the kill. */
 };
 
 enum { KILLED_RECORDS = 40 };
@@ -551,7 +541,6 @@ static int64_t records_after(struct killed *killed)
     return stat.offset_end;
 }
 
-/* "With the kernel when it returns": a process that dies at once loses nothing. */
 TEST(policy_os, handed_over_at_once_survives_kill_9)
 {
     for (uint64_t round = 0; round < case_scale(10); round++) {
@@ -563,7 +552,7 @@ TEST(policy_os, handed_over_at_once_survives_kill_9)
     }
 }
 
-/* Without it, a millisecond later: given a whole second, everything is there. */
+/* Records reach the kernel within a millisecond, so all are there after a second. */
 TEST(policy_os, survives_kill_9_a_moment_later)
 {
     struct killed killed = {.folder = embed_path(case_folder(), "data"), .pause_us = 1000000};
@@ -572,7 +561,6 @@ TEST(policy_os, survives_kill_9_a_moment_later)
     CHECK_INT(records_after(&killed), KILLED_RECORDS);
 }
 
-/* And under batch, once its interval has passed. */
 TEST(policy_batch, survives_kill_9_after_the_interval)
 {
     struct killed killed = {.folder = embed_path(case_folder(), "data"), .pause_us = 1000000};
@@ -584,8 +572,7 @@ TEST(policy_batch, survives_kill_9_after_the_interval)
 
 /* -- Without the cache -- */
 
-/* With the cache off an append goes to its segment at once, and is acknowledged when it is there.
- */
+/* With the cache off, an append is acknowledged once it is written to its segment. */
 TEST(cache_off, appends_and_reads)
 {
     for (int on_write = 0; on_write < 2; on_write++) {
@@ -624,7 +611,7 @@ struct appender {
     int64_t offsets[PER_THREAD];
 };
 
-/* Start an append of @record, and wait for it if it must be. */
+/* Start an append of @record, and wait for it if @must_wait. */
 static enum pyr_err append_started(struct pyr_log *log,
                                    const struct pyr_record *record,
                                    bool must_wait,
@@ -637,7 +624,7 @@ static enum pyr_err append_started(struct pyr_log *log,
     return err;
 }
 
-/* Every third append is a batch of two, every seventh one is started and waited for later. */
+/* Every seventh append is asynchronous, and every third is a batch of two. */
 static void *append_many(void *ctx)
 {
     struct appender *appender = ctx;
@@ -658,7 +645,7 @@ static void *append_many(void *ctx)
     return NULL;
 }
 
-/* Check that each record of @log is where its thread was told, and that each thread's are in its
+/* Check that each record is at the offset in its receipt, and that each thread's records are in
  * order. */
 static void check_order(struct pyr_log *log, const struct appender *appenders)
 {
@@ -693,7 +680,7 @@ static void check_order(struct pyr_log *log, const struct appender *appenders)
     pyr_reader_close(reader);
 }
 
-/* Many threads share flushes; each record is where its receipt said, also after a restart. */
+/* Each record must be at the offset in its receipt, also after a restart. */
 TEST(threads, append_side_by_side_under_each_policy)
 {
     for (int policy = PYR_SYNC_ALWAYS; policy <= PYR_SYNC_OS; policy++) {
@@ -722,10 +709,9 @@ TEST(threads, append_side_by_side_under_each_policy)
     }
 }
 
-/* -- Conditions -- */
+/* -- Conditional appends -- */
 
-/* Only records count, also those that still gather and those of an earlier life; the stamps of a
- * log's clock do not. */
+/* Records in the open batch and from before a restart count, but clock records do not. */
 TEST(append_if, takes_only_the_end_of_the_records)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -741,7 +727,7 @@ TEST(append_if, takes_only_the_end_of_the_records)
     CHECK_ERR(pyr_log_append_if(log, -1, &record, 1, NULL, &error), PYR_ERR_INVALID, error);
     CHECK_ERR(pyr_log_append_if(log, 9, &record, 1, NULL, &error), PYR_ERR_CONDITION, error);
     CHECK_OK(pyr_log_append_if(log, 0, &record, 1, &first, &error), error);
-    CHECK(first.offset > 0); /* Behind a stamp. */
+    CHECK(first.offset > 0); /* A clock record comes first. */
     CHECK_ERR(pyr_log_append_if(log, first.offset, &record, 1, NULL, &error), PYR_ERR_CONDITION,
               error);
     CHECK_OK(pyr_log_append_if(log, first.offset_end, &record, 1, &second, &error), error);
@@ -756,7 +742,7 @@ TEST(append_if, takes_only_the_end_of_the_records)
 
 enum { RACERS = 4, RACES = 200 };
 
-/* Try to be who appends at each offset. */
+/* Compete to append the record at each offset. */
 static void *race(void *log)
 {
     for (int64_t end = 0; end < RACES; end++) {
@@ -771,7 +757,6 @@ static void *race(void *log)
     return NULL;
 }
 
-/* Of all who expect the same end, one appends. */
 TEST(append_if, lets_one_of_many_win)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);

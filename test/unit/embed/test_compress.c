@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_pack - compression of what is appended, kept only where it pays.
+ * Tests that an embedded log stores a batch compressed only if that saves space.
  */
 #include "embed_case.h"
 
@@ -9,7 +9,8 @@ enum {
     BATCH_RECORDS = 100,
 };
 
-/* Fill @count bytes at @value with @seed's noise, or all alike if it is 0; return the next seed. */
+/* Fill @value with random bytes from @seed, or with one repeated byte if @seed is 0. Returns the
+ * next seed. */
 static uint32_t value_fill(char *value, size_t count, uint32_t seed)
 {
     for (size_t byte = 0; byte < count; byte++) {
@@ -19,8 +20,7 @@ static uint32_t value_fill(char *value, size_t count, uint32_t seed)
     return seed;
 }
 
-/* Append batches whose values are @seed's noise, or all alike if it is 0; return the log's bytes on
- * disk. */
+/* Append batches of values made by value_fill, and return the size of the log. */
 static uint64_t bytes_of_appends(const char *folder,
                                  enum pyr_compression compression,
                                  uint32_t seed)
@@ -62,7 +62,6 @@ static uint64_t bytes_of_appends(const char *folder,
     return stat.segment_bytes;
 }
 
-/* Values that repeat take a fraction of their bytes, and come back as they were. */
 TEST(pack, shrinks_what_repeats)
 {
     uint64_t plain = bytes_of_appends(case_folder(), PYR_COMPRESSION_NONE, 0);
@@ -72,7 +71,6 @@ TEST(pack, shrinks_what_repeats)
     CHECK(packed * 10 < plain);
 }
 
-/* Noise does not shrink: it is stored plain, and nothing is lost by having tried. */
 TEST(pack, leaves_noise_as_it_is)
 {
     uint64_t plain = bytes_of_appends(case_folder(), PYR_COMPRESSION_NONE, 7);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_delete - moving the first offset, and finding an offset by time. Covers embed/find_time.c too.
+ * Tests advancing the log start offset, deleting and restoring logs, and lookups by timestamp. Also
+ * covers embed/find_time.c.
  */
 #include <glob.h>
 #include <pthread.h>
@@ -19,7 +20,7 @@ static struct pyr_log *log_with(const char *folder, int64_t count)
     return log;
 }
 
-/* Append @count records of 10 kB, each stamped 1000 ms after the one before, from 1,000,000 on. */
+/* Append @count records of 10 kB, with timestamps 1000 ms apart starting at 1,000,000. */
 static void append_large(struct pyr_log *log, int count)
 {
     char *data = malloc(10000);
@@ -35,7 +36,6 @@ static void append_large(struct pyr_log *log, int count)
     free(data);
 }
 
-/* Return the offset of the next record of @reader. */
 static int64_t next_offset(struct pyr_reader *reader)
 {
     struct pyr_record record;
@@ -54,7 +54,6 @@ static struct pyr_reader *reader_at(struct pyr_log *log, int64_t offset)
 
 /* -- Deleting -- */
 
-/* What is deleted is gone, at once and for good; the rest stays. */
 TEST(delete_before, moves_the_start_and_frees_segments)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -74,7 +73,7 @@ TEST(delete_before, moves_the_start_and_frees_segments)
         pyr_log_stat(log, &stat);
         CHECK_INT(stat.offset_first, 57);
         CHECK_INT(stat.offset_end, 100);
-        /* The files go in the background. */
+        /* The segment files are deleted in the background. */
         for (int64_t waited_ms = 0; stat.segments == before.segments; waited_ms++) {
             CHECK(waited_ms < PATIENCE_MS);
             (void)usleep(1000);
@@ -95,7 +94,7 @@ TEST(delete_before, moves_the_start_and_frees_segments)
     pyr_log_close(log);
 }
 
-/* A reader whose records were deleted is told so; it does not skip ahead in silence. */
+/* The reader must get an error rather than silently skip ahead. */
 TEST(delete_before, tells_a_reader_left_behind)
 {
     struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 0);
@@ -113,7 +112,7 @@ TEST(delete_before, tells_a_reader_left_behind)
     pyr_log_close(log);
 }
 
-/* Everything may go; what comes next has the next offset all the same. */
+/* Offsets continue from where they were. */
 TEST(delete_before, may_empty_the_log)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -122,7 +121,8 @@ TEST(delete_before, may_empty_the_log)
 
     CHECK_OK(pyr_log_delete_before(log, 10, &error), error);
     CHECK_ERR(pyr_log_delete_before(log, 11, &error), PYR_ERR_OUT_OF_RANGE, error);
-    CHECK_OK(pyr_log_delete_before(log, 3, &error), error); /* Gone before: nothing to do. */
+    /* Already deleted, so this is a no-op. */
+    CHECK_OK(pyr_log_delete_before(log, 3, &error), error);
 
     pyr_log_close(log);
     log = log_with(folder, 0);
@@ -135,9 +135,8 @@ TEST(delete_before, may_empty_the_log)
     pyr_log_close(log);
 }
 
-/* -- Times -- */
+/* -- Lookup by timestamp -- */
 
-/* The first record at or after a time; before all, between, and after all. */
 TEST(find_time, finds_the_first_record_at_or_after)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -163,7 +162,6 @@ TEST(find_time, finds_the_first_record_at_or_after)
 
 /* -- Whole logs -- */
 
-/* Open the log "orders-0" of @store. */
 static struct pyr_log *orders(struct pyr_store *store)
 {
     struct pyr_log *log = NULL;
@@ -172,7 +170,7 @@ static struct pyr_log *orders(struct pyr_store *store)
     return log;
 }
 
-/* A reader that waits at the end of a log, and what it was told. */
+/* A reader that waits at the end of a log, and its result. */
 struct waiting {
     struct pyr_reader *reader;
     enum pyr_err err;
@@ -186,8 +184,8 @@ static void *wait_at_end(void *ctx)
     return NULL;
 }
 
-/* A deleted log is gone for all who have it open, those that wait at its end included; what the
- * store knows says so; and all of it comes back by a restore, also in a later life. */
+/* Open handles and blocked readers get an error, and a restore brings back all records, also after
+ * a restart. */
 TEST(delete_log, is_final_until_it_is_restored)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -215,7 +213,7 @@ TEST(delete_log, is_final_until_it_is_restored)
     CHECK_ERR(pyr_log_delete_before(log, 10, &error), PYR_ERR_NOT_FOUND, error);
     CHECK_ERR(pyr_reader_next(reader, 0, &record, &error), PYR_ERR_NOT_FOUND, error);
     CHECK_ERR(pyr_store_delete_log(store, "orders", 0, &error), PYR_ERR_NOT_FOUND, error);
-    CHECK_OK(pyr_log_sync(log, &error), error); /* It lost nothing. */
+    CHECK_OK(pyr_log_sync(log, &error), error); /* Succeeds, because no record was lost. */
     struct pyr_store_stat stat;
     pyr_store_stat(store, &stat);
     CHECK_INT(stat.logs, 0);
@@ -237,7 +235,7 @@ TEST(delete_log, is_final_until_it_is_restored)
     pyr_store_close(store);
 }
 
-/* The name is free at once, and a restore does not take it back from its new log. */
+/* A restore must not replace the new log. */
 TEST(delete_log, leaves_the_name_to_a_new_log)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -248,7 +246,7 @@ TEST(delete_log, leaves_the_name_to_a_new_log)
     CHECK_OK(pyr_store_delete_log(store, "orders", 0, &error), error);
     struct pyr_log *fresh = orders(store);
     embed_append_numbered(fresh, 0, 10);
-    pyr_log_close(log); /* The old handle is let go of beside the new one. */
+    pyr_log_close(log); /* Close the old handle while the new one is open. */
 
     CHECK_ERR(pyr_store_restore_log(store, "orders", 0, NULL, &error), PYR_ERR_EXISTS, error);
 
@@ -265,7 +263,7 @@ TEST(delete_log, leaves_the_name_to_a_new_log)
     pyr_store_close(store);
 }
 
-/* When its grace is over the folder is removed, also on a store that nobody uses. */
+/* The directory is removed even if the store is idle. */
 TEST(delete_log, is_removed_after_the_grace)
 {
     const char *folder = embed_path(case_folder(), "data");

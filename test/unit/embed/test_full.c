@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_full - a real full disk for everyone: a small tmpfs in a mount namespace of the child's own.
+ * Tests a real full disk, using a small tmpfs in a child process's own mount namespace.
  *
- * Whatever fills up first, the segments or the journal: the append says so instead of waiting for
- * an administrator, reads go on, and appends work again by themselves when there is space.
+ * Whether the segments or the WAL run out of space first, appends must fail instead of blocking,
+ * reads must keep working, and appends must resume once space is freed.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -25,10 +25,9 @@ struct full {
     enum pyr_sync sync;
     uint32_t wal_files_max;
     size_t record_bytes;
-    bool is_journal_first; /* Nothing goes to segments before the journal is full. */
+    bool is_journal_first; /* Do not flush to segments before the WAL is full. */
 };
 
-/* Write @text to @path; return whether all of it was taken. */
 static bool file_write(const char *path, const char *text)
 {
     int fd = open(path, O_WRONLY | O_CLOEXEC);
@@ -37,8 +36,7 @@ static bool file_write(const char *path, const char *text)
     return is_written;
 }
 
-/* Enter a mount namespace of the own; who is not root enters a user namespace first, as its root.
- */
+/* Enter a new mount namespace. A non-root process first becomes root in a new user namespace. */
 static bool namespace_enter(void)
 {
     char users[64];
@@ -54,8 +52,8 @@ static bool namespace_enter(void)
             file_write("/proc/self/gid_map", groups));
 }
 
-/* Give this process 32 MiB of its own at @folder, a quarter of it taken; leave where that is not
- * allowed. */
+/* Mount a 32 MiB tmpfs at @folder and fill a quarter of it with ballast. Exits with the skip status
+ * if that is not permitted. */
 static void disk_make(const char *folder)
 {
     if (!namespace_enter() || mount("none", "/", NULL, MS_REC | MS_PRIVATE, NULL) != 0 ||
@@ -83,7 +81,7 @@ static struct pyr_log *full_open(const struct full *full)
     return embed_open(embed_path(full->folder, "data"), &options);
 }
 
-/* Append @record until the disk is full; return how often it was taken. */
+/* Append @record until the disk is full, and return the number of successful appends. */
 static int64_t full_fill(struct pyr_log *log, const struct pyr_record *record)
 {
     struct pyr_error error;
@@ -100,7 +98,7 @@ static int64_t full_fill(struct pyr_log *log, const struct pyr_record *record)
 static void fill_and_free(void *ctx)
 {
     const struct full *full = ctx;
-    (void)alarm(SECONDS_MAX); /* A hang ends the child. */
+    (void)alarm(SECONDS_MAX); /* Kill the child if it hangs. */
     disk_make(full->folder);
     struct pyr_log *log = full_open(full);
     char *data = calloc(1, full->record_bytes);
@@ -111,7 +109,7 @@ static void fill_and_free(void *ctx)
     int64_t appended = full_fill(log, &record);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);
-    CHECK_INT(stat.offset_end, appended); /* Nothing of the refused one. */
+    CHECK_INT(stat.offset_end, appended); /* The rejected append used no offset. */
     CHECK(!stat.has_failed);
     struct pyr_reader *reader = NULL;
     struct pyr_record read;
@@ -136,7 +134,7 @@ static void fill_and_free(void *ctx)
     (void)printf("done\n");
 }
 
-/* Take the space that is left, and what a failed try of the store gives back meanwhile. */
+/* Fill the remaining space, including any that the store frees after a failed write. */
 static void rest_take(const char *folder)
 {
     static const char block[4096];
@@ -150,13 +148,12 @@ static void rest_take(const char *folder)
     CHECK_INT(close(fd), 0);
 }
 
-/* Close while acknowledged records are in memory only; what a sync called stored is there then,
- * also for who starts while the disk is still full and has a smaller cache than the journal holds.
- */
+/* Close the log while acknowledged records are only in memory. Everything reported as durable must
+ * survive, even if the store is reopened on the full disk with a cache smaller than its WAL. */
 static void fill_and_close(void *ctx)
 {
     struct full *full = ctx;
-    (void)alarm(SECONDS_MAX); /* A hang ends the child. */
+    (void)alarm(SECONDS_MAX); /* Kill the child if it hangs. */
     disk_make(full->folder);
     struct pyr_log *log = full_open(full);
     char *data = calloc(1, full->record_bytes);
@@ -174,7 +171,7 @@ static void fill_and_close(void *ctx)
         CHECK_ERR(err, PYR_ERR_DISK_FULL, error);
         CHECK(strstr(error.message, "in memory only") != NULL);
     } else {
-        CHECK_INT(durable, appended); /* The journal's next try took the space that was left. */
+        CHECK_INT(durable, appended); /* A WAL retry used the remaining space. */
     }
     pyr_log_close(log);
 
@@ -193,12 +190,12 @@ static void fill_and_close(void *ctx)
     (void)printf("done\n");
 }
 
-/* A thread that puts new keys into a table until it is told to end or is refused. */
+/* A thread that puts new keys into a table until it is stopped or gets an error. */
 struct putter {
     struct pyr_kv *kv;
     size_t bytes;
     uint64_t number;
-    _Atomic uint64_t count; /* Keys that were taken. */
+    _Atomic uint64_t count; /* Successful puts. */
     atomic_bool *is_over;
 };
 
@@ -220,7 +217,7 @@ static void *put_on(void *ctx)
     return NULL;
 }
 
-/* Wait until neither of @putters gets on any more: refused, or waiting for room. */
+/* Wait until both threads stop making progress, because they failed or are blocked. */
 static void wait_for_rest(const struct putter putters[2])
 {
     uint64_t before = UINT64_MAX;
@@ -232,12 +229,11 @@ static void wait_for_rest(const struct putter putters[2])
     }
 }
 
-/* Fill the disk by a table. It holds what was taken, and nothing that was refused, and so does its
- * log. */
+/* Fill the disk through a table. The table and its log must contain exactly the successful puts. */
 static void fill_table(void *ctx)
 {
     const struct full *full = ctx;
-    (void)alarm(SECONDS_MAX); /* A hang ends the child. */
+    (void)alarm(SECONDS_MAX); /* Kill the child if it hangs. */
     disk_make(full->folder);
     struct pyr_store *store = embed_open_store(embed_path(full->folder, "data"));
     struct pyr_kv *kv = NULL;
@@ -285,21 +281,21 @@ static void check_full(void (*body)(void *ctx),
     (void)fclose(stream);
     int status = embed_reap(child);
     if (WIFEXITED(status) && WEXITSTATUS(status) == STATUS_SKIPPED) {
-        case_skip("no mount namespace here");
+        case_skip("cannot create a mount namespace");
     }
     CHECK_INT(status, 0);
     CHECK_TEXT(line, "done\n");
 }
 
-/* Few journal files: the segments meet the full disk first, and the journal then has no room. */
+/* With few WAL files, the segments hit the full disk first, and then the WAL fills up. */
 TEST(full, refuses_and_resumes_when_segments_find_no_space)
 {
     check_full(fill_and_free, PYR_SYNC_ALWAYS, 4, 100000);
     check_full(fill_and_free, PYR_SYNC_BATCH, 4, 100000);
 }
 
-/* Many journal files: the next one cannot be made. (A single appender once waited for ever here.)
- */
+/* With many WAL files, creating the next one fails first. Regression test: a single appender used
+ * to hang. */
 TEST(full, refuses_and_resumes_when_the_journal_finds_no_space)
 {
     check_full(fill_and_free, PYR_SYNC_ALWAYS, 64, 100000);
@@ -307,17 +303,15 @@ TEST(full, refuses_and_resumes_when_the_journal_finds_no_space)
     check_full(fill_and_free, PYR_SYNC_OS, 64, 3000);
 }
 
-/* What the journal refused can be lost by closing, even acknowledged, under the policies that
- * acknowledge from memory. A sync says so, instead of waiting for an administrator, and so does the
- * close end. */
+/* With the policies `batch` and `os`, closing on a full disk can lose acknowledged records. A sync
+ * must report this instead of blocking, and the close must return. */
 TEST(full, says_what_is_in_memory_only_and_closes)
 {
     check_full(fill_and_close, PYR_SYNC_BATCH, 64, 3000);
     check_full(fill_and_close, PYR_SYNC_OS, 64, 3000);
 }
 
-/* A table and its log say the same, also if writers meet a full disk. Some values made a writer
- * wait for room, which it may. */
+/* With some value sizes a writer blocks until there is space, which is allowed. */
 TEST(full, leaves_a_table_as_its_log_is)
 {
     check_full(fill_table, PYR_SYNC_ALWAYS, 4, 38436);

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_guest - the library is a guest in the program: it changes nothing that is not its own.
+ * Tests that the library does not disturb its host process: signals, limits, file descriptors,
+ * output and fork().
  *
- * Each test looks at the process from outside, through the kernel, before, while and after a store
- * is at work. The tests fork with stores open, which a thread sanitizer does not like: this file is
- * a runner of its own.
+ * Each test inspects the process through the kernel before, during and after using a store. Some
+ * fork with a store open, which ThreadSanitizer does not support, so these tests have a separate
+ * executable.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -23,7 +24,7 @@
 
 enum { SIGNALS = 64, LIMITS = RLIM_NLIMITS, TEXT_BYTES = 64 };
 
-/* Work a store in every way: append, read, wait, roll segments, delete, sync, close, open again. */
+/* Exercise a store: open, append, wait, read, roll segments, sync, delete and close. */
 static void work(const char *folder)
 {
     struct pyr_log_options options;
@@ -55,7 +56,7 @@ static void work(const char *folder)
 
 /* -- Signals -- */
 
-/* Return the value of the line "@key:" of the status of task @task, as a hexadecimal number. */
+/* Return the hexadecimal value of the line @key in the /proc status file of thread @task. */
 static uint64_t task_mask(const char *task, const char *key)
 {
     char path[128];
@@ -73,10 +74,10 @@ static uint64_t task_mask(const char *task, const char *key)
     return mask;
 }
 
-/* A signal that the program waits for must not land in a thread of the library. */
+/* A signal meant for the application must not be delivered to a library thread. */
 TEST(guest, threads_block_every_signal)
 {
-    /* All but those that cannot be blocked, and the two that the C library keeps for itself. */
+    /* Except for the signals that cannot be blocked, and the two that glibc reserves. */
     const uint64_t kept = UINT64_C(1) << (SIGKILL - 1) | UINT64_C(1) << (SIGSTOP - 1) |
                           UINT64_C(1) << 31 | UINT64_C(1) << 32;
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -100,7 +101,6 @@ TEST(guest, threads_block_every_signal)
     pyr_log_close(log);
 }
 
-/* No handler is installed, no disposition changed, and the caller's own mask is as before. */
 TEST(guest, leaves_the_signals_of_the_program_alone)
 {
     static struct sigaction before[SIGNALS + 1];
@@ -137,7 +137,7 @@ static void on_signal(int number)
     interruptions++;
 }
 
-/* A program with a busy timer: calls that are interrupted go on, and nothing is lost. */
+/* A fast timer interrupts the library's system calls, which must be retried. */
 TEST(guest, goes_on_when_the_program_is_interrupted)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -166,9 +166,9 @@ TEST(guest, goes_on_when_the_program_is_interrupted)
     pyr_log_close(log);
 }
 
-/* -- What belongs to the whole process -- */
+/* -- Process-wide state -- */
 
-/* Umask, limits, locale, folder and environment are the program's. */
+/* Checks the umask, resource limits, working directory and locale. */
 TEST(guest, leaves_the_process_as_it_was)
 {
     const mode_t mask = 0123;
@@ -180,7 +180,7 @@ TEST(guest, leaves_the_process_as_it_was)
     char folder_before[512];
     char folder_after[512];
     CHECK(getcwd(folder_before, sizeof folder_before) != NULL);
-    char *locale_before = strdup(setlocale(LC_ALL, NULL)); /* It only asks. */
+    char *locale_before = strdup(setlocale(LC_ALL, NULL)); /* Only queries the locale. */
     CHECK(locale_before != NULL);
 
     work(embed_path(case_folder(), "data"));
@@ -222,7 +222,7 @@ static int threads_of_process(void)
     return count;
 }
 
-/* When the store is closed, its files and its threads are gone; so are those of a failed open. */
+/* Also after a failed open. */
 TEST(guest, leaves_neither_files_nor_threads_behind)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -238,14 +238,13 @@ TEST(guest, leaves_neither_files_nor_threads_behind)
     }
 
     CHECK_INT(open_files(), files);
-    /* The kernel's own threads for io_uring take a moment to leave. */
+    /* The kernel's io_uring worker threads take a moment to exit. */
     for (int64_t waited_ms = 0; threads_of_process() > 1 && waited_ms < PATIENCE_MS; waited_ms++) {
         (void)usleep(1000);
     }
     CHECK_INT(threads_of_process(), 1);
 }
 
-/* Files that a store has open are closed when the program runs another one. */
 TEST(guest, closes_its_files_on_exec)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -266,7 +265,6 @@ TEST(guest, closes_its_files_on_exec)
     pyr_log_close(log);
 }
 
-/* Nothing is printed: not when it works, not when it fails. */
 TEST(guest, prints_nothing)
 {
     int catcher = memfd_create("printed", MFD_CLOEXEC);
@@ -303,7 +301,7 @@ static void work_closed(void *ctx)
     (void)printf("done\n");
 }
 
-/* A daemon without stdin or stderr: a store's files may get the numbers 0 and 2. */
+/* In a daemon without stdin and stderr, the store's files may get descriptors 0 and 2. */
 TEST(guest, works_with_closed_streams)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -326,7 +324,7 @@ struct forked {
     struct pyr_reader *reader;
 };
 
-/* Try every call in the child, and print what they returned. */
+/* Make every API call in the child, and print the results. */
 static void try_all(void *ctx)
 {
     const struct forked *forked = ctx;
@@ -365,7 +363,7 @@ static void try_all(void *ctx)
     }
 }
 
-/* Calls in a forked child are errors, closing there does nothing, and the parent goes on. */
+/* Calls in the child fail, closing there is a no-op, and the parent is unaffected. */
 TEST(guest, refuses_calls_in_a_forked_child)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -386,7 +384,7 @@ TEST(guest, refuses_calls_in_a_forked_child)
     }
     (void)fclose(stream);
     CHECK_INT(embed_reap(child), 0);
-    embed_append_numbered(forked.log, 5, 20); /* The parent never noticed. */
+    embed_append_numbered(forked.log, 5, 20); /* The parent is unaffected. */
     embed_expect(forked.reader, 1, "record 1");
     embed_expect_numbered(forked.log, 0, 25);
     pyr_reader_close(forked.reader);
@@ -426,8 +424,8 @@ static void ask_once(void *ctx)
     _exit(err == PYR_ERR_FORKED ? 0 : 1);
 }
 
-/* A fork while another thread holds the store's lock: the child's copy stays locked for ever, and
- * yet no call of the child may hang. */
+/* If another thread holds the store lock during fork(), the child's copy stays locked forever. No
+ * call in the child may block on it. */
 TEST(guest, hangs_no_child_that_was_forked_in_the_middle)
 {
     struct pyr_log_options options;
@@ -463,19 +461,19 @@ TEST(guest, hangs_no_child_that_was_forked_in_the_middle)
     pyr_log_close(hammer.log);
 }
 
-/* -- Limits of the process -- */
+/* -- Resource limits -- */
 
 enum { FILE_BYTES_MAX = 3 << 20, LARGE_BYTES = 100000 };
 
-/* Append until the limit is met; then see that reads go on, and that appends do when it is lifted.
- */
+/* Append up to the file size limit. Reads must still work, and appends must resume once the limit
+ * is raised. */
 static void fill_up(void *ctx)
 {
     struct rlimit limit;
     CHECK_INT(getrlimit(RLIMIT_FSIZE, &limit), 0);
     const struct rlimit low = {.rlim_cur = FILE_BYTES_MAX, .rlim_max = limit.rlim_max};
     CHECK_INT(setrlimit(RLIMIT_FSIZE, &low), 0);
-    CHECK(signal(SIGXFSZ, SIG_DFL) != SIG_ERR); /* It would end the program. */
+    CHECK(signal(SIGXFSZ, SIG_DFL) != SIG_ERR); /* If raised, it would kill the process. */
     struct pyr_log *log = embed_open(ctx, NULL);
     char *data = malloc(LARGE_BYTES);
     CHECK(data != NULL);
@@ -515,8 +513,7 @@ static void fill_up(void *ctx)
     (void)printf("done\n");
 }
 
-/* RLIMIT_FSIZE is a full disk and no signal: refused, readable, and well again when it is lifted.
- */
+/* Reaching RLIMIT_FSIZE must not raise SIGXFSZ. */
 TEST(guest, takes_a_limit_of_file_length_as_a_full_disk)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -544,7 +541,6 @@ static void open_below_journal(void *ctx)
     (void)printf("%s\n", pyr_err_name(err));
 }
 
-/* Not even the journal fits: the open says so. */
 TEST(guest, says_when_not_even_the_journal_fits)
 {
     const char *folder = embed_path(case_folder(), "data");

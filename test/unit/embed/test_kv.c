@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_kv - tables through their public calls: what writes do and refuse, what readers see, and
- * that all of it comes back from the log.
+ * Tests tables through the public API: writes, reads, indexes, watches, snapshots and recovery from
+ * the log.
  *
- * Covers embed/kv_open.c, embed/kv_write.c, embed/kv_read.c, embed/kv_snapshot.c, embed/kv_expire.c,
- * embed/kv_watch.c, embed/kv_scan.c, embed/kv_secondary.c and embed/kv_as_of.c.
+ * Covers embed/kv_open.c, embed/kv_write.c, embed/kv_read.c, embed/kv_snapshot.c,
+ * embed/kv_expire.c, embed/kv_watch.c, embed/kv_scan.c, embed/kv_secondary.c and embed/kv_as_of.c.
  */
 #include <inttypes.h>
 #include <pyralog/kv.h>
@@ -64,7 +64,7 @@ static void put(struct fixture *fixture, const char *key, const char *value)
              fixture->error);
 }
 
-/* Check that @key is @value; NULL: it is not there. */
+/* Check that @key has @value, or does not exist if @value is NULL. */
 static void expect(struct fixture *fixture, const char *key, const char *value)
 {
     struct pyr_kv_entry entry = {.version = -1};
@@ -75,7 +75,7 @@ static void expect(struct fixture *fixture, const char *key, const char *value)
     }
 }
 
-/* Check that the scan of @range gives @keys, with a space behind each. */
+/* Check that a scan of @range returns @keys, each followed by a space. */
 static void expect_scan(struct fixture *fixture, const struct pyr_kv_range *range, const char *keys)
 {
     char seen[4 * TEXT_BYTES] = {0};
@@ -106,7 +106,6 @@ static struct pyr_kv_write write_of(const char *key, const char *value)
 
 /* -- Writes -- */
 
-/* What was put, replaced and deleted is so, and is so again after a start. */
 TEST(kv, keeps_what_was_written)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_ALWAYS);
@@ -127,11 +126,10 @@ TEST(kv, keeps_what_was_written)
     }
     struct pyr_log_stat stat;
     pyr_log_stat(pyr_kv_log(fixture.kv), &stat);
-    CHECK_INT(stat.offset_end, 5); /* What changes nothing is not in the log. */
+    CHECK_INT(stat.offset_end, 5); /* No-op deletes are not logged. */
     close_table(&fixture);
 }
 
-/* A condition is judged against the newest state, and a refusal changes nothing. */
 TEST(kv, writes_only_if_the_condition_holds)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_ALWAYS);
@@ -142,7 +140,7 @@ TEST(kv, writes_only_if_the_condition_holds)
     CHECK_INT(receipt.copies_durable, 1);
     CHECK_ERR(pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error), PYR_ERR_CONDITION,
               fixture.error);
-    CHECK_TEXT(fixture.error.message, "key 'key' is there, of version 0");
+    CHECK_TEXT(fixture.error.message, "condition failed: key 'key' exists with version 0");
 
     write = write_of("key", "second");
     write.condition = PYR_KV_IF_VERSION;
@@ -158,7 +156,7 @@ TEST(kv, writes_only_if_the_condition_holds)
     close_table(&fixture);
 }
 
-/* Several changes are judged one after the other, and all are made or none. */
+/* Each condition sees the earlier changes of the same write. */
 TEST(kv, makes_several_changes_or_none)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_ALWAYS);
@@ -174,13 +172,13 @@ TEST(kv, makes_several_changes_or_none)
     writes[0].value_bytes = 1;
     CHECK_ERR(pyr_kv_write(fixture.kv, writes, 4, NULL, &fixture.error), PYR_ERR_CONDITION,
               fixture.error);
-    CHECK_TEXT(fixture.error.message, "key 'from' is there, by a change before this one");
+    CHECK_TEXT(fixture.error.message,
+               "condition failed: key 'from' was set by an earlier change in the same write");
     expect(&fixture, "from", "0");
     expect(&fixture, "to", "11");
     close_table(&fixture);
 }
 
-/* What makes no sense is refused before anything happens. */
 TEST(kv, refuses_what_makes_no_sense)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
@@ -196,7 +194,6 @@ TEST(kv, refuses_what_makes_no_sense)
     close_table(&fixture);
 }
 
-/* Numbers add up, whoever adds; what is no number says so. */
 TEST(kv, adds_to_numbers)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
@@ -212,7 +209,7 @@ TEST(kv, adds_to_numbers)
     close_table(&fixture);
 }
 
-/* A value with a time to live goes by itself, also if the table was closed meanwhile. */
+/* Also across a restart. */
 TEST(kv, lets_values_end_after_their_time)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
@@ -234,7 +231,7 @@ TEST(kv, lets_values_end_after_their_time)
     close_table(&fixture);
 }
 
-/* What is over goes from memory and from the log, as others are written, and not what is not. */
+/* Writes to other keys gradually delete the expired keys, and only those. */
 TEST(kv, lets_go_of_what_is_over)
 {
     enum { KEYS = 3000, TURNS_MAX = 1000000 };
@@ -262,7 +259,6 @@ TEST(kv, lets_go_of_what_is_over)
     close_table(&fixture);
 }
 
-/* A table that is full of what is over takes new values all the same. */
 TEST(kv, has_room_where_values_are_over)
 {
     enum { VALUE_BYTES = 60000 };
@@ -294,7 +290,7 @@ TEST(kv, has_room_where_values_are_over)
     close_table(&fixture);
 }
 
-/* However long a time to live is, a value does not end early, nor otherwise after a start. */
+/* A huge TTL must not overflow and expire early, before or after a restart. */
 TEST(kv, takes_any_time_to_live)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
@@ -308,8 +304,8 @@ TEST(kv, takes_any_time_to_live)
     close_table(&fixture);
 }
 
-/* What fits while it is written fits again when the log is read, whatever was replaced in between,
- * and however little that takes on the disk. */
+/* Replay must free overwritten values as it goes, even if they compress into one small run of
+ * batches. */
 TEST(kv, opens_with_the_memory_that_it_was_written_with)
 {
     enum { ROUNDS = 40, VALUE_BYTES = 512 << 10 };
@@ -339,7 +335,6 @@ TEST(kv, opens_with_the_memory_that_it_was_written_with)
 
 /* -- Reads -- */
 
-/* Ranges begin and end where they are told, in both directions, and go on where one ended. */
 TEST(kv, scans_ranges_in_both_directions)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
@@ -366,7 +361,6 @@ TEST(kv, scans_ranges_in_both_directions)
     close_table(&fixture);
 }
 
-/* A pinned reader sees one moment; others, and it later, see what is new. */
 TEST(kv, shows_a_pinned_reader_one_moment)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_ALWAYS);
@@ -388,7 +382,7 @@ TEST(kv, shows_a_pinned_reader_one_moment)
     close_table(&fixture);
 }
 
-/* Many keys at once are the same as one by one; what was given stays until it is let go. */
+/* The returned entries stay valid when the keys are overwritten. */
 TEST(kv, gets_many_keys_at_once)
 {
     enum { MANY = 50 };
@@ -423,7 +417,7 @@ static const struct pyr_kv_index indexes[] = {
     {.name = "head", .kind = PYR_KV_INDEX_BYTES, .bytes = 2},
 };
 
-/* Open a table with these indexes beside the fixture's. */
+/* Open a second table with the indexes above, and point the fixture's reader at it. */
 static struct pyr_kv *open_indexed(struct fixture *fixture)
 {
     struct pyr_kv_options options;
@@ -447,8 +441,7 @@ static void put_person(struct fixture *fixture,
     CHECK_OK(pyr_kv_put(kv, key, strlen(key), json, strlen(json), &fixture->error), fixture->error);
 }
 
-/* An index has the values that have its field, in its order, as they are now; also when the table
- * is opened again. */
+/* Indexes follow updates and deletes, skip values without the field, and are rebuilt on open. */
 TEST(kv, scans_by_what_is_in_the_values)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
@@ -492,7 +485,6 @@ TEST(kv, scans_by_what_is_in_the_values)
     close_table(&fixture);
 }
 
-/* An index that makes no sense is refused, and so is a range that is none of its. */
 TEST(kv, refuses_indexes_that_make_no_sense)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
@@ -529,9 +521,9 @@ TEST(kv, refuses_indexes_that_make_no_sense)
     close_table(&fixture);
 }
 
-/* -- The past -- */
+/* -- Historical views -- */
 
-/* Check that at @version the table had @keys, with a space behind each. */
+/* Check that the table had @keys (each followed by a space) at @version. */
 static void expect_past(struct fixture *fixture, int64_t version, const char *keys)
 {
     struct pyr_kv_options options;
@@ -547,7 +539,6 @@ static void expect_past(struct fixture *fixture, int64_t version, const char *ke
     pyr_kv_close(past.kv);
 }
 
-/* A table can be seen as it was at each version. */
 TEST(kv, opens_as_it_was)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
@@ -572,7 +563,7 @@ TEST(kv, opens_as_it_was)
 
 /* -- Watching -- */
 
-/* Check that @watch tells next that @key has become @value. */
+/* Check that the next change from @watch sets @key to @value. */
 static void expect_change(struct fixture *fixture,
                           struct pyr_kv_watch *watch,
                           const char *key,
@@ -589,8 +580,6 @@ static void expect_change(struct fixture *fixture,
     }
 }
 
-/* A watcher is told of each change to what it asked for, from where it was told on, and of nothing
- * else. */
 TEST(kv, tells_watchers_what_changes)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
@@ -629,7 +618,6 @@ TEST(kv, tells_watchers_what_changes)
     close_table(&fixture);
 }
 
-/* Who asks for what is not there is told so. */
 TEST(kv, tells_watchers_what_is_missing)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
@@ -654,7 +642,7 @@ TEST(kv, tells_watchers_what_is_missing)
 
 /* -- Crashes -- */
 
-/* A table that takes and gives between accounts; the sum of all is always the same. */
+/* A bank workload: transfers between accounts preserve the total. */
 enum { ACCOUNTS = 10, START_SUM = 1000, MOVES_MAX = 300 };
 
 static void account_key(int account, char key[TEXT_BYTES])
@@ -662,7 +650,7 @@ static void account_key(int account, char key[TEXT_BYTES])
     (void)snprintf(key, TEXT_BYTES, "account %d", account);
 }
 
-/* Move amounts for ever, each by one batch, and say so: "from to". */
+/* Make transfers forever, each in one atomic write, and print "from to" after each. */
 static void move_on(void *ctx)
 {
     struct fixture fixture = {.folder = ctx};
@@ -690,7 +678,6 @@ static void move_on(void *ctx)
     }
 }
 
-/* Return what the table holds of @account. */
 static long amount_of(struct fixture *fixture, int account)
 {
     char key[TEXT_BYTES];
@@ -704,7 +691,7 @@ static long amount_of(struct fixture *fixture, int account)
     return strtol(text, NULL, 10);
 }
 
-/* Check that the table is what a plain fold over its log says. */
+/* Check that the table matches a plain replay of its log. */
 static void check_fold(struct fixture *fixture)
 {
     struct pyr_reader *log = NULL;
@@ -727,7 +714,7 @@ static void check_fold(struct fixture *fixture)
     }
 }
 
-/* Put a key while no file can be written any more, twice; say what came of it. */
+/* Make all file writes fail, and then try the same conditional put twice. */
 static void fail_twice(void *ctx)
 {
     struct fixture fixture = {.folder = ctx};
@@ -749,7 +736,7 @@ static void fail_twice(void *ctx)
     _exit(0);
 }
 
-/* Nobody is told that a key is there because of a write that has failed: it may not survive. */
+/* The second put must not report that the key exists, because the first put may not be durable. */
 TEST(kv, refuses_for_nothing_that_has_failed)
 {
     char folder[TEXT_BYTES * 8];
@@ -765,8 +752,7 @@ TEST(kv, refuses_for_nothing_that_has_failed)
     CHECK_TEXT(line, "done\n");
 }
 
-/* A program that is killed comes back with every move that it was told of, and with no half of one.
- * EMB-7 */
+/* Every acknowledged transfer survives, and none is half applied (EMB-7). */
 TEST(kv, comes_back_whole_after_a_kill)
 {
     char folder[TEXT_BYTES * 8];
@@ -797,7 +783,8 @@ TEST(kv, comes_back_whole_after_a_kill)
             long amount = amount_of(&fixture, account);
             sum += amount;
             apart += labs(amount - START_SUM / ACCOUNTS - told[account]);
-            told[account] = amount - START_SUM / ACCOUNTS; /* One more may have been made. */
+            /* One unreported transfer may have committed. */
+            told[account] = amount - START_SUM / ACCOUNTS;
         }
         CHECK_INT(sum, START_SUM);
         CHECK(apart == 0 || apart == 2);
@@ -806,9 +793,10 @@ TEST(kv, comes_back_whole_after_a_kill)
     }
 }
 
-/* -- Saving -- */
+/* -- Snapshots -- */
 
-/* Check that the next open begins at @version, and that keys 0 to 999 have the values of @round. */
+/* Reopen the table, and check that it loaded the snapshot at @version and has the values of
+ * @round. */
 static void expect_reopened(struct fixture *fixture, int64_t version, int round)
 {
     close_table(fixture);
@@ -825,7 +813,7 @@ static void expect_reopened(struct fixture *fixture, int64_t version, int round)
     }
 }
 
-/* Put keys 0 to 999 with the values of @round, and delete each tenth. */
+/* Put keys 0 to 999 with the values of @round, and delete every tenth. */
 static void put_round(struct fixture *fixture, int round)
 {
     for (int number = 0; number < 1000; number++) {
@@ -840,8 +828,7 @@ static void put_round(struct fixture *fixture, int round)
     }
 }
 
-/* A table that was saved is opened from there, with what came since; and one whose log was written
- * past it, or whose file is gone or damaged, from the log. */
+/* No snapshot is written after a direct append to the log, and a corrupt snapshot is ignored. */
 TEST(kv, opens_from_what_was_saved)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
@@ -853,7 +840,7 @@ TEST(kv, opens_from_what_was_saved)
     CHECK_OK(pyr_kv_save(fixture.kv, &fixture.error), fixture.error);
     expect_reopened(&fixture, 2200, 2);
 
-    /* Past the table: what it has by now is not the log. */
+    /* Bypass the table, so that it no longer matches the log. */
     const struct pyr_record record = {.key = "key 2",
                                       .key_bytes = 5,
                                       .value = "x",
@@ -879,9 +866,9 @@ TEST(kv, opens_from_what_was_saved)
     close_table(&fixture);
 }
 
-/* -- Deletions -- */
+/* -- Tombstones -- */
 
-/* Let the log of @fixture be looked at now rather than in a second. */
+/* Trigger the log's periodic cleanup now, instead of within a second. */
 static void hurry(struct fixture *fixture)
 {
     struct pyr_store *store = fixture->kv->log->store;
@@ -893,7 +880,7 @@ static void hurry(struct fixture *fixture)
     store_unlock(store);
 }
 
-/* Write keys that never come again, from @number on, and delete all of them but each hundredth. */
+/* Write new keys starting at @number, and then delete all but every hundredth. */
 static void pass_through(struct fixture *fixture, int number)
 {
     enum { COUNT = 500 };
@@ -915,9 +902,9 @@ static void pass_through(struct fixture *fixture, int number)
     CHECK_OK(pyr_kv_write(fixture->kv, writes, COUNT, NULL, &fixture->error), fixture->error);
 }
 
-/* A table whose keys are ever new stays as large on the disk as what it holds: deletions go once it
- * is saved. Who reads its log and would miss one is told, and may begin anew (mutant purge_untold).
- */
+/* Tombstones are compacted away after a snapshot, so a table with ever-new keys does not grow on
+ * disk. A reader that would miss a tombstone gets an error and can start over (mutant
+ * purge_untold). */
 TEST(kv, lets_go_of_deletions)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
@@ -962,7 +949,7 @@ TEST(kv, lets_go_of_deletions)
     pyr_reader_close(slow);
     close_table(&fixture);
 
-    open_table(&fixture, PYR_SYNC_OS); /* Nothing is in the cache: what is read is in the files. */
+    open_table(&fixture, PYR_SYNC_OS); /* Empty the cache, so that reads come from the files. */
     int64_t deletions = 0;
     CHECK_OK(pyr_reader_open(pyr_kv_log(fixture.kv), PYR_READ_FIRST, &slow, &fixture.error),
              fixture.error);

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_kv_cache - tables that are caches: they take whatever comes, keep what is asked for, count
- * both, and their log says what they have forgotten.
+ * Tests tables in cache mode: eviction, hit counters, resizing, and reopening from the log.
  *
- * Covers embed/kv_expire.c, embed/kv_open.c and embed/kv_write.c, for caches.
+ * Covers the cache paths of embed/kv_expire.c, embed/kv_open.c and embed/kv_write.c.
  */
 #include <inttypes.h>
 #include <pyralog/kv.h>
@@ -66,7 +65,7 @@ static bool is_there(struct fixture *fixture, int number)
     return pyr_kv_get(fixture->reader, key, KEY_BYTES, NULL);
 }
 
-/* Put three times as much as fits, and ask for the first keys now and then. */
+/* Write three times the cache's capacity, and periodically read the hot keys. */
 static void fill(struct fixture *fixture)
 {
     for (int number = 0; number < COLD; number++) {
@@ -78,8 +77,7 @@ static void fill(struct fixture *fixture)
     }
 }
 
-/* A cache that is full lets go of what nobody asks for; its log says so, and it comes back as it
- * was. */
+/* Evictions are logged, so the cache has the same keys after a restart. */
 TEST(kv_cache, lives_within_its_memory)
 {
     struct fixture fixture = {.folder = embed_path(case_folder(), "data")};
@@ -105,8 +103,6 @@ TEST(kv_cache, lives_within_its_memory)
     close_cache(&fixture);
 }
 
-/* With less memory than it had a cache begins anew, instead of not at all; a value that it would
- * have to forget a good part of the others for is refused. */
 TEST(kv_cache, says_what_it_cannot_take)
 {
     struct fixture fixture = {.folder = embed_path(case_folder(), "data")};
@@ -142,8 +138,8 @@ TEST(kv_cache, says_what_it_cannot_take)
     close_cache(&fixture);
 }
 
-/* Ask @count times for one of @keys, and put what is missing, and now and then a key that nobody
- * wants. Return how many were there. */
+/* Look up @count random keys below @keys, and return the number of hits. Inserts each missing key,
+ * and occasionally a key that is never read. */
 static int use(struct fixture *fixture, struct prng *prng, uint64_t keys, int count)
 {
     int found = 0;
@@ -158,7 +154,6 @@ static int use(struct fixture *fixture, struct prng *prng, uint64_t keys, int co
     return found;
 }
 
-/* A cache with an aim takes what its readers need, and gives it back when they need less. */
 TEST(kv_cache, follows_its_hits)
 {
     const uint64_t limit = 4 * CACHE_BYTES;

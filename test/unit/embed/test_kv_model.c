@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_kv_model - tables against a plain list of keys: transactions that overlap, scan what they
- * have written themselves, and are committed or refused, watchers that follow, and an index by the
- * values; with allocations failing, too.
+ * Model-based tests of concurrent transactions, watchers and a secondary index, with and without
+ * allocation failures. The model is a plain array of keys.
  *
- * What a transaction saw is noted. One that was committed is gone through once more, alone, on the
- * list as it is then: it must see the same (EMB-8). One that was refused must have read a key that
- * was written since it began. A life that goes wrong is cut down to the steps that it takes.
+ * Everything that a transaction reads is recorded. A committed transaction is replayed alone
+ * against the model at commit time, and must read the same values (EMB-8). An aborted one must have
+ * read a key that was written after it began. A failing run is shrunk to a minimal sequence of
+ * steps.
  *
- * Covers embed/kv_txn.c, embed/kv_read_set.c, embed/kv_watch.c, embed/kv_secondary.c, embed/kv_scan.c
- * and kv/secondary_index.c.
+ * Covers embed/kv_txn.c, embed/kv_read_set.c, embed/kv_watch.c, embed/kv_secondary.c,
+ * embed/kv_scan.c and kv/secondary_index.c.
  */
 #include <inttypes.h>
 #include <pyralog/kv.h>
@@ -24,30 +24,30 @@ enum { KEYS = 16, STEPS = 150, TXNS = 3, OPS_MAX = STEPS, SEEN_MAX = KEYS + 1 };
 
 #define WATCHED "b"
 
-/* -- The plain list -- */
+/* -- The model -- */
 
 struct list {
-    int64_t value[KEYS];   /* 0: the key is not there. */
-    int64_t written[KEYS]; /* At which step it was changed last. */
+    int64_t value[KEYS];   /* 0 if the key does not exist. */
+    int64_t written[KEYS]; /* The step that last changed each key. */
 };
 
 enum op_kind { OP_GET, OP_SCAN, OP_PUT, OP_DELETE, OP_KINDS };
 
-/* Something that a transaction does, and what it saw. */
+/* One operation of a transaction, and the values that it read. */
 struct op {
     enum op_kind kind;
-    int first; /* The key; or where a range begins, */
-    int end;   /* ends, */
-    int after; /* and goes on behind; -1: at its end. */
+    int first; /* The key, or the start of a range. */
+    int end;   /* End of the range. */
+    int after; /* Key to resume after, or -1. */
     bool is_backward;
-    int limit;     /* Keys that are asked for. */
-    int written;   /* A key that is put in the midst of the scan; -1: none. */
-    int64_t value; /* What is put. */
-    int count;     /* What was seen: */
+    int limit;     /* Maximum number of keys to scan. */
+    int written;   /* A key to put during the scan, or -1. */
+    int64_t value; /* The value to put. */
+    int count;     /* Number of values in `seen`. */
     int64_t seen[SEEN_MAX];
 };
 
-/* Return the next key of @list behind @key in the range of @op, or -1. */
+/* Return the next key of @list after @key in the range of @op, or -1. */
 static int list_next(const struct list *list, const struct op *op, int key)
 {
     int step = op->is_backward ? -1 : 1;
@@ -59,7 +59,7 @@ static int list_next(const struct list *list, const struct op *op, int key)
     return -1;
 }
 
-/* Return the key behind which the scan of @op begins. */
+/* Return the key just before the start of the scan. */
 static int list_begin(const struct op *op)
 {
     if (op->is_backward) {
@@ -68,7 +68,6 @@ static int list_begin(const struct op *op)
     return op->after >= op->first ? op->after : op->first - 1;
 }
 
-/* Go through the range of @op, as list_do. */
 static int list_scan(struct list *list, const struct op *op, int64_t seen[SEEN_MAX])
 {
     int count = 0;
@@ -83,7 +82,7 @@ static int list_scan(struct list *list, const struct op *op, int64_t seen[SEEN_M
     return count;
 }
 
-/* Do @op on @list, and write what it sees to @seen; return how much that is. */
+/* Apply @op to @list. Stores the values read in @seen, and returns their number. */
 static int list_do(struct list *list, const struct op *op, int64_t seen[SEEN_MAX])
 {
     int count = 0;
@@ -105,35 +104,35 @@ static int list_do(struct list *list, const struct op *op, int64_t seen[SEEN_MAX
     return count;
 }
 
-/* -- A life -- */
+/* -- A test run -- */
 
 struct txn {
     struct pyr_kv_txn *txn;
-    struct list list; /* As it sees the table, with its own changes. */
+    struct list list; /* The transaction's view, including its own writes. */
     int64_t begun;
     int count;
     struct op ops[OPS_MAX];
 };
 
 struct step {
-    uint64_t seed; /* What it does follows from it alone. */
+    uint64_t seed; /* Fully determines the step. */
 };
 
 struct life {
     struct pyr_kv *kv;
     struct list list;
     int64_t now;
-    bool may_fail; /* An allocation fails once. */
+    bool may_fail; /* One allocation fails during this run. */
     struct txn txns[TXNS];
     struct pyr_kv_watch *watch;
     bool has_prefix;  /* Only keys that begin with WATCHED are watched. */
-    struct list copy; /* What the watcher makes of the changes. */
+    struct list copy; /* State rebuilt from the watcher's changes. */
     struct pyr_kv_reader *reader;
     bool is_pinned;
-    struct list pinned; /* What the reader sees then. */
+    struct list pinned; /* The state that the pinned reader should see. */
 };
 
-/* Keys of one, two and three letters, in order. */
+/* Return one of a fixed, sorted set of keys of one to three bytes. */
 static struct pyr_kv_key key_of(int key)
 {
     static const char *const names[KEYS + 1] = {"a",  "ab",  "abc", "ac",  "b",  "ba",
@@ -161,7 +160,6 @@ static struct op make_op(struct prng *prng, int64_t value)
     return op;
 }
 
-/* Let @txn go through the range of @op. */
 static void scan(struct pyr_kv_txn *txn, struct op *op)
 {
     const struct pyr_kv_range range = {
@@ -181,7 +179,7 @@ static void scan(struct pyr_kv_txn *txn, struct op *op)
     }
 }
 
-/* Let the transaction do @op, and return whether it saw what the list says. */
+/* Run @op in the transaction, and return whether the result matches the model. */
 static bool txn_do(struct txn *txn, struct op *op)
 {
     struct pyr_kv_key key = key_of(op->first);
@@ -222,8 +220,7 @@ static bool is_late(const struct life *life, const struct txn *txn)
     return is_late;
 }
 
-/* Take over what @txn has changed, as if it had come alone, and now; return whether it has seen
- * what it would see then. */
+/* Replay @txn serially against the current model, and return whether it reads the same values. */
 static bool take_over(struct life *life, const struct txn *txn)
 {
     struct list list = life->list;
@@ -254,7 +251,7 @@ static bool has_written(const struct txn *txn)
     return has_written;
 }
 
-/* Commit @txn and return whether that went as it should. */
+/* Commit @txn, and return whether the outcome is correct. */
 static bool end_txn(struct life *life, struct txn *txn)
 {
     enum pyr_err err = pyr_kv_txn_commit(txn->txn, NULL, NULL);
@@ -285,7 +282,7 @@ static void change(struct life *life, struct prng *prng)
     }
 }
 
-/* Begin to watch all keys or some, from now on. */
+/* Start watching either all keys or a prefix, from the current version. */
 static bool watch_begin(struct life *life, struct prng *prng)
 {
     const struct pyr_kv_range range = {.prefix = {WATCHED, strlen(WATCHED)}};
@@ -298,7 +295,7 @@ static bool watch_begin(struct life *life, struct prng *prng)
     return err == PYR_OK || life->may_fail;
 }
 
-/* Follow all changes and return whether the copy is the list then. */
+/* Consume all changes, and return whether the rebuilt state matches the model. */
 static bool watch_follow(struct life *life)
 {
     struct pyr_record change;
@@ -323,14 +320,14 @@ static bool watch_follow(struct life *life)
     return is_good;
 }
 
-/* Return what the index goes by, and behind it the key, as one number; 0: the key is not there. */
+/* Return the sort position of @key in the index (by field, then key), or 0 if it does not exist. */
 static int64_t rank_of(const struct list *list, int key)
 {
     return list->value[key] == 0 ? 0 : (list->value[key] & 0xff) * KEYS + key + 1;
 }
 
-/* Go through the index and return whether it is in the order of the values' first bytes. Half-way
- * the scan is given up, and another one goes on behind its place. */
+/* Scan the index, and return whether it is ordered by the values' first byte. Halfway through, the
+ * scan is resumed from its saved position. */
 static bool follow_index(const struct life *life, const struct list *list, bool is_backward)
 {
     struct pyr_kv_range range = {.index = "first", .is_backward = is_backward};
@@ -359,7 +356,7 @@ static bool follow_index(const struct life *life, const struct list *list, bool 
     return is_good;
 }
 
-/* Look at the index, and pin the reader or let it go. KV-17 */
+/* Check the index (KV-17), and then pin or unpin the reader. */
 static bool look(struct life *life, struct prng *prng)
 {
     bool is_good =
@@ -376,7 +373,7 @@ static bool look(struct life *life, struct prng *prng)
     return is_good;
 }
 
-/* Take @step and return whether it went as it should. */
+/* Run @step, and return whether its result is correct. */
 static bool take_step(struct life *life, const struct step *step)
 {
     struct prng prng = prng_of(step->seed, 0);
@@ -408,8 +405,8 @@ static bool take_step(struct life *life, const struct step *step)
     return txn_do(txn, &op) || life->may_fail;
 }
 
-/* Live through @steps in a table of its own, the @fail_at-th allocation failing, and return after
- * how many it was wrong: @count, it was not. */
+/* Run @steps on a new table, failing allocation number @fail_at. Returns the index of the first
+ * step that went wrong, or @count. */
 static size_t live(struct pyr_store *store,
                    const struct step *steps,
                    size_t count,
@@ -446,9 +443,9 @@ static size_t live(struct pyr_store *store,
     return is_good ? count : index - 1;
 }
 
-/* -- Making it shorter -- */
+/* -- Shrinking -- */
 
-/* Leave out of @steps whatever the failure does not need; return how many are left. */
+/* Remove the steps that are not needed to reproduce the failure, and return how many remain. */
 static size_t shrink(struct pyr_store *store, struct step *steps, size_t count, uint64_t fail_at)
 {
     struct step fewer[STEPS];
@@ -479,7 +476,7 @@ static void check_life(struct pyr_store *store, uint64_t seed, uint64_t fail_at)
         return;
     }
     size_t count = shrink(store, steps, lived + 1, fail_at);
-    print_error("seed %" PRIu64 ", allocation %" PRIu64 " failing, takes:", seed, fail_at);
+    print_error("seed %" PRIu64 ", allocation %" PRIu64 " fails; minimal steps:", seed, fail_at);
     for (size_t index = 0; index < count; index++) {
         print_error(" %" PRIx64, steps[index].seed);
     }
@@ -487,7 +484,6 @@ static void check_life(struct pyr_store *store, uint64_t seed, uint64_t fail_at)
     CHECK(false);
 }
 
-/* However transactions overlap, it is as if they had come one after the other. */
 TEST(kv_model, transactions_are_as_if_alone)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
@@ -498,7 +494,7 @@ TEST(kv_model, transactions_are_as_if_alone)
     pyr_store_close(store);
 }
 
-/* An allocation that fails is told at the end, and changes nothing. */
+/* A failed allocation is reported by the commit, and changes nothing. */
 TEST(kv_model, transactions_survive_allocations_that_fail)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
@@ -511,8 +507,8 @@ TEST(kv_model, transactions_survive_allocations_that_fail)
     pyr_store_close(store);
 }
 
-/* Open the table @name, count one up in it, save it and look at its past. *@sum is what was
- * acknowledged. */
+/* Open the table @name, increment a counter, write a snapshot and open a historical view. *@sum is
+ * the last acknowledged value. */
 static enum pyr_err visit(struct pyr_store *store, const char *name, int64_t *sum)
 {
     const struct pyr_kv_index index = {.name = "first", .kind = PYR_KV_INDEX_BYTES, .bytes = 8};
@@ -535,8 +531,7 @@ static enum pyr_err visit(struct pyr_store *store, const char *name, int64_t *su
     return err;
 }
 
-/* Whichever allocation fails while a table is made, saved, or opened from what was saved: the next
- * try works, and has all. */
+/* After any one allocation fails, the next attempt must succeed without losing data. */
 TEST(kv_model, opening_and_saving_survive_allocations_that_fail)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_kv_crowd - a table with writers and readers on many threads; the thread sanitizer looks on.
+ * Tests a table with concurrent writers and readers. Also run under ThreadSanitizer.
  */
 #include <pthread.h>
 #include <pyralog/kv.h>
@@ -34,7 +34,7 @@ static void *add_on(void *ctx)
     return NULL;
 }
 
-/* Two keys that are always written together, seen from one moment, are always alike. */
+/* A pinned reader must see equal values for two keys that are always written together. */
 static void *look_on(void *ctx)
 {
     struct crowd *crowd = ctx;
@@ -57,8 +57,8 @@ static void *look_on(void *ctx)
     return NULL;
 }
 
-/* No addition is lost between threads, and no reader sees half of a change; the table is saved all
- * the while, and is the same when it is opened again. */
+/* No increment is lost and no reader sees half of a write, while snapshots are written
+ * continuously. */
 TEST(kv, serves_writers_and_readers_at_once)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
@@ -100,7 +100,7 @@ static void *count_on(void *ctx)
     return NULL;
 }
 
-/* Who is told of a change finds it, or a later one: a watcher is never ahead of readers. */
+/* A lookup after a watch notification must see that change or a later one. */
 TEST(kv, shows_what_watchers_were_told)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
@@ -131,7 +131,7 @@ TEST(kv, shows_what_watchers_were_told)
 
 enum { MOVERS = 50, SCANS = 100 };
 
-/* Give all keys other values, over and over. */
+/* Keep overwriting all keys with new values. */
 static void *move_on(void *ctx)
 {
     struct crowd *crowd = ctx;
@@ -144,7 +144,7 @@ static void *move_on(void *ctx)
     return NULL;
 }
 
-/* However values change, a scan by an index meets each key once, where its value belongs. */
+/* Despite concurrent updates, an index scan returns each key once, in order of its value. */
 TEST(kv, scans_by_an_index_that_changes)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
@@ -190,8 +190,7 @@ TEST(kv, scans_by_an_index_that_changes)
 
 enum { CACHED_KEYS = 8000, CACHED_BYTES = 1000 };
 
-/* Ask for keys of a cache that lets go of them meanwhile: a value is that of its key, to its end.
- */
+/* Read keys that are being evicted, and check that every value found is intact. */
 static void *ask_on(void *ctx)
 {
     struct crowd *crowd = ctx;
@@ -213,7 +212,6 @@ static void *ask_on(void *ctx)
     return NULL;
 }
 
-/* Readers of a cache see whole values or none, whatever it moves and forgets beside them. */
 TEST(kv, forgets_beside_readers)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));

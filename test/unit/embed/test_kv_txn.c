@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_kv_txn - transactions on a table: each anomaly that there is a name for is tried on purpose,
- * by two that are open at once, and refused; and threads that move money lose none. EMB-8.
+ * Tests that transactions prevent the standard isolation anomalies (EMB-8): dirty reads,
+ * non-repeatable reads, lost updates, write skew and phantoms. Also tests events and concurrent
+ * transfers.
  *
- * Covers embed/kv_txn.c and embed/kv_read_set.c, and events.
+ * Covers embed/kv_txn.c and embed/kv_read_set.c.
  */
 #include <pthread.h>
 #include <pyralog/kv.h>
@@ -59,16 +60,16 @@ static void commit(struct fixture *fixture, struct pyr_kv_txn *txn)
     CHECK_OK(pyr_kv_txn_commit(txn, NULL, &fixture->error), fixture->error);
 }
 
-/* Check that @txn cannot be committed, since somebody has changed @key. */
+/* Check that committing @txn fails with a conflict on @key. */
 static void refuse(struct fixture *fixture, struct pyr_kv_txn *txn, const char *key)
 {
-    char begins[64];
-    (void)snprintf(begins, sizeof begins, "key '%s' was changed after", key);
+    char begins[96];
+    (void)snprintf(begins, sizeof begins, "transaction conflict: key '%s' was changed after", key);
     CHECK_ERR(pyr_kv_txn_commit(txn, NULL, &fixture->error), PYR_ERR_CONDITION, fixture->error);
     CHECK_INT(strncmp(fixture->error.message, begins, strlen(begins)), 0);
 }
 
-/* Check that @txn reads @value at the key @key; NULL: nothing. */
+/* Check that @txn reads @value for @key, or nothing if @value is NULL. */
 static void expect(struct pyr_kv_txn *txn, const char *key, const char *value)
 {
     struct pyr_kv_entry entry = {.version = -1};
@@ -84,7 +85,7 @@ static void set(struct pyr_kv_txn *txn, const char *key, const char *value)
     pyr_kv_txn_put(txn, key, strlen(key), value, strlen(value));
 }
 
-/* Go through all keys that begin with @prefix, at most @count, and return how many came. */
+/* Scan at most @count keys with @prefix, and return how many were found. */
 static int scan(struct pyr_kv_txn *txn, const char *prefix, int count, bool is_backward)
 {
     const struct pyr_kv_range range = {.prefix = {prefix, strlen(prefix)},
@@ -97,8 +98,6 @@ static int scan(struct pyr_kv_txn *txn, const char *prefix, int count, bool is_b
     return seen;
 }
 
-/* Its own changes are seen by a transaction at once, by others when it is committed, and all
- * together; a dirty read finds nothing. */
 TEST(kv_txn, shows_its_changes_to_itself_alone)
 {
     struct fixture fixture = make_fixture(false);
@@ -126,8 +125,7 @@ TEST(kv_txn, shows_its_changes_to_itself_alone)
     close_fixture(&fixture);
 }
 
-/* What was read stays so, wherever it lies, and however often it is read: no read is unrepeatable.
- * Who has only read is never refused. */
+/* A read-only transaction never conflicts. */
 TEST(kv_txn, reads_one_moment)
 {
     struct fixture fixture = make_fixture(false);
@@ -145,7 +143,6 @@ TEST(kv_txn, reads_one_moment)
     close_fixture(&fixture);
 }
 
-/* Two read a number and write it one higher: the second is refused, and names the key. */
 TEST(kv_txn, lose_no_update)
 {
     struct fixture fixture = make_fixture(false);
@@ -158,13 +155,13 @@ TEST(kv_txn, lose_no_update)
     commit(&fixture, first);
     refuse(&fixture, second, "x");
 
-    first = begin(&fixture); /* Of a key that is not there, and comes. */
+    first = begin(&fixture); /* A concurrent insert of a key that was read as absent. */
     expect(first, "new", NULL);
     set(first, "new", "1");
     put(&fixture, "new", "2");
     refuse(&fixture, first, "new");
 
-    first = begin(&fixture); /* And of one that goes, and of one that goes and comes again. */
+    first = begin(&fixture); /* A concurrent delete of a key that was read. */
     expect(first, "new", "2");
     set(first, "x", "3");
     CHECK_OK(pyr_kv_delete(fixture.kv, "new", 3, &fixture.error), fixture.error);
@@ -172,7 +169,7 @@ TEST(kv_txn, lose_no_update)
     close_fixture(&fixture);
 }
 
-/* Two read both keys, and each changes the one that the other relies on. */
+/* Both transactions read both keys, and each writes a different one. */
 TEST(kv_txn, skew_no_writes)
 {
     struct fixture fixture = make_fixture(false);
@@ -189,8 +186,7 @@ TEST(kv_txn, skew_no_writes)
     close_fixture(&fixture);
 }
 
-/* A key that comes into a range that was read, or goes from it, refuses what rests on the range;
- * one beyond what was read of it does not. */
+/* An insert or delete conflicts only if it is in the part of the range that was read. */
 TEST(kv_txn, meet_no_phantom)
 {
     struct fixture fixture = make_fixture(true);
@@ -210,7 +206,7 @@ TEST(kv_txn, meet_no_phantom)
         CHECK_OK(pyr_kv_delete(fixture.kv, "a3", 2, &fixture.error), fixture.error);
         refuse(&fixture, txn, "a3");
 
-        txn = begin(&fixture); /* The first two alone: not what is behind them. */
+        txn = begin(&fixture); /* Reads only the first two keys. */
         CHECK_INT(scan(txn, "a", 2, backward), 2);
         set(txn, "sum", "2");
         put(&fixture, backward ? "a1" : "a9", "2");
@@ -223,7 +219,7 @@ TEST(kv_txn, meet_no_phantom)
         put(&fixture, "a5", "2");
         refuse(&fixture, txn, "a5");
     }
-    struct pyr_kv_txn *txn = begin(&fixture); /* An empty range is one, too. */
+    struct pyr_kv_txn *txn = begin(&fixture); /* An empty range can conflict too. */
     CHECK_INT(scan(txn, "none", 1, false), 0);
     set(txn, "sum", "0");
     put(&fixture, "none yet", "1");
@@ -231,8 +227,8 @@ TEST(kv_txn, meet_no_phantom)
     close_fixture(&fixture);
 }
 
-/* Where much was read and little has changed, the changes are looked at instead of what was read:
- * it comes to the same, up to the last key. */
+/* With a large read set and few changes, validation iterates over the changes instead. The result
+ * must be the same, including at the last key read. */
 TEST(kv_txn, rest_on_what_they_have_read_of_a_range)
 {
     enum { READ = 5 };
@@ -259,8 +255,8 @@ TEST(kv_txn, rest_on_what_they_have_read_of_a_range)
     close_fixture(&fixture);
 }
 
-/* An event is told to who watches, behind the changes that were made with it, or not at all; a
- * start finds the keys, and not the events. */
+/* Watchers get an event after its transaction's changes, and never if it aborts. Events do not
+ * create keys. */
 TEST(kv_txn, tell_of_events_with_their_changes)
 {
     struct fixture fixture = make_fixture(false);
@@ -306,7 +302,7 @@ TEST(kv_txn, tell_of_events_with_their_changes)
     close_fixture(&fixture);
 }
 
-/* Let the log of @kv be looked at now rather than in a second. */
+/* Trigger the log's periodic cleanup now, instead of within a second. */
 static void hurry(struct pyr_kv *kv)
 {
     struct shard *shard = kv->log->partition->shard;
@@ -317,8 +313,7 @@ static void hurry(struct pyr_kv *kv)
     store_unlock(kv->log->store);
 }
 
-/* Events that others were told of go from the log, so that it stays small; later ones stay, and so
- * do all keys. */
+/* Later events and all keys must be kept. */
 TEST(kv_txn, lets_go_of_events_that_are_done)
 {
     enum { EVENTS = 200, EVENT_BYTES = 1000, ROUNDS = 40 };
@@ -349,7 +344,7 @@ TEST(kv_txn, lets_go_of_events_that_are_done)
     CHECK_ERR(pyr_kv_events_done(fixture.kv, receipt.offset_end + 1, &fixture.error),
               PYR_ERR_OUT_OF_RANGE, fixture.error);
     int patience = 0;
-    do { /* The last compactions take their time. */
+    do { /* Wait for the last compactions. */
         hurry(fixture.kv);
         (void)usleep(50000);
         pyr_log_stat(pyr_kv_log(fixture.kv), &stat);
@@ -371,7 +366,6 @@ TEST(kv_txn, lets_go_of_events_that_are_done)
     close_fixture(&fixture);
 }
 
-/* What went wrong on the way is told at the end, and nothing is changed. */
 TEST(kv_txn, tells_at_the_end_what_went_wrong)
 {
     struct fixture fixture = make_fixture(false);
@@ -386,7 +380,7 @@ TEST(kv_txn, tells_at_the_end_what_went_wrong)
     close_fixture(&fixture);
 }
 
-/* -- Many at once -- */
+/* -- Concurrent transactions -- */
 
 enum { ACCOUNTS = 8, THREADS = 4, MOVES = 500, CREDIT = 100 };
 
@@ -405,7 +399,7 @@ static int balance(struct pyr_kv_txn *txn, const char *key)
     return amount;
 }
 
-/* Move what one account has above zero to another, one at a time. */
+/* Transfer 1 between two random accounts, unless the source is empty. */
 static bool move(struct pyr_kv_txn *txn, void *arg)
 {
     struct mover *mover = arg;
@@ -432,8 +426,7 @@ static void *move_on(void *arg)
     return NULL;
 }
 
-/* Whoever moves money at the same time: none is lost, none is made, and no account is below zero.
- */
+/* The total is preserved, and no balance becomes negative. */
 TEST(kv_txn, keep_the_sum_whoever_comes_between)
 {
     struct fixture fixture = make_fixture(false);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_open - opening, closing, locking and coming back; options that make no sense.
+ * Tests opening, closing, locking and recovering a store, and the validation of its options.
  */
 #include <fcntl.h>
 #include <inttypes.h>
@@ -11,9 +11,8 @@
 
 #include "embed_case.h"
 
-/* -- Making and finding -- */
+/* -- Creating and reopening -- */
 
-/* The ten minutes of a new user begin with a folder that does not exist. */
 TEST(open, makes_a_store_that_only_its_owner_can_read)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -47,7 +46,6 @@ TEST(open, keeps_a_lightly_used_store_small)
     }
 }
 
-/* What a clean stop left is found whole, and the report says that the stop was clean. */
 TEST(open, finds_everything_after_a_clean_close)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -70,7 +68,6 @@ TEST(open, finds_everything_after_a_clean_close)
     pyr_log_close(log);
 }
 
-/* Ten lives in a row, each adding a little: nothing may depend on being the first or the second. */
 TEST(open, keeps_on_through_many_lives)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -87,7 +84,7 @@ TEST(open, keeps_on_through_many_lives)
     pyr_log_close(log);
 }
 
-/* A backup script that opens the wrong folder must not make a new one. */
+/* For example, a backup script with the wrong path must not create a new store. */
 TEST(open, with_must_exist_makes_nothing)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -105,7 +102,6 @@ TEST(open, with_must_exist_makes_nothing)
     CHECK_INT(stat(folder, &info), -1);
 }
 
-/* Somebody's photos are no store, and stay as they are. */
 TEST(open, leaves_a_foreign_folder_alone)
 {
     const char *folder = case_folder();
@@ -121,10 +117,9 @@ TEST(open, leaves_a_foreign_folder_alone)
 
     CHECK(strstr(error.message, folder) != NULL);
     CHECK_INT(unlink(embed_path(folder, "photo.jpg")), 0);
-    CHECK_INT(rmdir(folder), 0); /* It was empty again: nothing had been made. */
+    CHECK_INT(rmdir(folder), 0); /* Succeeds only if the open created nothing. */
 }
 
-/* A path that leads nowhere is named. */
 TEST(open, names_a_path_that_cannot_be)
 {
     struct pyr_error error;
@@ -138,12 +133,11 @@ TEST(open, names_a_path_that_cannot_be)
     CHECK(log == NULL);
     CHECK(pyr_log_open("", NULL, &log, &error) != PYR_OK);
     CHECK_ERR(pyr_log_open(NULL, NULL, &log, &error), PYR_ERR_INVALID, error);
-    CHECK_INT(pyr_log_open("/dev/null/data", NULL, &log, NULL), err); /* No error wanted. */
+    CHECK_INT(pyr_log_open("/dev/null/data", NULL, &log, NULL), err); /* reterr may be NULL. */
 }
 
-/* -- One opener at a time -- */
+/* -- Locking -- */
 
-/* Two handles on one folder would each think that the end is theirs. */
 TEST(open, refuses_a_second_handle_in_this_process)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -157,7 +151,7 @@ TEST(open, refuses_a_second_handle_in_this_process)
     (void)snprintf(pid, sizeof pid, "%ld", (long)getpid());
     CHECK(strstr(error.message, pid) != NULL);
     CHECK(second == NULL);
-    embed_append_numbered(log, 0, 1); /* The first is none the worse for it. */
+    embed_append_numbered(log, 0, 1); /* The first handle is unaffected. */
     pyr_log_close(log);
     log = embed_open(folder, NULL);
     pyr_log_close(log);
@@ -172,7 +166,6 @@ static void open_and_wait(void *ctx)
     pyr_log_close(log);
 }
 
-/* Another process holds it: the message says which, so that an operator can look it up. */
 TEST(open, refuses_a_second_process_and_names_the_first)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -192,13 +185,12 @@ TEST(open, refuses_a_second_process_and_names_the_first)
     CHECK_INT(kill(child, SIGKILL), 0);
     (void)embed_reap(child);
     (void)fclose(stream);
-    log = embed_open(folder, NULL); /* A dead process holds nothing. */
+    log = embed_open(folder, NULL); /* The lock ends with the process. */
     pyr_log_close(log);
 }
 
 /* -- Several logs -- */
 
-/* Logs of one store share a journal, not their records. */
 TEST(open, keeps_the_logs_of_a_store_apart)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -231,7 +223,6 @@ TEST(open, keeps_the_logs_of_a_store_apart)
     pyr_store_close(store);
 }
 
-/* One log, one handle. */
 TEST(open, refuses_a_log_that_is_open_already)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
@@ -249,7 +240,7 @@ TEST(open, refuses_a_log_that_is_open_already)
     pyr_store_close(store);
 }
 
-/* A topic's name becomes a folder's: it must not lead out of the store. */
+/* The topic name is used in a directory name, so it must not allow path traversal. */
 TEST(open, refuses_names_that_are_no_topics)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
@@ -269,7 +260,7 @@ TEST(open, refuses_names_that_are_no_topics)
     pyr_store_close(store);
 }
 
-/* The longest name that Kafka takes works, with the largest number. */
+/* Kafka allows topic names of up to 249 bytes. */
 TEST(open, takes_the_longest_name)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
@@ -281,7 +272,7 @@ TEST(open, takes_the_longest_name)
 
     enum pyr_err err = pyr_store_log(store, name, 7, NULL, &log, &error);
 
-    /* The folder's name has at most 255 bytes: "-7" still fits, ten digits do not. */
+    /* A directory name is limited to 255 bytes: "-7" still fits, but ten digits would not. */
     CHECK_OK(err, error);
     embed_append_numbered(log, 0, 3);
     pyr_log_close(log);
@@ -291,7 +282,7 @@ TEST(open, takes_the_longest_name)
 /* -- Options -- */
 
 struct bad_store_option {
-    const char *names; /* What the message has to name. */
+    const char *names; /* The option that the error message must mention. */
     void (*spoil)(struct pyr_store_options *options);
 };
 
@@ -325,15 +316,14 @@ static void spoil_wal_files_many(struct pyr_store_options *options)
     options->wal_files_max = UINT32_MAX;
 }
 
-/* Check that @error's message says @name. */
 static void check_names(const struct pyr_error *error, const char *name)
 {
     if (!strstr(error->message, name)) {
-        fail_msg("'%s' does not name %s", error->message, name);
+        fail_msg("'%s' does not mention %s", error->message, name);
     }
 }
 
-/* Each mistake is named, and nothing is made. */
+/* No directory may be created. */
 TEST(open, names_the_store_option_that_makes_no_sense)
 {
     const struct bad_store_option rows[] = {
@@ -380,7 +370,7 @@ static void spoil_hand_over(struct pyr_log_options *options)
     options->hand_over_at_once = true;
 }
 
-/* The store has its cache: the option would be without effect, and whoever set it relies on it. */
+/* The store's cache is enabled, so the option could not be honored. */
 static void spoil_sync_on_write(struct pyr_log_options *options)
 {
     options->sync_on_write = true;
@@ -396,7 +386,6 @@ static void spoil_segment_small(struct pyr_log_options *options)
     options->segment_max_size = 10;
 }
 
-/* Likewise for a log. */
 TEST(open, names_the_log_option_that_makes_no_sense)
 {
     const struct bad_log_option rows[] = {
@@ -423,7 +412,7 @@ TEST(open, names_the_log_option_that_makes_no_sense)
     pyr_store_close(store);
 }
 
-/* A segment file of Kafka's format ends at 2 GiB - 1: what is above rolls there. */
+/* Kafka's segment format is limited to 2 GiB - 1. */
 TEST(open, takes_a_segment_size_above_the_limit_as_the_limit)
 {
     struct pyr_log_options options;
@@ -436,7 +425,6 @@ TEST(open, takes_a_segment_size_above_the_limit_as_the_limit)
     pyr_log_close(log);
 }
 
-/* The highest of numbers is a limit that is never met, and no reason to end the program. */
 TEST(open, takes_limits_however_high)
 {
     struct pyr_log_options options;
@@ -464,7 +452,7 @@ TEST(open, takes_limits_however_high)
 
 enum { ACKS_BEFORE_KILL = 50 };
 
-/* Append for ever, and say what was acknowledged. */
+/* Append forever, and print each acknowledged offset. */
 static void append_and_tell(void *ctx)
 {
     struct pyr_log *log = embed_open(ctx, NULL);
@@ -477,7 +465,6 @@ static void append_and_tell(void *ctx)
     }
 }
 
-/* The promise itself: kill a writer anywhere, and everything it was told is there. */
 TEST(open, finds_everything_acknowledged_after_kill_9)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -510,7 +497,6 @@ TEST(open, finds_everything_acknowledged_after_kill_9)
     }
 }
 
-/* Closing nothing is no mistake. */
 TEST(open, closing_null_does_nothing)
 {
     pyr_log_close(NULL);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_reader - reading in order, from any offset, at the tail, by record and by batch, packed or
- * not. Covers embed/reader.c and embed/compress.c.
+ * Tests readers: positioning, seeking, tailing, reading by record and by batch, and decompression.
+ * Covers embed/reader.c and embed/compress.c.
  */
 #include <glob.h>
 #include <inttypes.h>
@@ -23,7 +23,7 @@ static struct pyr_log *log_with(const char *folder, int64_t count)
     return log;
 }
 
-/* Append @count records of 10 kB, each stamped 1000 ms after the one before, from 1,000,000 on. */
+/* Append @count records of 10 kB, with timestamps 1000 ms apart starting at 1,000,000. */
 static void append_large(struct pyr_log *log, int count)
 {
     char *data = malloc(10000);
@@ -39,7 +39,6 @@ static void append_large(struct pyr_log *log, int count)
     free(data);
 }
 
-/* Return the offset of the next record of @reader. */
 static int64_t next_offset(struct pyr_reader *reader)
 {
     struct pyr_record record;
@@ -56,9 +55,8 @@ static struct pyr_reader *reader_at(struct pyr_log *log, int64_t offset)
     return reader;
 }
 
-/* -- Places -- */
+/* -- Positioning -- */
 
-/* Every offset is a place to begin: first, middle of a batch, last, end. */
 TEST(reader, begins_at_any_offset)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -79,7 +77,7 @@ TEST(reader, begins_at_any_offset)
     pyr_log_close(log);
 }
 
-/* The middle of a batch is a place too, in cache and in segment. */
+/* Both in the cache and, after a restart, in a segment. */
 TEST(reader, begins_inside_a_batch)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -104,7 +102,6 @@ TEST(reader, begins_inside_a_batch)
     pyr_log_close(log);
 }
 
-/* FIRST and END are places without a number. */
 TEST(reader, knows_first_and_end)
 {
     struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 5);
@@ -123,7 +120,6 @@ TEST(reader, knows_first_and_end)
     pyr_log_close(log);
 }
 
-/* An empty log has a first place and an end, and they are one. */
 TEST(reader, waits_at_the_end_of_an_empty_log)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -141,7 +137,6 @@ TEST(reader, waits_at_the_end_of_an_empty_log)
     pyr_log_close(log);
 }
 
-/* Past the end there is nothing to wait for, below the start nothing to read. */
 TEST(reader, refuses_places_outside_of_the_log)
 {
     struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 5);
@@ -157,12 +152,11 @@ TEST(reader, refuses_places_outside_of_the_log)
         CHECK_ERR(pyr_reader_seek(kept, places[index], &error), PYR_ERR_OUT_OF_RANGE, error);
     }
 
-    CHECK_INT(next_offset(kept), 2); /* It stayed where it was. */
+    CHECK_INT(next_offset(kept), 2); /* A failed seek does not move the reader. */
     pyr_reader_close(kept);
     pyr_log_close(log);
 }
 
-/* Back and forth, in the same run of batches and out of it. */
 TEST(reader, seeks_both_ways)
 {
     struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 60);
@@ -183,8 +177,7 @@ TEST(reader, seeks_both_ways)
     pyr_log_close(log);
 }
 
-/* A file that somebody has removed is an error that names it, not a reader that looks for it for
- * ever. */
+/* The reader must fail and name the file, instead of retrying forever. */
 TEST(reader, gives_up_on_a_removed_file)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -206,7 +199,7 @@ TEST(reader, gives_up_on_a_removed_file)
     pyr_log_close(log);
 }
 
-/* Write over all of the only segment of the log below @folder. */
+/* Overwrite the log's only segment with garbage. */
 static void spoil_segment(const char *folder)
 {
     glob_t found;
@@ -224,8 +217,7 @@ static void spoil_segment(const char *folder)
     globfree(&found);
 }
 
-/* What a reader holds was read and checked a moment ago: a seek within it reads nothing. Here
- * nothing else can be read any more. */
+/* A seek within the current run must not read from disk. The segment is corrupted to prove it. */
 TEST(reader, seeks_within_what_it_holds)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -243,13 +235,13 @@ TEST(reader, seeks_within_what_it_holds)
     CHECK_INT(next_offset(reader), 7);
     CHECK_OK(pyr_reader_seek(reader, 9, &error), error);
     CHECK_ERR(pyr_reader_next(reader, 0, &record, &error), PYR_ERR_CORRUPT, error);
-    CHECK_INT(pyr_reader_position(reader).offset, 9); /* It stays before the damage. */
+    /* The reader stays before the corrupt data. */
+    CHECK_INT(pyr_reader_position(reader).offset, 9);
 
     pyr_reader_close(reader);
     pyr_log_close(log);
 }
 
-/* Who seeks for a record pays for its batch and no more, and who goes on reads in large pieces. */
 TEST(reader, reads_little_after_a_seek_and_more_as_it_goes_on)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -276,9 +268,8 @@ TEST(reader, reads_little_after_a_seek_and_more_as_it_goes_on)
     pyr_log_close(log);
 }
 
-/* -- What is handed out -- */
+/* -- Returned data -- */
 
-/* A record's bytes stay until the next call, whatever others append meanwhile. */
 TEST(reader, keeps_a_record_until_the_next_call)
 {
     struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 10);
@@ -296,7 +287,6 @@ TEST(reader, keeps_a_record_until_the_next_call)
     pyr_log_close(log);
 }
 
-/* Many segments, far more than the cache: everything is read back in order. */
 TEST(reader, reads_across_segments)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -325,7 +315,7 @@ TEST(reader, reads_across_segments)
     }
 }
 
-/* Whole batches, for those who walk them themselves: magic 2 of Kafka at byte 16. */
+/* Byte 16 of each batch is Kafka's magic, 2. */
 TEST(reader, returns_whole_batches_in_kafkas_format)
 {
     struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 7);
@@ -356,13 +346,12 @@ TEST(reader, returns_whole_batches_in_kafkas_format)
     size_t count = 0;
     CHECK_ERR(pyr_reader_next_bytes(reader, 0, &data, &count, &error), PYR_ERR_TIMEOUT, error);
     embed_append_numbered(log, 7, 1);
-    CHECK_INT(next_offset(reader), 7); /* Both ways of reading go on from the same place. */
+    CHECK_INT(next_offset(reader), 7); /* Both read calls share one position. */
     pyr_reader_close(reader);
     pyr_log_close(log);
 }
 
-/* Changing from records to batches in the middle of a run skips and repeats nothing: the batches
- * begin with the one that holds the next record. */
+/* The batches must start with the one that contains the next record. */
 TEST(reader, changes_from_records_to_batches)
 {
     struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 8);
@@ -380,7 +369,6 @@ TEST(reader, changes_from_records_to_batches)
     pyr_log_close(log);
 }
 
-/* Packed batches are read as records like all others. */
 TEST(reader, unpacks_what_was_packed)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -417,9 +405,8 @@ TEST(reader, unpacks_what_was_packed)
     pyr_log_close(log);
 }
 
-/* -- The tail -- */
+/* -- Tailing -- */
 
-/* Nothing comes: the call returns when its time is up, and not much before. */
 TEST(tail, gives_up_when_its_time_is_up)
 {
     struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 1);
@@ -472,7 +459,6 @@ static void *follow(void *ctx)
     return NULL;
 }
 
-/* Readers that sleep at the end are woken by each append, under each policy. */
 TEST(tail, is_followed_by_several_threads)
 {
     for (int policy = PYR_SYNC_ALWAYS; policy <= PYR_SYNC_OS; policy++) {
@@ -504,7 +490,7 @@ static void *append_later(void *ctx)
     return NULL;
 }
 
-/* Nobody waits for the append but the reader: someone still has to look after it. */
+/* No thread waits for the append itself, so the housekeeper must flush it. */
 TEST(tail, wakes_for_an_append_that_nobody_waits_for)
 {
     for (int policy = PYR_SYNC_ALWAYS; policy <= PYR_SYNC_OS; policy++) {
@@ -523,17 +509,17 @@ TEST(tail, wakes_for_an_append_that_nobody_waits_for)
     }
 }
 
-/* -- Reading what was just acknowledged -- */
+/* -- Read your writes -- */
 
 static struct pyr_log *lazy_open(enum pyr_sync sync)
 {
     struct pyr_log_options options;
     embed_log_options(&options, sync);
-    options.sync_interval_ms = 3600 * 1000; /* Nothing goes to the journal by its time. */
+    options.sync_interval_ms = 3600 * 1000; /* The sync timer never fires. */
     return embed_open(embed_path(case_folder(), "data"), &options);
 }
 
-/* A program that appends and reads back must find its record, whatever still gathers. EMB-6 */
+/* EMB-6, for records that are still in the open batch. */
 TEST(reader, sees_what_was_acknowledged_before_it_asks)
 {
     const enum pyr_sync policies[] = {PYR_SYNC_BATCH, PYR_SYNC_OS};
@@ -554,8 +540,7 @@ TEST(reader, sees_what_was_acknowledged_before_it_asks)
     }
 }
 
-/* What is at the end was acknowledged: a reader that begins there is not given it, one that begins
- * at its offset is, and it can be found and deleted. EMB-6 */
+/* EMB-6: PYR_READ_END, seeks and deletes all take the open batch into account. */
 TEST(reader, opens_behind_and_at_what_was_acknowledged)
 {
     struct pyr_log *log = lazy_open(PYR_SYNC_BATCH);

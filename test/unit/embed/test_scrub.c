@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_scrub - the background scrub on real files, as a program sees it: embed/stat.c too.
+ * Tests the background scrub on real files, through the public API. Also covers embed/stat.c.
  */
 #include <fcntl.h>
 #include <glob.h>
@@ -8,7 +8,7 @@
 
 #include "embed_case.h"
 
-/* Open a store in @folder that scrubs pass after pass. */
+/* Open a store in @folder that scrubs continuously. */
 static struct pyr_store *store_scrubbing(const char *folder)
 {
     struct pyr_store_options options;
@@ -21,7 +21,7 @@ static struct pyr_store *store_scrubbing(const char *folder)
     return store;
 }
 
-/* Wait for @count more passes, and return the numbers behind them. */
+/* Wait for @count more scrub passes, and return the store's statistics. */
 static struct pyr_store_stat passes(struct pyr_store *store, uint64_t count)
 {
     struct pyr_store_stat stat;
@@ -35,7 +35,7 @@ static struct pyr_store_stat passes(struct pyr_store *store, uint64_t count)
     return stat;
 }
 
-/* Change a byte in the second .log of the log's @folder. */
+/* Flip a bit in the log's second segment file. */
 static void damage(const char *folder)
 {
     glob_t found;
@@ -52,8 +52,7 @@ static void damage(const char *folder)
     globfree(&found);
 }
 
-/* A disk that loses a byte is found out while the program runs and before it reads there; the
- * program is told where, and goes on. */
+/* The scrub finds and locates the corruption before any reader does, and appends keep working. */
 TEST(scrub, tells_of_damage_in_files)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -66,7 +65,7 @@ TEST(scrub, tells_of_damage_in_files)
     CHECK_OK(pyr_store_log(store, "events", 0, &options, &log, &error), error);
     embed_append_numbered(log, 0, 8000);
     pyr_log_close(log);
-    pyr_store_close(store); /* All of it is in synced segments. */
+    pyr_store_close(store); /* Closing flushes everything to synced segments. */
     store = store_scrubbing(folder);
     CHECK_OK(pyr_store_log(store, "events", 0, &options, &log, &error), error);
     struct pyr_store_stat sound = passes(store, 2);
@@ -98,7 +97,6 @@ TEST(scrub, tells_of_damage_in_files)
     pyr_store_close(store);
 }
 
-/* A pace that makes no sense is refused by name. */
 TEST(scrub, refuses_a_pace_out_of_range)
 {
     struct pyr_store_options options;

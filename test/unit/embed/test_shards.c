@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Several journals in one store, and changing how many: embed/store_shards.c.
+ * Tests stores with several shards, and resharding. Covers embed/store_shards.c.
  *
- * What a crash in the middle of a change leaves stands in fault/test_reshard.c.
+ * Crashes during resharding are tested in fault/test_reshard.c.
  */
 #include <signal.h>
 #include <unistd.h>
@@ -11,7 +11,7 @@
 
 enum { LOGS = 12, WRITERS = 4, ROUNDS = 40, RECORDS = 50 };
 
-/* Open the store in @folder with @shards shards; @error may be NULL: then it must succeed. */
+/* Open the store in @folder with @shards shards. If @error is NULL, the open must succeed. */
 static struct pyr_store *store_open(const char *folder, uint32_t shards, struct pyr_error *error)
 {
     struct pyr_store_options options;
@@ -50,7 +50,7 @@ static void logs_close(struct pyr_log **logs)
     }
 }
 
-/* EMB-1 to EMB-3 hold for many journals too: whoever drives, drives all of them. */
+/* EMB-1 to EMB-3 also hold with several WALs, because the driver steps all shards. */
 TEST(shards, serve_many_threads_from_one_loop)
 {
     struct pyr_store *store = store_open(embed_path(case_folder(), "data"), 3, NULL);
@@ -71,7 +71,6 @@ TEST(shards, serve_many_threads_from_one_loop)
     pyr_store_close(store);
 }
 
-/* What a program appended it finds again, whatever number of shards it opens the store with. */
 TEST(shards, change_from_1_to_3_to_2_and_lose_nothing)
 {
     static const uint32_t numbers[] = {1, 3, 2};
@@ -85,7 +84,7 @@ TEST(shards, change_from_1_to_3_to_2_and_lose_nothing)
         CHECK_INT(shards_of(store), numbers[at]);
         pyr_store_recovery(store, &recovery);
         CHECK_INT(recovery.partitions, at == 0 ? 0 : LOGS);
-        CHECK_INT(recovery.was_clean, at > 0); /* A new store has had no stop. */
+        CHECK_INT(recovery.was_clean, at > 0); /* A new store has never been shut down. */
         logs_open(store, logs);
         for (int index = 0; index < LOGS; index++) {
             embed_expect_numbered(logs[index], 0, before);
@@ -96,7 +95,7 @@ TEST(shards, change_from_1_to_3_to_2_and_lose_nothing)
     }
 
     struct pyr_store *store = store_open(folder, 0, NULL);
-    CHECK_INT(shards_of(store), 2); /* The folder's number wins over the default. */
+    CHECK_INT(shards_of(store), 2); /* The stored number of shards overrides the default. */
     logs_open(store, logs);
     for (int index = 0; index < LOGS; index++) {
         embed_expect_numbered(logs[index], 0, INT64_C(3) * RECORDS);
@@ -125,8 +124,8 @@ static void append_and_wait(void *ctx)
     (void)pause();
 }
 
-/* After a kill the journals hold records that no segment has: they are replayed under the old
- * number, and said to have been, although those shards are gone when the open returns. */
+/* After a kill, the WALs hold records that are in no segment. They must be replayed by the old
+ * shards, and appear in the recovery report. */
 TEST(shards, change_after_a_kill_and_report_the_replay)
 {
     struct victim victim = {.folder = embed_path(case_folder(), "data")};
@@ -154,7 +153,6 @@ TEST(shards, change_after_a_kill_and_report_the_replay)
     pyr_store_close(store);
 }
 
-/* A number that nothing here can open is refused before anything is touched. */
 TEST(shards, above_the_limit_are_refused)
 {
     const char *folder = embed_path(case_folder(), "data");
@@ -164,6 +162,6 @@ TEST(shards, above_the_limit_are_refused)
 
     CHECK(!store);
     CHECK_INT(error.code, PYR_ERR_INVALID);
-    CHECK(strstr(error.message, "shards: 65 is above 64") != NULL);
+    CHECK(strstr(error.message, "shards: 65 is above the maximum of 64") != NULL);
     CHECK(access(folder, F_OK) != 0);
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_store - one lock, many waiters: who drives, who is woken, and what the state says.
+ * Tests a store's locking, waiting and waking, its statistics, and its background maintenance.
  *
- * Covers embed/store.c and embed/delete.c beside what the other files of this folder show of them.
+ * Covers embed/store.c and embed/delete.c.
  */
 #include <glob.h>
 #include <pthread.h>
@@ -14,7 +14,7 @@
 
 enum { LOGS = 16, WRITERS = 4, ROUNDS = 60 };
 
-/* Many logs of different policies share one journal; none waits for ever for another. */
+/* Logs with different sync policies share one WAL, and none may starve another. */
 TEST(store, serves_many_logs_and_threads)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
@@ -41,7 +41,7 @@ TEST(store, serves_many_logs_and_threads)
     pyr_store_close(store);
 }
 
-/* A wait of no time says at once whether it is there; a sync has nothing to do on an empty log. */
+/* Polls with timeouts of 0 and 1 ms. Syncing an empty log is a no-op. */
 TEST(store, waits_no_longer_than_it_is_told)
 {
     struct pyr_log_options options;
@@ -72,7 +72,7 @@ struct impatient {
     enum pyr_err err;
 };
 
-/* Wait for @offset_end to be durable in slices of @slice_ms. */
+/* Wait for @offset_end to become durable, with repeated timeouts of @slice_ms. */
 static enum pyr_err wait_in_slices(struct pyr_log *log, int64_t offset_end, int64_t slice_ms)
 {
     enum pyr_err err = PYR_ERR_TIMEOUT;
@@ -82,7 +82,7 @@ static enum pyr_err wait_in_slices(struct pyr_log *log, int64_t offset_end, int6
     return err;
 }
 
-/* Start an append and wait for it in slices of nothing and of a millisecond. */
+/* Start appends, and wait for each with timeouts of 0 or 1 ms. */
 static void *append_impatiently(void *ctx)
 {
     struct impatient *impatient = ctx;
@@ -112,8 +112,7 @@ static void *read_impatiently(void *ctx)
     return NULL;
 }
 
-/* Waits that end by time-out in the very moment they are answered lose nothing and hang nobody:
- * each waiter is woken once. EMB-3 */
+/* A timeout that races with the completion must not lose a wakeup or hang (EMB-3). */
 TEST(store, survives_waiters_that_give_up)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -141,7 +140,6 @@ TEST(store, survives_waiters_that_give_up)
     pyr_log_close(log);
 }
 
-/* The numbers of a log's state agree with each other and with what was done. */
 TEST(store, says_the_state_of_a_log)
 {
     struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -160,13 +158,11 @@ TEST(store, says_the_state_of_a_log)
     CHECK_INT(stat.offset_committed, 10);
     CHECK_INT(stat.offset_durable, 10);
     CHECK_INT(stat.segment, 0);
-    CHECK(stat.segment_bytes >=
-          UINT64_C(10) * 61); /* Header of each batch; the cached ones count. */
+    CHECK(stat.segment_bytes >= UINT64_C(10) * 61); /* One header per batch, cached or not. */
     CHECK(!stat.has_failed);
     pyr_log_close(log);
 }
 
-/* Two stores in one process know nothing of each other. */
 TEST(store, stands_beside_another_one)
 {
     struct pyr_log *one = embed_open(embed_path(case_folder(), "data"), NULL);
@@ -181,9 +177,9 @@ TEST(store, stands_beside_another_one)
     pyr_log_close(two);
 }
 
-/* -- Left alone -- */
+/* -- Background maintenance -- */
 
-/* Return the bytes of the files of the store in @folder that match @pattern. */
+/* Return the total size of the files in @folder that match @pattern. */
 static int64_t bytes_of_files(const char *folder, const char *pattern)
 {
     glob_t found;
@@ -192,7 +188,7 @@ static int64_t bytes_of_files(const char *folder, const char *pattern)
     int64_t bytes = 0;
     for (size_t index = 0; error == 0 && index < found.gl_pathc; index++) {
         struct stat found_stat;
-        /* It may have gone since. */
+        /* The file may have been deleted since the glob. */
         bytes += stat(found.gl_pathv[index], &found_stat) == 0 ? (int64_t)found_stat.st_size : 0;
     }
     globfree(&found);
@@ -230,8 +226,8 @@ static struct pyr_kv *put_many(struct pyr_store *store, int count)
     return kv;
 }
 
-/* Check that the compacted table @kv can be seen as it is at @version; and, if it @is_read from the
- * disk and not from the write cache, no longer as it was before. */
+/* Check that the compacted table can be opened as of @version. If @is_read is set (the log is read
+ * from disk, not from the write cache), an earlier version must fail. */
 static void check_past(struct pyr_kv *kv, int64_t version, bool is_read)
 {
     struct pyr_kv *past = NULL;
@@ -246,9 +242,8 @@ static void check_past(struct pyr_kv *kv, int64_t version, bool is_read)
     }
 }
 
-/* A store that nobody calls any more goes on: what is too old goes, the segment that was written to
- * is left for its age and goes as well, and a table's log is compacted. A second or two is what it
- * takes by its nature, since logs are looked at once a second. */
+/* Retention, rolling by age and compaction all run without any API call. This takes a second or
+ * two, because logs are checked once a second. */
 TEST(store, looks_after_itself)
 {
     char folder[256];
@@ -270,7 +265,7 @@ TEST(store, looks_after_itself)
     struct pyr_kv *kv = put_many(store, 4000);
 
     struct pyr_log_stat stat;
-    /* What is still being written has room for one segment ahead. */
+    /* The size limits below allow for one active segment. */
     bool was_written = false;
     bool is_done = false;
     for (int64_t waited_ms = 0; !is_done; waited_ms += 10) {

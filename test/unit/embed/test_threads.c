@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_crowd - many logs and many segments in a process that may open few files.
+ * Tests many logs and many segments in a process with a low file descriptor limit.
  *
- * It takes seconds, most of them the host's for syncing a thousand new folders, and so is a runner
- * of its own.
+ * Syncing a thousand new directories takes several seconds, so this test has a separate executable.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -13,7 +12,7 @@
 
 enum { MANY_LOGS = 1000, TEXT_BYTES = 64 };
 
-/* Append one record with its log's number to each of @count logs, and wait for all. */
+/* Append each log's number to it as one record, and wait for all appends. */
 static void append_to_each(struct pyr_log **logs, uint32_t count)
 {
     static struct pyr_receipt receipts[MANY_LOGS];
@@ -42,7 +41,7 @@ static void expect_number(struct pyr_log *log, uint32_t number, int count)
     pyr_reader_close(reader);
 }
 
-/* A log of some hundred segments, read from its start and from places within. */
+/* Write a log with hundreds of segments, and read it sequentially and with seeks. */
 static void read_segments(const char *folder)
 {
     enum { SEGMENTS = 300, VALUE_BYTES = 3000 };
@@ -50,7 +49,7 @@ static void read_segments(const char *folder)
     static char value[VALUE_BYTES];
     struct pyr_log_options options;
     embed_log_options(&options, PYR_SYNC_OS);
-    options.hand_over_at_once = true; /* Each a batch of its own, of which one fits a segment. */
+    options.hand_over_at_once = true; /* One batch per record, and so one record per segment. */
     options.segment_max_size = 4096;
     options.use_mmap = true;
     struct pyr_log *log = embed_open(folder, &options);
@@ -109,8 +108,7 @@ static void open_many(void *ctx)
     (void)printf("done\n");
 }
 
-/* A thousand logs where the host gives a process 256 files: open, append, read, and once more; and
- * one log of more segments than that. */
+/* Opens, appends to and reads all logs twice, and then reads a log with more than 256 segments. */
 TEST(crowd, works_a_thousand_logs_with_256_files)
 {
     const char *folder = embed_path(case_folder(), "data");

@@ -1,17 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test_version - the library says what it is, and what its errors are called.
+ * Tests the version strings and the names of error codes.
  */
 #include "embed_case.h"
 
 static void check_says(const char *details, const char *part)
 {
     if (!strstr(details, part)) {
-        fail_msg("'%s' does not say '%s'", details, part);
+        fail_msg("'%s' does not contain '%s'", details, part);
     }
 }
 
-/* A bug report begins with this line. */
 TEST(version, names_what_is_inside)
 {
     const char *details = pyr_version_details();
@@ -27,7 +26,7 @@ TEST(version, names_what_is_inside)
     CHECK(strchr(details, '\n') == NULL);
 }
 
-/* Names are for logs and never NULL, not even for a number from the future. */
+/* Also for unknown codes. */
 TEST(version, names_every_error)
 {
     for (int code = 0; code < 40; code++) {

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What an index goes by: fields that are found in JSON, and bytes that are in their order, whatever
- * is put behind them. KV-16.
+ * Tests extracting indexed fields from JSON, and their order-preserving encoding (KV-16).
  *
  * Covers kv/field.c.
  */
@@ -15,7 +14,8 @@ static struct bytes bytes_of(const char *text)
     return (struct bytes){(const uint8_t *)text, strlen(text)};
 }
 
-/* Check that the field at @path in @json is that which a program gives as @given; NULL: none. */
+/* Check that the field at @path in @json encodes like the bound @given, or is absent if @given is
+ * NULL. */
 static void expect(enum kv_field_kind kind, const char *path, const char *json, const char *given)
 {
     const struct kv_field field = {.kind = kind, .path = bytes_of(path)};
@@ -31,7 +31,6 @@ static void expect(enum kv_field_kind kind, const char *path, const char *json, 
     CHECK_BYTES(found, wanted, bytes);
 }
 
-/* A field is found wherever it stands, and only if it is what is wanted. */
 TEST(kv_field, is_found_in_json)
 {
     expect(KV_FIELD_TEXT, "a", "{\"a\": \"x\"}", "x");
@@ -73,7 +72,7 @@ TEST(kv_field, is_found_in_json)
     expect(KV_FIELD_NUMBER, "a", "{\"a\": \"1\"}", NULL);
 }
 
-/* Check that the fields that @given stand for ascend, whatever is behind them. */
+/* Check that the encodings of @given ascend, whatever byte is appended to them. */
 static void expect_ascending(enum kv_field_kind kind, const struct bytes *given, size_t count)
 {
     static const uint8_t behind[] = {0, 1, 0x7f, 0xff};
@@ -95,7 +94,7 @@ static void expect_ascending(enum kv_field_kind kind, const struct bytes *given,
     }
 }
 
-/* Smaller fields come first. KV-16 */
+/* KV-16. */
 TEST(kv_field, keeps_the_order)
 {
     static const char *const numbers[] = {
@@ -121,7 +120,6 @@ TEST(kv_field, keeps_the_order)
     expect_ascending(KV_FIELD_TEXT, texts, sizeof texts / sizeof texts[0]);
 }
 
-/* What is no number is refused; and long texts are cut, not written past their room. */
 TEST(kv_field, knows_its_limits)
 {
     struct kv_field field = {.kind = KV_FIELD_NUMBER, .path = bytes_of("a")};
@@ -147,7 +145,6 @@ TEST(kv_field, knows_its_limits)
     CHECK_INT(kv_field_of(&field, bytes_of("abcde"), out), 0);
 }
 
-/* Bytes that are no JSON are read to their end, and no further. */
 TEST(kv_field, reads_any_bytes)
 {
     static const char signs[] = "{}[]\":,\\ua0-.e1 ";
@@ -155,7 +152,8 @@ TEST(kv_field, reads_any_bytes)
     uint8_t out[KV_FIELD_BYTES_MAX];
     for (uint64_t turn = 0; turn < case_scale(20000); turn++) {
         size_t count = (size_t)prng_below(&prng, 40);
-        uint8_t *value = malloc(count + 1); /* Exactly as long, for the sanitizer. */
+        /* Trimmed to the exact size below, so that ASan detects overreads. */
+        uint8_t *value = malloc(count + 1);
         for (size_t index = 0; index < count; index++) {
             value[index] = (uint8_t)signs[prng_below(&prng, sizeof signs - 1)];
         }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A table with one owner, against the map.
+ * Tests the single-threaded table wrapper, using the skip list map as the model.
  */
 #include "base/prng.h"
 #include "io/testing.h"
@@ -8,7 +8,7 @@
 #include "kv/skiplist.h"
 #include "lib/case.h"
 
-/* Check that @rows hold what @map does, in order and by key. */
+/* Check that @rows matches @map, both by iteration and by lookup. */
 static void check_alike(const struct kv_rows *rows, const struct kv_map *map)
 {
     struct kv_view view = {0};
@@ -22,7 +22,7 @@ static void check_alike(const struct kv_rows *rows, const struct kv_map *map)
     CHECK(!entry);
 }
 
-/* Make @change in @rows, whose @nth allocation fails meanwhile, and in @map if it was made. */
+/* Apply @change to @rows with the @nth allocation failing, and to @map if that succeeded. */
 static bool change_both(struct kv_rows *rows,
                         struct kv_map *map,
                         const struct kv_change *change,
@@ -43,8 +43,8 @@ static bool change_both(struct kv_rows *rows,
     return err == PYR_OK;
 }
 
-/* A fold has no second try: what was replaced must give its room back, here ten times the limit,
- * and what finds no memory must change nothing. */
+/* The test writes ten times the memory limit, so overwritten values must be freed. A failed
+ * allocation must change nothing. */
 TEST(kv_rows, are_what_a_map_says)
 {
     enum { KEYS = 40, STEPS = 30000 };

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The ordered index with so many keys that it has several levels: what is near a key, and what is
- * left of the tree when its keys go.
+ * Tests the B+ tree with enough keys for several levels: seeks, cursor steps, and freeing of empty
+ * leaves.
  */
 #include <inttypes.h>
 
@@ -31,7 +31,7 @@ static struct kv_table *make_table(struct io *io)
     return table;
 }
 
-/* Write @number so that the order of keys is that of numbers. */
+/* Encode @number so that keys sort in numeric order. */
 static struct bytes key_of(int64_t number, uint8_t data[12])
 {
     put_be32(data, KEY_HEAD);
@@ -56,7 +56,7 @@ static void change(struct kv_table *table, int64_t number, bool is_deletion, int
     kv_table_settle(table);
 }
 
-/* Return the nearest number on @side of @number that is there, or -1. */
+/* Return the nearest existing number on the given @side of @number, or -1. */
 static int64_t nearest(const bool *is_there, int64_t number, enum kv_side side)
 {
     int64_t step = side == KV_SIDE_BEFORE ? -1 : 1;
@@ -67,7 +67,7 @@ static int64_t nearest(const bool *is_there, int64_t number, enum kv_side side)
     return number < KEYS ? number : -1;
 }
 
-/* Check all three sides of some keys, and a few steps from there. */
+/* Check all three seek modes at random keys, and some steps from there. */
 static void check_around(struct kv_table *table,
                          struct kv_seat *seat,
                          const bool *is_there,
@@ -93,7 +93,7 @@ static void check_around(struct kv_table *table,
     }
 }
 
-/* Keys come and go in long runs and one by one, and what is near is near at any time. KV-11. */
+/* Keys are inserted and deleted both sequentially and at random (KV-11). */
 TEST(kv_order, leads_to_the_nearest_key)
 {
     struct io *io = make_io();
@@ -118,8 +118,7 @@ TEST(kv_order, leads_to_the_nearest_key)
     io_destroy(io);
 }
 
-/* A step goes by what is there now, not by what was there when the scan came to its place. KV-12.
- */
+/* KV-12. */
 TEST(kv_order, steps_to_what_was_put_since)
 {
     struct io *io = make_io();
@@ -142,8 +141,7 @@ TEST(kv_order, steps_to_what_was_put_since)
     io_destroy(io);
 }
 
-/* A table as a queue: keys are put at one end and deleted at the other. What they leave of the tree
- * must go, too, or it would grow for ever. */
+/* The table is used as a queue. Empty leaves must be freed, or the tree would grow forever. */
 TEST(kv_order, keeps_nothing_of_keys_that_are_gone)
 {
     enum { WINDOW = 1000, ROUNDS = 100000 };

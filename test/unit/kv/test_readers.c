@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Readers on their own threads while one writer replaces, deletes and grows: what they are given is
- * whole, never older than what they had seen, and never misses a key that is always there. The
- * thread sanitizer looks on; a value that was freed too early would be another's.
+ * Tests lock-free readers against a concurrent writer. A reader must see intact values, never go
+ * back in version, and never miss a key that always exists. Memory that is freed too early shows up
+ * as a wrong value, or under ThreadSanitizer.
  *
  * Covers kv/reclaim.c, kv/slab.c and kv/queue.c.
  */
@@ -19,7 +19,7 @@ enum { READERS = 3, KEYS = 500, CHANGES = 60000, VALUE_WORDS_MAX = 40, GROUP = 2
 
 struct scene {
     struct kv_table *table;
-    _Atomic uint64_t looks; /* Of all readers. */
+    _Atomic uint64_t looks; /* Iterations completed by all readers. */
     atomic_bool is_over;
 };
 
@@ -27,21 +27,21 @@ struct reader {
     pthread_t thread;
     struct scene *scene;
     struct kv_seat *seat;
-    int64_t versions[KEYS]; /* The newest that was seen. */
+    int64_t versions[KEYS]; /* The newest version seen of each key. */
     const char *mistake;
 };
 
-/* Keys below half of KEYS are never deleted. Every word of a value is key and version. */
+/* Every word of a value encodes its key and version. Keys below KEYS / 2 are never deleted. */
 static uint64_t word_of(uint64_t key, int64_t version)
 {
     return key << 32 | (uint64_t)version;
 }
 
-/* Note in @reader what is wrong with @entry of @key. */
+/* Validate @entry, and record any error in @reader. */
 static void look_at(struct reader *reader, uint64_t key, const struct kv_entry *entry)
 {
     if (!entry) {
-        reader->mistake = key < KEYS / 2 ? "a key that is there was not found" : reader->mistake;
+        reader->mistake = key < KEYS / 2 ? "an existing key was not found" : reader->mistake;
         return;
     }
     int64_t version = kv_entry_version(entry);
@@ -52,12 +52,12 @@ static void look_at(struct reader *reader, uint64_t key, const struct kv_entry *
     struct bytes value = kv_entry_value(entry);
     for (size_t at = 0; at < value.count; at += sizeof(uint64_t)) {
         if (kv_load64(value.data + at) != word_of(key, version)) {
-            reader->mistake = "a value is not what was put";
+            reader->mistake = "a value differs from the one written";
         }
     }
 }
 
-/* Go through all keys: each that is always there comes once, and in order. KV-12. */
+/* Scan all keys. Each permanent key must appear once, in order (KV-12). */
 static void scan(struct reader *reader, bool is_back)
 {
     const struct kv_table *table = reader->scene->table;
@@ -80,7 +80,7 @@ static void scan(struct reader *reader, bool is_back)
         entry = kv_table_step(table, reader->seat, &cursor, is_back);
     }
     if (!reader->mistake && seen != KEYS / 2) {
-        reader->mistake = "a scan misses a key that is there";
+        reader->mistake = "a scan missed an existing key";
     }
 }
 
@@ -113,7 +113,7 @@ static void *read_on(void *ctx)
     return NULL;
 }
 
-/* Put or delete @key as record @version. Every 16th change grows the index by a key of its own. */
+/* Put or delete a random key at @version. Every 16th change uses a new key, to grow the index. */
 static void change_key(struct kv_table *table, struct prng *prng, int64_t version)
 {
     uint64_t key = version < KEYS ? (uint64_t)version : prng_below(prng, KEYS);
@@ -180,9 +180,9 @@ TEST(kv_readers, see_whole_and_newest_values_beside_a_writer)
     io_destroy(io);
 }
 
-/* -- Changes of one key that are made together -- */
+/* -- Several changes to one key in one batch -- */
 
-/* Find the key in the way of @turn: by itself, among many, in order. */
+/* Look up the key with get, get_many or seek, depending on @turn. */
 static const struct kv_entry *find_one(const struct reader *reader, int turn)
 {
     static const uint8_t key[16] = {1};
@@ -205,16 +205,16 @@ static void *look_for_one(void *ctx)
     for (int turn = 0; !atomic_load(&reader->scene->is_over) && !reader->mistake; turn++) {
         const struct kv_entry *entry = find_one(reader, turn % 3);
         if (!entry) {
-            reader->mistake = "a key that is always there was not found";
+            reader->mistake = "a key that always exists was not found";
         } else if (kv_entry_version(entry) % 3 != 2) {
-            reader->mistake = "a version was seen that was never the newest";
+            reader->mistake = "an intermediate version of a batch was visible";
         }
         (void)atomic_fetch_add(&reader->scene->looks, 1);
     }
     return NULL;
 }
 
-/* A key that is put, deleted and put again at once is there all the while. KV-9, KV-10. */
+/* A key that is put, deleted and put again in one batch must always be visible (KV-9, KV-10). */
 TEST(kv_readers, see_nothing_between_changes_made_together)
 {
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
@@ -260,7 +260,6 @@ TEST(kv_readers, see_nothing_between_changes_made_together)
     io_destroy(io);
 }
 
-/* Seats are as many as there are, and can be had again. */
 TEST(kv_readers, take_seats_and_give_them_back)
 {
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
@@ -282,7 +281,7 @@ TEST(kv_readers, take_seats_and_give_them_back)
     io_destroy(io);
 }
 
-/* Places are aligned, apart from each other, and used again for places of other sizes. KV-5. */
+/* Objects are aligned and do not overlap, and freed slabs serve other size classes (KV-5). */
 TEST(kv_pool, uses_its_memory_again)
 {
     enum { PLACES = 4000, ROUNDS = 5 };
@@ -319,8 +318,7 @@ TEST(kv_pool, uses_its_memory_again)
     io_destroy(io);
 }
 
-/* Memory that was made ready is used before any other is taken, and is never more than there may
- * be. KV-5. */
+/* Prefaulted memory is used first, and never exceeds the limit (KV-5). */
 TEST(kv_pool, uses_what_was_made_ready)
 {
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
@@ -344,8 +342,8 @@ TEST(kv_pool, uses_what_was_made_ready)
     io_destroy(io);
 }
 
-/* To make sure of room that is there takes no time, however much there is: a write of many changes
- * does so for each. Walking over the room would take longer than any test may. */
+/* A large write reserves once per change. If reserving walked the spare blocks, this test would
+ * time out. */
 TEST(kv_queue, knows_its_room)
 {
     enum { ROWS = 2000000 };

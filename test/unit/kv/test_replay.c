@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Folding batches into a map: what counts, what does not, and what damaged bytes do. And kv/apply.c:
- * the same into a table.
+ * Tests replaying batches into a map and, for kv/apply.c, into a table.
  */
 #include <stdio.h>
 
@@ -15,7 +14,7 @@
 
 enum { LOG_BYTES = 256 * 1024 };
 
-/* Batches as they would stand in a log. */
+/* An in-memory log of batches. */
 struct tape {
     struct io *io;
     int64_t offset_end;
@@ -42,7 +41,7 @@ static struct bytes whole(const struct tape *tape)
     return (struct bytes){tape->data, tape->used};
 }
 
-/* Give the batch at the tape's end its offset. */
+/* Assign offsets to the batch at the end of the tape, and advance the tape. */
 static void add_batch(struct tape *tape, struct bytes_mut batch, int32_t record_count)
 {
     batch_set_offset_and_epoch(batch, tape->offset_end, 1);
@@ -80,7 +79,7 @@ static void add_control(struct tape *tape)
     add_batch(tape, builder_seal(&builder, &BATCH_STAMP_NONE), 1);
 }
 
-/* Check that @key is @value in @map, written at @version; a @value of NULL: it is not there. */
+/* Check that @key has @value and @version in @map, or does not exist if @value is NULL. */
 static void check_key(const struct kv_map *map, const char *key, const char *value, int64_t version)
 {
     struct kv_view view;
@@ -93,7 +92,7 @@ static void check_key(const struct kv_map *map, const char *key, const char *val
 
 /* -- Cases -- */
 
-/* The newest record of a key counts, a null value ends it, an empty one is a value. */
+/* The last record of a key wins. A null value deletes the key, but an empty one does not. */
 TEST(kv_replay, folds_what_records_say)
 {
     struct tape *tape = make_tape();
@@ -120,7 +119,7 @@ TEST(kv_replay, folds_what_records_say)
     free_tape(tape);
 }
 
-/* Replicas fold the same log in pieces of their own: they must come to the same. KV-4. */
+/* Replicas replay the same log in different chunks, and must reach the same state (KV-4). */
 TEST(kv_replay, comes_to_the_same_however_the_log_is_cut)
 {
     struct tape *tape = make_tape();
@@ -149,7 +148,7 @@ TEST(kv_replay, comes_to_the_same_however_the_log_is_cut)
     for (int32_t first = 0; first < 300;) {
         int32_t last = first + (int32_t)prng_below(&prng, 20);
         last = last < 300 ? last : 299;
-        /* One batch again, as a reader gets it that asks from the middle of one. */
+        /* Repeat the previous batch, as a read from the middle of a batch would. */
         size_t from = first < 2 ? 0 : ends[first - 2];
         struct bytes piece = {tape->data + from, ends[last] - from};
         CHECK_INT(kv_map_replay(&pieces, piece, &end_pieces, NULL), PYR_OK);
@@ -173,7 +172,7 @@ TEST(kv_replay, comes_to_the_same_however_the_log_is_cut)
     free_tape(tape);
 }
 
-/* A table comes to what the map does, by other means. KV-4, KV-10. */
+/* KV-4, KV-10. */
 TEST(kv_replay, gives_a_table_what_it_gives_a_map)
 {
     struct tape *tape = make_tape();
@@ -215,7 +214,6 @@ TEST(kv_replay, gives_a_table_what_it_gives_a_map)
     free_tape(tape);
 }
 
-/* Clients pack their batches; the map must see through that. */
 TEST(kv_replay, unpacks_what_is_packed)
 {
     struct tape *tape = make_tape();
@@ -251,7 +249,7 @@ TEST(kv_replay, unpacks_what_is_packed)
     free_tape(tape);
 }
 
-/* Damage is an error that says where, and what stands before it counts. */
+/* The error gives the offset, and the earlier batches are applied. */
 TEST(kv_replay, stops_at_a_damaged_batch)
 {
     struct tape *tape = make_tape();
@@ -266,14 +264,13 @@ TEST(kv_replay, stops_at_a_damaged_batch)
     CHECK_INT(kv_map_replay(&map, whole(tape), &end, &error), PYR_ERR_CORRUPT);
 
     CHECK_INT(end, 1);
-    CHECK(strstr(error.message, "replay from offset 1: ") == error.message);
+    CHECK(strstr(error.message, "replay failed at offset 1: ") == error.message);
     check_key(&map, "a", "1", 0);
     check_key(&map, "b", NULL, 0);
     kv_map_clear(&map);
     free_tape(tape);
 }
 
-/* A map that is full stops the fold, and it can go on from where it says. */
 TEST(kv_replay, can_be_tried_again_when_there_is_room)
 {
     struct tape *tape = make_tape();

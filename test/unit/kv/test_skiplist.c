@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The ordered map against a plain list, and at its limits.
+ * Tests the skip list map against an array model, and at its limits.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -25,7 +25,7 @@ static void put_text(struct kv_map *map, const char *key, const char *value, int
     CHECK_INT(kv_map_put(map, bytes_of_text(key), bytes_of_text(value), version, NULL), PYR_OK);
 }
 
-/* The model: keys are numbers below MODEL_KEYS, as text, so that their order is another. */
+/* Keys are the numbers below MODEL_KEYS as text, so that key order differs from numeric order. */
 enum { MODEL_KEYS = 300 };
 
 struct model {
@@ -33,7 +33,7 @@ struct model {
     int64_t versions[MODEL_KEYS];
     size_t value_bytes[MODEL_KEYS];
     char keys[MODEL_KEYS][8];
-    int32_t sorted[MODEL_KEYS]; /* Numbers of the keys, in the keys' order. */
+    int32_t sorted[MODEL_KEYS]; /* Key numbers, sorted by key. */
 };
 
 static void make_model(struct model *model)
@@ -49,7 +49,6 @@ static void make_model(struct model *model)
     }
 }
 
-/* Check that @map holds what @model does, in order. */
 static void check_alike(const struct kv_map *map, const struct model *model)
 {
     struct kv_view view;
@@ -71,7 +70,7 @@ static void check_alike(const struct kv_map *map, const struct model *model)
     CHECK_INT(map->count, count);
 }
 
-/* Check the three ways into the order at the key of @number. */
+/* Check get, before and after for the key @number. */
 static void check_around(const struct kv_map *map, const struct model *model, int32_t number)
 {
     int32_t place = 0;
@@ -101,7 +100,7 @@ static void check_around(const struct kv_map *map, const struct model *model, in
 
 /* -- Cases -- */
 
-/* Put or delete something in @map and @model alike. */
+/* Apply a random put or delete to both @map and @model. */
 static void change(struct kv_map *map, struct model *model, struct prng *prng, int64_t version)
 {
     static const uint8_t value[64] = {1, 2, 3};
@@ -119,7 +118,7 @@ static void change(struct kv_map *map, struct model *model, struct prng *prng, i
     model->value_bytes[number] = bytes;
 }
 
-/* Put and delete as @seed says, and hold the map against the model now and then. */
+/* Run random changes from @seed, and periodically compare the map with the model. */
 static void live(struct io *io, uint64_t seed)
 {
     struct prng prng = prng_of(seed, 0);
@@ -140,7 +139,7 @@ static void live(struct io *io, uint64_t seed)
     free(model);
 }
 
-/* Whatever is put and deleted in whatever order, the map is what a plain list says. KV-1. */
+/* KV-1. */
 TEST(kv_map, is_what_a_plain_list_says)
 {
     struct io *io = make_io();
@@ -150,7 +149,6 @@ TEST(kv_map, is_what_a_plain_list_says)
     io_destroy(io);
 }
 
-/* A prefix is a range: what begins with it stands together, behind it. */
 TEST(kv_map, keeps_what_has_a_prefix_together)
 {
     struct io *io = make_io();
@@ -177,7 +175,7 @@ TEST(kv_map, keeps_what_has_a_prefix_together)
     io_destroy(io);
 }
 
-/* A full map refuses, and is what it was: it never grows past its limit. KV-2, KV-3. */
+/* KV-2, KV-3. */
 TEST(kv_map, refuses_what_does_not_fit_and_stays_as_it_was)
 {
     struct io *io = make_io();
@@ -201,13 +199,12 @@ TEST(kv_map, refuses_what_does_not_fit_and_stays_as_it_was)
         PYR_ERR_NO_MEMORY);
     CHECK(kv_map_get(&map, bytes_of_text("key 0"), &view));
     CHECK_INT(view.version, 1);
-    put_text(&map, "key 0", "other", 100); /* As long as the old one: this always fits. */
+    put_text(&map, "key 0", "other", 100); /* A value of the same length always fits. */
 
     kv_map_clear(&map);
     io_destroy(io);
 }
 
-/* Keys come from users: one that is too long is their mistake, and said. */
 TEST(kv_map, refuses_a_key_that_is_too_long)
 {
     struct io *io = make_io();
@@ -223,13 +220,13 @@ TEST(kv_map, refuses_a_key_that_is_too_long)
 
     CHECK_INT(longest, PYR_OK);
     CHECK_INT(longer, PYR_ERR_TOO_LARGE);
-    CHECK_TEXT(error.message, "a key of 65537 bytes: at most 65536 are possible");
+    CHECK_TEXT(error.message, "key of 65537 bytes exceeds the limit of 65536 bytes");
     free(key);
     kv_map_clear(&map);
     io_destroy(io);
 }
 
-/* An allocation that fails is an error, and nothing is lost or left behind. KV-2. */
+/* KV-2. */
 TEST(kv_map, survives_an_allocation_that_fails)
 {
     struct io *io = make_io();

@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A table that is saved while it changes, on the simulated disk: what is loaded, with the rest of
- * the log folded over it, is what the log says (KV-14), wherever the saver was when a key changed;
- * a crash at any point leaves the older file, the newer one or none, and never half of one; a file
- * that is damaged in any byte is refused.
+ * Tests fuzzy snapshots on the simulated disk. A snapshot plus the log's tail must reproduce the
+ * table, whenever keys changed during the snapshot (KV-14). A crash must leave the old or the new
+ * snapshot intact, and any corruption must be detected.
  *
- * Covers kv/snapshot_write.c, kv/snapshot_read.c and the walk of kv/hash_index.c.
+ * Covers kv/snapshot_write.c, kv/snapshot_read.c and the iterator of kv/hash_index.c.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -23,10 +22,10 @@ enum {
     KEYS_MAX = 40000,
     VALUE_MAX = 60,
     CHANGES_MAX = 400000,
-    BLOCK_SMALL = 2048, /* So that a save has many steps. */
+    BLOCK_SMALL = 2048, /* Makes a snapshot take many steps. */
 };
 
-/* -- A log, as plain as can be: what the record at each offset says -- */
+/* -- A model log: one change per offset -- */
 
 struct change {
     uint32_t key;
@@ -40,7 +39,7 @@ struct life {
     struct prng prng;
     struct change *log;
     int64_t offset_end;
-    int64_t newest[KEYS_MAX]; /* The last record of each key; -1: there is none. */
+    int64_t newest[KEYS_MAX]; /* Offset of each key's last record, or -1. */
 };
 
 static struct bytes key_of(uint32_t number, uint8_t data[24])
@@ -52,7 +51,7 @@ static struct bytes key_of(uint32_t number, uint8_t data[24])
     return (struct bytes){data, bytes};
 }
 
-/* Return what record @offset gives its key: of a length and content that no other has. */
+/* Return the unique value that the record at @offset writes. */
 static struct bytes value_of(int64_t offset, uint8_t data[VALUE_MAX])
 {
     memset(data, (int)(offset % 251), VALUE_MAX);
@@ -96,7 +95,6 @@ static void end_life(struct life *life)
     free(life);
 }
 
-/* Fold the record at @offset into @table. */
 static void fold(struct life *life, struct kv_table *table, int64_t offset)
 {
     uint8_t key[24];
@@ -108,14 +106,14 @@ static void fold(struct life *life, struct kv_table *table, int64_t offset)
                                      .end_ms = offset % 5 == 0 ? INT64_MAX - offset : 0};
     struct kv_entry *entry = NULL;
     CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
-    if (prng_below(&life->prng, 16) == 0) { /* The log may refuse it first. */
+    if (prng_below(&life->prng, 16) == 0) { /* Simulate an append that fails once. */
         kv_table_revoke(table, entry);
         CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
     }
     kv_table_confirm(table, entry, offset);
 }
 
-/* Append @count records about the first @keys keys; show and settle them now and then. */
+/* Append @count random changes to the first @keys keys, and occasionally publish and prune. */
 static void work(struct life *life, int count, uint32_t keys)
 {
     for (int round = 0; round < count; round++) {
@@ -142,7 +140,7 @@ static struct kv_saved_place place_of(const struct life *life, const struct kv_s
                                    .crc = 4};
 }
 
-/* Save the table; between two steps its writer goes on with @count changes of @keys. */
+/* Write a snapshot, making @count changes after each step. Returns the snapshot's offset. */
 static int64_t save(struct life *life, int count, uint32_t keys)
 {
     struct kv_saver saver;
@@ -182,7 +180,7 @@ static void expect_all(const struct life *life, struct kv_table *table)
     kv_table_leave(table, seat);
 }
 
-/* Check that the file and the log behind it come to what the log says. */
+/* Check that the snapshot plus the log's tail matches the whole log. */
 static void expect_loaded(struct life *life, bool is_ordered)
 {
     struct kv_loader loader;
@@ -200,9 +198,8 @@ static void expect_loaded(struct life *life, bool is_ordered)
     kv_table_destroy(table);
 }
 
-/* Keys come, change and go between any two steps of the saver, and the index divides: what is
- * loaded is right all the same. A table in order may be loaded into one without, and the other way
- * round. KV-13, KV-14. */
+/* Keys change and the index splits between snapshot steps. Snapshots of ordered and unordered
+ * tables are interchangeable (KV-13, KV-14). */
 TEST(kv_saved, is_what_the_log_says_however_much_is_written_meanwhile)
 {
     for (uint64_t seed = 1; seed <= case_scale(8); seed++) {
@@ -220,7 +217,7 @@ TEST(kv_saved, is_what_the_log_says_however_much_is_written_meanwhile)
     }
 }
 
-/* A crash at any moment of a save leaves the file of before or the new one, whole. */
+/* A crash at any point leaves either the old or the new snapshot. */
 TEST(kv_saved, is_replaced_whole_or_not_at_all)
 {
     enum { CHANGES = 600, KEYS = 300 };
@@ -264,7 +261,7 @@ TEST(kv_saved, is_replaced_whole_or_not_at_all)
     sim_disk_destroy(disk);
 }
 
-/* Whichever bit is wrong, or wherever the file ends, it is not believed. */
+/* Flips one bit in each byte in turn, and finally truncates the file. */
 TEST(kv_saved, is_refused_when_damaged)
 {
     enum { CHANGES = 60, KEYS = 30 };
@@ -297,7 +294,7 @@ TEST(kv_saved, is_refused_when_damaged)
     sim_disk_destroy(disk);
 }
 
-/* A save that meets a full disk, or any error, leaves the older file and nothing half made. */
+/* The previous snapshot is kept, and the temporary file is removed. */
 TEST(kv_saved, leaves_nothing_behind_when_it_fails)
 {
     static const enum sim_kind kinds[] = {SIM_WRITE, SIM_SYNC, SIM_RENAME, SIM_OPEN};

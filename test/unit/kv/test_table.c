@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A table against a plain list of what was said of each key: whatever is staged, confirmed,
- * revoked, shown and settled, in whatever order, with readers that are pinned, and with every
- * allocation failing once. A life that goes wrong is cut down to the steps that it takes. And what
- * a table that is a cache lets go of.
+ * Model-based tests of the table: random sequences of staging, confirming, rolling back,
+ * publishing, pruning, pinning and evicting, with each allocation failing in turn. A failing run is
+ * shrunk to a minimal sequence of steps. Also tests growth, limits and cache eviction.
  *
  * Covers kv/table.c, kv/hash_index.c, kv/queue.c, kv/scan.c, kv/cache_pages.c and kv/cache.c.
  */
@@ -29,7 +28,7 @@ enum {
 
 #define TABLE_BYTES ((uint64_t)16 << 20)
 
-/* So little that there is always room to be made. */
+/* Small enough that the cache is always evicting. */
 #define CACHE_BYTES ((uint64_t)768 << 10)
 
 static struct io *make_io(void)
@@ -57,7 +56,7 @@ static struct kv_table *make_table(struct io *io, uint64_t bytes_max)
     return make(io, bytes_max, false);
 }
 
-/* Write the key of @number: of every length that is treated in a way of its own. */
+/* Build the key for @number. The lengths cover both the short-key and the general code paths. */
 static struct bytes key_of(uint32_t number, uint8_t data[64])
 {
     static const size_t lengths[] = {4, 8, 11, 16, 17, 40};
@@ -67,7 +66,7 @@ static struct bytes key_of(uint32_t number, uint8_t data[64])
     return (struct bytes){data, bytes};
 }
 
-/* -- A life -- */
+/* -- A test run -- */
 
 enum step_kind {
     STEP_CHANGE,
@@ -80,21 +79,21 @@ enum step_kind {
     STEP_KINDS
 };
 
-/* Under what a life is lived. */
+/* Settings and totals shared by several runs. */
 struct world {
     struct io *io;
     uint64_t fail_at; /* The allocation that fails, or 0. */
-    bool is_cache;    /* It has little memory then, and may refuse while a reader is pinned. */
-    uint64_t evicted; /* Keys, in all lives. */
+    bool is_cache; /* A cache has little memory, and may reject writes while a reader is pinned. */
+    uint64_t evicted; /* Keys evicted in all runs. */
 };
 
-/* One step; what it does follows from it alone, so that steps can be left out. */
+/* A step is fully determined by these fields, so shrinking can remove any step. */
 struct step {
     enum step_kind kind;
     uint64_t seed;
 };
 
-/* What the log says: each change, in order. */
+/* One record of the model log. */
 struct said {
     uint32_t key;
     bool is_deletion;
@@ -106,17 +105,16 @@ struct life {
     struct kv_seat *seat;
     struct kv_seat *pinned;
     int64_t shown;
-    int64_t pinned_at; /* -1: no reader is pinned. */
+    int64_t pinned_at; /* -1 if no reader is pinned. */
     int64_t end;
     struct said said[VERSIONS_MAX];
-    uint64_t refused; /* Changes for which there was no memory. */
+    uint64_t refused; /* Changes rejected for lack of memory. */
     uint64_t evicted;
     uint64_t value_max;
-    bool can_ask; /* For single keys: a cache would keep them. */
+    bool can_ask; /* Point lookups are allowed. In a cache, they prevent eviction. */
 };
 
-/* Return whether a scan in the direction of @is_back goes through the keys that have a version, in
- * order, and through nothing else. */
+/* Return whether a scan returns exactly the keys in @versions, in order. */
 static bool is_in_order(const struct life *life,
                         struct kv_seat *seat,
                         const int64_t versions[KEYS],
@@ -148,7 +146,7 @@ static bool is_in_order(const struct life *life,
     return is_good && wanted == 0;
 }
 
-/* Return whether @seat sees what the log says of all keys below @offset. */
+/* Return whether the reader's view matches the model log up to @offset. */
 static bool is_alike(const struct life *life, struct kv_seat *seat, int64_t offset)
 {
     int64_t versions[KEYS];
@@ -178,7 +176,7 @@ static bool is_alike(const struct life *life, struct kv_seat *seat, int64_t offs
            is_in_order(life, seat, versions, true);
 }
 
-/* Stage up to BATCH_MAX changes, and then take them as the log does, all or none. */
+/* Stage up to BATCH_MAX changes, and then confirm or roll back all of them. */
 static void change(struct life *life, uint64_t seed, bool is_revoked)
 {
     static const uint8_t value[VALUE_IN_CACHE];
@@ -208,7 +206,7 @@ static void change(struct life *life, uint64_t seed, bool is_revoked)
     }
 }
 
-/* Ask for some keys, and delete what a cache wants to let go of. */
+/* Read some keys, and delete those that the cache chooses to evict. */
 static void evict(struct life *life, uint64_t seed)
 {
     struct prng prng = prng_of(seed, 0);
@@ -265,7 +263,7 @@ static void take_step(struct life *life, const struct step *step)
     }
 }
 
-/* Live through @steps in @world, and return after how many it was wrong: @count, it was not. */
+/* Run @steps, and return the index of the first one that went wrong, or @count. */
 static size_t live(struct world *world, const struct step *steps, size_t count)
 {
     struct io *io = world->io;
@@ -292,7 +290,7 @@ static size_t live(struct world *world, const struct step *steps, size_t count)
     return is_good ? count : index - 1;
 }
 
-/* Take @piece steps from @first on out of @steps, if the life goes wrong without them, too. */
+/* Remove @piece steps starting at @first, if the run still fails without them. */
 static bool leave_out(struct world *world,
                       struct step *steps,
                       size_t count,
@@ -308,7 +306,7 @@ static bool leave_out(struct world *world,
     return !is_needed;
 }
 
-/* Leave out of @steps whatever the failure does not need; return how many are left. */
+/* Remove the steps that are not needed to reproduce the failure, and return how many remain. */
 static size_t shrink(struct world *world, struct step *steps, size_t count)
 {
     for (size_t piece = count / 2; piece > 0; piece /= 2) {
@@ -337,8 +335,8 @@ static void check_life(struct world *world, uint64_t seed, size_t count)
         return;
     }
     count = shrink(world, steps, lived + 1);
-    print_error("seed %" PRIu64 ", allocation %" PRIu64 " failing%s, takes:", seed, world->fail_at,
-                world->is_cache ? ", a cache" : "");
+    print_error("seed %" PRIu64 ", allocation %" PRIu64 " fails%s; minimal steps:", seed,
+                world->fail_at, world->is_cache ? " (cache)" : "");
     for (size_t index = 0; index < count; index++) {
         print_error(" %d:%" PRIx64, (int)steps[index].kind, steps[index].seed);
     }
@@ -347,7 +345,7 @@ static void check_life(struct world *world, uint64_t seed, size_t count)
     CHECK(false);
 }
 
-/* Whatever happens in whatever order, readers see a fold over what was shown. KV-9, KV-10. */
+/* KV-9, KV-10. */
 TEST(kv_table, is_what_a_plain_list_says)
 {
     struct world world = {.io = make_io()};
@@ -360,7 +358,7 @@ TEST(kv_table, is_what_a_plain_list_says)
     io_destroy(world.io);
 }
 
-/* An allocation that fails refuses one change, and the table is as it was. */
+/* A failed allocation rejects one change, and leaves the table unchanged. */
 TEST(kv_table, survives_every_allocation_that_fails)
 {
     struct world world = {.io = make_io()};
@@ -378,15 +376,13 @@ TEST(kv_table, survives_every_allocation_that_fails)
     io_destroy(world.io);
 }
 
-/* Return the version of the change that @table tells of behind that at @place, or -1. */
+/* Return the version of the next older tracked change, or -1. */
 static int64_t news(const struct kv_table *table, struct kv_queue_place *place)
 {
     const struct kv_entry *entry = kv_table_news(table, place);
     return entry ? kv_entry_version(entry) : -1;
 }
 
-/* While a reader is pinned, a table tells of all changes since; or that it does not know them all.
- */
 TEST(kv_table, tells_what_is_new)
 {
     enum { NEWS = 600 };
@@ -400,7 +396,8 @@ TEST(kv_table, tells_what_is_new)
         const struct kv_change change = {.key = key_of((uint32_t)version, data)};
         CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
         kv_table_confirm(table, entry, version);
-        if (version == 1) { /* Both are new to the reader, and were there before it came. */
+        /* These two changes are invisible to the reader, but predate its pin. */
+        if (version == 1) {
             CHECK_INT(kv_table_pin(table, seat), 0);
             CHECK(!kv_table_has_news(table, 0));
             kv_table_show(table, 2);
@@ -419,7 +416,7 @@ TEST(kv_table, tells_what_is_new)
 
 /* -- Many keys -- */
 
-/* Put @key with @bytes of value, and let all see it. */
+/* Put @key with a value of @bytes, and publish it. */
 static enum pyr_err put(struct kv_table *table, uint64_t key, size_t bytes, int64_t version)
 {
     static const uint8_t value[100000];
@@ -440,8 +437,7 @@ static const struct kv_entry *get(struct kv_table *table, struct kv_seat *seat, 
     return kv_table_get(table, seat, (struct bytes){(const uint8_t *)&key, sizeof key});
 }
 
-/* Growth divides the index again and again; no key is lost by it, and none found that is not there.
- * KV-7, KV-8. */
+/* Subtables are split many times (KV-7, KV-8). */
 TEST(kv_table, finds_every_key_while_it_grows)
 {
     enum { MANY = 200000 };
@@ -462,13 +458,14 @@ TEST(kv_table, finds_every_key_while_it_grows)
     struct kv_table_stat stat;
     kv_table_stat(table, &stat);
     CHECK_INT(stat.keys, MANY);
-    CHECK(stat.bytes < MANY * (uint64_t)(16 + 64)); /* Key, value, and 64 bytes a key. */
+    /* Key and value, plus 64 bytes of overhead per key. */
+    CHECK(stat.bytes < MANY * (uint64_t)(16 + 64));
     kv_table_destroy(table);
     io_destroy(io);
 }
 
-/* A word of a key that makes one factor of the hash zero takes the other word out of it. Whoever
- * could choose such a word without knowing the seed would fill any table with a hundred keys. */
+/* A key word that zeroes one factor of the hash cancels the other word. If an attacker could choose
+ * such a word without knowing the seed, a hundred keys would fill any table. */
 TEST(kv_table, takes_keys_that_were_chosen_to_collide)
 {
     static const uint64_t words[] = {0, UINT64_MAX, KV_HASH_ONE, KV_HASH_TWO};
@@ -488,7 +485,7 @@ TEST(kv_table, takes_keys_that_were_chosen_to_collide)
     io_destroy(io);
 }
 
-/* A full table says so, changes nothing, and still lets keys be deleted, which makes room. KV-5. */
+/* KV-5. */
 TEST(kv_table, says_that_it_is_full_and_can_be_emptied)
 {
     struct io *io = make_io();
@@ -519,13 +516,13 @@ TEST(kv_table, says_that_it_is_full_and_can_be_emptied)
     CHECK_INT(stat.keys, 0);
     CHECK(stat.bytes <= stat.bytes_max + KV_POOL_URGENT_BYTES);
     for (uint64_t key = 0; key < 500; key++) {
-        CHECK_INT(put(table, key, 5000, version++), PYR_OK); /* Of another size. */
+        CHECK_INT(put(table, key, 5000, version++), PYR_OK); /* A different size class. */
     }
     kv_table_destroy(table);
     io_destroy(io);
 }
 
-/* A reader that does not come back keeps what it was given, and who rests keeps nothing. KV-6. */
+/* KV-6. */
 TEST(kv_table, keeps_what_a_reader_holds)
 {
     struct io *io = make_io();
@@ -555,14 +552,14 @@ TEST(kv_table, keeps_what_a_reader_holds)
     io_destroy(io);
 }
 
-/* An entry that the index took and the order had no memory for was in sight, if only for a moment:
- * it is kept for who may have found it. KV-6. */
+/* If the hash index accepts an entry but the ordered index runs out of memory, a reader may have
+ * seen the entry. It must be retired rather than freed (KV-6). */
 TEST(kv_table, keeps_what_was_in_sight_and_is_refused)
 {
     struct io *io = make_io();
     struct kv_table *table = make_table(io, (uint64_t)1 << 20);
     struct kv_seat *seat = kv_table_join(table);
-    CHECK(!get(table, seat, 0)); /* From now on the nodes that are replaced are kept as well. */
+    CHECK(!get(table, seat, 0)); /* An active reader also keeps replaced nodes alive. */
     struct kv_table_stat before;
     struct kv_table_stat stat;
     int64_t version = 0;
@@ -572,14 +569,13 @@ TEST(kv_table, keeps_what_was_in_sight_and_is_refused)
 
     kv_table_stat(table, &stat);
     CHECK_INT(stat.keys, version);
-    CHECK_INT(stat.retired, before.retired + 2); /* It was tried twice. */
+    CHECK_INT(stat.retired, before.retired + 2); /* Staging was attempted twice. */
     kv_table_rest(seat);
     CHECK_INT(put(table, (uint64_t)version, 0, version), PYR_OK);
     kv_table_destroy(table);
     io_destroy(io);
 }
 
-/* A value whose time is over is not there, and its key can be had anew. */
 TEST(kv_table, forgets_what_is_over)
 {
     struct io *io = make_io();
@@ -605,7 +601,6 @@ TEST(kv_table, forgets_what_is_over)
     io_destroy(io);
 }
 
-/* Keys and values come from users: what is too long is their mistake, and said. */
 TEST(kv_table, refuses_what_is_too_long)
 {
     struct io *io = make_io();
@@ -616,7 +611,7 @@ TEST(kv_table, refuses_what_is_too_long)
     struct pyr_error error = {0};
 
     CHECK_INT(kv_table_stage(table, &change, &entry, &error), PYR_ERR_TOO_LARGE);
-    CHECK_TEXT(error.message, "a key of 65537 bytes: at most 65536 are possible");
+    CHECK_TEXT(error.message, "key of 65537 bytes exceeds the limit of 65536 bytes");
     change.key.count = KV_KEY_BYTES_MAX;
     CHECK_INT(kv_table_stage(table, &change, &entry, &error), PYR_OK);
     kv_table_revoke(table, entry);
@@ -629,7 +624,7 @@ TEST(kv_table, refuses_what_is_too_long)
 
 /* -- Caches -- */
 
-/* Make @change, as the owner of @table does, as the next version. */
+/* Stage, confirm and publish @change as the next version. */
 static void make_change(struct kv_table *table, int64_t *version, const struct kv_change *change)
 {
     struct kv_entry *entry = NULL;
@@ -638,8 +633,7 @@ static void make_change(struct kv_table *table, int64_t *version, const struct k
     kv_table_show(table, *version);
 }
 
-/* Put a value of @value_bytes at the key of @number into @table, a cache, which makes room first.
- */
+/* Evict as needed, and then put a value of @value_bytes for the key @number. */
 static void put_in_cache(struct kv_table *table,
                          int64_t *version,
                          uint64_t number,
@@ -669,7 +663,6 @@ static const struct kv_entry *ask(struct kv_table *table, struct kv_seat *seat, 
     return kv_table_get(table, seat, (struct bytes){key, sizeof key});
 }
 
-/* A cache has room for whatever comes, within its memory, and keeps what is asked for. */
 TEST(kv_cache, keeps_what_is_asked_for)
 {
     enum { HOT = 100, COLD = 60000, ASKED_EVERY = 2000 };
@@ -696,7 +689,7 @@ TEST(kv_cache, keeps_what_is_asked_for)
     io_destroy(io);
 }
 
-/* Values of another size take the whole of a cache, too, and not what the first have left. */
+/* When the value size changes, the whole cache must be reusable for the new size. */
 TEST(kv_cache, has_room_for_values_of_any_size)
 {
     static const size_t sizes[] = {50, 20000, 300, 9000, 50};

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/broker - the mock broker and two of Kafka's requests, byte by byte.
+ * Starts the mock broker, and encodes Kafka's Produce and Fetch requests by hand.
  */
 #include "record/broker.h"
 
@@ -28,7 +28,7 @@ struct request {
     size_t used;
 };
 
-/* An answer being read. */
+/* A response being parsed. */
 struct answer {
     uint8_t *data;
     size_t count;
@@ -108,7 +108,7 @@ static void socket_read(int socket_fd, uint8_t *data, size_t count)
     }
 }
 
-/* Send @request, free it, and wait for its answer. */
+/* Send @request, free it, and wait for the response. */
 static struct answer exchange(struct broker *broker, struct request request)
 {
     put_be32(request.data, (uint32_t)(request.used - sizeof(int32_t)));
@@ -130,7 +130,7 @@ static struct answer exchange(struct broker *broker, struct request request)
     return answer;
 }
 
-/* Step over "one topic, its name, one partition, its index". */
+/* Skip the header of a response for one topic and one partition. */
 static void take_topic(struct answer *answer)
 {
     CHECK_INT(take_i32(answer), 1);
@@ -144,8 +144,8 @@ static void take_topic(struct answer *answer)
 int64_t broker_produce(struct broker *broker, struct bytes batch)
 {
     struct request request = request_new(broker, API_PRODUCE, PRODUCE_VERSION, batch.count);
-    put_i16(&request, -1); /* No transaction. */
-    put_i16(&request, -1); /* All acknowledge. */
+    put_i16(&request, -1); /* transactional_id */
+    put_i16(&request, -1); /* acks=all */
     put_i32(&request, TIMEOUT_S * 1000);
     put_i32(&request, 1);
     put_string(&request, BROKER_TOPIC);
@@ -166,28 +166,28 @@ int64_t broker_produce(struct broker *broker, struct bytes batch)
 struct bytes_mut broker_fetch(struct broker *broker, int64_t offset)
 {
     struct request request = request_new(broker, API_FETCH, FETCH_VERSION, 0);
-    put_i32(&request, -1);  /* No replica. */
-    put_i32(&request, 100); /* Wait so many milliseconds. */
+    put_i32(&request, -1);  /* replica_id */
+    put_i32(&request, 100); /* max_wait_ms */
     put_i32(&request, 1);
     put_i32(&request, INT32_MAX);
-    request.data[request.used++] = 0; /* Uncommitted too. */
-    put_i32(&request, 0);             /* No session. */
+    request.data[request.used++] = 0; /* isolation_level: read uncommitted */
+    put_i32(&request, 0);             /* session_id */
     put_i32(&request, -1);
     put_i32(&request, 1);
     put_string(&request, BROKER_TOPIC);
     put_i32(&request, 1);
     put_i32(&request, 0);
-    put_i32(&request, -1); /* Any epoch. */
+    put_i32(&request, -1); /* current_leader_epoch */
     put_i64(&request, offset);
     put_i64(&request, -1);
     put_i32(&request, INT32_MAX);
-    put_i32(&request, 0); /* Nothing to forget. */
+    put_i32(&request, 0); /* forgotten_topics_data */
     put_string(&request, "");
 
     struct answer answer = exchange(broker, request);
-    (void)take_i32(&answer); /* Throttle. */
+    (void)take_i32(&answer); /* throttle_time_ms */
     CHECK_INT(take_i16(&answer), 0);
-    (void)take_i32(&answer); /* Session. */
+    (void)take_i32(&answer); /* session_id */
     take_topic(&answer);
     CHECK_INT(take_i16(&answer), 0);
     (void)take(&answer, 3 * sizeof(int64_t)); /* High watermark, last stable, log start. */

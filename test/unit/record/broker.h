@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/broker - librdkafka's mock broker, and requests to it made by hand.
+ * Wraps librdkafka's mock broker, and sends it hand-encoded Produce and Fetch requests.
  *
- * The broker keeps batches as the bytes that came; so what librdkafka produced can be looked at
- * raw, and what we produced raw can be consumed by librdkafka. It listens on the loopback only, at
- * a port of the kernel's choice.
+ * The mock broker stores batches unchanged, so tests can inspect the raw bytes that librdkafka
+ * produced, and have librdkafka consume ours. It listens on an ephemeral loopback port.
  */
 #ifndef RECORD_BROKER_H
 #define RECORD_BROKER_H
@@ -16,7 +15,7 @@
 
 #define BROKER_TOPIC "judge"
 
-/* One mock cluster of one broker with one topic of one partition, and a raw connection to it. */
+/* A mock cluster with one broker and one partition, and a raw connection to it. */
 struct broker {
     rd_kafka_t *owner;
     rd_kafka_mock_cluster_t *cluster;
@@ -31,18 +30,18 @@ struct broker broker_start(void);
 /** Stop @broker. */
 void broker_stop(struct broker *broker);
 
-/** Make a client of @broker with one more setting @name = @value (NULL: none). Gives:
- * rd_kafka_destroy. */
+/** Create a librdkafka client for @broker, with the extra setting @name = @value unless @name is
+ * NULL. The caller must free it with rd_kafka_destroy. */
 rd_kafka_t *broker_client(const struct broker *broker,
                           rd_kafka_type_t type,
                           const char *name,
                           const char *value);
 
-/** Send @batch in a Produce request of version 7 and return the base offset that it was given. */
+/** Send @batch in a Produce v7 request, and return its assigned base offset. */
 int64_t broker_produce(struct broker *broker, struct bytes batch);
 
-/** Fetch from @offset with a Fetch request of version 11; return the raw records, of which there
- * may be none. Gives: free. */
+/** Send a Fetch v11 request for @offset, and return the raw batches, which may be empty. The caller
+ * must free them. */
 struct bytes_mut broker_fetch(struct broker *broker, int64_t offset);
 
 #endif /* RECORD_BROKER_H */

@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""record/judge_batch - a second decoder of record batches, slow and simple, written from the format's page alone.
+"""An independent decoder of record batches, written only from docs/reference/formats/batch.md.
 
-    check_batch.py dump FILE...          print what is in files of batches
-    check_batch.py check JUDGE_MAKE TESTDATA CORPUS
-                                         TAP: decode what judge_make wrote, the known batches, and the fuzz corpus
+    check_batch.py dump FILE...
+        print the contents of batch files
+    check_batch.py check MAKE_BATCHES TESTDATA CORPUS
+        decode the output of make_batches, the golden batches and the fuzz corpus; prints TAP
 
-It shares no line with the C code: it is the outside judge of docs/reference/formats/batch.md. Standard library only; zstd is not
-in it, and such batches are told by their header alone.
+It shares no code with the C implementation, so it checks that the documentation is accurate. It uses only the
+standard library, so only the header of a zstd batch is decoded.
 """
 import os
 import pathlib
@@ -21,7 +22,7 @@ CODECS = {0: "none", 1: "gzip", 2: "snappy", 3: "lz4", 4: "zstd"}
 
 
 def crc32c(data):
-    """Return the CRC32C of data, a bit at a time over a table made here."""
+    """Return the CRC32C of data."""
     crc = 0xFFFFFFFF
     for byte in data:
         crc = (crc >> 8) ^ CRC_TABLE[(crc ^ byte) & 0xFF]
@@ -38,7 +39,7 @@ CRC_TABLE = [crc_entry(value) for value in range(256)]
 
 
 class Reader:
-    """Bytes read from front to back; reading past the end raises."""
+    """Reads bytes sequentially, and raises at the end of the data."""
 
     def __init__(self, data):
         self.data = data
@@ -71,7 +72,7 @@ class Reader:
 
 
 def lz4_block(data, out):
-    """Unpack one LZ4 block behind what out holds."""
+    """Decompress one LZ4 block and append it to out."""
     reader = Reader(data)
     while reader.left():
         token = reader.take(1)[0]
@@ -109,7 +110,7 @@ def lz4(data):
         block = reader.take(prefix & 0x7FFFFFFF)
         if prefix >> 31:
             out += block
-        elif flags & 0x20:  # An independent block begins anew.
+        elif flags & 0x20:  # An independent block has no history.
             own = bytearray()
             lz4_block(block, own)
             out += own
@@ -177,7 +178,7 @@ def text(field):
 
 
 def records(reader, base_offset, base_timestamp, count, append_time):
-    """Return the lines of all records, which must fill the reader."""
+    """Return one line per record. The records must use all of the reader's data."""
     lines = []
     for _ in range(count):
         record = Reader(reader.take(reader.varint()))
@@ -199,7 +200,7 @@ def records(reader, base_offset, base_timestamp, count, append_time):
 
 
 def batch(reader):
-    """Take one batch off the reader and return its lines."""
+    """Decode one batch from the reader and return its lines."""
     base_offset = reader.number(8)
     body = Reader(reader.take(reader.number(4)))
     epoch = body.number(4)
@@ -248,15 +249,15 @@ def first_difference(left, right):
 
 def main_check(judge_make, testdata, corpus):
     print("1..4")
-    with tempfile.TemporaryDirectory() as folder:
-        path = pathlib.Path(folder) / "batches"
-        # In a build for a foreign machine the suite names what runs its programs.
+    with tempfile.TemporaryDirectory() as directory:
+        path = pathlib.Path(directory) / "batches"
+        # In a cross build, this is the emulator that runs the test programs.
         emulator = shlex.split(os.environ.get("PYRALOG_EMULATOR", ""))
         made = subprocess.run([*emulator, judge_make], env={**os.environ, "JUDGE_FILE": str(path)}, stdout=subprocess.DEVNULL)
         is_made = check(1, "batches are made", made.returncode == 0, f"judge_make ended with {made.returncode}")
         put_in = pathlib.Path(f"{path}.txt").read_text().splitlines()
         decoded = dump(path)
-    is_good = is_made & check(2, "what our builder and packer made is decoded",
+    is_good = is_made & check(2, "batches from the C builder and compressor are decoded",
                               put_in == decoded and len(put_in) > 1000, first_difference(put_in, decoded))
     known = []
     for line in (testdata / "golden.hex").read_text().splitlines():
@@ -267,7 +268,7 @@ def main_check(judge_make, testdata, corpus):
     plain = dump(corpus / "plain")
     differing = [path.name for path in sorted(corpus.iterdir())
                  if not path.name.startswith(("golden", "zstd")) and dump(path) != plain]
-    is_good &= check(4, "each packed form in the corpus holds the plain one's records", not differing and len(plain) > 5,
+    is_good &= check(4, "each compressed batch in the corpus has the same records as the plain one", not differing and len(plain) > 5,
                      str(differing))
     return 0 if is_good else 1
 

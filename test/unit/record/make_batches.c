@@ -1,12 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/judge_make - write random batches of ours, and a listing of what was put into them.
+ * Writes random batches to $JUDGE_FILE (seeded by $JUDGE_SEED), and a listing of their contents to
+ * $JUDGE_FILE.txt.
  *
- *   JUDGE_FILE=batches JUDGE_SEED=1 judge_make
- *
- * The listing goes to batches.txt.
- *
- * check_batch.py decodes the file with a decoder of its own and must come to the same listing.
+ * check_batch.py decodes the batches independently, and must produce the same listing.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,7 +15,7 @@
 
 enum { MEMORY_BYTES = 1 << 20, RECORDS_MAX = 60, HEADERS_MAX = 3, NOISE_BYTES = 20000 };
 
-/* What one run needs. */
+/* The generator's state and buffers. */
 struct maker {
     struct prng prng;
     uint8_t noise[NOISE_BYTES];
@@ -50,7 +47,7 @@ static struct bytes field_draw(void)
     if (kind == 0) {
         return (struct bytes){.data = NULL};
     }
-    /* Small keys, and now and then enough that the batch takes more than one LZ4 block. */
+    /* Usually small, but occasionally large enough that a batch needs several LZ4 blocks. */
     size_t count = kind == 1 ? 0 : prng_below(&maker.prng, kind == 2 ? 9000 : 90);
     return (struct bytes){.data = maker.noise + prng_below(&maker.prng, NOISE_BYTES - 9000),
                           .count = count};
@@ -83,7 +80,7 @@ static void record_draw(struct builder *builder, int64_t offset)
     (void)fprintf(maker.listing, "\n");
 }
 
-/* Seal @builder, packed or not, and return the batch. */
+/* Seal the batch, compressing it half of the time. */
 static struct bytes_mut batch_seal_either(struct builder *builder, const struct batch_stamp *stamp)
 {
     struct bytes_mut room = {maker.packed + BATCH_HEADER_BYTES, MEMORY_BYTES - BATCH_HEADER_BYTES};

@@ -7,7 +7,7 @@ record_test_sources = files(
   'test_partitioner.c',
   'test_iterator.c')
 
-# The codecs' tests hold all of them against their own libraries.
+# The codec tests compare every codec with its reference library.
 if has_zstd and dep_snappy.found()
   record_test_sources += files('pack.c', 'test_compress.c')
 endif
@@ -15,7 +15,7 @@ test('record', executable('test_record', record_test_sources,
   include_directories: include_directories('..'), implicit_include_directories: false,
   dependencies: [record_dep, case_dep, dep_lz4, dep_zlib, dep_zstd, dep_snappy]), protocol: 'tap', suite: 'unit')
 
-# librdkafka as the outside judge of the format, over its mock broker on the loopback.
+# Interoperability with librdkafka, through its mock broker.
 dep_rdkafka = dependency('rdkafka', required: false, include_type: 'system')
 if dep_rdkafka.found() and has_zstd and dep_snappy.found()
   test('record_rdkafka', executable('test_record_rdkafka', files('broker.c', 'test_rdkafka.c'),
@@ -23,7 +23,7 @@ if dep_rdkafka.found() and has_zstd and dep_snappy.found()
     dependencies: [record_dep, case_dep, dep_rdkafka]), protocol: 'tap', suite: 'unit', timeout: 120)
 endif
 
-# A second decoder, in another language, written from docs/reference/formats/batch.md alone.
+# An independent decoder in Python, written only from docs/reference/formats/batch.md.
 test('record_judge', import('python').find_installation('python3'),
   args: [files('check_batch.py'), 'check',
     executable('judge_make', files('make_batches.c'), include_directories: include_directories('..'),

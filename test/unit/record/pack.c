@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * record/pack - packing with the codecs' own libraries.
+ * Implements pack.h with zlib, libsnappy, liblz4 and libzstd.
  */
 #include "record/pack.h"
 

@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The adaptive rule: what is kept, how it backs off, what is counted.
+ * Tests adaptive compression: the savings threshold, the backoff and the counters.
  */
 #include "base/prng.h"
 #include "lib/case.h"
 #include "record/adaptive_compress.h"
 #include "record/compress.h"
 
-/* A frame around little costs more than it saves. */
 TEST(adaptive, leaves_small_batches_alone)
 {
     struct adaptive adaptive = {.backoff = 0};
@@ -18,7 +17,7 @@ TEST(adaptive, leaves_small_batches_alone)
     CHECK_INT(adaptive.counters.tried, 0);
 }
 
-/* REC-7: an eighth, to the byte. */
+/* REC-7, at the exact boundary. */
 TEST(adaptive, keeps_what_saves_an_eighth)
 {
     struct adaptive adaptive = {.backoff = 0};
@@ -35,8 +34,7 @@ TEST(adaptive, keeps_what_saves_an_eighth)
     CHECK_INT(adaptive.counters.duration_ns, 11);
 }
 
-/* REC-7: the gaps between tries of a stream that never shrinks double up to 64; the first success
- * brings every batch back. */
+/* REC-7: the interval between attempts doubles up to 64, and one success resets it. */
 TEST(adaptive, tries_ever_less_often_until_something_shrinks)
 {
     static const int gaps[] = {1, 2, 4, 8, 16, 32, 64, 64, 64};
@@ -60,7 +58,7 @@ TEST(adaptive, tries_ever_less_often_until_something_shrinks)
     CHECK(adaptive_should_try(&adaptive, 5000)); /* Back at 1 in 2. */
 }
 
-/* Together with the packer: noise is given up within the room, text is kept. */
+/* With the real compressor: random data exceeds the output limit, and text is kept. */
 TEST(adaptive, tells_noise_from_text)
 {
     static uint8_t noise[20000];

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The batch header: golden bytes, every flipped bit, every broken rule.
+ * Tests the batch header against golden bytes, single-bit corruption, and every validation rule.
  */
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -25,8 +25,7 @@ static enum pyr_err check(struct bytes data, struct batch_header *ret_header)
 
 #define GOLDEN(name) ((struct bytes){.data = (name), .count = sizeof(name)})
 
-/* One field of BATCH1 set to something else, sealed so that the crc is right, and what becomes of
- * it. */
+/* A variant of golden_batch1 with a valid CRC, and its expected validation result. */
 struct rule_case {
     const char *name;
     struct batch_header header;
@@ -44,7 +43,7 @@ static enum pyr_err check_sealed(const struct batch_header *header, struct batch
 {
     uint8_t data[sizeof golden_batch1];
     memcpy(data, golden_batch1, sizeof data);
-    /* By hand and not by batch_seal, which refuses to make a bad batch. */
+    /* Patch the fields by hand, because batch_seal asserts on an invalid header. */
     struct batch_header plain = *header;
     plain.attributes = 0;
     plain.last_offset_delta = 1;
@@ -61,7 +60,6 @@ static enum pyr_err check_sealed(const struct batch_header *header, struct batch
 
 /* -- batch_header_read -- */
 
-/* The bytes of another program's batch mean what that program meant. */
 TEST(batch_header_read, decodes_each_field_of_a_known_batch)
 {
     struct batch_header header;
@@ -85,7 +83,6 @@ TEST(batch_header_read, decodes_each_field_of_a_known_batch)
     CHECK_INT(batch_offset_end(&header), 3);
 }
 
-/* A marker of a transaction is told from users' records. */
 TEST(batch_header_read, knows_a_control_batch)
 {
     struct batch_header header;
@@ -99,11 +96,12 @@ TEST(batch_header_read, knows_a_control_batch)
     CHECK_INT(batch_check_produced(&header, NULL), PYR_ERR_INVALID);
 }
 
-/* A reader at the tail of a file must know "not all here yet" from "not a batch". */
+/* A reader at the end of a file must be able to distinguish an incomplete batch from a corrupt
+ * one. */
 TEST(batch_header_read, asks_for_more_at_every_truncation)
 {
     for (size_t count = 0; count < sizeof golden_batch1; count++) {
-        /* Memory of exactly this size, so that a sanitizer sees a read past it. */
+        /* Allocate the exact size, so that ASan detects overreads. */
         uint8_t *data = malloc(count + (count == 0));
         CHECK(data);
         memcpy(data, golden_batch1, count);
@@ -117,7 +115,7 @@ TEST(batch_header_read, asks_for_more_at_every_truncation)
     }
 }
 
-/* Lengths that would make a caller read backwards, or reserve gigabytes. */
+/* These lengths would make a caller read backward or allocate gigabytes. */
 TEST(batch_header_read, refuses_lengths_out_of_bounds)
 {
     static const struct {
@@ -148,8 +146,8 @@ TEST(batch_header_read, refuses_lengths_out_of_bounds)
 
 /* -- batch_verify -- */
 
-/* REC-1: one flipped bit anywhere is found, but for the fields in front of the checksum, which are
- * listed here by name: others' checksums cover those. */
+/* REC-1: every flipped bit is detected, except in the base offset and the epoch, which other
+ * checksums cover. */
 TEST(batch_verify, finds_every_flipped_bit_under_the_crc)
 {
     size_t found = 0;
@@ -165,7 +163,7 @@ TEST(batch_verify, finds_every_flipped_bit_under_the_crc)
         bool is_base_offset = position < BATCH_LENGTH_POSITION;
         bool is_epoch = position >= BATCH_EPOCH_POSITION && position < BATCH_MAGIC_POSITION;
         if (is_epoch || is_base_offset) {
-            /* The sign bit of the offset is refused; the rest is for the segment's digest. */
+            /* A negative offset is rejected; the segment's digest catches the rest. */
             CHECK_INT(err, bit == 7 ? PYR_ERR_INVALID : PYR_OK);
         } else {
             CHECK(err != PYR_OK);
@@ -175,16 +173,15 @@ TEST(batch_verify, finds_every_flipped_bit_under_the_crc)
     CHECK_INT(found, (sizeof golden_batch1 - 12) * 8);
 }
 
-/* A batch that nobody damaged may still contradict itself. */
 TEST(batch_verify, refuses_what_contradicts_itself)
 {
     struct batch_header good = golden_header();
     struct rule_case cases[] = {
-        {"as it is", good, PYR_OK},
+        {"unmodified", good, PYR_OK},
         {"codec 5", good, PYR_ERR_UNSUPPORTED},
         {"reserved bit 7", good, PYR_ERR_INVALID},
         {"reserved bit 15", good, PYR_ERR_INVALID},
-        {"packed control", good, PYR_ERR_INVALID},
+        {"compressed control batch", good, PYR_ERR_INVALID},
         {"negative delta", good, PYR_ERR_INVALID},
         {"more records than offsets", good, PYR_ERR_INVALID},
         {"negative count", good, PYR_ERR_INVALID},
@@ -221,15 +218,15 @@ TEST(batch_verify, refuses_what_contradicts_itself)
 
 /* -- batch_check_produced -- */
 
-/* What compaction may leave, a client may not send. */
+/* A producer may not send some batches that compaction can create. */
 TEST(batch_check_produced, holds_clients_to_more)
 {
     struct batch_header good = golden_header();
     struct rule_case cases[] = {
-        {"as it is", good, PYR_OK},          {"hole", good, PYR_ERR_INVALID},
+        {"unmodified", good, PYR_OK},        {"hole", good, PYR_ERR_INVALID},
         {"empty", good, PYR_ERR_INVALID},    {"control", good, PYR_ERR_INVALID},
         {"horizon", good, PYR_ERR_INVALID},  {"no sequence", good, PYR_ERR_INVALID},
-        {"no epoch", good, PYR_ERR_INVALID}, {"whole identity", good, PYR_OK},
+        {"no epoch", good, PYR_ERR_INVALID}, {"all producer fields", good, PYR_OK},
     };
     cases[1].header.last_offset_delta = 2;
     cases[2].header.record_count = 0;
@@ -249,7 +246,7 @@ TEST(batch_check_produced, holds_clients_to_more)
 
 /* -- Patching -- */
 
-/* REC-2: the leader patches twelve bytes and leaves the checksum as the client made it. */
+/* REC-2. */
 TEST(batch_set_offset_and_epoch, keeps_the_crc)
 {
     uint8_t data[sizeof golden_batch1];
@@ -267,7 +264,6 @@ TEST(batch_set_offset_and_epoch, keeps_the_crc)
                 sizeof data - BATCH_MAGIC_POSITION);
 }
 
-/* A log that stamps records itself changes bytes under the crc, so the crc is made anew. */
 TEST(batch_set_append_time, seals_the_batch_again)
 {
     uint8_t data[sizeof golden_batch1];
@@ -281,7 +277,6 @@ TEST(batch_set_append_time, seals_the_batch_again)
     CHECK_INT(header.max_timestamp, GOLDEN_TIMESTAMP + 9);
 }
 
-/* Sealing the same fields over the same records gives the other program's bytes. */
 TEST(batch_seal, gives_the_golden_bytes)
 {
     struct batch_header header = golden_header();

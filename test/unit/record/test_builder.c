@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The builder: golden bytes, what does not fit, and the forms that compaction and markers need.
+ * Tests the batch builder: golden bytes, full buffers, control batches and rewriting for
+ * compaction.
  */
 #include "base/endian.h"
 #include "lib/case.h"
@@ -54,7 +55,6 @@ static void seal_without_records(void *ctx)
 
 /* -- builder_add, builder_seal -- */
 
-/* What other programs encode, we encode to the same bytes. */
 TEST(builder_seal, gives_the_golden_bytes)
 {
     struct fixture *fixture = fixture_new();
@@ -68,7 +68,7 @@ TEST(builder_seal, gives_the_golden_bytes)
     CHECK_BYTES(batch.data, golden_batch1, sizeof golden_batch1);
 }
 
-/* A transaction's marker as Kafka's coordinator writes it. */
+/* A transaction marker, as written by Kafka's coordinator. */
 TEST(builder_add_control, gives_the_golden_marker)
 {
     struct fixture *fixture = fixture_new();
@@ -88,8 +88,7 @@ TEST(builder_add_control, gives_the_golden_marker)
     CHECK_BYTES(batch.data, golden_abort, sizeof golden_abort);
 }
 
-/* REC-5: the record that does not fit changes nothing, at every size of the room, and no byte
- * behind the room is touched. */
+/* REC-5, for every buffer size. No byte past the last record may be written. */
 TEST(builder_add, refuses_what_does_not_fit_and_stays_as_it_was)
 {
     struct record record = {.timestamp = 5,
@@ -116,7 +115,6 @@ TEST(builder_add, refuses_what_does_not_fit_and_stays_as_it_was)
     }
 }
 
-/* A refused record says how large it was and what room there is. */
 TEST(builder_add, names_the_sizes_when_it_refuses)
 {
     uint8_t memory[BATCH_HEADER_BYTES + 10];
@@ -127,10 +125,9 @@ TEST(builder_add, names_the_sizes_when_it_refuses)
 
     CHECK_INT(builder_add(&builder, &record, &error), PYR_ERR_TOO_LARGE);
 
-    CHECK_TEXT(error.message, "record of 17 bytes, room for 10");
+    CHECK_TEXT(error.message, "record of 17 bytes does not fit in the 10 bytes left in the batch");
 }
 
-/* The bound that callers size their memory by. */
 TEST(builder_record_bytes_max, is_never_below_the_truth)
 {
     static uint8_t value[40000];
@@ -150,7 +147,7 @@ TEST(builder_record_bytes_max, is_never_below_the_truth)
     }
 }
 
-/* Neither Kafka nor we know a batch without records, unless compaction left it so. */
+/* Only compaction may produce an empty batch. */
 TEST(builder_seal, aborts_without_records)
 {
     struct fixture *fixture = fixture_new();
@@ -158,7 +155,6 @@ TEST(builder_seal, aborts_without_records)
     EXPECT_ABORT(seal_without_records, &fixture->builder);
 }
 
-/* Producer identity and flags stand in the header. */
 TEST(builder_seal, stamps_the_batch)
 {
     struct fixture *fixture = fixture_new();
@@ -184,7 +180,7 @@ TEST(builder_seal, stamps_the_batch)
 
 /* -- builder_init_from, builder_add_encoded -- */
 
-/* Continue BATCH1 with those of its records whose bit is set, as compaction does. */
+/* Rewrite golden_batch1 with only the records in @kept_bits, as compaction does. */
 static struct bytes_mut compact(struct builder *builder,
                                 struct bytes_mut memory,
                                 unsigned kept_bits)
@@ -206,8 +202,8 @@ static struct bytes_mut compact(struct builder *builder,
     return builder_seal(builder, &BATCH_STAMP_NONE);
 }
 
-/* Compaction keeps some records as they are; the batch keeps offsets, base time and identity, so
- * that producers' sequences can be read from it still. */
+/* The batch must keep its offset range and base timestamp, so that producer sequence numbers can
+ * still be derived from it. */
 TEST(builder_add_encoded, keeps_what_compaction_must_keep)
 {
     for (unsigned kept_bits = 0; kept_bits < 4; kept_bits++) {

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Packing and unpacking: every codec's own library on the other side, bombs, and damage. Goes
- * through record/compress.c, record/codec_lz4.c, record/codec_gzip.c, record/codec_snappy.c and
- * record/codec_zstd.c.
+ * Tests compression and decompression against each codec's reference library, and with
+ * decompression bombs and corrupt input. Covers record/compress.c, record/codec_lz4.c,
+ * record/codec_gzip.c, record/codec_snappy.c and record/codec_zstd.c.
  */
 #include <lz4frame.h>
 
@@ -21,11 +21,10 @@
 
 enum { GUARD_BYTES = 64, GUARD = 0xa7 };
 
-/* LZ4 wants some room more than it fills. */
+/* LZ4 needs slightly more output space than it uses. */
 enum { MARGIN_BYTES = 32 };
 
-/* Memory of exactly some bytes with a guard behind, so that a write past it is seen without a
- * sanitizer too. */
+/* Allocate a buffer followed by guard bytes, to detect overruns even without a sanitizer. */
 static struct bytes_mut guarded(size_t count)
 {
     struct bytes_mut memory = {.data = malloc(count + GUARD_BYTES), .count = count};
@@ -47,7 +46,7 @@ static struct bytes view(struct bytes_mut memory)
     return (struct bytes){.data = memory.data, .count = memory.count};
 }
 
-/* Text-like bytes: noise among repeats, @noise_share of 8. */
+/* Generate repetitive data in which @noise_share of every 8 bytes are random. */
 static struct bytes_mut text_make(size_t count, uint64_t seed, unsigned noise_share)
 {
     struct bytes_mut text = {.data = malloc(count + 1), .count = count};
@@ -60,7 +59,7 @@ static struct bytes_mut text_make(size_t count, uint64_t seed, unsigned noise_sh
     return text;
 }
 
-/* Unpack into memory of @room bytes and hold it against @expected if it succeeds. */
+/* Decompress into a buffer of @room bytes and, on success, compare the result with @expected. */
 static enum pyr_err unpack(enum batch_codec codec,
                            struct bytes packed,
                            size_t room,
@@ -87,7 +86,8 @@ static const size_t sizes[] = {0, 1, 100, 4096, 65535, 65536, 65537, 200000, 500
 
 /* -- compress_unpack -- */
 
-/* Pack @text in @way and have it back, with as much memory as was told, as needed, and less. */
+/* Compress @text, and decompress it into buffers of the reported bound, the exact size, and one
+ * byte less. */
 static void round_trip(enum pack_way way, struct bytes_mut text)
 {
     struct bytes_mut packed = pack(way, view(text));
@@ -103,8 +103,6 @@ static void round_trip(enum pack_way way, struct bytes_mut text)
     free(packed.data);
 }
 
-/* Whatever a client packed, in any of its forms and sizes, comes back; memory of the size that was
- * told is enough, and one byte less than needed is refused without a write past it. */
 TEST(compress_unpack, reads_what_each_codecs_own_library_packed)
 {
     for (size_t nth = 0; nth < sizeof sizes / sizeof sizes[0]; nth++) {
@@ -118,7 +116,6 @@ TEST(compress_unpack, reads_what_each_codecs_own_library_packed)
     }
 }
 
-/* A batch that another program packed, from header to records. */
 TEST(compress_unpack, reads_the_golden_batch)
 {
     struct bytes data = {golden_batch_lz4, sizeof golden_batch_lz4};
@@ -148,7 +145,6 @@ TEST(compress_unpack, reads_the_golden_batch)
     CHECK_TEXT(expected, "pyralog-pyralog-pyralog-3");
 }
 
-/* One frame to its last byte: what is left over would be bytes that nobody ever looks at. */
 TEST(compress_unpack, refuses_bytes_left_over_and_bytes_missing)
 {
     struct bytes_mut text = text_make(3000, 5, 2);
@@ -161,13 +157,13 @@ TEST(compress_unpack, refuses_bytes_left_over_and_bytes_missing)
 
         CHECK_INT(unpack(codec, view(longer), 200000, view(text)), PYR_ERR_CORRUPT);
         guarded_free(longer);
-        longer = guarded(2 * packed.count); /* Two frames, each of them good. */
+        longer = guarded(2 * packed.count); /* Two valid frames. */
         memcpy(longer.data, packed.data, packed.count);
         memcpy(longer.data + packed.count, packed.data, packed.count);
         CHECK_INT(unpack(codec, view(longer), 200000, view(text)), PYR_ERR_CORRUPT);
         for (size_t count = 0; count < packed.count; count++) {
-            /* Java's snappy has no end mark: cut between blocks, nothing is missed, and the batch's
-             * crc and record count are what finds it. */
+            /* Java's snappy format has no end mark, so truncation between blocks is detected only
+             * by the batch's CRC and record count. */
             bool is_between = way == PACK_WAY_SNAPPY_JAVA && count == 16;
             uint8_t *cut = malloc(count + 1);
             CHECK(cut);
@@ -183,7 +179,7 @@ TEST(compress_unpack, refuses_bytes_left_over_and_bytes_missing)
     free(text.data);
 }
 
-/* Unpack @packed into @out whatever becomes of it. */
+/* Decompress corrupt input, which may succeed or fail. */
 static void unpack_damaged(enum batch_codec codec,
                            struct bytes packed,
                            struct bytes_mut workspace,
@@ -195,7 +191,7 @@ static void unpack_damaged(enum batch_codec codec,
     }
 }
 
-/* REC-6: damage is found or harmless; no write leaves the memory (guards, and sanitizers). */
+/* REC-6, checked by the guard bytes and the sanitizers. */
 TEST(compress_unpack, stays_inside_whatever_bit_is_flipped)
 {
     struct bytes_mut text = text_make(700, 9, 1);
@@ -216,8 +212,8 @@ TEST(compress_unpack, stays_inside_whatever_bit_is_flipped)
     free(text.data);
 }
 
-/* A bomb: 200 MB of zeros take a few KB. The one that says so is refused before a byte is written,
- * the one that does not is refused at the limit. */
+/* 200 MB of zeros compress to very little. A declared size is rejected up front, and an undeclared
+ * one at the output limit. */
 TEST(compress_unpack, refuses_bombs)
 {
     struct bytes_mut zeros = {.data = calloc(1, 3 * (size_t)BATCH_UNPACKED_BYTES_MAX),
@@ -240,8 +236,7 @@ TEST(compress_unpack, refuses_bombs)
     free(zeros.data);
 }
 
-/* The optional checksums of a frame are looked at: the content's last four bytes, and the four
- * behind the only block. */
+/* Corrupts the content checksum (the last four bytes), and then the block checksum. */
 TEST(compress_unpack, checks_what_a_frame_says_of_its_content)
 {
     struct bytes_mut text = text_make(3000, 5, 2);
@@ -258,7 +253,7 @@ TEST(compress_unpack, checks_what_a_frame_says_of_its_content)
     free(text.data);
 }
 
-/* A frame that declares little and brings much is damage, not a large batch. */
+/* A wrong declared size is reported as corruption, unless it exceeds the buffer. */
 TEST(compress_unpack, refuses_a_frame_that_declares_another_count)
 {
     struct bytes_mut text = text_make(3000, 5, 2);
@@ -276,7 +271,7 @@ TEST(compress_unpack, refuses_a_frame_that_declares_another_count)
     free(text.data);
 }
 
-/* A frame of a kind that nobody has agreed on, its header's check being right. */
+/* The header checksum is valid in each case. */
 TEST(compress_unpack, refuses_frames_of_unknown_kinds)
 {
     static const struct {
@@ -302,7 +297,6 @@ TEST(compress_unpack, refuses_frames_of_unknown_kinds)
     free(text.data);
 }
 
-/* The numbers 5 to 7 are no codecs, and "none" is not packed. */
 TEST(compress_unpack, refuses_codecs_that_do_not_exist)
 {
     for (int codec = 5; codec <= 7; codec++) {
@@ -315,8 +309,8 @@ TEST(compress_unpack, refuses_codecs_that_do_not_exist)
 
 /* -- compress_pack -- */
 
-/* LZ4's own frame reader takes what we pack, and so does ours; each frame is of independent 64 KiB
- * blocks (FLG bit 5), which is what Java insists on, above one block too. */
+/* Both liblz4 and our decoder must accept the frames. They must use independent 64 KiB blocks (FLG
+ * bit 5), which Kafka's Java client requires. */
 TEST(compress_pack, makes_frames_that_others_read)
 {
     for (size_t nth = 0; nth < sizeof sizes / sizeof sizes[0]; nth++) {
@@ -350,7 +344,8 @@ TEST(compress_pack, makes_frames_that_others_read)
     }
 }
 
-/* Pack into ever more room: no write past it, and the same bytes once it is enough. */
+/* Compress into buffers of increasing size. There must be no overrun, and the same output once it
+ * fits. */
 static void pack_into_every_room(unsigned noise_share)
 {
     struct bytes_mut text = text_make(70000, 3, noise_share);
@@ -379,8 +374,7 @@ static void pack_into_every_room(unsigned noise_share)
     free(text.data);
 }
 
-/* Short room is how the adaptive rule stops a useless try. Noise is stored as it is, which is
- * another way to run past the room. */
+/* Adaptive compression relies on this to stop early. Random data takes the stored-block path. */
 TEST(compress_pack, stops_at_the_room_given)
 {
     pack_into_every_room(4);

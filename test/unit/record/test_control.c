@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The catalogue of control batches: record/control.c.
+ * Tests the encoding and decoding of control batches. Covers record/control.c.
  */
 #include "base/endian.h"
 #include "lib/case.h"
@@ -9,7 +9,7 @@
 
 #define GOLDEN(name) ((struct bytes){(name), sizeof(name)})
 
-/* Build @control at @offset in @epoch, and read it back. */
+/* Build the batch for @control at @offset in @epoch. */
 static struct bytes_mut build(uint8_t *memory,
                               const struct control *control,
                               int64_t offset,
@@ -30,7 +30,7 @@ static bool parse(struct bytes batch, struct control *ret_control)
     return control_read(batch, &header, ret_control);
 }
 
-/* The formats stand for ever: each type gives the bytes of another encoder. */
+/* The on-disk format must not change. */
 TEST(control_build, gives_the_golden_bytes)
 {
     const struct control clock = {.type = CONTROL_CLOCK, .as.clock_ms = GOLDEN_TIMESTAMP};
@@ -88,7 +88,7 @@ TEST(control_read, gives_what_was_built)
     CHECK_INT(control.as.gap.epoch, 1025);
 }
 
-/* Kafka's own markers, users' batches, and what a later program writes are none of ours. */
+/* Kafka's transaction markers, data batches, and unknown versions or lengths are all ignored. */
 TEST(control_read, passes_over_what_is_not_ours)
 {
     struct control control = {.type = CONTROL_GAP};
@@ -125,7 +125,7 @@ TEST(control_read, passes_over_what_is_not_ours)
     CHECK_INT(control.type, CONTROL_GAP); /* Untouched. */
 }
 
-/* A refusal without a producer, or a gap of nothing, is damage of a kind that no checksum finds. */
+/* These batches have valid checksums but impossible values. */
 TEST(control_read, refuses_what_cannot_be)
 {
     static const struct control rows[] = {

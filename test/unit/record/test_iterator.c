@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The walk: golden records, what was built comes back (against an obvious oracle: the list that was
- * added), and bytes that lie.
+ * Tests the record iterator with golden batches, random round trips through the builder, and
+ * malformed input.
  */
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -31,7 +31,8 @@ static void check_field(struct bytes actual, struct bytes expected)
     CHECK(bytes_equal(actual, expected));
 }
 
-/* Null, empty, short, and now and then long enough for three bytes of length. */
+/* Return a null, empty or short field, or occasionally one whose length needs a three-byte
+ * varint. */
 static struct bytes random_field(struct prng *prng, const uint8_t *noise)
 {
     uint64_t kind = prng_below(prng, 20);
@@ -53,7 +54,6 @@ static int64_t random_timestamp(struct prng *prng)
 
 /* -- Golden batches -- */
 
-/* Another program's records, with a null key, a header, and times from deltas. */
 TEST(walk, reads_the_golden_records)
 {
     struct batch_header header;
@@ -82,7 +82,6 @@ TEST(walk, reads_the_golden_records)
     CHECK_INT(walk_end(&walk, NULL), PYR_OK);
 }
 
-/* Where the log gives the time, the producer's times are not told. */
 TEST(walk, tells_the_append_time_if_the_batch_has_one)
 {
     uint8_t data[sizeof golden_batch1];
@@ -99,9 +98,9 @@ TEST(walk, tells_the_append_time_if_the_batch_has_one)
     CHECK_INT(walk_end(&walk, NULL), PYR_OK);
 }
 
-/* -- Against the oracle -- */
+/* -- Round trips -- */
 
-/* The list that was added: the oracle. */
+/* The records that were added, to compare against. */
 struct oracle {
     uint8_t noise[10000];
     struct record records[RECORDS_MAX];
@@ -110,7 +109,7 @@ struct oracle {
     int64_t max_timestamp;
 };
 
-/* Draw a list of records and add as many of them to @builder as fit. */
+/* Generate random records, and add as many as fit to @builder. */
 static void oracle_draw(struct oracle *oracle, struct prng *prng, struct builder *builder)
 {
     size_t count = 1 + prng_below(prng, RECORDS_MAX);
@@ -152,7 +151,7 @@ static void check_record(const struct record_view *view, const struct record *re
     CHECK_INT(nth, record->header_count);
 }
 
-/* REC-5: whatever is added comes back, null and empty and times before the first one too. */
+/* REC-5, including null and empty fields and negative timestamp deltas. */
 TEST(walk, gives_back_what_the_builder_was_given)
 {
     static struct oracle oracle;
@@ -180,10 +179,10 @@ TEST(walk, gives_back_what_the_builder_was_given)
     }
 }
 
-/* -- Bytes that lie -- */
+/* -- Malformed input -- */
 
-/* REC-3, REC-4: every flipped bit in the records, with nobody checking a checksum in front: the
- * walk ends, stays inside, and every view lies inside. */
+/* REC-3, REC-4: without a checksum to catch it, a flipped bit must still not cause an out-of-bounds
+ * view or an endless loop. */
 TEST(walk, stays_inside_whatever_bit_is_flipped)
 {
     struct batch_header header;
@@ -209,11 +208,10 @@ TEST(walk, stays_inside_whatever_bit_is_flipped)
         refused += walk_end(&walk, NULL) == PYR_ERR_CORRUPT;
         free(data);
     }
-    /* Every flip of a length or a count is refused; those of payload and deltas need not be. */
+    /* Flips in lengths and counts are rejected; flips in payloads and deltas may not be. */
     CHECK(refused > records_bytes * 2);
 }
 
-/* Truncated records end in an error, not in a shorter batch. */
 TEST(walk, refuses_every_truncation)
 {
     struct batch_header header;
@@ -234,7 +232,7 @@ TEST(walk, refuses_every_truncation)
     }
 }
 
-/* Records with one thing wrong each. The header says one record, last offset delta 5. */
+/* Each case has at most one defect. The header declares one record and a last offset delta of 5. */
 TEST(walk, refuses_records_that_lie)
 {
     static const struct {
@@ -249,8 +247,8 @@ TEST(walk, refuses_records_that_lie)
         CASE("empty key and value", "\x0c\0\0\0\0\0\0", PYR_OK),
         CASE("attributes are ignored", "\x0c\7\0\0\1\1\0", PYR_OK),
         CASE("overlong varint within its type", "\x0e\0\0\0\x81\0\1\0", PYR_OK),
-        CASE("left over in the record", "\x0e\0\0\0\1\1\0\0", PYR_ERR_CORRUPT),
-        CASE("left over behind it", "\x0c\0\0\0\1\1\0\0", PYR_ERR_CORRUPT),
+        CASE("trailing byte in the record", "\x0e\0\0\0\1\1\0\0", PYR_ERR_CORRUPT),
+        CASE("trailing byte after the record", "\x0c\0\0\0\1\1\0\0", PYR_ERR_CORRUPT),
         CASE("length too short", "\x0a\0\0\0\1\1\0", PYR_ERR_CORRUPT),
         CASE("length too long", "\x0e\0\0\0\1\1\0", PYR_ERR_CORRUPT),
         CASE("length negative", "\x0b\0\0\0\1\1\0", PYR_ERR_CORRUPT),
@@ -290,7 +288,6 @@ TEST(walk, refuses_records_that_lie)
     }
 }
 
-/* The error names the record and the byte, so that a dump can show it. */
 TEST(walk, names_the_place_of_the_first_mistake)
 {
     struct batch_header header = {.base_offset = 40, .record_count = 2, .last_offset_delta = 1};
@@ -304,18 +301,18 @@ TEST(walk, names_the_place_of_the_first_mistake)
     CHECK(!walk_next(&walk, &view));
 
     CHECK_INT(walk_end(&walk, &error), PYR_ERR_CORRUPT);
-    CHECK_TEXT(error.message, "record 1 of the batch at offset 40, at byte 7: its offset does not "
-                              "follow, or passes the batch's last");
+    CHECK_TEXT(error.message, "record 1 of the batch at offset 40, at byte 7: record offset does "
+                              "not increase, or exceeds the batch's last offset");
 }
 
 /* -- pyr.ttl -- */
 
-/* Only a plain decimal number is a time to live; anything else is as if it were not there. */
+/* A TTL header that is not a plain decimal number is ignored. */
 TEST(record_ttl_ms, reads_decimal_milliseconds)
 {
     static const struct {
-        const char *text; /* NULL: a null value. */
-        int64_t expected; /* -1: none. */
+        const char *text; /* NULL for a null value. */
+        int64_t expected; /* -1 for no TTL. */
     } cases[] = {
         {"60000", 60000},
         {"0", 0},

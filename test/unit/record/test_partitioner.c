@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The partitioner against the vectors of Kafka's own tests.
+ * Tests the partitioner against the test vectors of Kafka's Java client.
  */
 #include "lib/case.h"
 #include "record/partitioner.h"
 
-/* REC-8: UtilsTest.testMurmur2 of Kafka's clients. */
+/* REC-8. The vectors are from Kafka's UtilsTest.testMurmur2. */
 TEST(partitioner_murmur2, gives_kafkas_known_answers)
 {
     static const struct {

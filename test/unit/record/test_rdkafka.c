@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * An outside judge: librdkafka makes batches that we read, and reads batches that we make.
+ * Interoperability tests: we decode batches from librdkafka, and librdkafka consumes ours.
  *
- * The path is librdkafka's producer -> its mock broker -> our raw Fetch -> our reader, and our
- * builder -> our raw Produce -> the mock broker -> librdkafka's consumer with its own check of the
- * CRC. Nothing of ours is between its encoder and our decoder, or the other way round.
+ *   librdkafka producer -> mock broker -> raw Fetch -> our decoder
+ *   our builder -> raw Produce -> mock broker -> librdkafka consumer (with CRC checks)
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,7 +21,7 @@ enum { RECORD_COUNT = 700, VALUE_BYTES_MAX = 400, CONSUME_MS = 20000 };
 
 #define TIMESTAMP INT64_C(1700000000000)
 
-/* -- The records that go both ways: the n-th is the same on either side. -- */
+/* -- Sample records, used in both directions -- */
 
 struct sample {
     char key[32];
@@ -31,7 +30,8 @@ struct sample {
     struct record record;
 };
 
-/* Null keys, tombstones, empty ones, headers with null values, times out of order. */
+/* The samples include null keys, tombstones, empty values, null header values and out-of-order
+ * timestamps. */
 static void sample_make(struct sample *sample, int64_t number)
 {
     memset(sample, 0, sizeof *sample);
@@ -56,7 +56,7 @@ static void check_field(struct bytes actual, struct bytes expected)
     CHECK(bytes_equal(actual, expected));
 }
 
-/* -- Theirs, read by us -- */
+/* -- Produced by librdkafka, decoded by us -- */
 
 static rd_kafka_headers_t *theirs_headers(const struct sample *sample)
 {
@@ -95,9 +95,9 @@ static void theirs_produce(const struct broker *broker, const char *codec)
     rd_kafka_destroy(producer);
 }
 
-/* Walk one batch of theirs against the samples from @number on; return the next number. It is
- * packed with @codec, or not at all, since librdkafka leaves plain what does not shrink; those that
- * are packed are counted. */
+/* Compare one librdkafka batch with the samples starting at @number, and return the next number.
+ * librdkafka leaves a batch uncompressed if it does not shrink, so the batches that use @codec are
+ * counted. */
 static int64_t theirs_walk(struct bytes data,
                            enum batch_codec codec,
                            int64_t number,
@@ -173,39 +173,35 @@ static void theirs_check(const char *name, enum batch_codec codec)
     broker_stop(&broker);
 }
 
-/* What librdkafka encodes and does not pack. */
 TEST(theirs, is_read_when_plain)
 {
     theirs_check("none", BATCH_CODEC_NONE);
 }
 
-/* librdkafka's LZ4 frames. */
 TEST(theirs, is_read_when_lz4)
 {
     theirs_check("lz4", BATCH_CODEC_LZ4);
 }
 
-/* librdkafka's use of zlib. */
 TEST(theirs, is_read_when_gzip)
 {
     theirs_check("gzip", BATCH_CODEC_GZIP);
 }
 
-/* librdkafka's own snappy encoder, raw blocks. */
+/* librdkafka has its own snappy encoder, which writes raw blocks. */
 TEST(theirs, is_read_when_snappy)
 {
     theirs_check("snappy", BATCH_CODEC_SNAPPY);
 }
 
-/* librdkafka's use of zstd. */
 TEST(theirs, is_read_when_zstd)
 {
     theirs_check("zstd", BATCH_CODEC_ZSTD);
 }
 
-/* -- Ours, read by them -- */
+/* -- Produced by us, consumed by librdkafka -- */
 
-/* Consume the samples up to @count with librdkafka, its check of the CRC on. */
+/* Consume @count samples with librdkafka, with CRC checks enabled. */
 static void ours_consume(const struct broker *broker, int64_t count)
 {
     rd_kafka_t *consumer = broker_client(broker, RD_KAFKA_CONSUMER, "check.crcs", "true");
@@ -224,7 +220,7 @@ static void ours_consume(const struct broker *broker, int64_t count)
         check_field((struct bytes){message->key, message->key_len}, sample.record.key);
         check_field((struct bytes){message->payload, message->len}, sample.record.value);
         rd_kafka_headers_t *headers = NULL;
-        (void)rd_kafka_message_headers(message, &headers); /* Fails where there are none. */
+        (void)rd_kafka_message_headers(message, &headers); /* Fails if there are no headers. */
         CHECK_INT(headers ? rd_kafka_header_cnt(headers) : 0, sample.record.header_count);
         for (size_t nth = 0; nth < sample.record.header_count; nth++) {
             const char *name = NULL;
@@ -240,7 +236,7 @@ static void ours_consume(const struct broker *broker, int64_t count)
     rd_kafka_destroy(consumer);
 }
 
-/* Build batches of @batch_count samples each, packed by @seal, and have them consumed. */
+/* Produce batches of @batch_count samples, sealed by @seal, and consume them with librdkafka. */
 static void ours_check(int64_t batch_count, struct bytes_mut (*seal)(struct builder *builder))
 {
     struct broker broker = broker_start();
@@ -293,7 +289,6 @@ static struct bytes_mut seal_lz4(struct builder *builder)
     return out;
 }
 
-/* Our encoding and our checksum. */
 TEST(ours, is_consumed_when_plain)
 {
     ours_check(100, seal_plain);
@@ -311,7 +306,7 @@ TEST(ours, is_consumed_when_lz4)
     ours_check(100, seal_lz4);
 }
 
-/* Several blocks: where linked blocks would hide in small tests. */
+/* Several blocks, which would expose the use of linked blocks. */
 TEST(ours, is_consumed_when_lz4_and_large)
 {
     ours_check(2000, seal_lz4);
