@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/commands - finding a command by its words, and the list of all.
- */
 #include "cli/commands.h"
 
 #include <string.h>
 
 #include "base/assert.h"
 
-/* Where the words of a command begin: behind "pyralog ". */
+/* Length of the "pyralog " prefix of a command's name. */
 #define PROGRAM_BYTES (sizeof "pyralog " - 1)
 
 enum {
@@ -16,7 +13,7 @@ enum {
     NAMES_MAX = 32,
 };
 
-/* In the order of the help; those of one noun stand together. */
+/* In help order. Commands with the same first word must be adjacent. */
 static const struct args_command *const commands[] = {
     &dev_command,
     &serve_command,
@@ -52,16 +49,15 @@ static const struct args_command *const commands[] = {
     NULL,
 };
 
-/* What the commands of a noun are for. */
 static const struct {
     const char *noun;
     const char *summary;
 } nouns[] = {
-    {"topic", "make, look at and delete the topics of a cluster"},
-    {"group", "look at groups of consumers, and where they read"},
-    {"cluster", "look after a cluster"},
-    {"config", "look at a node's configuration, without a node"},
-    {"log", "look after the logs of a store, while nobody has it open"},
+    {"topic", "create, inspect and delete topics"},
+    {"group", "manage consumer groups and their offsets"},
+    {"cluster", "inspect and administer a cluster"},
+    {"config", "validate and print a node's configuration"},
+    {"log", "inspect and repair a data directory offline"},
 };
 
 const struct args_command *commands_at(size_t index)
@@ -99,8 +95,7 @@ bool commands_has_noun(const char *noun)
     return false;
 }
 
-/* Complain about @typed, which is word number @number behind the noun @noun (NULL for the first).
- */
+/* Report @typed as an unknown subcommand of @noun, or as an unknown command if @noun is NULL. */
 static enum pyr_err word_unknown(const char *noun, const char *typed, struct pyr_error *reterr)
 {
     char words[NAMES_MAX][WORD_BYTES];
@@ -122,9 +117,8 @@ static enum pyr_err word_unknown(const char *noun, const char *typed, struct pyr
         return err_set(reterr, PYR_ERR_INVALID, "unknown command '%s%s%s', did you mean '%s%s%s'?",
                        noun ? noun : "", blank, typed, noun ? noun : "", blank, near);
     }
-    return err_set(reterr, PYR_ERR_INVALID,
-                   "unknown command '%s%s%s'; pyralog%s%s --help lists them", noun ? noun : "",
-                   blank, typed, blank, noun ? noun : "");
+    return err_set(reterr, PYR_ERR_INVALID, "unknown command '%s%s%s'; see pyralog%s%s --help",
+                   noun ? noun : "", blank, typed, blank, noun ? noun : "");
 }
 
 enum pyr_err commands_find(int argc,
@@ -152,7 +146,7 @@ enum pyr_err commands_find(int argc,
         return word_unknown(NULL, argv[0], reterr);
     }
     if (argc == 1 || argv[1][0] == '-') {
-        return err_set(reterr, PYR_ERR_INVALID, "what shall be done? pyralog %s --help lists it",
+        return err_set(reterr, PYR_ERR_INVALID, "missing subcommand; see pyralog %s --help",
                        argv[0]);
     }
     return word_unknown(argv[0], argv[1], reterr);
@@ -163,7 +157,7 @@ const char *commands_noun(const char *noun, size_t bytes)
     size_t index = 0;
     while (strlen(nouns[index].noun) != bytes || strncmp(nouns[index].noun, noun, bytes) != 0) {
         index++;
-        ASSERT(index < sizeof nouns / sizeof *nouns); /* Each noun has its line. */
+        ASSERT(index < sizeof nouns / sizeof *nouns); /* Every command group has a summary. */
     }
     return nouns[index].summary;
 }
@@ -185,8 +179,7 @@ void commands_help(const char *noun, FILE *out)
                           commands_at(index)->summary);
         }
     }
-    (void)fprintf(out,
-                  "\n"
-                  "pyralog COMMAND --help explains a command, pyralog --version names what is\n"
-                  "inside. pyralog-load(1) loads and measures a log.\n");
+    (void)fprintf(out, "\n"
+                       "Run pyralog COMMAND --help for details, or pyralog --version for build\n"
+                       "information. For benchmarks, see pyralog-load(1).\n");
 }

@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/commands - the table of pyralog's commands.
+ * The table of pyralog's commands.
  *
- * A new command is a struct args_command in a file of its own, and a line in commands.c; help,
- * completion and the golden help texts follow from the table.
+ * To add a command, define a struct args_command and list it in commands.c. Help, completion and
+ * the golden help files are generated from the table.
  */
 #ifndef CLI_COMMANDS_H
 #define CLI_COMMANDS_H
 
 #include "cli/common/args.h"
 
-/* The commands, by noun. */
+/* All commands, grouped by their first word. */
 extern const struct args_command topic_create_command;
 extern const struct args_command topic_list_command;
 extern const struct args_command topic_describe_command;
@@ -43,28 +43,30 @@ extern const struct args_command config_print_command;
 extern const struct args_command config_schema_command;
 extern const struct args_command completion_command;
 
-/** Return command number @index, from 0 on; NULL behind the last, beyond which nobody asks. */
+/** Return the command at @index, or NULL if @index is one past the last. Larger values are
+ * invalid. */
 const struct args_command *commands_at(size_t index);
 
-/** Find the command that the words at @argv name, and how many of them do. PYR_ERR_INVALID names
- * the word that is unknown and the nearest known one. */
+/** Find the command named by the first words of @argv, and count those words. For an unknown
+ * command, returns PYR_ERR_INVALID and suggests the closest match. */
 MUST_CHECK enum pyr_err commands_find(int argc,
                                       const char *const *argv,
                                       const struct args_command **ret_command,
                                       int *ret_word_count,
                                       struct pyr_error *reterr);
 
-/** Return whether @noun begins some command. */
+/** Return whether @noun is the first word of any command. */
 bool commands_has_noun(const char *noun);
 
-/** Return what the commands of @noun, which has @bytes, are for. */
+/** Return the one-line summary of the command group @noun, which is @bytes long. */
 const char *commands_noun(const char *noun, size_t bytes);
 
 /** Print the list of commands that begin with @noun, all if it is NULL. */
 void commands_help(const char *noun, FILE *out);
 
-/** Return what to offer for the operands of @command, one word each, the last for all that follow:
- * "topic" or "group" for their names, "-f" for files, "-d" for folders; none if it is empty. */
+/** Return the completion hints for the operands of @command, one word per operand; the last word
+ * applies to all remaining operands. "topic" and "group" complete names, "-f" files and "-d"
+ * directories. An empty string means no completion. */
 const char *complete_operands(const struct args_command *command);
 
 /** Print the zsh completion script for pyralog. */

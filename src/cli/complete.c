@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/complete - the completion of bash, made from the tables of options.
+ * `pyralog completion`: generates the bash completion script from the option tables.
  */
 #include <string.h>
 
@@ -64,15 +64,15 @@ const char *complete_operands(const struct args_command *command)
         ASSERT(kind < sizeof kinds / sizeof *kinds);
     }
     if (command == &topic_create_command || command == &topic_restore_command) {
-        return ""; /* Of no topic that is there. */
+        return ""; /* These take the name of a topic that does not exist. */
     }
     return command == &produce_command ? "topic -f" : kinds[kind][1];
 }
 
-/* Prints what is offered for an operand: of those that were typed before it, whatever is no option
- * counts. */
+/* Shell function that completes an operand. It finds the operand's position by counting the earlier
+ * words that are not options. */
 static const char operand_function[] =
-    "# Offer operand by operand what the words behind the command's length say: names or files.\n"
+    "# Complete an operand. Arguments: the command's word count, then one hint per operand.\n"
     "_pyralog_operand()\n"
     "{\n"
     "  local index=$1 typed\n"
@@ -152,18 +152,18 @@ static const struct args_option completion_table[] = {
      .field = offsetof(struct completion_options, shell),
      .names = shells,
      .name_count = sizeof shells / sizeof *shells,
-     .help = "bash or zsh"},
+     .help = "target shell: bash or zsh"},
 };
 
 static const char *const completion_usage[] = {"pyralog completion [--shell=SHELL]", NULL};
 static const char *const completion_about[] = {
-    "Prints the completion of a shell. Installed packages bring it along.", NULL};
+    "Prints a shell completion script. The packages install it automatically.", NULL};
 static const char *const completion_examples[] = {
     "source <(pyralog completion)", "pyralog completion --shell=zsh > ~/.zfunc/_pyralog", NULL};
 
 const struct args_command completion_command = {
     .words = "pyralog completion",
-    .summary = "print the completion of bash or zsh",
+    .summary = "print a completion script for bash or zsh",
     .usage = completion_usage,
     .about = completion_about,
     .options = completion_table,

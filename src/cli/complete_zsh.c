@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/complete_zsh - the completion of zsh, made from the same tables: with what options are for.
- *
- *      first word     commands and nouns, described
- *      second         the commands of a noun
- *      from there on  _arguments, by the command's own table
+ * Generates the zsh completion script from the option tables. It completes commands and subcommands
+ * with their descriptions, and passes the rest to _arguments.
  */
 #include <string.h>
 
@@ -12,7 +9,7 @@
 #include "cli/commands.h"
 #include "cli/common/completion.h"
 
-/* Return the words of @command behind the program's. */
+/* Return the name of @command without the program name. */
 static const char *words_of(const struct args_command *command)
 {
     const char *blank = strchr(command->words, ' ');
@@ -20,7 +17,7 @@ static const char *words_of(const struct args_command *command)
     return blank + 1;
 }
 
-/* Print what one can type first; or, with a noun of @bytes, behind it. */
+/* Print the top-level commands with descriptions, or the subcommands of @noun if it is not NULL. */
 static void put_described(const char *noun, size_t bytes, FILE *out)
 {
     const char *last = "";

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/config - `pyralog config check`, `print` and `schema`: a node's configuration without a node.
+ * `pyralog config check`, `print` and `schema`.
  *
- * They go through the same calls as a start, so that what is sound here is sound there.
+ * These load the configuration with the same code as `pyralog serve`, so a configuration that
+ * passes here is also accepted at startup.
  */
 #include <stdlib.h>
 
@@ -17,7 +18,7 @@ struct config_options {
     struct args_list assignments;
 };
 
-/* Load what was typed, as typed_config_load. */
+/* Parse the arguments and load the configuration. Returns the same as typed_config_load. */
 static int config_take(const struct args_command *command,
                        int argc,
                        char **argv,
@@ -43,8 +44,8 @@ static int check_run(const struct args_command *command, int argc, char **argv)
     }
     const struct config *config = &settings->loaded.config;
     ASSERT(config->node.cluster_nodes.count > 0);
-    (void)printf("sound: node %d of a cluster of %zu, data in '%s';\n"
-                 "a record has %s, and %d of them before it is acknowledged\n",
+    (void)printf("configuration is valid: node %d of a cluster of %zu, data in '%s';\n"
+                 "topic defaults: %s, write quorum %d\n",
                  (int)config->node.node_id, config->node.cluster_nodes.count, config->node.data_dir,
                  plural((uint64_t)config->topic.replication_factor, "replica").text,
                  (int)config->topic.write_quorum);
@@ -52,7 +53,7 @@ static int check_run(const struct args_command *command, int argc, char **argv)
     return 0;
 }
 
-/* Print what @put makes of @target. Return the exit status. */
+/* Print the text that @put generates for @target. Return the exit status. */
 static int page_print(void (*put)(const struct config_target *target, struct text *text),
                       const struct config_target *target)
 {
@@ -98,20 +99,20 @@ static const struct args_option config_table_options[] = {
      .value = "KEY=VALUE",
      .kind = ARGS_LIST,
      .field = offsetof(struct config_options, assignments),
-     .help = "change a key; may stand several times"},
+     .help = "override a configuration key; may be repeated"},
 };
 
 static const char *const check_usage[] = {"pyralog config check [--set=KEY=VALUE]... [FILE]", NULL};
 static const char *const check_about[] = {
-    "Says whether a node would start with the configuration FILE, and what is wrong",
-    "with it: everything at once, each with its place and what is allowed there.", NULL};
+    "Validates the node configuration in FILE. Reports all errors at once, each with",
+    "its location and the allowed values.", NULL};
 static const char *const check_examples[] = {"pyralog config check node1.json",
                                              "pyralog config check --set=node.node_id=2 node1.json",
                                              NULL};
 
 const struct args_command config_check_command = {
     .words = "pyralog config check",
-    .summary = "say what is wrong with a configuration",
+    .summary = "validate a configuration file",
     .usage = check_usage,
     .about = check_about,
     .options = config_table_options,
@@ -124,14 +125,14 @@ const struct args_command config_check_command = {
 
 static const char *const print_usage[] = {"pyralog config print [--set=KEY=VALUE]... [FILE]", NULL};
 static const char *const print_about[] = {
-    "Prints the value of each key, and where it comes from: the default, a place in",
-    "FILE, a variable PYRALOG_..., or --set.", NULL};
+    "Prints the effective value of each key and its source: the default, a line in",
+    "FILE, a PYRALOG_... environment variable, or --set.", NULL};
 static const char *const print_examples[] = {"pyralog config print node1.json | grep -v default",
                                              "PYRALOG_LOG_LEVEL=debug pyralog config print", NULL};
 
 const struct args_command config_print_command = {
     .words = "pyralog config print",
-    .summary = "print every key with its value and its origin",
+    .summary = "print every key with its value and source",
     .usage = print_usage,
     .about = print_about,
     .options = config_table_options,
@@ -144,8 +145,8 @@ const struct args_command config_print_command = {
 
 static const char *const schema_usage[] = {"pyralog config schema", NULL};
 static const char *const schema_about[] = {
-    "Prints the JSON Schema of the configuration, with which editors check and", "complete it.",
-    NULL};
+    "Prints the JSON Schema of the configuration file, which editors can use for",
+    "validation and completion.", NULL};
 static const char *const schema_examples[] = {"pyralog config schema > pyralog.schema.json", NULL};
 
 const struct args_command config_schema_command = {

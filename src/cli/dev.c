@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/dev - `pyralog dev`: a cluster to try things out, in one process, with nothing configured.
+ * `pyralog dev`: runs a development cluster in one process, without configuration.
  *
- * It says where it is and what one could type next, and runs until Ctrl-C. What was written is
- * there again at the next start.
+ * It prints the nodes' addresses and some example commands, and runs until Ctrl-C. Data persists
+ * across restarts.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -37,7 +37,6 @@ static void dev_failed(void *ctx)
     signals_wake(&dev->signals);
 }
 
-/* Say where the nodes are, and what one could do with them. */
 static void welcome(const struct dev_options *options, const struct ensemble *ensemble)
 {
     const char *first = ensemble_client_address(ensemble, 0);
@@ -63,23 +62,22 @@ static void welcome(const struct dev_options *options, const struct ensemble *en
     (void)fflush(stdout);
 }
 
-/* Run @ensemble until somebody wants it to stop. Return the exit status. */
+/* Run @ensemble until a stop signal arrives. Return the exit status. */
 static int dev_serve(struct dev *dev, struct ensemble *ensemble)
 {
     struct second second;
     ASSERT(ensemble);
     while (signals_wait(&dev->signals, -1) != SIGNALS_STOP) {
         if (atomic_load(&dev->has_failed)) {
-            (void)fputs("pyralog: dev: a node has failed; its log says why\n", stderr);
-            _exit(1); /* What it would still write could be taken for whole. */
+            (void)fputs("pyralog: dev: a node failed; see its log for the cause\n", stderr);
+            _exit(1); /* Skip the clean shutdown: a failed node must not write anything more. */
         }
     }
-    second_begin(&second, &dev->signals, "pyralog: dev: stopped at once\n");
+    second_begin(&second, &dev->signals, "pyralog: dev: stopped immediately\n");
     bool is_stopped = ensemble_stop(ensemble);
     second_end(&second);
     if (!is_stopped) {
-        (void)fputs("pyralog: dev: not all nodes stopped in time; the next start recovers\n",
-                    stderr);
+        (void)fputs("pyralog: dev: shutdown timed out; the next start will run recovery\n", stderr);
         _exit(1);
     }
     return 0;
@@ -123,38 +121,38 @@ static const struct args_option dev_table[] = {
      .fallback = "pyralog-dev",
      .kind = ARGS_TEXT,
      .field = offsetof(struct dev_options, folder),
-     .help = "where data and logs of the nodes are kept"},
+     .help = "directory for the nodes' data and logs"},
     {.name = "nodes",
      .value = "N",
      .fallback = "3",
      .kind = ARGS_NUMBER,
      .field = offsetof(struct dev_options, nodes),
      .range = {.min = 1, .max = ENSEMBLE_NODES_MAX},
-     .help = "how many; a folder keeps the number that it began with"},
+     .help = "number of nodes; fixed once the directory has been created"},
     {.name = "port",
      .value = "PORT",
      .kind = ARGS_NUMBER,
      .field = offsetof(struct dev_options, port),
      .range = {.min = 1024, .max = 65000},
-     .help = "the first port, of the first node's clients; else 9192, or where ports are free"},
+     .help = "client port of the first node (default: 9192, or the next free range)"},
     {.name = "set",
      .value = "KEY=VALUE",
      .kind = ARGS_LIST,
      .field = offsetof(struct dev_options, assignments),
-     .help = "change a key of the configuration of each node; may stand several times"},
+     .help = "override a configuration key on every node; may be repeated"},
 };
 
 static const char *const dev_usage[] = {
     "pyralog dev [--dir=DIR] [--nodes=N] [--port=PORT] [--set=KEY=VALUE]...", NULL};
 static const char *const dev_about[] = {
-    "Runs a whole cluster in this process, to try things out: real nodes that",
-    "replicate, elect leaders and keep their data, with nothing to configure.", NULL};
+    "Runs a development cluster in this process, with no configuration. The nodes",
+    "replicate, elect leaders and persist their data like production nodes.", NULL};
 static const char *const dev_examples[] = {"pyralog dev", "pyralog dev --dir=/tmp/one --nodes=1",
                                            NULL};
 
 const struct args_command dev_command = {
     .words = "pyralog dev",
-    .summary = "run a cluster in one process, to try things out",
+    .summary = "run a development cluster in one process",
     .usage = dev_usage,
     .about = dev_about,
     .options = dev_table,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/pyralog - the program: finds the command by its words and runs it.
+ * Entry point of pyralog: looks up the command and runs it.
  */
 #include <string.h>
 
@@ -8,7 +8,7 @@
 #include "cli/commands.h"
 #include "cli/common/connect.h"
 
-/* The program itself, for its own errors and its own help. */
+/* Stands in for a command in top-level errors and help. */
 static const struct args_command program = {.words = "pyralog", .summary = "an append-only log"};
 
 /* Options that may also come before the command. */

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/serve - `pyralog serve`: one node, and all that concerns the whole process.
+ * `pyralog serve`: runs one node and handles process-wide concerns.
  *
- *      signals blocked -> configuration -> limits -> log -> node -> READY=1
- *      then: SIGHUP -> log reopened, level read again;  SIGTERM, SIGINT -> stop, twice: at once
+ * Startup blocks signals, loads the configuration, raises resource limits, opens the log file,
+ * starts the node and notifies systemd. SIGHUP reopens the log file and reloads the log level.
+ * SIGTERM or SIGINT starts a clean shutdown; a second signal exits immediately.
  *
- * A node that has failed is not stopped but left: what it would still write could be taken for
- * whole. The next start recovers what is on the disk.
+ * If the node fails, the process exits without a clean shutdown, because further writes could make
+ * bad state look valid. The next start recovers from disk.
  */
 #include <stdlib.h>
 #include <unistd.h>
@@ -25,18 +26,18 @@ struct serve_options {
     struct args_list assignments;
 };
 
-/* What the process has besides its node. */
+/* Process-wide state outside the node. */
 struct serving {
     const struct args_command *command;
     struct serve_options options;
     struct signals signals;
     struct settings *settings;
-    struct io *io; /* The log's. */
+    struct io *io; /* Used by the logger. */
     struct logger *logger;
     _Atomic bool has_failed;
 };
 
-/* Tell the service manager @state. That it does not hear is for the log. */
+/* Send @state to the service manager (sd_notify). Failures are only logged. */
 static void tell_manager(const struct serving *serving, const char *state)
 {
     struct pyr_error error;
@@ -55,7 +56,6 @@ static void node_failed(void *ctx)
     signals_wake(&serving->signals);
 }
 
-/* Open the log that the configuration asks for. */
 static enum pyr_err log_open(struct serving *serving, struct pyr_error *reterr)
 {
     const struct config_node *config = &serving->settings->loaded.config.node;
@@ -76,7 +76,7 @@ static enum pyr_err log_open(struct serving *serving, struct pyr_error *reterr)
     return err;
 }
 
-/* Say at each start who may reach the node, if that is not only this machine. */
+/* Log a warning if the node listens on a non-loopback address. */
 static void warn_of_strangers(const struct serving *serving)
 {
     const struct config_node *config = &serving->settings->loaded.config.node;
@@ -84,12 +84,12 @@ static void warn_of_strangers(const struct serving *serving)
     if (!config_is_local(config->client_address) || !config_is_local(config->peer_address) ||
         !config_is_local(config->http_address)) {
         LOG(serving->logger, LOGGER_WARNING, "open_to_others",
-            LOGGER_WORDS("text", "network.allow_insecure: whoever reaches this node may read, "
-                                 "write and delete everything"));
+            LOGGER_WORDS("text", "network.allow_insecure: any client that can reach this node can "
+                                 "read, write and delete all data"));
     }
 }
 
-/* Read the configuration again, for what can change while the node runs. */
+/* Reload the settings that can change at run time. */
 static void reload(struct serving *serving)
 {
     struct settings *settings = NULL;
@@ -103,14 +103,14 @@ static void reload(struct serving *serving)
                          (enum logger_level)settings->loaded.config.node.log_level);
     }
     LOG(serving->logger, status < 0 ? LOGGER_INFO : LOGGER_WARNING, "reloaded",
-        LOGGER_WORDS("text", status < 0 ? "log.file was opened again, log.level read again"
-                                        : "the configuration is not sound: only log.file was "
-                                          "opened again"));
+        LOGGER_WORDS("text", status < 0 ? "reopened log.file and reloaded log.level"
+                                        : "reopened log.file; log.level is unchanged because the "
+                                          "configuration is invalid"));
     settings_free(settings);
     tell_manager(serving, "READY=1");
 }
 
-/* Run until somebody wants the node to stop. Return false if it has failed. */
+/* Run until a stop signal arrives. Return false if the node failed. */
 static bool run(struct serving *serving, const struct server *server)
 {
     uint64_t watchdog_ms = notify_watchdog_ms(getenv("WATCHDOG_USEC"));
@@ -133,36 +133,34 @@ static bool run(struct serving *serving, const struct server *server)
     }
 }
 
-/* Stop @server in order. Return whether it was. */
+/* Shut down @server. Return whether the shutdown was clean. */
 static bool stop(struct serving *serving, struct server *server)
 {
     struct second second;
     ASSERT(server != NULL);
     tell_manager(serving, "STOPPING=1");
-    second_begin(&second, &serving->signals, "pyralog: serve: stopped at once\n");
+    second_begin(&second, &serving->signals, "pyralog: serve: stopped immediately\n");
     bool is_stopped = server_stop(server);
     second_end(&second);
     return is_stopped;
 }
 
-/* Say what to do about a data folder of @config that is damaged. */
+/* Print advice for recovering from a corrupt data directory. */
 static void tell_way_out(const struct config *config)
 {
     ASSERT(config->node.data_dir[0] != 0);
 
     const char *folder = config->node.data_dir;
     if (config->node.cluster_nodes.count > 1) {
-        (void)fprintf(
-            stderr,
-            "  Next: move '%s' away and start this node with an empty one; the other nodes "
-            "copy to it what they have.\n",
-            folder);
+        (void)fprintf(stderr,
+                      "  Next: move '%s' away and start this node with an empty directory; it will "
+                      "replicate the data from the other nodes.\n",
+                      folder);
     } else {
-        (void)fprintf(
-            stderr,
-            "  Next: put back what is missing, or ask 'pyralog log verify %s' what is whole; "
-            "there is no other copy.\n",
-            folder);
+        (void)fprintf(stderr,
+                      "  Next: restore the missing files, or run 'pyralog log verify %s' to see "
+                      "what is intact; there is no other replica.\n",
+                      folder);
     }
 }
 
@@ -196,7 +194,7 @@ static int serve(struct serving *serving)
     if (run(serving, server) && stop(serving, server)) {
         return 0;
     }
-    logger_close(serving->logger); /* So that its last lines, which say why, are written. */
+    logger_close(serving->logger); /* Flush the last log lines, which explain the failure. */
     _exit(1);
 }
 
@@ -232,19 +230,19 @@ static const struct args_option serve_table[] = {
      .value = "FILE",
      .kind = ARGS_TEXT,
      .field = offsetof(struct serve_options, file),
-     .help = "the node's configuration; without one it runs alone, for this machine"},
+     .help = "configuration file (default: a single node on localhost)"},
     {.name = "set",
      .value = "KEY=VALUE",
      .kind = ARGS_LIST,
      .field = offsetof(struct serve_options, assignments),
-     .help = "change a key; may stand several times"},
+     .help = "override a configuration key; may be repeated"},
 };
 
 static const char *const serve_usage[] = {"pyralog serve [--config=FILE] [--set=KEY=VALUE]...",
                                           NULL};
 static const char *const serve_about[] = {
-    "Runs one node until SIGTERM or SIGINT (Ctrl-C), which hand its leaderships over",
-    "and stop it; a second one stops it at once. SIGHUP opens the log file again.", NULL};
+    "Runs one node. SIGTERM or SIGINT (Ctrl-C) transfers its leaderships and stops",
+    "it; a second signal exits immediately. SIGHUP reopens the log file.", NULL};
 static const char *const serve_examples[] = {
     "pyralog serve --config=/etc/pyralog/node1.json",
     "pyralog serve --set=node.data_dir=./data --set=log.level=debug", NULL};

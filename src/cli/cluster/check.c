@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/cluster/check - `pyralog cluster check`: can a node be taken away now, and if not, why not?
+ * `pyralog cluster check`: reports whether a node can be stopped safely.
  *
- * Of each partition that the node has a copy of, the others are counted that are up, and that are
- * level: they have to elect leaders and to acknowledge appends without it. In the midst of a
- * change of members the former ones have to as well, among whom may be a disk that is gone: so no
- * node is let go then.
+ * For each partition on the node, the other replicas that are up and in sync must be enough to
+ * elect a leader and to acknowledge appends. During a membership change the old configuration also
+ * needs a quorum, and it may include a lost disk, so no node is considered safe to stop then.
  */
 #include <inttypes.h>
 
@@ -15,13 +14,13 @@
 #include "cli/common/format.h"
 #include "cli/common/json.h"
 
-/* The exit status if a node cannot be taken away. */
+/* Exit status when a node is not safe to stop. */
 enum { STATUS_UNSAFE = 4 };
 
-/* What becomes of the partitions of one node. */
+/* The effect of stopping one node on its partitions. */
 struct verdict {
-    uint32_t copies;              /* That it has. */
-    uint32_t counts[PARTING_END]; /* By enum parting. */
+    uint32_t copies;              /* Replicas on the node. */
+    uint32_t counts[PARTING_END]; /* Indexed by enum parting. */
     const struct view_partition *first[PARTING_END];
 };
 
@@ -52,7 +51,7 @@ static bool verdict_is_safe(const struct verdict *verdict)
 
 /* -- Text -- */
 
-/* Print the reason @parting against taking a node away, if there is one. */
+/* Print the partitions whose outcome is @parting, if there are any. */
 static void reason_print(const struct verdict *verdict, enum parting parting, const char *what)
 {
     char text[2 * LOG_NAME_BYTES_MAX];
@@ -74,17 +73,18 @@ static void verdict_print(const struct view_node *node, const struct verdict *ve
     int32_t id = node->row->node.value;
     ASSERT(id > 0);
     if (verdict_is_safe(verdict)) {
-        (void)printf("node %" PRId32
-                     " can be taken away%s: of its %s there are enough other replicas\n",
-                     id, node->is_up ? "" : ", and is", plural(verdict->copies, "partition").text);
+        (void)printf("node %" PRId32 " is safe to stop%s: enough other replicas for its %s\n", id,
+                     node->is_up ? "" : " (already down)",
+                     plural(verdict->copies, "partition").text);
         return;
     }
-    (void)printf("node %" PRId32 " %s\n", id, node->is_up ? "has to stay:" : "is missing:");
-    reason_print(verdict, PARTING_LEADER, "would have no leader: too few other copies are up");
-    reason_print(verdict, PARTING_APPENDS, "would take no appends: too few other copies are up");
+    (void)printf("node %" PRId32 " %s\n", id, node->is_up ? "is not safe to stop:" : "is down:");
+    reason_print(verdict, PARTING_LEADER, "would have no leader: too few other replicas are up");
+    reason_print(verdict, PARTING_APPENDS, "would reject appends: too few other replicas are up");
     reason_print(verdict, PARTING_CATCH_UP,
-                 "would take no appends until another copy has caught up");
-    reason_print(verdict, PARTING_CHANGE, "could lose its leader: its members are being changed");
+                 "would reject appends until another replica has caught up");
+    reason_print(verdict, PARTING_CHANGE,
+                 "could lose its leader: a membership change is in progress");
 }
 
 /* -- JSON -- */
@@ -101,8 +101,7 @@ static void verdict_put(const struct view_node *node, const struct verdict *verd
                  verdict->counts[PARTING_CATCH_UP], verdict->counts[PARTING_CHANGE]);
 }
 
-/* Print what becomes of the nodes of @diagnosis, or of @node alone, if it is one. Return the exit
- * status. */
+/* Print the result for @node, or for every node if its ID is 0. Return the exit status. */
 static int check_print(const struct diagnosis *diagnosis, struct node_id node, bool is_json)
 {
     const struct view *view = diagnosis->now;
@@ -128,7 +127,7 @@ static int check_print(const struct diagnosis *diagnosis, struct node_id node, b
     if (is_json) {
         (void)printf("]}\n");
     } else if (status != 0) {
-        (void)printf("pyralog why says what is missing, and what to do about it.\n");
+        (void)printf("Run pyralog why for the cause and a suggested fix.\n");
     }
     return status;
 }
@@ -147,7 +146,7 @@ static int check_look(struct reach *reach, const struct view_options *options, s
     ASSERT(diagnosis.count > 0);
     if (node.value > 0 && !view_node(diagnosis.now, node)) {
         (void)err_set(&error, PYR_ERR_NOT_FOUND,
-                      "the cluster has no node %" PRId32 "; pyralog cluster status names all",
+                      "the cluster has no node %" PRId32 "; pyralog cluster status lists the nodes",
                       node.value);
         status = args_fail(reach->command, &error);
     } else {
@@ -189,18 +188,19 @@ static const struct args_option check_table[] = {
 
 static const char *const check_usage[] = {"pyralog cluster check [NODE]", NULL};
 static const char *const check_about[] = {
-    "Says whether a node can be taken away now, to upgrade it, say, without anybody",
-    "noticing: whether the others have enough copies of its partitions, and those are",
-    "level. Without NODE it says so of each. Ask before each node of a rolling restart.", NULL};
+    "Checks whether a node can be stopped without making any partition unavailable:",
+    "the other nodes must have enough in-sync replicas. Without NODE, checks every",
+    "node. Run it before each step of a rolling restart.", NULL};
 static const char *const check_examples[] = {
     "pyralog cluster check",
     "until pyralog cluster check 2; do sleep 5; done; ssh b systemctl restart pyralog", NULL};
-static const char *const check_statuses[] = {"0  it can", "1  failed: nobody could be asked",
-                                             "2  wrong usage", "4  it has to stay", NULL};
+static const char *const check_statuses[] = {"0  safe to stop",
+                                             "1  failed: no node could be reached",
+                                             "2  usage error", "4  not safe to stop", NULL};
 
 const struct args_command cluster_check_command = {
     .words = "pyralog cluster check",
-    .summary = "say whether a node can be taken away now",
+    .summary = "check whether a node is safe to stop",
     .usage = check_usage,
     .about = check_about,
     .options = check_table,

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/cluster/diagnosis - partitions: who leads them, what they can take, and which copies lag.
- *
- * Partitions that suffer from the same thing are one finding: those whose silent nodes are the
- * same.
+ * Partition findings: no leader, too few replicas, failed replicas and stalled appends. Partitions
+ * with the same problem and the same unavailable nodes share one finding.
  */
 #include "cli/cluster/diagnosis.h"
 
@@ -15,13 +13,13 @@
 #include "cli/common/format.h"
 #include "quorum/sizes.h"
 
-/* Partitions that a sentence names. */
+/* Maximum number of partitions named in one finding. */
 enum { NAMED_MAX = 3 };
 
-/* Between the two looks. */
+/* Interval between the two snapshots. */
 #define PAUSE_S 1
 
-/* -- Looking -- */
+/* -- Snapshots -- */
 
 enum pyr_err diagnosis_open(struct reach *reach,
                             struct diagnosis *ret_diagnosis,
@@ -51,7 +49,7 @@ void diagnosis_close(struct reach *reach, struct diagnosis *diagnosis)
     view_close(reach, diagnosis->now);
 }
 
-/* -- Facts -- */
+/* -- Predicates -- */
 
 bool node_is_heard(const struct view *view, struct node_id node)
 {
@@ -70,7 +68,7 @@ bool replica_serves(const struct view *view, const struct view_replica *replica)
                                : node_is_heard(view, replica->node);
 }
 
-/* Return the leader of @partition as it was at the look before, or NULL. */
+/* Return the leader of @partition in the earlier snapshot, or NULL. */
 static const struct view_replica *leader_before(const struct diagnosis *diagnosis,
                                                 const struct view_partition *partition)
 {
@@ -126,7 +124,7 @@ enum parting parting_of(const struct diagnosis *diagnosis,
     return is_changing ? PARTING_CHANGE : PARTING_SAFE;
 }
 
-/* -- Sentences -- */
+/* -- Message formatting -- */
 
 struct finding *finding_add(struct findings *findings, const char *kind)
 {
@@ -139,21 +137,21 @@ struct finding *finding_add(struct findings *findings, const char *kind)
     return finding;
 }
 
-/* Partitions that suffer from the same thing. */
+/* Partitions that have the same problem. */
 struct group {
     const struct view_partition *first;
     char names[4 * LOG_NAME_BYTES_MAX]; /* "orders-0, orders-1" */
     uint32_t count;
-    uint64_t since_ms; /* The longest that one has no leader. */
+    uint64_t since_ms; /* Longest time that any of them has been leaderless. */
     uint32_t failed_elections;
 };
 
-/* Return whether @replica is not the copy that has a vote, or not there at all, and nobody leads
- * who could give it one. Where a partition moves, those that it leaves have the votes. */
+/* Return whether @replica is missing or has lost its vote (a replaced disk), with no leader to
+ * restore it. Always false during a reassignment, when the outgoing replicas hold the votes. */
 static bool is_emptied(const struct view_replica *replica)
 {
     const struct view_partition *partition = replica->partition;
-    bool has_begun = false; /* Else a copy that is missing is in the making. */
+    bool has_begun = false; /* If false, a missing replica is still being created. */
     ASSERT(partition->row != NULL);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         has_begun |= partition->replicas[index].end > 0;
@@ -163,14 +161,13 @@ static bool is_emptied(const struct view_replica *replica)
            partition->row->leaving_count == 0;
 }
 
-/* Return whether @replica serves, and is of use for what its partition lacks. */
 static bool is_there(const struct view *view, const struct view_replica *replica)
 {
     ASSERT(replica->partition != NULL);
     return replica_serves(view, replica) && !is_emptied(replica);
 }
 
-/* Return which replicas of @partition do not serve, a bit for each node of the cluster. */
+/* Return a bitmask of the nodes whose replica of @partition is unavailable. */
 static uint32_t silent_of(const struct view *view, const struct view_partition *partition)
 {
     uint32_t silent = 0;
@@ -185,11 +182,10 @@ static uint32_t silent_of(const struct view *view, const struct view_partition *
     return silent;
 }
 
-/* What a partition can suffer from. */
 enum trouble {
     TROUBLE_NONE,
-    TROUBLE_LEADER,  /* It has none. */
-    TROUBLE_APPENDS, /* It has one, and too few copies. */
+    TROUBLE_LEADER,  /* No leader. */
+    TROUBLE_APPENDS, /* Fewer replicas than the write quorum. */
 };
 
 static enum trouble trouble_of(const struct view *view, const struct view_partition *partition)
@@ -205,7 +201,8 @@ static enum trouble trouble_of(const struct view *view, const struct view_partit
     return serving < partition->topic->settings.write_quorum ? TROUBLE_APPENDS : TROUBLE_NONE;
 }
 
-/* Return a node for whose word a copy of @partition waits, best one that is not there; 0: none. */
+/* Return a node that a recovering replica of @partition is waiting for, preferring an unavailable
+ * one; 0 if there is none. */
 static int32_t awaited_of(const struct view *view, const struct view_partition *partition)
 {
     int32_t node = 0;
@@ -215,7 +212,8 @@ static int32_t awaited_of(const struct view *view, const struct view_partition *
         const struct view_replica *its =
             awaited.value > 0 ? view_replica(partition, awaited) : NULL;
         if (its && its->has_answer && !its->is_joining && is_there(view, its)) {
-            node = node > 0 ? node : awaited.value; /* That one may wait for a third. */
+            /* That node may itself be waiting for another. */
+            node = node > 0 ? node : awaited.value;
         } else if (awaited.value > 0) {
             return awaited.value;
         }
@@ -223,7 +221,6 @@ static int32_t awaited_of(const struct view *view, const struct view_partition *
     return node;
 }
 
-/* Return whether @one and @other suffer from the same thing. */
 static bool is_alike(const struct view *view,
                      const struct view_partition *one,
                      const struct view_partition *other)
@@ -256,7 +253,7 @@ static void group_add(struct group *group, const struct view_partition *partitio
     }
 }
 
-/* Put which partitions @group has: "orders-0, orders-1 and 7 more". */
+/* Append the partition names of @group: "orders-0, orders-1 and 7 more". */
 static void put_group(const struct group *group, struct text *text)
 {
     ASSERT(group->count > 0);
@@ -266,7 +263,7 @@ static void put_group(const struct group *group, struct text *text)
     }
 }
 
-/* Return whether @partition has a copy on @node that does serve, or does not. */
+/* Return whether @node hosts a replica of @partition whose availability equals @serves. */
 static bool is_home(const struct view *view,
                     const struct view_partition *partition,
                     const struct view_node *node,
@@ -277,7 +274,7 @@ static bool is_home(const struct view *view,
     return replica && is_there(view, replica) == serves;
 }
 
-/* Put the nodes of @partition that do serve, or that do not: "node 2", "nodes 2 and 3". */
+/* Append the nodes whose replica's availability equals @serves: "node 2", "nodes 2 and 3". */
 static void put_homes(const struct view *view,
                       const struct view_partition *partition,
                       bool serves,
@@ -299,7 +296,7 @@ static void put_homes(const struct view *view,
     ASSERT(put == count);
 }
 
-/* Put what to do so that @missing more copies of @partition are there. */
+/* Append advice for bringing back @missing replicas of @partition. */
 static void put_revive(const struct view *view,
                        const struct view_partition *partition,
                        uint32_t missing,
@@ -315,18 +312,18 @@ static void put_revive(const struct view *view,
         text_format(text, "%s of ", missing == 1 ? "one" : show_count(missing).text);
     }
     put_homes(view, partition, false, text);
-    text_put(text, " back, with the disk it had: what was acknowledged is there, and the rest "
-                   "follows by itself.");
+    text_put(text, " back with the original disk. The acknowledged records are on it, and recovery "
+                   "is automatic.");
 }
 
-/* Put which nodes of @partition only seem to be there; return whether there are any. */
+/* Append the nodes that are up but have lost their replica. Return whether there are any. */
 static bool put_emptied(const struct view_partition *partition, struct text *text)
 {
     bool has_any = false;
     ASSERT(partition->leader.value == 0);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         if (is_emptied(&partition->replicas[index])) {
-            text_format(text, " Node %" PRId32 " runs without the copy that it had.",
+            text_format(text, " Node %" PRId32 " is up but has lost its replica.",
                         partition->replicas[index].node.value);
             has_any = true;
         }
@@ -336,7 +333,6 @@ static bool put_emptied(const struct view_partition *partition, struct text *tex
 
 /* -- Findings -- */
 
-/* Tell that the partitions of @group have no leader. */
 static void tell_leaderless(const struct view *view,
                             const struct group *group,
                             struct findings *findings)
@@ -357,44 +353,43 @@ static void tell_leaderless(const struct view *view,
     if (group->since_ms > 0) {
         text_format(&what, ", for %s", show_span(group->since_ms).text);
     }
-    text_put(&what, partition == view->meta ? ": topics cannot be made or changed."
-                                            : ": nothing can be written there, or read.");
+    text_put(&what, partition == view->meta ? ": topics cannot be created or changed."
+                                            : ": reads and writes fail.");
     int32_t awaited = awaited_of(view, partition);
     if (serving >= needed && awaited > 0) {
         text_format(&why,
-                    "Copies that acknowledged from memory were not stopped in order; what they "
-                    "have lost may be only on node %" PRId32 ".",
+                    "Replicas crashed after acknowledging unsynced writes; those records may now "
+                    "exist only on node %" PRId32 ".",
                     awaited);
         (void)put_emptied(partition, &why);
         text_format(&next,
                     "Bring node %" PRId32
-                    " back, with the disk it had: the rest follows by itself. "
-                    "If that copy is gone for ever: pyralog cluster elect --without=%" PRId32 ".",
+                    " back with the original disk; recovery is automatic. If that disk is "
+                    "permanently lost, run pyralog cluster elect --without=%" PRId32 ".",
                     awaited, awaited);
         return;
     }
-    text_format(&why, "An election takes %" PRIu32 " of %s; ", needed,
+    text_format(&why, "An election needs %" PRIu32 " of %s; ", needed,
                 plural(partition->row->replica_count, "replica").text);
     if (serving < needed) {
         text_put(&why, serving > 0 ? "only " : "");
         put_homes(view, partition, true, &why);
-        text_put(&why, serving > 1 ? " are there." : " is there.");
+        text_put(&why, serving > 1 ? " are available." : " is available.");
         put_revive(view, partition, needed - serving, &next);
         if (put_emptied(partition, &why)) {
-            text_put(&next, " If the old disks are gone for ever: pyralog cluster elect.");
+            text_put(&next, " If the old disks are permanently lost, run pyralog cluster elect.");
         }
         return;
     }
-    text_format(&why, "%" PRIu32 " are there", serving);
+    text_format(&why, "%" PRIu32 " are available", serving);
     if (group->failed_elections > 0) {
-        text_format(&why, ", and %" PRIu32 " elections came to nothing", group->failed_elections);
+        text_format(&why, ", and %" PRIu32 " elections have failed", group->failed_elections);
     }
     text_put(&why, ".");
-    text_put(&next, "Wait some seconds and ask again. If it stays so, the nodes do not hear each "
-                    "other well: look at the network between them, and at their logs.");
+    text_put(&next, "Retry in a few seconds. If the problem persists, check the network between "
+                    "the nodes, and their logs.");
 }
 
-/* Tell that the partitions of @group take no appends. */
 static void tell_short(const struct view *view,
                        const struct group *group,
                        struct findings *findings)
@@ -411,15 +406,14 @@ static void tell_short(const struct view *view,
     }
     ASSERT(serving < wanted);
     put_group(group, &what);
-    text_format(&what, " can be read, but take%s no appends.", group->count == 1 ? "s" : "");
-    text_format(&why, "An append is acknowledged once it is on %s, and only ",
-                plural(wanted, "replica").text);
+    text_format(&what, " can be read, but reject%s appends.", group->count == 1 ? "s" : "");
+    text_format(&why, "The write quorum is %s, and only ", plural(wanted, "replica").text);
     put_homes(view, partition, true, &why);
-    text_put(&why, serving == 1 ? " is there." : " are there.");
+    text_put(&why, serving == 1 ? " is available." : " are available.");
     put_revive(view, partition, wanted - serving, &next);
 }
 
-/* Tell of all partitions that suffer as number @index does. */
+/* Report all partitions that have the same problem as the one at @index. */
 static void tell_alike(const struct diagnosis *diagnosis, uint32_t index, struct findings *findings)
 {
     const struct view *view = diagnosis->now;
@@ -428,7 +422,7 @@ static void tell_alike(const struct diagnosis *diagnosis, uint32_t index, struct
     ASSERT(trouble_of(view, one) != TROUBLE_NONE);
     for (uint32_t other = diagnosis->first; other < index; other++) {
         if (is_alike(view, one, &view->partitions[other])) {
-            return; /* It was told with that one. */
+            return; /* Already reported with that partition. */
         }
     }
     for (; index < diagnosis->first + diagnosis->count; index++) {
@@ -443,7 +437,6 @@ static void tell_alike(const struct diagnosis *diagnosis, uint32_t index, struct
     }
 }
 
-/* Tell of the copies of @partition that have failed. */
 static void tell_stopped(const struct view_partition *partition, struct findings *findings)
 {
     ASSERT(partition->row->replica_count > 0);
@@ -452,20 +445,22 @@ static void tell_stopped(const struct view_partition *partition, struct findings
         if (!replica->has_answer || replica->role != VIEW_ROLE_STOPPED) {
             continue;
         }
-        struct finding *finding = finding_add(findings, "copy_failed");
+        struct finding *finding = finding_add(findings, "replica_failed");
         (void)snprintf(finding->what, sizeof finding->what,
-                       "The copy of %s on node %" PRId32 " takes no part any more.",
-                       partition->name, replica->node.value);
-        (void)snprintf(finding->why, sizeof finding->why, "%s", replica->error);
-        (void)snprintf(finding->next, sizeof finding->next,
-                       "Start node %" PRId32 " again. If that does not help, start it with an "
-                       "empty data folder: it gets what the others have. Keep the old one, which "
-                       "may have more.",
+                       "The replica of %s on node %" PRId32 " has failed.", partition->name,
                        replica->node.value);
+        (void)snprintf(finding->why, sizeof finding->why, "%s", replica->error);
+        (void)snprintf(
+            finding->next, sizeof finding->next,
+            "Restart node %" PRId32
+            ". If that does not help, start it with an empty data directory so that it replicates "
+            "from the others. Keep the old directory, which may hold additional records.",
+            replica->node.value);
     }
 }
 
-/* Tell if appends to @partition have waited since the look before. */
+/* Report @partition if its high watermark has not advanced since the earlier snapshot despite
+ * pending records. */
 static void tell_stuck(const struct diagnosis *diagnosis,
                        const struct view_partition *partition,
                        struct findings *findings)
@@ -478,19 +473,18 @@ static void tell_stuck(const struct diagnosis *diagnosis,
     if (!is_stuck || trouble_of(diagnosis->now, partition) != TROUBLE_NONE) {
         return;
     }
-    struct finding *finding = finding_add(findings, "appends_wait");
-    (void)snprintf(
-        finding->what, sizeof finding->what,
-        "Appends to %s wait: %s on node %" PRId32 ", which leads it, and on too few others.",
-        partition->name, plural((uint64_t)(leader->end - leader->committed), "record").text,
-        leader->node.value);
+    struct finding *finding = finding_add(findings, "appends_stalled");
+    (void)snprintf(finding->what, sizeof finding->what,
+                   "Appends to %s are stalled: %s uncommitted on node %" PRId32 ", the leader.",
+                   partition->name,
+                   plural((uint64_t)(leader->end - leader->committed), "record").text,
+                   leader->node.value);
     (void)snprintf(finding->why, sizeof finding->why,
-                   "An append is acknowledged once it is on %s; the other nodes are up, but do not "
-                   "confirm it.",
+                   "The write quorum is %s; the followers are up but are not acknowledging.",
                    plural(partition->topic->settings.write_quorum, "replica").text);
     (void)snprintf(finding->next, sizeof finding->next,
-                   "Look at the other findings, and at the disks of the nodes that have copies: "
-                   "pyralog topic describe %.*s.",
+                   "Check the other findings and the disks of the nodes listed by pyralog topic "
+                   "describe %.*s.",
                    (int)partition->topic->name.count, (const char *)partition->topic->name.data);
 }
 

@@ -1,15 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/cluster/diagnosis - what is wrong in a cluster, in sentences that somebody can act on at 3 a.m.
+ * Diagnoses a cluster. Compares two snapshots taken a second apart and produces findings, each with
+ * a problem, its cause and a suggested action.
  *
- *      two views, a moment apart --> [diagnosis] --> findings: what, why, what to do next
+ * Partitions with the same problem share one finding. Causes are listed before consequences: first
+ * nodes, disks and network links (diagnosis_nodes.c), then partitions (diagnosis.c).
  *
- * A cause is told once, with what follows from it, not once for each partition that suffers: of a
- * node that is down one learns that, which partitions have no leader for it, and how many go on.
- * Causes come before consequences: first nodes with their disks and the ways between them
- * (diagnosis_nodes.c), then partitions (diagnosis.c).
- *
- * Threads: pure functions of the views.   Memory: the caller's.
+ * Threads: no shared state. Memory: owned by the caller.
  */
 #ifndef CLUSTER_DIAGNOSIS_H
 #define CLUSTER_DIAGNOSIS_H
@@ -17,23 +14,23 @@
 #include "base/strbuf.h"
 #include "cli/cluster/snapshot.h"
 
-/* The most findings, and the most bytes of each of their texts. */
+/* Maximum number of findings, and the size of each text buffer. */
 enum { FINDINGS_MAX = 64, FINDING_BYTES = 640 };
 
 struct finding {
-    const char *kind;         /* For programs: "node_silent". */
-    char what[FINDING_BYTES]; /* What is wrong, and since when. */
-    char why[FINDING_BYTES];  /* What is known of the reason, and what follows; may be "". */
-    char next[FINDING_BYTES]; /* What to do. */
+    const char *kind;         /* Machine-readable name, such as "node_down". */
+    char what[FINDING_BYTES]; /* The problem and its duration. */
+    char why[FINDING_BYTES];  /* The cause and consequences; may be empty. */
+    char next[FINDING_BYTES]; /* The suggested action. */
 };
 
 struct findings {
     struct finding rows[FINDINGS_MAX];
     uint32_t count;
-    uint32_t left_out; /* There was no room for them. */
+    uint32_t left_out; /* Findings that did not fit in @rows. */
 };
 
-/* What is looked at: partitions from number @first on, of the same cluster twice. */
+/* Two snapshots of one cluster, and the range of partitions to diagnose. */
 struct diagnosis {
     struct view *before;
     struct view *now;
@@ -41,8 +38,8 @@ struct diagnosis {
     uint32_t count;
 };
 
-/** Look at the whole cluster of @reach twice, a second apart; all partitions are looked at. Errors
- * as view_open. Gives: diagnosis_close. */
+/** Take two snapshots of the cluster a second apart and select all partitions. Fails like
+ * view_open. The caller must call diagnosis_close. */
 MUST_CHECK enum pyr_err diagnosis_open(struct reach *reach,
                                        struct diagnosis *ret_diagnosis,
                                        struct pyr_error *reterr);
@@ -50,45 +47,46 @@ MUST_CHECK enum pyr_err diagnosis_open(struct reach *reach,
 /** Free the views of @diagnosis. */
 void diagnosis_close(struct reach *reach, struct diagnosis *diagnosis);
 
-/** Find what is wrong with the partitions of @diagnosis, and with the nodes that have them. */
+/** Find the problems of the selected partitions and of the nodes that host them. */
 void diagnose(const struct diagnosis *diagnosis, struct findings *ret_findings);
 
-/* -- Parts of it, also for `pyralog cluster check` -- */
+/* -- Helpers shared with `pyralog cluster check` -- */
 
-/* What becomes of a partition if a node is taken away now. */
+/* The effect on a partition of stopping one node. */
 enum parting {
-    PARTING_SAFE,     /* It goes on. */
-    PARTING_LEADER,   /* It could elect no leader. */
-    PARTING_APPENDS,  /* It would take no appends. */
-    PARTING_CATCH_UP, /* It would take none until another copy has what it lacks. */
-    PARTING_CHANGE,   /* Its former members have a say yet, and may be too few. */
+    PARTING_SAFE,     /* It stays available. */
+    PARTING_LEADER,   /* It could not elect a leader. */
+    PARTING_APPENDS,  /* It would reject appends. */
+    PARTING_CATCH_UP, /* It would reject appends until another replica catches up. */
+    /* A membership change is in progress; the old configuration may lose its quorum. */
+    PARTING_CHANGE,
     PARTING_END,
 };
 
-/** Return what becomes of @partition without the node @gone. */
+/** Return the effect on @partition of stopping the node @gone. */
 enum parting parting_of(const struct diagnosis *diagnosis,
                         const struct view_partition *partition,
                         struct node_id gone);
 
-/** Return how many voters an election of @partition takes. */
+/** Return the number of votes needed to elect a leader of @partition. */
 uint32_t partition_election(const struct view_partition *partition);
 
-/** Return whether @replica can vote and take records, as far as is known. */
+/** Return whether @replica appears able to vote and accept records. */
 bool replica_serves(const struct view *view, const struct view_replica *replica);
 
-/** Return whether @replica has all that its leader had at the look before. */
+/** Return whether @replica has reached its leader's log end offset from the earlier snapshot. */
 bool replica_is_level(const struct diagnosis *diagnosis, const struct view_replica *replica);
 
-/** Return whether other nodes hear @node. */
+/** Return whether any other node receives heartbeats from @node. */
 bool node_is_heard(const struct view *view, struct node_id node);
 
 /* -- For diagnosis_nodes.c -- */
 
-/** Add a finding of @kind, whose texts are empty yet. There is always one: what has no room is
- * written to the last one's place, and counted. */
+/** Add an empty finding of @kind. Never fails: when the list is full, the last entry is overwritten
+ * and the overflow is counted. */
 struct finding *finding_add(struct findings *findings, const char *kind);
 
-/** Find what is wrong with the nodes that have partitions of @diagnosis. */
+/** Find the problems of the nodes that host the selected partitions. */
 void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings);
 
 #endif /* CLUSTER_DIAGNOSIS_H */

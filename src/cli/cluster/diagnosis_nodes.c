@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/cluster/diagnosis_nodes - nodes: which are silent, what their disks take, how they hear each other,
- * and what they lack.
+ * Node findings: unresponsive nodes, disk problems, network links, clock skew and replication lag.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -11,15 +10,15 @@
 #include "cli/cluster/rates.h"
 #include "cli/common/format.h"
 
-/* What is not normal any more. */
-#define HANG_MS       UINT64_C(1000)     /* One write to a journal. */
-#define FLUSH_NS      UINT64_C(50000000) /* Half of them take as long. */
-#define ROUND_NS      UINT64_C(50000000) /* A beat and its answer, */
-#define FLUSHES_MIN   20                 /* and so many flushes say something. */
+/* Thresholds for reporting a problem. */
+#define HANG_MS       UINT64_C(1000)     /* Duration of one WAL write. */
+#define FLUSH_NS      UINT64_C(50000000) /* Median fsync latency. */
+#define ROUND_NS      UINT64_C(50000000) /* Heartbeat round-trip time. */
+#define FLUSHES_MIN   20                 /* Minimum sample count for FLUSH_NS. */
 #define CACHE_PERCENT 90
-#define CLOCK_MS      UINT64_C(60000) /* From what most nodes have. */
+#define CLOCK_MS      UINT64_C(60000) /* Skew from the median clock. */
 
-/* Return whether @node has a copy of what @diagnosis looks at. */
+/* Return whether @node hosts one of the selected partitions. */
 static bool node_matters(const struct diagnosis *diagnosis, struct node_id node)
 {
     bool matters = false;
@@ -30,7 +29,7 @@ static bool node_matters(const struct diagnosis *diagnosis, struct node_id node)
     return matters;
 }
 
-/* Return the shortest that any node has not heard @node; 0: nobody knows. */
+/* Return the time since any peer last heard from @node, or 0 if unknown. */
 static uint64_t silent_ms(const struct view *view, struct node_id node)
 {
     uint64_t least_ms = 0;
@@ -47,7 +46,7 @@ static uint64_t silent_ms(const struct view *view, struct node_id node)
     return least_ms;
 }
 
-/* -- Silence -- */
+/* -- Unresponsive nodes -- */
 
 static void tell_silent(const struct view *view,
                         const struct view_node *node,
@@ -59,32 +58,29 @@ static void tell_silent(const struct view *view,
     bool is_refused = strstr(node->trouble, "refused") != NULL;
     bool is_heard = !is_refused && node_is_heard(view, node->row->node);
     ASSERT(!node->is_up);
-    text_format(&what, "Node %" PRId32 " (%.*s) does not answer", node->row->node.value,
+    text_format(&what, "Node %" PRId32 " (%.*s) is not responding", node->row->node.value,
                 (int)node->row->address.count, (const char *)node->row->address.data);
     if (!is_heard && since_ms > 0) {
-        text_format(&what, ", and no other node has heard it for %s", show_span(since_ms).text);
+        text_format(&what, ", and no other node has heard from it for %s",
+                    show_span(since_ms).text);
     }
     text_put(&what, ".");
-    const char *why = "Its machine is down or cut off, or its process hangs: stopped by somebody, "
-                      "or waiting for its disk.";
-    const char *next =
-        "See whether the machine answers. If it does, `ps -o pid,stat,wchan:20 -C "
-        "pyralog` there tells a process that is stopped (T) or waits for a disk (D), "
-        "and dmesg a disk that is broken. To kill -9 it and start it again is safe.";
+    const char *why =
+        "Its machine is down or unreachable, or its process is suspended or blocked on disk I/O.";
+    const char *next = "Check whether the machine is reachable. If so, `ps -o pid,stat,wchan:20 -C "
+                       "pyralog` shows whether the process is stopped (T) or blocked on I/O (D), "
+                       "and dmesg shows disk errors. It is safe to kill -9 and restart the node.";
     if (is_refused) {
-        why = "Nobody listens at its address: its process does not run.";
-        next = "Start it again there: systemctl start pyralog. The end of its log says why it "
-               "ended.";
+        why = "The connection was refused: its process is not running.";
+        next = "Start it with systemctl start pyralog. The end of its log shows why it exited.";
     } else if (is_heard) {
-        why = "The other nodes hear it: what is broken is the way from here to there.";
-        next =
-            "Look at the firewall for that port, and at network.advertised_address of that node.";
+        why = "The other nodes can reach it, so the problem is the network path from this client.";
+        next = "Check the firewall for that port, and the node's network.advertised_address.";
     }
     (void)snprintf(finding->why, sizeof finding->why, "%s", why);
     (void)snprintf(finding->next, sizeof finding->next, "%s", next);
 }
 
-/* Tell that not all of @node answers. */
 static void tell_shards(const struct view_node *node, struct findings *findings)
 {
     ASSERT(node->is_up);
@@ -93,17 +89,15 @@ static void tell_shards(const struct view_node *node, struct findings *findings)
     }
     struct finding *finding = finding_add(findings, "shard_silent");
     (void)snprintf(finding->what, sizeof finding->what,
-                   "Node %" PRId32 " answers, but %" PRIu32 " of its %" PRIu32 " shards do not.",
+                   "Node %" PRId32 " responds, but %" PRIu32 " of its %" PRIu32 " shards do not.",
                    node->row->node.value, node->shards_silent, node->shards);
-    (void)snprintf(
-        finding->why, sizeof finding->why,
-        "A shard has a thread and a journal of its own: it hangs, or has far too much to "
-        "do.");
+    (void)snprintf(finding->why, sizeof finding->why,
+                   "Each shard has its own thread and WAL. These shards are hung or overloaded.");
     (void)snprintf(finding->next, sizeof finding->next,
-                   "Ask again. If it stays so, start the node again: to kill -9 it is safe.");
+                   "Retry. If the problem persists, restart the node; kill -9 is safe.");
 }
 
-/* Return what @from says of its way to @to, or NULL. */
+/* Return the status of the link to @to as reported by @from, or NULL. */
 static const struct view_peer *peer_of(const struct view_node *from, const struct view_node *to)
 {
     uint32_t index = 0;
@@ -114,8 +108,7 @@ static const struct view_peer *peer_of(const struct view_node *from, const struc
     return index < from->peer_count ? &from->peers[index] : NULL;
 }
 
-/* Tell of the nodes that @node does not hear, though they are there: once for each pair. Return
- * whether there are any. */
+/* Report running nodes that @node cannot reach, once per pair. Return whether there are any. */
 static bool tell_deaf(const struct view *view,
                       const struct view_node *node,
                       struct findings *findings)
@@ -132,28 +125,28 @@ static bool tell_deaf(const struct view *view,
         is_deaf = true;
         bool is_mutual = back && !back->is_live;
         if (is_mutual && other < node) {
-            continue; /* It was told with that one. */
+            continue; /* Already reported for the other node. */
         }
         struct finding *finding = finding_add(findings, "node_unheard");
         (void)snprintf(finding->what, sizeof finding->what,
                        is_mutual ? "Nodes %" PRId32 " and %" PRId32
-                                   " do not hear each other, though both answer here."
-                                 : "Node %" PRId32 " does not hear node %" PRId32
-                                   ", though both answer here.",
+                                   " cannot reach each other, although both respond to this client."
+                                 : "Node %" PRId32 " cannot reach node %" PRId32
+                                   ", although both respond to this client.",
                        node->row->node.value, other->row->node.value);
         (void)snprintf(finding->why, sizeof finding->why,
-                       "The way between them is broken. What one of them leads, the other's copies "
-                       "lack by now.");
+                       "The link between them is down, so partitions led by one are not replicated "
+                       "to the other.");
         (void)snprintf(finding->next, sizeof finding->next,
-                       "Look at the network and the firewall between the two, for the port in "
-                       "network.peer_address. They catch up by themselves.");
+                       "Check the network and firewall between them for the port in "
+                       "network.peer_address. The replicas will catch up automatically.");
     }
     return is_deaf;
 }
 
 /* -- Slowness -- */
 
-/* Tell of the nodes whose answers @node waits for, once for each pair. */
+/* Report peers with a high round-trip time from @node, once per pair. */
 static void tell_slow_ways(const struct view *view,
                            const struct view_node *node,
                            struct findings *findings)
@@ -169,18 +162,18 @@ static void tell_slow_ways(const struct view *view,
         }
         struct finding *finding = finding_add(findings, "way_slow");
         (void)snprintf(finding->what, sizeof finding->what,
-                       "From node %" PRId32 " to node %" PRId32 " and back it takes %s.",
+                       "The round-trip time from node %" PRId32 " to node %" PRId32 " is %s.",
                        node->row->node.value, other->row->node.value,
                        show_duration(there->round_trip_ns).text);
         (void)snprintf(finding->why, sizeof finding->why,
-                       "Appends may have to wait for that. The way is long, or one of the two "
-                       "machines has too much to do.");
+                       "This can delay appends. The network is slow, or one of the two machines is "
+                       "overloaded.");
         (void)snprintf(finding->next, sizeof finding->next,
-                       "Compare with ping, and look at the load of both (uptime, vmstat 1).");
+                       "Compare with ping, and check the load on both (uptime, vmstat 1).");
     }
 }
 
-/* Tell of a disk that is full, hangs, or is slow. */
+/* Report a full, hung or slow disk. */
 static void tell_disk(const struct diagnosis *diagnosis,
                       const struct view_node *node,
                       struct findings *findings)
@@ -201,34 +194,33 @@ static void tell_disk(const struct diagnosis *diagnosis,
         (void)snprintf(finding->what, sizeof finding->what,
                        "The disk of node %" PRId32 " has been full for %s.", id,
                        show_span(node->full_ms).text);
-        (void)snprintf(finding->why, sizeof finding->why, "%s its copies fall behind.",
-                       node->leads > 0 ? "It refuses appends to what it leads, and" : "So");
-        (void)snprintf(
-            finding->next, sizeof finding->next,
-            "Free space there, or delete topics (their files go after "
-            "storage.delete_grace_ms); it goes on by itself. Until then let others lead: "
-            "pyralog cluster transfer --from=%" PRId32 ".",
-            id);
+        (void)snprintf(finding->why, sizeof finding->why, "%s its replicas are falling behind.",
+                       node->leads > 0 ? "It rejects appends to the partitions that it leads, and"
+                                       : "So");
+        (void)snprintf(finding->next, sizeof finding->next,
+                       "Free disk space, or delete topics (files are removed after "
+                       "storage.delete_grace_ms); the node resumes automatically. Meanwhile, move "
+                       "leadership away: pyralog cluster transfer --from=%" PRId32 ".",
+                       id);
     } else if (node->flushing_ms >= HANG_MS) {
         finding = finding_add(findings, "disk_hangs");
         (void)snprintf(finding->what, sizeof finding->what,
-                       "A write to the journal of node %" PRId32 " has not ended for %s.", id,
+                       "A WAL write on node %" PRId32 " has been pending for %s.", id,
                        show_span(node->flushing_ms).text);
         (void)snprintf(finding->why, sizeof finding->why,
-                       "Its disk hangs. What it leads is handed to others by itself.");
+                       "Its disk is hung. Leadership is transferred to other nodes automatically.");
         (void)snprintf(finding->next, sizeof finding->next,
-                       "Look at the disk there: dmesg, iostat -x 1. If it does not come back, stop "
-                       "the node; the others go on.");
+                       "Check the disk with dmesg and iostat -x 1. If it does not recover, stop "
+                       "the node; the others will continue.");
     } else if (flushes >= FLUSHES_MIN && half_ns >= FLUSH_NS) {
         finding = finding_add(findings, "disk_slow");
         (void)snprintf(finding->what, sizeof finding->what,
-                       "The disk of node %" PRId32 " takes %s to make a write durable, and for one "
-                       "of a hundred %s.",
-                       id, show_duration(half_ns).text, show_duration(most_ns).text);
-        (void)snprintf(finding->why, sizeof finding->why, "Each append waits for that.");
+                       "The disk of node %" PRId32 " is slow: fsync p50 is %s, p99 is %s.", id,
+                       show_duration(half_ns).text, show_duration(most_ns).text);
+        (void)snprintf(finding->why, sizeof finding->why, "This latency is added to every append.");
         (void)snprintf(finding->next, sizeof finding->next,
-                       "See who else writes to it (iostat -x 1, iotop). Meanwhile let others lead: "
-                       "pyralog cluster transfer --from=%" PRId32 ".",
+                       "Check for other writers (iostat -x 1, iotop). Meanwhile, move leadership "
+                       "away: pyralog cluster transfer --from=%" PRId32 ".",
                        id);
     }
 }
@@ -245,16 +237,15 @@ static void tell_cache(const struct view_node *node, struct findings *findings)
                    "The write cache of node %" PRId32 " is full: %s of %s.", node->row->node.value,
                    show_bytes(node->cache_bytes).text, show_bytes(node->cache_bytes_max).text);
     (void)snprintf(finding->why, sizeof finding->why,
-                   "Appends wait until what is in it is written to segment files: more comes in "
-                   "than the disk takes.");
-    (void)snprintf(
-        finding->next, sizeof finding->next,
-        "Let producers send less, spread the partitions over more disks, or give it more: "
-        "storage.cache_config.max_size.");
+                   "Appends wait for the cache to be flushed to segment files: data arrives faster "
+                   "than the disk can write it.");
+    (void)snprintf(finding->next, sizeof finding->next,
+                   "Reduce the producer rate, spread the partitions over more disks, or raise "
+                   "storage.cache_config.max_size.");
 }
 
-/* Return how many nodes answered, and count in *@ret_earlier those whose clocks show less than
- * @wall_ms. All were asked within moments. */
+/* Return the number of nodes that reported a clock, and count in *@ret_earlier those earlier than
+ * @wall_ms. The nodes were queried at nearly the same time. */
 static uint32_t count_clocks(const struct view *view, uint64_t wall_ms, uint32_t *ret_earlier)
 {
     uint32_t count = 0;
@@ -269,7 +260,8 @@ static uint32_t count_clocks(const struct view *view, uint64_t wall_ms, uint32_t
     return count;
 }
 
-/* Return what the clock in the middle shows; of two the earlier, 0: nobody says. */
+/* Return the median of the nodes' clocks (the lower one for an even count), or 0 if none was
+ * reported. */
 static uint64_t usual_clock_ms(const struct view *view)
 {
     uint64_t usual_ms = 0;
@@ -298,20 +290,21 @@ static void tell_clock(const struct view *view,
     }
     struct finding *finding = finding_add(findings, "clock_off");
     (void)snprintf(finding->what, sizeof finding->what,
-                   "The clock of node %" PRId32 " is %s %s those of the others.",
-                   node->row->node.value, show_span(off_ms).text, is_ahead ? "ahead of" : "behind");
+                   "The clock of node %" PRId32 " is %s %s the other nodes.", node->row->node.value,
+                   show_span(off_ms).text, is_ahead ? "ahead of" : "behind");
     (void)snprintf(finding->why, sizeof finding->why,
-                   "No record is lost by that, but those that go by their age may stay longer.");
-    (void)snprintf(finding->next, sizeof finding->next,
-                   "Set it right there, and see why nobody does: timedatectl, chronyc tracking.");
+                   "No records are lost, but time-based retention may be delayed.");
+    (void)snprintf(
+        finding->next, sizeof finding->next,
+        "Correct the clock and check time synchronization: timedatectl, chronyc tracking.");
 }
 
 /* -- Lag -- */
 
-/* What a node lacks of the partitions that are looked at. */
+/* A node's total lag over the selected partitions. */
 struct arrears {
-    uint64_t records; /* Now, */
-    uint64_t before;  /* and at the look before. */
+    uint64_t records; /* In the current snapshot. */
+    uint64_t before;  /* In the earlier snapshot. */
     uint32_t partitions;
     const struct view_partition *worst;
     uint64_t worst_records;
@@ -359,29 +352,28 @@ static void tell_lag(const struct diagnosis *diagnosis,
     ASSERT(arrears.worst != NULL);
     struct finding *finding = finding_add(findings, "copy_behind");
     (void)snprintf(finding->what, sizeof finding->what,
-                   "Node %" PRId32 " lacks %s of %s, most of %s.", node->row->node.value,
+                   "Node %" PRId32 " lags by %s in %s, most in %s.", node->row->node.value,
                    plural(arrears.records, "record").text,
                    plural(arrears.partitions, "partition").text, arrears.worst->name);
     uint64_t nearer = arrears.before > arrears.records ? arrears.before - arrears.records : 0;
     if (nearer > 0) {
-        (void)snprintf(finding->why, sizeof finding->why, "It catches up, by %s a second.",
+        (void)snprintf(finding->why, sizeof finding->why, "It is catching up at %s per second.",
                        plural(nearer * 1000 / span_ms, "record").text);
         (void)snprintf(finding->next, sizeof finding->next,
-                       "Wait about %s, and do not take another node away before.",
+                       "Wait about %s before stopping another node.",
                        show_span(arrears.records * span_ms / nearer).text);
         return;
     }
-    (void)snprintf(finding->why, sizeof finding->why, "It does not catch up at the moment.");
-    (void)snprintf(
-        finding->next, sizeof finding->next,
-        "Ask again in some seconds. If it stays so, its disk or the way there takes less "
-        "than what comes in: see iostat -x 1 there, and pyralog top.");
+    (void)snprintf(finding->why, sizeof finding->why, "It is not catching up.");
+    (void)snprintf(finding->next, sizeof finding->next,
+                   "Retry in a few seconds. If the lag persists, its disk or network cannot keep "
+                   "up: check iostat -x 1 on that node, and pyralog top.");
 }
 
-/* -- Copies that are missing, or not served -- */
+/* -- Missing and unconfirmed replicas -- */
 
-/* Return whether @replica is not on its node, though that says what it has: now and at the look
- * before. What is on its way there is not missed: others have it until it has arrived. */
+/* Return whether the node of @replica responded in both snapshots without listing it. Replicas that
+ * are being reassigned do not count as missing. */
 static bool is_missing(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
     const struct view_partition *then = view_partition(diagnosis->before, replica->partition->name);
@@ -397,16 +389,17 @@ static bool is_unconfirmed(const struct diagnosis *diagnosis, const struct view_
     return replica->is_unconfirmed;
 }
 
-/* Something that copies on a node can suffer from, and how it is told. */
+/* A problem that replicas can have, and the text of its finding. */
 struct ailment {
     const char *kind;
     bool (*has_it)(const struct diagnosis *diagnosis, const struct view_replica *replica);
-    const char *before; /* The names of the partitions, */
-    const char *behind; /* and the end of that sentence. */
+    const char *before; /* Text before the partition names. */
+    const char *behind; /* Text after them. */
     const char *why;
 };
 
-/* Add the finding that copies on @node have @ailment, but for what to do next. NULL: none has. */
+/* Add a finding, without a suggested action, if replicas on @node have @ailment. Return it, or
+ * NULL. */
 static struct finding *tell_copies(const struct diagnosis *diagnosis,
                                    const struct view_node *node,
                                    const struct ailment *ailment,
@@ -439,42 +432,40 @@ static struct finding *tell_copies(const struct diagnosis *diagnosis,
     return finding;
 }
 
-/* Tell of the copies that @node should have and has not, and of those that it does not serve. */
 static void tell_ailments(const struct diagnosis *diagnosis,
                           const struct view_node *node,
                           struct findings *findings)
 {
-    static const struct ailment missing = {
-        .kind = "copy_missing",
-        .has_it = is_missing,
-        .before = "has no copy of",
-        .behind = ", and should have.",
-        .why = "It is being made, or cannot be: then the node's log says why (replica_failed)."};
+    static const struct ailment missing = {.kind = "copy_missing",
+                                           .has_it = is_missing,
+                                           .before = "is missing its replica of",
+                                           .behind = ".",
+                                           .why = "The replica is still being created, or creation "
+                                                  "failed (see replica_failed in the node's log)."};
     static const struct ailment unconfirmed = {
         .kind = "copy_unconfirmed",
         .has_it = is_unconfirmed,
-        .before = "does not serve its only copy of",
+        .before = "is not serving the only replica of",
         .behind = ".",
-        .why = "Since its start it has not heard from the cluster's metadata that the copy is "
-               "still its own: its folder could be one of an earlier day."};
+        .why = "Since startup, the cluster metadata has not confirmed that the replica still "
+               "belongs to this node; its data directory could be stale."};
     ASSERT(node->row != NULL);
     struct finding *finding = tell_copies(diagnosis, node, &missing, findings);
     if (finding) {
-        (void)snprintf(
-            finding->next, sizeof finding->next,
-            "Ask again in some seconds, and do not take another node away before. If it stays "
-            "so, look at the log of node %" PRId32 ".",
-            node->row->node.value);
+        (void)snprintf(finding->next, sizeof finding->next,
+                       "Retry in a few seconds, and do not stop another node meanwhile. If the "
+                       "problem persists, check the log of node %" PRId32 ".",
+                       node->row->node.value);
     }
     finding = tell_copies(diagnosis, node, &unconfirmed, findings);
     if (finding) {
         (void)snprintf(finding->next, sizeof finding->next,
-                       "See that most nodes run, and that it reaches them. If they do, pyralog why "
-                       "without a name says what is wrong with the metadata.");
+                       "Check that a majority of nodes is running and reachable from it. If so, "
+                       "run pyralog why without a topic to diagnose the metadata log.");
     }
 }
 
-/* -- All -- */
+/* -- Entry point -- */
 
 void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings)
 {
@@ -497,7 +488,7 @@ void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings
         tell_clock(view, node, findings);
         tell_slow_ways(view, node, findings);
         if (!is_deaf && node->full_ms == 0 &&
-            node->flushing_ms < HANG_MS) { /* Else it is known why. */
+            node->flushing_ms < HANG_MS) { /* Otherwise the cause of the lag is already reported. */
             tell_lag(diagnosis, node, findings);
         }
     }

@@ -1,15 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/cluster/force_elect - `pyralog cluster elect`: the order to lead without nodes that are gone for
- * ever.
+ * `pyralog cluster elect`: forces leaderless partitions to elect a leader without permanently lost
+ * nodes (unsafe recovery).
  *
- *      look --> partitions without a leader --> ask each replica that is left --> say what is
- * missing
- *
- * The replicas check what they can: that there is no leader, that the others are not enough, that
- * none of those nodes answers with the disk that had a vote (replication/force_reconfigure.c). What they cannot
- * know is whether the order is true; this command sees nodes that they may not hear. So it says
- * what it does, and does nothing without a flag.
+ * The request goes to each surviving replica. A replica checks that there is no leader, that no
+ * quorum is reachable, and that none of the named nodes responds with its voting disk
+ * (replication/force_reconfigure.c). It cannot verify that the nodes are really lost, so this
+ * command also checks the nodes that it can reach, and requires --accept-loss.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -30,22 +27,22 @@ struct elect_options {
 };
 
 static const char warning[] =
-    "This lets partitions elect a leader without the nodes named by --without, though others\n"
-    "have counted on them. Do it only if their disks are gone for ever:\n"
-    "  - records that only they had are lost, also acknowledged ones; offsets are given anew\n"
-    "  - if one of those disks comes back, its node and the others may both take appends.\n"
-    "    Empty its folder before the node is started again\n"
-    "Bring back one of the nodes instead if there is any way: then nothing is lost.\n"
-    "Nothing was done. To go on, add --accept-loss.\n";
+    "This forces partitions to elect a leader without the nodes named by --without.\n"
+    "Use it only if their disks are permanently lost:\n"
+    "  - records stored only on them are lost, even if acknowledged; offsets are reused\n"
+    "  - if one of those disks returns, two leaders may accept appends (split brain).\n"
+    "    Empty its data directory before restarting that node\n"
+    "If at all possible, bring back one of the nodes instead: then nothing is lost.\n"
+    "Nothing was done. To proceed, add --accept-loss.\n";
 
 static const char meta_is_left[] =
-    "The cluster's own log has no leader, and needs one before anything gets new copies:\n"
-    "give the order without a topic.\n";
+    "The metadata log has no leader, so no replicas can be replaced yet:\n"
+    "run this command again without a topic.\n";
 static const char meta_is_late[] =
-    "Topics of the last seconds are known only once the cluster's own log has a leader:\n"
-    "ask pyralog why then, and give the order again if it still names a partition.\n";
+    "Recently created topics become visible only after the metadata log has a leader:\n"
+    "run pyralog why then, and repeat this command if a partition still has no leader.\n";
 
-/* Read the numbers in "2,3". */
+/* Parse a list of node IDs such as "2,3". */
 static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error *reterr)
 {
     static const struct parse_range range = {1, EPOCH_NODES - 1};
@@ -69,7 +66,7 @@ static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error 
     return PYR_OK;
 }
 
-/* Ask the replica of @partition on @node. Return whether it goes on without them. */
+/* Send the request to the replica of @partition on @node. Return whether it accepted. */
 static bool replica_ask(struct reach *reach,
                         const struct elect_options *options,
                         const struct view_partition *partition,
@@ -96,7 +93,7 @@ static bool replica_ask(struct reach *reach,
         (void)printf("}\n");
     } else {
         (void)printf("%s: node %" PRId32 "%s%s\n", partition->name, node.value,
-                     is_done ? " goes on without them: " : ": ", text);
+                     is_done ? " continues without them: " : ": ", text);
     }
     client_call_release(reach->client, &call);
     return is_done;
@@ -112,7 +109,7 @@ static bool is_named(const struct elect_options *options, struct node_id node)
     return is_named;
 }
 
-/* Return whether all nodes that get the order hear @node. */
+/* Return whether every node that will receive the request can reach @node. */
 static bool is_heard_by_all(const struct elect_options *options,
                             const struct view *view,
                             struct node_id node)
@@ -126,9 +123,10 @@ static bool is_heard_by_all(const struct elect_options *options,
     return is_heard;
 }
 
-/* Refuse the order if a node that it names tells of a copy of @partition that has a vote. Replicas
- * that do not hear that node would believe it, and two could lead. In the midst of a change it may
- * be the copy that takes the place of the lost one: who hears it knows the two apart. */
+/* Refuse if a named node still reports a voting replica of @partition: replicas that cannot reach
+ * it would accept the request, allowing two leaders. During a membership change that replica may be
+ * the replacement of the lost one, which is safe if all recipients can reach it and distinguish the
+ * two. */
 static enum pyr_err order_check(const struct elect_options *options,
                                 const struct view *view,
                                 const struct view_partition *partition,
@@ -139,20 +137,20 @@ static enum pyr_err order_check(const struct elect_options *options,
         const struct view_replica *replica = &partition->replicas[index];
         bool votes =
             replica->has_answer && !replica->is_joining && replica->role != VIEW_ROLE_STOPPED;
-        /* In a large cluster, who only learns the cluster's own log is not said to join it. */
+        /* In a large cluster, learners of the metadata log are not reported as joining. */
         votes = votes && (partition != view->meta || replica->end > 0);
         if (votes && is_named(options, replica->node) &&
             !(replica->is_changing && is_heard_by_all(options, view, replica->node))) {
             return err_set(reterr, PYR_ERR_CONDITION,
-                           "node %" PRId32 " is not gone: it answers, and has its copy of %s. "
-                           "Nothing was done",
+                           "node %" PRId32
+                           " is not lost: it responds and has its replica of %s. Nothing was done",
                            replica->node.value, partition->name);
         }
     }
     return PYR_OK;
 }
 
-/* Let @partition elect. Return whether it can, as far as its replicas say. */
+/* Send the request to the surviving replicas of @partition. Return whether any accepted. */
 static bool partition_elect(struct reach *reach,
                             const struct elect_options *options,
                             const struct view *view,
@@ -181,7 +179,7 @@ static enum pyr_err elect(struct reach *reach,
         return err;
     }
     uint32_t first = 0;
-    uint32_t count = view->partition_count + 1; /* The metadata log stands behind them. */
+    uint32_t count = view->partition_count + 1; /* The metadata log comes last. */
     if (name) {
         err = view_scope(view, name, &first, &count, reterr);
     }
@@ -198,7 +196,7 @@ static enum pyr_err elect(struct reach *reach,
         }
     }
     if (err == PYR_OK && asked == 0 && !options->reach.is_json) {
-        (void)printf("nothing to do: each has a leader\n");
+        (void)printf("nothing to do: every partition has a leader\n");
     }
     if (err == PYR_OK && view->meta->leader.value == 0 && !options->reach.is_json) {
         (void)fputs(name ? meta_is_left : meta_is_late, stdout);
@@ -217,7 +215,7 @@ static int elect_run(const struct args_command *command, int argc, char **argv)
     int status = args_begin(command, argc, argv, &options, &found);
     if (status < 0 && !options.without) {
         (void)err_set(&error, PYR_ERR_INVALID,
-                      "which nodes are gone for ever? --without=NODE,NODE");
+                      "missing --without=NODE,NODE: name the permanently lost nodes");
         status = args_fail(command, &error);
     }
     if (status < 0 && nodes_parse(&options, &error) != PYR_OK) {
@@ -247,28 +245,29 @@ static const struct args_option elect_table[] = {
      .value = "NODES",
      .kind = ARGS_TEXT,
      FIELD(without),
-     .help = "nodes whose disks are gone for ever, such as 2,3"},
+     .help = "nodes whose disks are permanently lost, such as 2,3"},
     {.name = "accept-loss",
      .kind = ARGS_FLAG,
      FIELD(accepts_loss),
-     .help = "do it; without this it is only said what it means"},
-    REACH_ROWS(offsetof(struct elect_options, reach), "print a JSON object for each replica asked"),
+     .help = "confirm possible data loss; without it, only a warning is printed"},
+    REACH_ROWS(offsetof(struct elect_options, reach),
+               "print one JSON object per replica contacted"),
 };
 
 static const char *const elect_usage[] = {
     "pyralog cluster elect --without=NODES [--accept-loss] [TOPIC[-PARTITION]]", NULL};
 static const char *const elect_about[] = {
-    "Lets partitions that cannot elect a leader do so without nodes that are gone for ever.",
-    "What only those had is lost. Without a topic: all that have no leader, the cluster's own",
-    "log among them. The order holds until a node is started again: give the partitions new",
-    "copies at once, see pyralog cluster remove.", NULL};
+    "Forces leaderless partitions to elect a leader without permanently lost nodes.",
+    "Records stored only on those nodes are lost. Without a topic, applies to every",
+    "leaderless partition and the metadata log. The override lasts until a node restarts,",
+    "so replace the lost replicas right away with pyralog cluster remove.", NULL};
 static const char *const elect_examples[] = {"pyralog cluster elect --without=2,3",
                                              "pyralog cluster elect --without=2,3 --accept-loss",
                                              NULL};
 
 const struct args_command cluster_elect_command = {
     .words = "pyralog cluster elect",
-    .summary = "lead without nodes that are gone for ever",
+    .summary = "force an election without lost nodes (unsafe)",
     .usage = elect_usage,
     .about = elect_about,
     .options = elect_table,

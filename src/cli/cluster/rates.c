@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/cluster/rates - differences.
- */
 #include "cli/cluster/rates.h"
 
 #include "base/assert.h"

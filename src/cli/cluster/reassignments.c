@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/cluster/reassignments - which partitions are on their way to other nodes, and how far they are; and
- * what lies in quarantine.
+ * Prints reassignments in progress and quarantined files.
  *
- *      orders-3: from node 2 to node 4, which has 51,000 of 60,000 records
+ *   orders-3: from node 2 to node 4, which has 51,000 of 60,000 records
  *
- * Who leaves is named by the metadata; who comes is whoever does not count yet, as its node says.
+ * The metadata lists the outgoing replicas. Incoming replicas are those that their nodes do not yet
+ * report as voters.
  */
 #include <inttypes.h>
 
@@ -13,10 +13,10 @@
 #include "cli/cluster/snapshot.h"
 #include "cli/common/format.h"
 
-/* Partitions that are named. */
+/* Maximum number of partitions listed. */
 enum { NAMED_MAX = 20 };
 
-/* Print who has what of @partition, on the way there; return how many come. */
+/* Print the progress of each incoming replica of @partition. Return their number. */
 static uint32_t comers_print(const struct view_partition *partition)
 {
     const struct view_replica *leader = view_leader(partition);
@@ -30,7 +30,7 @@ static uint32_t comers_print(const struct view_partition *partition)
         }
         (void)printf("%s to node %" PRId32, count++ > 0 ? "," : "", replica->node.value);
         if (!replica->has_answer) {
-            (void)printf(", which %s", replica->is_up ? "has nothing of it yet" : "is silent");
+            (void)printf(", which %s", replica->is_up ? "has no data yet" : "is down");
         } else if (leader && lag >= 0) {
             uint64_t all = (uint64_t)(leader->end - leader->start);
             uint64_t lacks = (uint64_t)lag < all ? (uint64_t)lag : all;
@@ -51,7 +51,7 @@ static void moving_print(const struct view_partition *partition)
                      row->leavings[index].node.value);
     }
     if (comers_print(partition) == 0) {
-        (void)printf("%s all copies are there, and the old ones go",
+        (void)printf("%s new replicas are in sync; removing the old ones",
                      row->leaving_count > 0 ? ":" : "");
     }
     (void)printf("\n");
@@ -66,7 +66,7 @@ void view_print_moving(const struct view *view, uint32_t first, uint32_t count)
             continue;
         }
         if (moving == 0) {
-            (void)printf("\non their way to other nodes:\n");
+            (void)printf("\nreassignments in progress:\n");
         }
         if (moving++ < NAMED_MAX) {
             moving_print(&view->partitions[index]);
@@ -79,13 +79,13 @@ void view_print_moving(const struct view *view, uint32_t first, uint32_t count)
 
 /* -- Quarantine -- */
 
-/* Print a line about @count files in the folder of @log, "" for the node's own, on @node; number
- * @line of all. */
+/* Print line number @line of the list: @count quarantined files of @log on @node. An empty @log
+ * means the node's own quarantine directory. */
 static void aside_print(struct node_id node, const char *log, uint64_t count, uint32_t line)
 {
     ASSERT(count > 0);
     if (line == 0) {
-        (void)printf("\nin quarantine, where they stay until you remove them:\n");
+        (void)printf("\nquarantined files (kept until you remove them):\n");
     }
     if (line < NAMED_MAX) {
         (void)printf("  node %" PRId32 ": %s in %s%squarantine/\n", node.value,
@@ -93,7 +93,8 @@ static void aside_print(struct node_id node, const char *log, uint64_t count, ui
     }
 }
 
-/* Print what the copies of @partition have, behind @lines other lines; return how many lines. */
+/* List the quarantined files of @partition after @lines earlier lines. Return the new line
+ * count. */
 static uint32_t copies_aside_print(const struct view_partition *partition, uint32_t lines)
 {
     ASSERT(partition->copy_count >= partition->row->replica_count);

@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/cluster/rebalance - `pyralog cluster rebalance`: nodes get to hold and lead equally much.
+ * `pyralog cluster rebalance`: spreads replicas and leaders evenly over the nodes.
  *
- *      look --> plan, printed --> ask for a few moves --> look --> ask for the next --> ...
- *
- * The controller looks before each move whether the partition can bear it, and refuses what it
- * cannot; that is asked for again later. A move that was asked for goes on whatever becomes of this
- * command, so that it can be ended at any time, and run again.
+ * The command prints a plan, then requests a few reassignments at a time and polls for their
+ * completion. The controller rejects a reassignment that is currently unsafe; it is retried later.
+ * Accepted reassignments continue without this command, so it can be interrupted and rerun.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -22,7 +20,7 @@
 
 #define LOOK_NS UINT64_C(300000000)
 
-/* How long a partition is asked for that cannot bear a move. */
+/* How long to retry a reassignment that the controller rejects as busy. */
 #define BUSY_NS UINT64_C(60000000000)
 
 struct rebalance_options {
@@ -31,9 +29,9 @@ struct rebalance_options {
     bool is_dry;
 };
 
-/* -- Moving -- */
+/* -- Reassignment -- */
 
-/* Return the partition of @row as @answer has it now, or NULL: its topic was deleted. */
+/* Return the partition of @row in @answer, or NULL if its topic was deleted. */
 static const struct wire_partition *row_find(const struct wire_metadata_answer *answer,
                                              const struct plan_row *row)
 {
@@ -48,7 +46,7 @@ static const struct wire_partition *row_find(const struct wire_metadata_answer *
     return topic < end && number < topic->partition_count ? &topic->partitions[number] : NULL;
 }
 
-/* Ask the controller for the move of @row, whose partition it has as @partition. */
+/* Ask the controller to reassign @partition as planned in @row. */
 static void row_ask(struct reach *reach,
                     struct plan_row *row,
                     const struct wire_partition *partition)
@@ -66,7 +64,7 @@ static void row_ask(struct reach *reach,
     }
 }
 
-/* Go on with @row, which the controller has as @partition. Return whether it is under way. */
+/* Advance @row, given its current metadata @partition. Return whether it is in progress. */
 static bool row_step(struct reach *reach,
                      struct plan_row *row,
                      const struct wire_partition *partition,
@@ -96,7 +94,6 @@ static bool row_is_over(const struct plan_row *row, bool is_late)
     return row->is_done || (!row->is_asked && row->error.code != PYR_OK && (!is_busy || is_late));
 }
 
-/* Say on a terminal how far @plan is. */
 static void progress_show(const struct plan *plan, uint32_t over)
 {
     ASSERT(over <= plan->count);
@@ -107,7 +104,7 @@ static void progress_show(const struct plan *plan, uint32_t over)
     }
 }
 
-/* Look at each row of @plan once, and let some begin. Return how many are over. */
+/* Poll each row of @plan and start new reassignments. Return the number of finished rows. */
 static uint32_t plan_step(struct reach *reach,
                           struct plan *plan,
                           const struct wire_metadata_answer *answer,
@@ -124,11 +121,11 @@ static uint32_t plan_step(struct reach *reach,
         }
         over += row_is_over(row, *is_late);
     }
-    *is_late = moving == 0; /* If that stays so. */
+    *is_late = moving == 0; /* Counts as stuck only if this persists. */
     return over;
 }
 
-/* Carry @plan out, @at_once moves at a time. */
+/* Execute @plan with at most @at_once concurrent reassignments. */
 static enum pyr_err plan_run(struct reach *reach,
                              struct plan *plan,
                              int64_t at_once,
@@ -177,15 +174,15 @@ static void plan_print(const struct plan *plan, const struct rebalance_options *
         nodes_put(&plan->rows[index], false);
         (void)printf(" -> ");
         nodes_put(&plan->rows[index], true);
-        (void)printf("%s\n", plan->rows[index].has_copy ? "" : " (only who leads first)");
+        (void)printf("%s\n", plan->rows[index].has_copy ? "" : " (preferred leader only)");
     }
     if (plan->count == 0) {
-        (void)printf("nothing to do: all nodes hold and lead equally much\n");
+        (void)printf("nothing to do: the cluster is balanced\n");
     } else {
-        (void)printf("%s, of which %" PRIu32 " %s copied, %" PRId64 " at once%s\n",
+        (void)printf("%s, of which %" PRIu32 " %s copied, %" PRId64 " at a time%s\n",
                      plural(plan->count, "partition").text, plan->copies,
                      plan->copies == 1 ? "is" : "are", options->at_once,
-                     options->is_dry ? "; nothing was done yet" : "");
+                     options->is_dry ? "; dry run, nothing was changed" : "");
     }
     (void)fflush(stdout);
 }
@@ -209,7 +206,7 @@ static void plan_put(const struct plan *plan)
     (void)printf("]}\n");
 }
 
-/* Say what became of @plan. Return whether all of it is done. */
+/* Print the outcome of @plan. Return whether every reassignment succeeded. */
 static bool outcome_print(const struct plan *plan, bool is_json)
 {
     uint32_t done = 0;
@@ -218,7 +215,7 @@ static bool outcome_print(const struct plan *plan, bool is_json)
         const struct plan_row *row = &plan->rows[index];
         done += row->is_done;
         if (!row->is_done && !is_json) {
-            (void)printf("%s: stays where it is: %s\n", row->partition->name, row->error.message);
+            (void)printf("%s: not moved: %s\n", row->partition->name, row->error.message);
         }
     }
     if (is_json) {
@@ -285,30 +282,33 @@ static int rebalance_run(const struct args_command *command, int argc, char **ar
 #define FIELD(name) .field = offsetof(struct rebalance_options, name)
 
 static const struct args_option rebalance_table[] = {
-    {.name = "dry-run", .kind = ARGS_FLAG, FIELD(is_dry), .help = "only print the plan"},
-    {.name = "at-once",
+    {.name = "dry-run",
+     .kind = ARGS_FLAG,
+     FIELD(is_dry),
+     .help = "print the plan without executing it"},
+    {.name = "concurrency",
      .value = "N",
      .fallback = "4",
      .kind = ARGS_NUMBER,
      FIELD(at_once),
      .range = {1, 1000},
-     .help = "how many partitions are on their way at a time"},
+     .help = "maximum number of concurrent reassignments"},
     REACH_ROWS(offsetof(struct rebalance_options, reach), "print one JSON object"),
 };
 
 static const char *const rebalance_usage[] = {"pyralog cluster rebalance [--dry-run] [--at-once=N]",
                                               NULL};
 static const char *const rebalance_about[] = {
-    "Gives partitions from nodes that hold many to nodes that hold few: after a node has",
-    "come, say. It prints what it is about to do, and goes on until that is done. Appends",
-    "and reads go on; each copy is there before the one that it replaces goes. It can be",
-    "ended at any time, and run again.", NULL};
+    "Spreads replicas and leaders evenly, for example after adding a node. Prints the",
+    "plan and waits until it is complete. Partitions stay available: each new replica",
+    "catches up before the old one is removed. The command can be interrupted and",
+    "rerun at any time.", NULL};
 static const char *const rebalance_examples[] = {"pyralog cluster rebalance --dry-run",
                                                  "pyralog cluster rebalance --at-once=2", NULL};
 
 const struct args_command cluster_rebalance_command = {
     .words = "pyralog cluster rebalance",
-    .summary = "let all nodes hold and lead equally much",
+    .summary = "spread replicas and leaders evenly",
     .usage = rebalance_usage,
     .about = rebalance_about,
     .options = rebalance_table,

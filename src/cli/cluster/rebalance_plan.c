@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/cluster/rebalance_plan - the fullest node gives to the emptiest, again and again.
- */
 #include "cli/cluster/rebalance_plan.h"
 
 #include <stdlib.h>
@@ -9,7 +6,7 @@
 
 #include "base/assert.h"
 
-/* A node that may get something. */
+/* A node that can receive replicas. */
 struct bin {
     struct node_id node;
     const char *rack;
@@ -17,7 +14,7 @@ struct bin {
     uint32_t load;
 };
 
-/* What is counted at the moment: copies, or leaders. */
+/* Planner state. The load counts replicas in the first pass and leaders in the second. */
 struct packing {
     const struct view *view;
     struct plan_row *rows; /* One for each partition. */
@@ -25,7 +22,7 @@ struct packing {
     uint32_t bin_count;
 };
 
-/* Return the place of @node in @row, or row->count. */
+/* Return the index of @node in @row, or row->count if absent. */
 static uint32_t place_of(const struct plan_row *row, struct node_id node)
 {
     uint32_t place = 0;
@@ -36,7 +33,7 @@ static uint32_t place_of(const struct plan_row *row, struct node_id node)
     return place;
 }
 
-/* Return how many copies of @row but that of @but stand in the rack of @bin. */
+/* Count the replicas of @row in the rack of @bin, excluding the one on @but. */
 static uint32_t in_rack(const struct packing *packing,
                         const struct plan_row *row,
                         const struct bin *bin,
@@ -53,7 +50,7 @@ static uint32_t in_rack(const struct packing *packing,
     return count;
 }
 
-/* Find the fullest and the emptiest bin. False: they are as alike as can be. */
+/* Find the most and least loaded nodes. Return false if they are already balanced. */
 static bool ends_find(const struct packing *packing, struct bin **ret_full, struct bin **ret_empty)
 {
     struct bin *full = packing->bins;
@@ -69,7 +66,7 @@ static bool ends_find(const struct packing *packing, struct bin **ret_full, stru
     return full->load > empty->load + 1;
 }
 
-/* Let some copy go from @full to @empty. False: there is none that may. */
+/* Move one replica from @full to @empty. Return false if none can move. */
 static bool copy_give(const struct packing *packing, struct bin *full, struct bin *empty)
 {
     ASSERT(full != empty);
@@ -90,7 +87,7 @@ static bool copy_give(const struct packing *packing, struct bin *full, struct bi
     return false;
 }
 
-/* Let some partition be led by @empty rather than by @full. False: there is none that may. */
+/* Move one preferred leadership from @full to @empty. Return false if none can move. */
 static bool lead_give(const struct packing *packing, struct bin *full, struct bin *empty)
 {
     ASSERT(full != empty);
@@ -109,7 +106,7 @@ static bool lead_give(const struct packing *packing, struct bin *full, struct bi
     return false;
 }
 
-/* Count what each bin has: copies, or with @is_led what it should lead. */
+/* Count each node's replicas, or its preferred leaderships if @is_led is set. */
 static void loads_count(const struct packing *packing, bool is_led)
 {
     ASSERT(packing->rows || packing->view->partition_count == 0);
@@ -123,7 +120,7 @@ static void loads_count(const struct packing *packing, bool is_led)
     }
 }
 
-/* Keep of all rows those that change anything. */
+/* Drop the rows that change nothing. */
 static void rows_sift(struct packing *packing, struct plan *plan)
 {
     ASSERT(plan->count == 0);
@@ -134,7 +131,8 @@ static void rows_sift(struct packing *packing, struct plan *plan)
         for (uint32_t place = 0; place < row->count; place++) {
             struct node_id before = now->replicas[place].node;
             is_same &= node_id_equal(row->nodes[place], before);
-            row->has_copy |= place_of(row, before) == row->count; /* As many come as go. */
+            /* A removed replica implies an added one. */
+            row->has_copy |= place_of(row, before) == row->count;
         }
         if (!is_same) {
             plan->copies += row->has_copy;

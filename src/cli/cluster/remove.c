@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/cluster/remove - `pyralog cluster remove`: a node gives away all that it has, and can go.
+ * `pyralog cluster remove`: decommissions a node.
  *
- * The controller does it (metadata/decommission.h); this command asks for it, and looks until it is done.
- * It can be ended meanwhile: the node goes on leaving.
+ * The controller does the work (metadata/decommission.h). This command sends the request and polls
+ * for completion; interrupting it does not cancel the decommission.
  */
 #include <inttypes.h>
 #include <time.h>
@@ -22,13 +22,13 @@ struct remove_options {
     bool is_async;
 };
 
-/* What a node has yet. */
+/* Replicas remaining on a node. */
 struct holdings {
-    uint32_t held;    /* Partitions in all, */
-    uint32_t deleted; /* and of these, of topics that are deleted and may be restored. */
+    uint32_t held;    /* Total. */
+    uint32_t deleted; /* Those of deleted topics that can still be restored. */
 };
 
-/* Ask the controller to let @node leave, or stay. */
+/* Ask the controller to start or cancel the decommission of @node. */
 static enum pyr_err leave_ask(struct reach *reach,
                               struct node_id node,
                               bool is_back,
@@ -44,7 +44,7 @@ static enum pyr_err leave_ask(struct reach *reach,
     return err;
 }
 
-/* Return whether @partition needs @node yet. */
+/* Return whether @partition still has a replica on @node. */
 static bool is_needed(const struct wire_partition *partition, struct node_id node)
 {
     bool is_needed = false;
@@ -58,7 +58,7 @@ static bool is_needed(const struct wire_partition *partition, struct node_id nod
     return is_needed;
 }
 
-/* Look what @node has. A node that is not known any more has nothing. */
+/* Count the replicas on @node. An unknown node has none. */
 static enum pyr_err holdings_look(struct reach *reach,
                                   struct node_id node,
                                   struct holdings *ret_holdings,
@@ -85,7 +85,7 @@ static enum pyr_err holdings_look(struct reach *reach,
     return err;
 }
 
-/* Wait until @node has nothing but what is of deleted topics. */
+/* Wait until @node hosts only replicas of deleted topics. */
 static enum pyr_err leave_await(struct reach *reach,
                                 struct node_id node,
                                 struct holdings *ret_holdings,
@@ -125,18 +125,19 @@ static void outcome_print(struct node_id node,
                      node.value, options->is_back ? "false" : "true", holdings->held,
                      holdings->deleted);
     } else if (options->is_back) {
-        (void)printf("node %" PRId32 " stays; pyralog cluster rebalance gives it its share again\n",
+        (void)printf("node %" PRId32
+                     " stays in the cluster; run pyralog cluster rebalance to move replicas back\n",
                      node.value);
     } else if (!is_done) {
-        (void)printf("node %" PRId32 " leaves: moving %s to other nodes\n", node.value,
-                     plural(holdings->held - holdings->deleted, "partition").text);
+        (void)printf("node %" PRId32 " is being decommissioned: moving %s to other nodes\n",
+                     node.value, plural(holdings->held - holdings->deleted, "partition").text);
     } else {
-        (void)printf("node %" PRId32 " holds nothing any more: stop it, and take it out of"
-                     " node.cluster_nodes of the others\n",
+        (void)printf("node %" PRId32 " is decommissioned: stop it and remove it from "
+                                     "node.cluster_nodes on the other nodes\n",
                      node.value);
         if (holdings->deleted > 0) {
-            (void)printf("It has replicas of %s of deleted topics: without it they"
-                         " have one replica fewer if they are restored.\n",
+            (void)printf("It still hosts %s of deleted topics, which will be one replica short if "
+                         "restored.\n",
                          plural(holdings->deleted, "partition").text);
         }
     }
@@ -191,25 +192,24 @@ static const struct args_option remove_table[] = {
     {.name = "cancel",
      .kind = ARGS_FLAG,
      FIELD(is_back),
-     .help = "let it stay; what it has given away comes back by a rebalance only"},
-    {.name = "no-wait", .kind = ARGS_FLAG, FIELD(is_async), .help = "do not wait until it is done"},
+     .help = "cancel the decommission; moved replicas return only with a rebalance"},
+    {.name = "no-wait", .kind = ARGS_FLAG, FIELD(is_async), .help = "do not wait for completion"},
     REACH_ROWS(offsetof(struct remove_options, reach), "print one JSON object"),
 };
 
 static const char *const remove_usage[] = {"pyralog cluster remove [--no-wait] NODE",
                                            "pyralog cluster remove --cancel NODE", NULL};
 static const char *const remove_about[] = {
-    "Takes a node out of the cluster for good: what it leads is led by others, what it",
-    "holds is copied to them, and it gets nothing new. When that is done the node can be",
-    "stopped. A node that is dead is removed in the same way. It is refused if fewer nodes",
-    "would stay than a topic has copies. The command can be ended: the node goes on leaving.",
-    NULL};
+    "Decommissions a node: moves its leaderships and replicas to other nodes, after",
+    "which it can be stopped. This also works for a dead node. The request is rejected",
+    "if fewer nodes would remain than a topic's replication factor. Interrupting the",
+    "command does not cancel the decommission.", NULL};
 static const char *const remove_examples[] = {"pyralog cluster remove 3",
                                               "pyralog cluster remove --cancel 3", NULL};
 
 const struct args_command cluster_remove_command = {
     .words = "pyralog cluster remove",
-    .summary = "take a node out for good",
+    .summary = "decommission a node",
     .usage = remove_usage,
     .about = remove_about,
     .options = remove_table,

@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/cluster/snapshot - many questions at once.
- *
- *      generation 1      shard 0 of each node, from the beginning
- *      generation 2      the other shards, which are known now, and next pages
- *      ...               pages
+ * Status requests are sent in parallel rounds. The first round queries shard 0 of every node, which
+ * reveals the shard count. Later rounds query the other shards and fetch further pages.
  */
 #include "cli/cluster/snapshot.h"
 
@@ -21,9 +18,7 @@
 
 /* -- Parsing a shard's status -- */
 
-/*
- * What a field does not say, since an older node has none, is zero.
- */
+/* Missing fields, which older nodes omit, read as zero. */
 
 /* -- Fields -- */
 
@@ -40,7 +35,7 @@ static bool flag_of(const cJSON *object, const char *name)
     return cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(object, name));
 }
 
-/* Copy the text @name of @object to @ret_text, which has @bytes_max; without it that is empty. */
+/* Copy the string field @name to @ret_text; a missing field gives "". */
 static void text_take(const cJSON *object, const char *name, char *ret_text, size_t bytes_max)
 {
     const cJSON *field = cJSON_GetObjectItemCaseSensitive(object, name);
@@ -48,7 +43,7 @@ static void text_take(const cJSON *object, const char *name, char *ret_text, siz
     (void)snprintf(ret_text, bytes_max, "%s", cJSON_IsString(field) ? field->valuestring : "");
 }
 
-/* Add the times @name of @object to @sum. */
+/* Merge the latency histogram @name of @object into @sum. */
 static void times_take(const cJSON *object, const char *name, struct histogram *sum)
 {
     const cJSON *times = cJSON_GetObjectItemCaseSensitive(object, name);
@@ -65,7 +60,7 @@ static void times_take(const cJSON *object, const char *name, struct histogram *
     }
 }
 
-/* -- Parts of the answer -- */
+/* -- Response sections -- */
 
 static uint64_t more_of(uint64_t one, uint64_t other)
 {
@@ -102,7 +97,7 @@ static void requests_take(const cJSON *shard, struct view_node *node)
     times_take(fetch, "latency_ns", &work->fetch_ns);
 }
 
-/* Return where @node says what it knows of its way to @id, or NULL. */
+/* Return the entry for the peer @id, adding it if needed; NULL if the table is full. */
 static struct view_peer *peer_find(struct view_node *node, struct node_id id)
 {
     uint32_t index = 0;
@@ -181,7 +176,7 @@ static void replicas_take(const cJSON *shard, const struct view *view, const str
         text_take(row, "log", name, sizeof name);
         const struct view_partition *partition = view_partition(view, name);
         struct view_replica *replica = partition ? view_replica(partition, node->row->node) : NULL;
-        if (replica) { /* Else its topic was not asked for, or is new. */
+        if (replica) { /* Skip topics that are new or were not requested. */
             replica_take(row, replica);
         }
     }
@@ -191,7 +186,7 @@ uint32_t view_take(struct view *view, struct view_node *node, struct bytes json,
 {
     cJSON *shard = cJSON_ParseWithLength((const char *)json.data, json.count);
     uint32_t shards = (uint32_t)number_of(shard, "shards");
-    bool is_later = *ret_next != '\0'; /* Another page: the shard itself is known. */
+    bool is_later = *ret_next != '\0'; /* Later pages add only replicas. */
     ASSERT(node->row != NULL);
     if (shards > 0 && shards <= FOLDER_SHARDS_MAX) {
         text_take(shard, "next", ret_next, WIRE_NAME_BYTES_MAX);
@@ -211,13 +206,13 @@ uint32_t view_take(struct view *view, struct view_node *node, struct bytes json,
 }
 
 enum {
-    ASKED_MAX = 256,      /* Questions under way at a time: fewer than a client takes. */
-    CONTROLLER_MS = 3000, /* How long the controller is waited for. */
+    ASKED_MAX = 256,      /* Concurrent requests; below the client's limit. */
+    CONTROLLER_MS = 3000, /* Timeout for the controller. */
 };
 
-/* -- What there is -- */
+/* -- Metadata -- */
 
-/* Ask the controller for @name, and if there is none, any node. */
+/* Request metadata for @name from the controller, falling back to any node. */
 static enum pyr_err metadata_ask(struct reach *reach,
                                  const char *name,
                                  struct view *view,
@@ -234,15 +229,15 @@ static enum pyr_err metadata_ask(struct reach *reach,
         err = reach_metadata_of(reach, CLIENT_ANY, timeout_ms, name, &view->call, reterr);
     }
     view->answer = err == PYR_OK ? &view->call.answer.as.metadata_answer : NULL;
-    if (view->answer && view->answer->node_count == 0) { /* Newer nodes do not answer so. */
-        return err_set(
-            reterr, PYR_ERR_BUSY,
-            "who answered has just joined, and does not know the cluster yet: ask again");
+    /* Only older nodes send an empty node list. */
+    if (view->answer && view->answer->node_count == 0) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "the node that responded has no cluster metadata yet; retry");
     }
     return err;
 }
 
-/* Put @row of @topic behind the partitions and replicas that @view has. */
+/* Append the partition @row of @topic and its replicas to @view. */
 static struct view_partition *partition_lay(struct view *view,
                                             uint32_t number,
                                             const struct wire_topic *topic,
@@ -266,7 +261,7 @@ static struct view_partition *partition_lay(struct view *view,
     return partition;
 }
 
-/* Lay out the metadata log, which all nodes have, behind the other partitions. */
+/* Append the metadata log, which every node hosts, as the last partition. */
 static void meta_lay(struct view *view)
 {
     const struct wire_metadata_answer *answer = view->answer;
@@ -295,7 +290,7 @@ static int names_compare(const void *left, const void *right, void *partitions)
     return strcmp(rows[*(const uint32_t *)left].name, rows[*(const uint32_t *)right].name);
 }
 
-/* Lay out nodes, partitions and replicas of the answer. False: no memory. */
+/* Build the node, partition and replica arrays. Return false if out of memory. */
 static bool view_lay(struct view *view)
 {
     const struct wire_metadata_answer *answer = view->answer;
@@ -331,23 +326,23 @@ static bool view_lay(struct view *view)
     return true;
 }
 
-/* -- How it is -- */
+/* -- Node status -- */
 
-/* A question to one shard. */
+/* A status request to one shard. */
 struct question {
     struct view_node *node;
     uint32_t shard;
-    char subject[WIRE_NAME_BYTES_MAX]; /* Where its page begins. */
+    char subject[WIRE_NAME_BYTES_MAX]; /* Page cursor. */
 };
 
-/* Those of one generation, and of the next. */
+/* The requests of one round. */
 struct questions {
     struct question *rows;
     size_t count;
     size_t room;
 };
 
-/* Add a question; false: no memory, and it is not asked. */
+/* Queue a request. Return false if out of memory. */
 static bool question_add(struct questions *questions,
                          struct view_node *node,
                          uint32_t shard,
@@ -369,7 +364,6 @@ static bool question_add(struct questions *questions,
     return true;
 }
 
-/* Return what @question asks. */
 static struct client_question question_of(struct reach *reach, const struct question *question)
 {
     ASSERT(question->node->row->node.value > 0);
@@ -383,7 +377,7 @@ static struct client_question question_of(struct reach *reach, const struct ques
                     .as.node_status.subject = bytes_of_text(question->subject)}};
 }
 
-/* Take in how @call, which asked @question, ended, and add to @next what is to be asked then. */
+/* Process the result of @call for @question, and add follow-up requests to @next. */
 static void question_take(struct view *view,
                           struct question *question,
                           const struct client_call *call,
@@ -414,7 +408,7 @@ static void question_take(struct view *view,
     }
 }
 
-/* Ask @questions, and take in what comes; add to @next. */
+/* Send one round of requests, and add follow-up requests to @next. */
 static void generation_ask(struct reach *reach,
                            struct view *view,
                            struct questions *questions,
@@ -438,7 +432,6 @@ static void generation_ask(struct reach *reach,
     free(asked);
 }
 
-/* Ask all nodes how they are. */
 static void nodes_ask(struct reach *reach, struct view *view)
 {
     struct questions questions = {.count = 0};
@@ -465,8 +458,8 @@ bool node_hears(const struct view_node *node, struct node_id other)
     return does;
 }
 
-/* Return whether @replica follows somebody who does not lead, as that one says, or whom its node
- * does not hear: who cannot stand itself has no reason to forget a leader. */
+/* Return whether the leader that @replica reports is stale: that node denies leading, or is
+ * unreachable. A replica that cannot campaign never clears its leader by itself. */
 static bool is_forsaken(const struct view *view, const struct view_replica *replica)
 {
     const struct view_replica *leader = view_replica(replica->partition, replica->leader);
@@ -482,7 +475,7 @@ static bool is_forsaken(const struct view *view, const struct view_replica *repl
     return has_none || (node && !node_hears(node, replica->leader));
 }
 
-/* Find out who leads @partition: the newest epoch counts. */
+/* Determine the leader of @partition; the highest epoch wins. */
 static void leader_settle(const struct view *view, struct view_partition *partition)
 {
     ASSERT(partition->leader.value == 0);
@@ -514,12 +507,12 @@ enum pyr_err view_open(struct reach *reach,
 {
     struct view *view = calloc(1, sizeof *view);
     if (!view) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to look at the cluster");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the cluster snapshot");
     }
     enum pyr_err err = metadata_ask(reach, name, view, reterr);
     bool is_laid = err == PYR_OK && view_lay(view);
     if (err == PYR_OK && !is_laid) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for so many partitions");
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition list");
     }
     if (!is_laid) {
         view_close(reach, view);
@@ -550,7 +543,7 @@ void view_close(struct reach *reach, struct view *view)
     free(view);
 }
 
-/* -- Looking -- */
+/* -- Lookups -- */
 
 struct view_node *view_node(const struct view *view, struct node_id id)
 {
@@ -614,8 +607,7 @@ enum pyr_err view_scope(const struct view *view,
     }
     if (first == end) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
-                       "there is no topic or partition '%s'; pyralog topic list names all topics",
-                       name);
+                       "topic or partition '%s' not found; see pyralog topic list", name);
     }
     ASSERT(end <= view->partition_count + 1);
     *ret_first = first;
@@ -655,7 +647,7 @@ static void put_replica(const struct view_partition *partition, const struct vie
                      replica->end);
     }
     if (view_lag(partition, replica) >= 0) {
-        (void)printf(",\"behind\":%" PRId64, view_lag(partition, replica));
+        (void)printf(",\"lag\":%" PRId64, view_lag(partition, replica));
     }
     if (replica->is_joining) {
         (void)printf(",\"is_joining\":true");

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/cluster/status - `pyralog cluster status`: is all well, and if not, where?
- *
- * Nodes and topics have a line each; of the partitions only those are named that lack something,
- * since a cluster may have thousands.
+ * `pyralog cluster status`: prints one line per node and topic. Only unhealthy partitions are
+ * listed, because a cluster may have thousands.
  */
 #include <inttypes.h>
 
@@ -14,18 +12,18 @@
 #include "cli/common/json.h"
 #include "cli/log/datadir.h"
 
-/* Partitions that are named. */
+/* Maximum number of partitions listed. */
 enum { NAMED_MAX = 20 };
 
-/* How the partitions of one topic are, or of all. */
+/* Health counts for a set of partitions. */
 struct tally {
     uint32_t partitions;
     uint32_t led;
-    uint32_t whole; /* All of their replicas answered, and none is behind. */
-    int64_t behind; /* The most that one of them is. */
+    uint32_t whole; /* All replicas responded and have no lag. */
+    int64_t behind; /* Largest lag of any replica. */
 };
 
-/* Count @partition in @tally. Return whether it lacks nothing. */
+/* Add @partition to @tally. Return whether it is online and fully in sync. */
 static bool tally_add(struct tally *tally, const struct view_partition *partition)
 {
     bool is_whole = partition->leader.value > 0;
@@ -46,12 +44,12 @@ static bool tally_add(struct tally *tally, const struct view_partition *partitio
 static void nodes_print(const struct view *view)
 {
     ASSERT(view->answer->node_count > 0);
-    (void)printf("%5s  %-24s %-10s %8s %8s\n", "NODE", "ADDRESS", "STATE", "LEADS", "REPLICAS");
+    (void)printf("%5s  %-24s %-10s %8s %8s\n", "NODE", "ADDRESS", "STATE", "LEADERS", "REPLICAS");
     for (uint32_t index = 0; index < view->answer->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         (void)printf("%5" PRId32 "  %-24.*s %-10s %8" PRIu32 " %8" PRIu32 "\n",
                      node->row->node.value, (int)node->row->address.count,
-                     (const char *)node->row->address.data, node->is_up ? "up" : "silent",
+                     (const char *)node->row->address.data, node->is_up ? "up" : "down",
                      node->leads, node->replicas);
     }
 }
@@ -70,19 +68,18 @@ static void topics_print(const struct view *view)
             continue;
         }
         if (listed++ == 0) {
-            (void)printf("\n%-32s %10s %8s %8s %14s\n", "TOPIC", "PARTITIONS", "LED", "WHOLE",
-                         "MOST BEHIND");
+            (void)printf("\n%-32s %10s %8s %8s %14s\n", "TOPIC", "PARTITIONS", "ONLINE", "IN SYNC",
+                         "MAX LAG");
         }
         (void)printf("%-32.*s %10" PRIu32 " %8" PRIu32 " %8" PRIu32 " %14s\n",
                      (int)topic->name.count, (const char *)topic->name.data, tally.partitions,
                      tally.led, tally.whole, show_count((uint64_t)tally.behind).text);
     }
     if (listed == 0) {
-        (void)printf("\nno topics; pyralog topic create makes one\n");
+        (void)printf("\nno topics; create one with pyralog topic create\n");
     }
 }
 
-/* Say what @partition lacks. */
 static void lack_print(const struct view_partition *partition)
 {
     const char *comma = "";
@@ -97,10 +94,10 @@ static void lack_print(const struct view_partition *partition)
         int64_t lag = view_lag(partition, replica);
         if (!replica->has_answer) {
             (void)printf("%snode %" PRId32 " %s", comma, replica->node.value,
-                         replica->is_up ? "has no copy yet" : "is silent");
+                         replica->is_up ? "has no replica yet" : "is down");
             comma = ", ";
         } else if (replica->is_joining) {
-            (void)printf("%snode %" PRId32 " joins, and lacks %s", comma, replica->node.value,
+            (void)printf("%snode %" PRId32 " is joining, %s behind", comma, replica->node.value,
                          plural(lag > 0 ? (uint64_t)lag : 0, "record").text);
             comma = ", ";
         } else if (lag > 0) {
@@ -123,7 +120,7 @@ static void lacks_print(const struct view *view)
             continue;
         }
         if (lacking == 0) {
-            (void)printf("\nnot whole (pyralog why says more):\n");
+            (void)printf("\nunhealthy partitions (run pyralog why for details):\n");
         }
         if (lacking < NAMED_MAX) {
             lack_print(partition);
@@ -141,11 +138,11 @@ static void status_text(const struct view *view)
     char id[2 * sizeof answer->cluster.value + 1];
     offline_hex(answer->cluster.value, sizeof answer->cluster.value, id);
     ASSERT(answer->error == PYR_OK);
-    (void)printf("cluster %s: ", id);
+    (void)printf("cluster %s, controller: ", id);
     if (answer->controller.value > 0) {
-        (void)printf("node %" PRId32 " decides about topics\n\n", answer->controller.value);
+        (void)printf("node %" PRId32 "\n\n", answer->controller.value);
     } else {
-        (void)printf("nobody decides about topics now\n\n");
+        (void)printf("none\n\n");
     }
     if (answer->node_count > 0) {
         nodes_print(view);
@@ -198,15 +195,14 @@ static const struct args_option status_table[] = {
 
 static const char *const status_usage[] = {"pyralog cluster status [--server=ADDRESS]", NULL};
 static const char *const status_about[] = {
-    "Shows the nodes and which of them answer, the topics, what of them lacks a leader",
-    "or a copy or is behind, and what is on its way to other nodes. Numbers behind count",
-    "records.", NULL};
+    "Shows the nodes and topics, the partitions that are offline, under-replicated or",
+    "lagging, and the reassignments in progress. Lag is measured in", "records.", NULL};
 static const char *const status_examples[] = {
     "pyralog cluster status", "pyralog cluster status --server=10.0.0.7:9192", NULL};
 
 const struct args_command cluster_status_command = {
     .words = "pyralog cluster status",
-    .summary = "show nodes, leaders, and what is behind",
+    .summary = "show nodes, topics and replication lag",
     .usage = status_usage,
     .about = status_about,
     .options = status_table,

@@ -1,13 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/cluster/top - `pyralog top`: a cluster at work, live.
+ * `pyralog top`: a live view of the cluster.
  *
- *      looker thread:  look -> hand over -> rest until the next is due -> look ...
- *      main thread:    keys, the terminal's extent, drawing
- *
- * A look takes seconds when a node is silent; keys and sizes must not wait for that. For the same
- * reason an end does not wait for a look that is under way: the process goes, with the terminal as
- * it was.
+ * A background thread takes snapshots, and the main thread handles keys and drawing. A snapshot can
+ * take seconds when a node is down, so neither input nor exit waits for it.
  */
 #include "cli/cluster/top.h"
 
@@ -24,8 +20,8 @@
 #include "server/signals.h"
 
 enum {
-    KEY_MS = 50,           /* How soon a new look, or another extent, is seen. */
-    FRAME_BYTES = 1 << 18, /* Of the largest terminal. */
+    KEY_MS = 50,           /* Poll interval for new snapshots and resizes. */
+    FRAME_BYTES = 1 << 18, /* Enough for the largest terminal. */
 };
 
 struct top_options {
@@ -34,16 +30,16 @@ struct top_options {
     bool is_once;
 };
 
-/* The thread that looks. */
+/* State of the snapshot thread. */
 struct looker {
     struct reach reach;
     int64_t interval_ns;
     pthread_mutex_t lock;
-    struct view *fresh;     /* The newest look, until it is taken. */
-    struct pyr_error error; /* Why there is no newer one. */
+    struct view *fresh;     /* The latest snapshot, until the main thread takes it. */
+    struct pyr_error error; /* Error of the latest attempt. */
 };
 
-/* -- Looking -- */
+/* -- Snapshots -- */
 
 static void rest(int64_t ns)
 {
@@ -73,7 +69,7 @@ static void *looker_run(void *ctx)
     return NULL;
 }
 
-/* Take the newest look into @top, if there is one. Return whether there was news. */
+/* Shift the latest snapshot, if any, into @views. Return whether the screen needs redrawing. */
 static bool looker_take(struct looker *looker, struct view *views[2], struct pyr_error *ret_error)
 {
     (void)pthread_mutex_lock(&looker->lock);
@@ -93,7 +89,6 @@ static bool looker_take(struct looker *looker, struct view *views[2], struct pyr
 
 /* -- The screen -- */
 
-/* Draw what @views show, or why there is nothing. */
 static void draw(struct view *const views[2],
                  const struct pyr_error *error,
                  struct terminal_extent extent,
@@ -104,23 +99,23 @@ static void draw(struct view *const views[2],
     if (views[0]) {
         top_put_frame(&(struct top){.before = views[0], .now = views[1]}, inner, &text);
     } else {
-        text_put(&text, "looking");
+        text_put(&text, "loading...");
     }
     (void)fputs("\x1b[H", stdout);
     for (const char *at = text.data; *at; at++) {
         (void)fputs(*at == '\n' ? "\x1b[K\n" : (char[]){*at, '\0'}, stdout);
     }
     (void)fputs("\x1b[K\x1b[J", stdout);
-    char foot[PYR_ERROR_MESSAGE_MAX + 64] = "q ends";
+    char foot[PYR_ERROR_MESSAGE_MAX + 64] = "press q to quit";
     if (error->code != PYR_OK) {
-        (void)snprintf(foot, sizeof foot, "nobody answers, this is old: %s", error->message);
+        (void)snprintf(foot, sizeof foot, "cluster unreachable, data is stale: %s", error->message);
     }
     (void)printf("\x1b[%d;1H%.*s\x1b[K", extent.rows, extent.columns, foot);
     ASSERT(!text.is_cut);
     (void)fflush(stdout);
 }
 
-/* Draw until somebody wants an end. */
+/* Redraw until the user quits. */
 static void show(struct looker *looker, const struct signals *signals)
 {
     struct view *views[2] = {NULL, NULL};
@@ -140,12 +135,13 @@ static void show(struct looker *looker, const struct signals *signals)
     }
 }
 
-/* Run the live view, up to the end of the process. */
+/* Run the live view, then exit the process. */
 static _Noreturn void live_run(const struct reach *reach,
                                const struct top_options *options,
                                const struct signals *signals)
 {
-    struct looker *looker = calloc(1, sizeof *looker); /* The thread may use it to the end. */
+    /* Never freed: the thread runs until exit. */
+    struct looker *looker = calloc(1, sizeof *looker);
     struct terminal terminal;
     pthread_t thread;
     ASSERT(looker != NULL);
@@ -160,7 +156,7 @@ static _Noreturn void live_run(const struct reach *reach,
 
 /* -- The command -- */
 
-/* Look twice, and print what happened in between. */
+/* Take two snapshots and print the rates between them. */
 static int once_run(struct reach *reach, const struct top_options *options)
 {
     struct view *views[2] = {NULL, NULL};
@@ -201,7 +197,7 @@ static int top_run(const struct args_command *command, int argc, char **argv)
     bool is_live = !options.is_once && !options.reach.is_json && show_is_terminal(stdout) &&
                    isatty(STDIN_FILENO) == 1;
     if (status < 0 && is_live && signals_open(&signals, &error) != PYR_OK) {
-        status = args_fail(command, &error); /* Before there are threads that would take them. */
+        status = args_fail(command, &error); /* Block signals before any thread starts. */
     }
     if (status < 0) {
         status = reach_open(command, &options.reach, &reach);
@@ -227,21 +223,21 @@ static const struct args_option top_table[] = {
      .kind = ARGS_DURATION,
      FIELD(interval_ns),
      .range = {100000000, 3600 * NS_PER_S},
-     .help = "from one look to the next"},
+     .help = "refresh interval"},
     {.name = "once",
      .kind = ARGS_FLAG,
      FIELD(is_once),
-     .help = "print all of it once, after one interval; so it is without a terminal"},
+     .help = "print once after one interval and exit; implied without a terminal"},
     INTERNAL_ROW(offsetof(struct top_options, reach)),
     REACH_ROWS(offsetof(struct top_options, reach), "print one JSON object, once"),
 };
 
 static const char *const top_usage[] = {"pyralog top [--interval=TIME] [--once] [--json]", NULL};
 static const char *const top_about[] = {
-    "Shows a cluster at work: for each node what comes in and goes out, how long half of",
-    "its appends and 99 of 100 take, how long its disk takes for 99 of 100 writes, and how",
-    "full its write cache is; then the partitions, the busiest first, and how many records",
-    "the last of their copies is behind. q ends it.", NULL};
+    "Shows live statistics. For each node: throughput, p50 and p99 append latency,",
+    "p99 fsync latency and write cache usage. For each partition, busiest first:",
+    "leader, throughput, log end offset and the largest replica lag in records.",
+    "Press q to quit.", NULL};
 static const char *const top_examples[] = {"pyralog top", "pyralog top --once --interval=10s",
                                            "pyralog top --json | jq .nodes", NULL};
 

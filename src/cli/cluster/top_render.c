@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/cluster/top_render - numbers in columns, and the same as JSON.
- */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -18,13 +15,13 @@ enum { LINE_BYTES = 512, ROWS_MIN = 8 };
 
 /* -- Rates -- */
 
-/* What one node did, a second. */
+/* Per-second rates and latencies of one node. */
 struct node_pace {
     uint64_t records;
     uint64_t bytes_in;
     uint64_t bytes_out;
-    uint64_t append_ns;      /* Half of the appends, */
-    uint64_t append_most_ns; /* and 99 of 100. */
+    uint64_t append_ns;      /* p50. */
+    uint64_t append_most_ns; /* p99. */
     uint64_t flush_most_ns;
 };
 
@@ -54,12 +51,11 @@ static struct node_pace node_pace_of(const struct top *top, const struct view_no
     return pace;
 }
 
-/* What happens to one partition. */
 struct partition_pace {
     const struct view_partition *partition;
-    uint64_t records; /* A second. */
+    uint64_t records; /* Per second. */
     int64_t end;
-    int64_t behind; /* The most that a copy is. */
+    int64_t behind; /* Largest lag of any replica. */
 };
 
 static struct partition_pace partition_pace_of(const struct top *top,
@@ -81,7 +77,7 @@ static struct partition_pace partition_pace_of(const struct top *top,
     return pace;
 }
 
-/* The busiest first, then who is the most behind, then by name. */
+/* Order by throughput, then by lag, both descending, then by position. */
 static int paces_compare(const void *left, const void *right)
 {
     const struct partition_pace *one = left;
@@ -98,7 +94,7 @@ static int paces_compare(const void *left, const void *right)
 
 /* -- The frame -- */
 
-/* Return @ns for people; "-" if nothing took any time, since nothing was done. */
+/* Format @ns, or "-" if there were no samples. */
 static struct show show_time_taken(uint64_t ns)
 {
     static const struct show none = {"-"};
@@ -109,10 +105,10 @@ static struct show show_time_taken(uint64_t ns)
 struct sheet {
     struct text *text;
     struct terminal_extent extent;
-    int rows; /* Used. */
+    int rows; /* Rows used so far. */
 };
 
-/* Put a line, cut to the frame's width; nothing if the frame is full. */
+/* Append a line truncated to the frame width, unless the frame is full. */
 static void __attribute__((format(printf, 2, 3)))
 put_line(struct sheet *sheet, const char *format, ...)
 {
@@ -129,7 +125,7 @@ put_line(struct sheet *sheet, const char *format, ...)
     sheet->rows++;
 }
 
-/* Put how the whole cluster is: a line of numbers, and one if something is wrong. */
+/* Append the cluster totals, and a warning line if a node is down or a partition has no leader. */
 static void put_whole(const struct top *top, struct sheet *sheet)
 {
     const struct view *view = top->now;
@@ -159,7 +155,7 @@ static void put_whole(const struct top *top, struct sheet *sheet)
              show_count(all.records).text, show_bytes(all.bytes_in).text,
              show_bytes(all.bytes_out).text, topics, partitions);
     if (up < view->answer->node_count || leaderless > 0) {
-        put_line(sheet, "! %" PRIu32 " of %s up, %s without a leader: pyralog why says more", up,
+        put_line(sheet, "! %" PRIu32 " of %s up, %s without a leader: run pyralog why", up,
                  plural(view->answer->node_count, "node").text,
                  plural(leaderless, "partition").text);
     }
@@ -170,18 +166,18 @@ static void put_nodes(const struct top *top, struct sheet *sheet)
     const struct view *view = top->now;
     ASSERT(view->answer != NULL);
     put_line(sheet, "%s", "");
-    put_line(sheet, "%4s %-6s %5s %10s %9s %9s %8s %8s %8s %4s", "NODE", "STATE", "LEADS",
-             "RECORDS/S", "IN/S", "OUT/S", "HALF", "99%", "DISK 99%", "FULL");
+    put_line(sheet, "%4s %-5s %5s %10s %9s %9s %8s %8s %9s %5s", "NODE", "STATE", "LEADS",
+             "RECORDS/S", "IN/S", "OUT/S", "P50", "P99", "FSYNC P99", "CACHE");
     for (uint32_t index = 0; index < view->answer->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         const struct node_pace pace = node_pace_of(top, node);
         uint64_t cache_max = node->cache_bytes_max > 0 ? node->cache_bytes_max : 1;
         if (!node->is_up) {
-            put_line(sheet, "%4" PRId32 " silent  %s", node->row->node.value, node->trouble);
+            put_line(sheet, "%4" PRId32 " down    %s", node->row->node.value, node->trouble);
             continue;
         }
-        put_line(sheet, "%4" PRId32 " %-6s %5" PRIu32 " %10s %9s %9s %8s %8s %8s %3" PRIu64 "%%",
-                 node->row->node.value, node->is_stopping ? "stops" : "up", node->leads,
+        put_line(sheet, "%4" PRId32 " %-5s %5" PRIu32 " %10s %9s %9s %8s %8s %9s %4" PRIu64 "%%",
+                 node->row->node.value, node->is_stopping ? "drain" : "up", node->leads,
                  show_count(pace.records).text, show_bytes(pace.bytes_in).text,
                  show_bytes(pace.bytes_out).text, show_time_taken(pace.append_ns).text,
                  show_time_taken(pace.append_most_ns).text,
@@ -199,8 +195,8 @@ static void put_partitions(const struct top *top, struct sheet *sheet)
     }
     qsort(paces, view->partition_count, sizeof *paces, paces_compare);
     put_line(sheet, "%s", "");
-    put_line(sheet, "%-32s %6s %11s %15s %11s", "PARTITION", "LEADER", "RECORDS/S", "END",
-             "BEHIND");
+    put_line(sheet, "%-32s %6s %11s %15s %11s", "PARTITION", "LEADER", "RECORDS/S", "END OFFSET",
+             "MAX LAG");
     for (uint32_t index = 0; index < view->partition_count; index++) {
         const struct partition_pace *pace = &paces[index];
         char leader[12] = "none";
@@ -258,7 +254,7 @@ void top_print_json(const struct top *top)
         comma = ",";
         json_field(false, "log", pace.partition->name);
         (void)printf(",\"leader\":%" PRId32 ",\"records_per_s\":%" PRIu64 ",\"end\":%" PRId64
-                     ",\"behind\":%" PRId64 "}",
+                     ",\"lag\":%" PRId64 "}",
                      pace.partition->leader.value, pace.records, pace.end, pace.behind);
     }
     (void)printf("]}\n");

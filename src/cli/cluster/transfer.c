@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/cluster/transfer - `pyralog cluster transfer`: let other nodes lead.
+ * `pyralog cluster transfer`: transfers partition leadership and waits for the result.
  *
- *      look --> choose a successor for each --> ask the leaders --> look until they have changed
- *                                                   ^------------------------------'
- *
- * Of several that could, the one with the smallest lag is chosen, and of these who leads the least.
- * A leader hands over when the successor has everything, so nothing is lost or waits for long.
- * Where that takes too long, as with a slow disk, the leader goes on by itself and is asked again.
+ * The default target is the follower with the least lag, then the one that leads the fewest
+ * partitions. A leader steps down only after the target has caught up, so nothing is lost. If that
+ * takes too long, the leader abandons the transfer and this command repeats the request.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -30,14 +27,14 @@ struct transfer_options {
     int64_t to;
 };
 
-/* One partition that is to have another leader. */
+/* One leadership transfer. */
 struct move {
     char name[LOG_NAME_BYTES_MAX];
     struct node_id from;
     struct node_id to;
     bool is_done;
-    uint64_t asked_ns;      /* When its leader was asked last; 0: it was not. */
-    struct pyr_error error; /* Why it cannot be done. */
+    uint64_t asked_ns;      /* Time of the last request; 0 if none was sent. */
+    struct pyr_error error; /* Why the transfer failed. */
 };
 
 struct moves {
@@ -47,7 +44,7 @@ struct moves {
 
 /* -- Choosing -- */
 
-/* Return who of the replicas of @partition is to lead next; 0: nobody can. */
+/* Return the best next leader of @partition, or node 0 if no replica qualifies. */
 static struct node_id successor_of(const struct view *view, const struct view_partition *partition)
 {
     const struct view_node *best = NULL;
@@ -69,7 +66,7 @@ static struct node_id successor_of(const struct view *view, const struct view_pa
     return best ? best->row->node : (struct node_id){0};
 }
 
-/* Add to @moves that @partition gets another leader, if @options want that. */
+/* Add a transfer for @partition to @moves if @options select it. */
 static void move_add(const struct view *view,
                      const struct view_partition *partition,
                      const struct transfer_options *options,
@@ -85,29 +82,29 @@ static void move_add(const struct view *view,
     *move = (struct move){.from = partition->leader};
     (void)snprintf(move->name, sizeof move->name, "%s", partition->name);
     if (partition->leader.value == 0) {
-        (void)err_set(&move->error, PYR_ERR_CONDITION, "nobody leads it; see `pyralog why %s`",
-                      move->name);
+        (void)err_set(&move->error, PYR_ERR_CONDITION,
+                      "the partition has no leader; see `pyralog why %s`", move->name);
         return;
     }
     move->to = to.value > 0 ? to : successor_of(view, partition);
     if (move->to.value == 0) {
-        (void)err_set(&move->error, PYR_ERR_CONDITION, "no other copy of it is up");
+        (void)err_set(&move->error, PYR_ERR_CONDITION, "no other replica is available");
     } else if (!view_replica(partition, move->to)) {
-        (void)err_set(&move->error, PYR_ERR_INVALID, "node %" PRId32 " has no copy of it",
-                      to.value);
+        (void)err_set(&move->error, PYR_ERR_INVALID,
+                      "node %" PRId32 " has no replica of this partition", to.value);
     }
     struct view_node *node = view_node(view, move->to);
     if (node && !node->is_up) {
-        (void)err_set(&move->error, PYR_ERR_CONDITION, "node %" PRId32 " does not answer",
+        (void)err_set(&move->error, PYR_ERR_CONDITION, "node %" PRId32 " is not responding",
                       move->to.value);
     } else if (node) {
-        node->leads++; /* For the choice of the next. */
+        node->leads++; /* Spread the following transfers over other nodes. */
     }
 }
 
-/* -- Moving -- */
+/* -- Transfers -- */
 
-/* Ask who leads it by @view to do @move. */
+/* Send @move to the partition's current leader. */
 static void move_ask(struct reach *reach, const struct view *view, struct move *move)
 {
     const struct view_partition *partition = view_partition(view, move->name);
@@ -115,7 +112,7 @@ static void move_ask(struct reach *reach, const struct view *view, struct move *
     ASSERT(move->error.code == PYR_OK);
 
     if (!partition || partition->leader.value == 0) {
-        return; /* It may have one when it is looked again. */
+        return; /* Retry after the next poll. */
     }
     enum pyr_err err =
         client_leader_ask(reach->client, partition->row->log, folder_shard_key(move->name),
@@ -126,8 +123,8 @@ static void move_ask(struct reach *reach, const struct view *view, struct move *
     move->asked_ns = io_now_mono_ns(reach->io);
 }
 
-/* Look which of @moves are done by @view, and ask for the others if it is time. Return whether all
- * are, but for those that cannot be. */
+/* Mark the transfers that @view shows as complete, and resend those that are due. Return whether
+ * all have completed or failed. */
 static bool moves_look(struct reach *reach, const struct view *view, struct moves *moves)
 {
     bool are_done = true;
@@ -167,7 +164,7 @@ static void moves_run(struct reach *reach, const struct view *view, struct moves
     for (uint32_t index = 0; index < moves->count; index++) {
         struct move *move = &moves->rows[index];
         if (!move->is_done && move->error.code == PYR_OK) {
-            (void)err_set(&move->error, PYR_ERR_TIMEOUT, "it was asked to lead, and does not yet");
+            (void)err_set(&move->error, PYR_ERR_TIMEOUT, "timed out waiting for the new leader");
         }
         ASSERT(!move->is_done || move->to.value > 0);
     }
@@ -190,10 +187,10 @@ static void moves_print(const struct moves *moves, bool is_json)
             json_field(true, "error", error);
             (void)printf("}");
         } else if (move->is_done) {
-            (void)printf("%s: led by node %" PRId32 " now, before by node %" PRId32 "\n",
-                         move->name, move->to.value, move->from.value);
+            (void)printf("%s: leader is now node %" PRId32 ", was node %" PRId32 "\n", move->name,
+                         move->to.value, move->from.value);
         } else if (move->from.value > 0) {
-            (void)printf("%s: still led by node %" PRId32 ": %s\n", move->name, move->from.value,
+            (void)printf("%s: leader is still node %" PRId32 ": %s\n", move->name, move->from.value,
                          error);
         } else {
             (void)printf("%s: %s\n", move->name, error);
@@ -254,7 +251,7 @@ static int transfer_run(const struct args_command *command, int argc, char **arg
     int status = args_begin(command, argc, argv, &options, &found);
     if (status < 0 && found.operand_count == 0 && options.from == 0) {
         (void)err_set(&error, PYR_ERR_INVALID,
-                      "what shall be led elsewhere? name a topic, a partition, or --from=NODE");
+                      "nothing to transfer: name a topic, a partition, or --from=NODE");
         status = args_fail(command, &error);
     }
     if (status < 0) {
@@ -278,13 +275,13 @@ static const struct args_option transfer_table[] = {
      .kind = ARGS_NUMBER,
      FIELD(from),
      .range = {1, EPOCH_NODES - 1},
-     .help = "only what this node leads; without a topic all of it"},
+     .help = "transfer only partitions led by this node"},
     {.name = "to",
      .value = "NODE",
      .kind = ARGS_NUMBER,
      FIELD(to),
      .range = {1, EPOCH_NODES - 1},
-     .help = "who is to lead (default: of those that have a copy and are level, who leads least)"},
+     .help = "the new leader (default: the in-sync follower that leads the fewest partitions)"},
     REACH_ROWS(offsetof(struct transfer_options, reach), "print one JSON object"),
 };
 
@@ -292,15 +289,15 @@ static const char *const transfer_usage[] = {
     "pyralog cluster transfer [--to=NODE] TOPIC[-PARTITION]",
     "pyralog cluster transfer --from=NODE [--to=NODE]", NULL};
 static const char *const transfer_about[] = {
-    "Lets another node lead a partition, those of a topic, or all that a node leads, and",
-    "waits until it does. Nothing is lost, and appends go on. A stop of a node does this",
-    "by itself. After half a minute a partition's first node leads again, if it is level.", NULL};
+    "Transfers leadership of a partition, a topic, or all partitions that a node leads,",
+    "and waits for completion. No data is lost. A clean shutdown does this automatically.",
+    "After 30 seconds, leadership returns to the preferred leader if it is in sync.", NULL};
 static const char *const transfer_examples[] = {"pyralog cluster transfer --to=2 orders-0",
                                                 "pyralog cluster transfer --from=3", NULL};
 
 const struct args_command cluster_transfer_command = {
     .words = "pyralog cluster transfer",
-    .summary = "let other nodes lead partitions",
+    .summary = "transfer partition leadership",
     .usage = transfer_usage,
     .about = transfer_about,
     .options = transfer_table,

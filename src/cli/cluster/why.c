@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/cluster/why - `pyralog why`: what is wrong, why, and what to do next.
- *
- * It looks twice, a second apart, so that it can tell what moves from what stands still.
+ * `pyralog why`: prints the cluster's problems, their causes and suggested actions.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -15,17 +13,17 @@
 #include "cli/common/format.h"
 #include "cli/common/json.h"
 
-/* The exit status if something is wrong. */
+/* Exit status when problems are found. */
 enum { STATUS_WRONG = 4 };
 
-/* -- Pace -- */
+/* -- Latency -- */
 
-/* How fast appends were between the two looks, at the nodes that lead what is looked at. */
+/* Append statistics between the two snapshots, on the leaders of the selected partitions. */
 struct pace {
     uint64_t appends;
-    uint64_t half_ns; /* Of the slowest node, */
-    uint64_t most_ns; /* for 99 of 100, */
-    uint64_t disk_ns; /* and half of its writes. */
+    uint64_t half_ns; /* Append p50 of the slowest node. */
+    uint64_t most_ns; /* Its append p99. */
+    uint64_t disk_ns; /* Its fsync p50. */
 };
 
 static bool node_leads(const struct diagnosis *diagnosis, const struct view_node *node)
@@ -77,7 +75,7 @@ static void finding_print(const struct finding *finding)
     (void)printf("\n");
 }
 
-/* Say who leads what is looked at, which is well. */
+/* Print the summary for a diagnosis without findings. */
 static void well_print(const struct diagnosis *diagnosis, const char *name)
 {
     const struct view *view = diagnosis->now;
@@ -85,37 +83,36 @@ static void well_print(const struct diagnosis *diagnosis, const char *name)
     const struct view_replica *leader = view_leader(partition);
     ASSERT(diagnosis->count > 0);
     if (diagnosis->count == 1 && leader && name) {
-        (void)printf("%s is well: node %" PRId32 " has led it for %s, ", partition->name,
+        (void)printf("%s is healthy: node %" PRId32 " has led it for %s, ", partition->name,
                      leader->node.value, show_span(leader->since_ms).text);
         if (partition->row->replica_count == 1) {
-            (void)printf("and nobody else has a copy.\n");
+            (void)printf("and is its only replica.\n");
         } else {
-            (void)printf("and its %" PRIu32 " replicas are level.\n",
+            (void)printf("and its %" PRIu32 " replicas are in sync.\n",
                          partition->row->replica_count);
         }
         return;
     }
-    uint32_t count = diagnosis->count - (name ? 0 : 1); /* Nobody counts the metadata log. */
+    uint32_t count = diagnosis->count - (name ? 0 : 1); /* Exclude the metadata log. */
     if (count == 0) {
-        (void)printf("All is well; there are no topics.\n");
+        (void)printf("The cluster is healthy; there are no topics.\n");
         return;
     }
-    (void)printf("%s is well: %" PRIu32 " partition%s, with leaders, and all copies level.\n",
-                 name ? name : "All", count, count == 1 ? "" : "s");
+    (void)printf("%s is healthy: %" PRIu32 " partition%s, all online and in sync.\n",
+                 name ? name : "The cluster", count, count == 1 ? "" : "s");
 }
 
 static void pace_print(const struct pace *pace)
 {
     if (pace->appends == 0) {
-        (void)printf("The nodes that lead took no append in the last second.\n");
+        (void)printf("The leaders handled no appends in the last second.\n");
         return;
     }
     ASSERT(pace->most_ns >= pace->half_ns);
-    (void)printf(
-        "The nodes that lead took %s in the last second, of all topics: half of them\n"
-        "within %s, 99 of 100 within %s, and half of the writes to the journal within %s.\n",
-        plural(pace->appends, "append").text, show_duration(pace->half_ns).text,
-        show_duration(pace->most_ns).text, show_duration(pace->disk_ns).text);
+    (void)printf("The leaders handled %s in the last second (all topics).\n"
+                 "Append latency: p50 %s, p99 %s; WAL fsync: p50 %s.\n",
+                 plural(pace->appends, "append").text, show_duration(pace->half_ns).text,
+                 show_duration(pace->most_ns).text, show_duration(pace->disk_ns).text);
 }
 
 static void why_text(const struct diagnosis *diagnosis,
@@ -151,14 +148,14 @@ static void why_json(struct pace pace, const struct findings *findings)
         json_field(true, "next", finding->next);
         (void)printf("}");
     }
-    (void)printf("],\"left_out\":%" PRIu32 ",\"appends\":%" PRIu64 ",\"append_ns_p50\":%" PRIu64
+    (void)printf("],\"omitted\":%" PRIu32 ",\"appends\":%" PRIu64 ",\"append_ns_p50\":%" PRIu64
                  ",\"append_ns_p99\":%" PRIu64 ",\"flush_ns_p50\":%" PRIu64 "}\n",
                  findings->left_out, pace.appends, pace.half_ns, pace.most_ns, pace.disk_ns);
 }
 
 /* -- The command -- */
 
-/* Look, find and print. Return the exit status. */
+/* Diagnose the cluster and print the result. Return the exit status. */
 static int why_look(struct reach *reach, const struct view_options *options, const char *name)
 {
     struct diagnosis diagnosis;
@@ -234,18 +231,18 @@ static const struct args_option why_table[] = {
 
 static const char *const why_usage[] = {"pyralog why [TOPIC[-PARTITION]]", NULL};
 static const char *const why_about[] = {
-    "Says what is wrong with a topic, a partition, or the whole cluster: why there is no",
-    "leader, why appends wait or are slow, which copies are behind; since when, and what",
-    "to do next. It looks twice, a second apart.", NULL};
+    "Diagnoses a topic, a partition or the whole cluster: missing leaders, stalled or",
+    "slow appends, and lagging replicas. Prints each problem with its cause and a",
+    "suggested action. It compares two snapshots taken a second apart.", NULL};
 static const char *const why_examples[] = {"pyralog why", "pyralog why orders",
                                            "pyralog why --json orders-0", NULL};
-static const char *const why_statuses[] = {"0  nothing is wrong",
-                                           "1  failed: the cluster could not be looked at",
-                                           "2  wrong usage", "4  something is wrong", NULL};
+static const char *const why_statuses[] = {"0  no problems found",
+                                           "1  failed: the cluster could not be queried",
+                                           "2  usage error", "4  problems found", NULL};
 
 const struct args_command why_command = {
     .words = "pyralog why",
-    .summary = "say what is wrong, why, and what to do next",
+    .summary = "diagnose problems and suggest fixes",
     .usage = why_usage,
     .about = why_about,
     .options = why_table,

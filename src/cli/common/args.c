@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/common/args - parsing, help and the nearest known word.
- */
 #include "cli/common/args.h"
 
 #include <errno.h>
@@ -12,15 +9,15 @@
 #include "cli/common/format.h"
 
 enum {
-    HELP_INDENT = 25,    /* Where the explanation of an option begins. */
-    WORD_BYTES_MAX = 48, /* Longer words have no near one. */
+    HELP_INDENT = 25,    /* Column where option help starts. */
+    WORD_BYTES_MAX = 48, /* Longer words get no suggestion. */
     OPTION_TEXT_BYTES = 64,
     PARAGRAPH_BYTES = 2048,
 };
 
-/* -- The nearest known word -- */
+/* -- Spelling suggestions -- */
 
-/* Return in how many steps (insert, delete, replace, swap neighbours) @from becomes @to. */
+/* Return the edit distance from @from to @to, counting an adjacent swap as one edit. */
 static size_t distance(const char *from, const char *to)
 {
     size_t rows[3][WORD_BYTES_MAX + 1];
@@ -60,7 +57,7 @@ const char *args_nearest(const char *word, const char *const *names, size_t name
         return NULL;
     }
     const char *best = NULL;
-    /* A third of the letters may be wrong, but not more than three; more would be guessing. */
+    /* Allow edits in a third of the letters, but at most three. */
     size_t steps_max = (word_count + 2) / 3;
     size_t best_distance = (steps_max > 3 ? 3 : steps_max) + 1;
     for (size_t index = 0; index < name_count; index++) {
@@ -158,7 +155,6 @@ static enum pyr_err delimiter_parse(const struct args_option *option,
     return PYR_OK;
 }
 
-/* Add @text to the list at @field. */
 static enum pyr_err list_add(const struct args_option *option,
                              const char *text,
                              struct args_list *list,
@@ -166,14 +162,14 @@ static enum pyr_err list_add(const struct args_option *option,
 {
     ASSERT(list->count <= ARGS_LIST_MAX);
     if (list->count == ARGS_LIST_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "--%s: it may stand %d times at most", option->name,
+        return err_set(reterr, PYR_ERR_INVALID, "--%s: may be given at most %d times", option->name,
                        ARGS_LIST_MAX);
     }
     list->texts[list->count++] = text;
     return PYR_OK;
 }
 
-/* Put the value @text of @option into its field of @values. */
+/* Parse @text and store it in the field of @option in @values. */
 static enum pyr_err option_set(const struct args_option *option,
                                const char *text,
                                void *values,
@@ -240,11 +236,11 @@ static enum pyr_err option_unknown(const struct args_command *command,
         return err_set(reterr, PYR_ERR_INVALID, "unknown option '--%.*s', did you mean '--%s'?",
                        typed_bytes, typed, near);
     }
-    return err_set(reterr, PYR_ERR_INVALID, "unknown option '--%.*s'; %s --help lists them",
-                   typed_bytes, typed, command->words);
+    return err_set(reterr, PYR_ERR_INVALID, "unknown option '--%.*s'; see %s --help", typed_bytes,
+                   typed, command->words);
 }
 
-/* Take the option at argv[*index], and its value, which may be the next word. */
+/* Parse the long option at argv[*index]. Its value may be the next argument. */
 static enum pyr_err option_take(const struct args_command *command,
                                 const char *const *argv,
                                 int *index,
@@ -280,8 +276,7 @@ static enum pyr_err option_take(const struct args_command *command,
     return option_set(option, text, values, reterr);
 }
 
-/* Take the option whose letter is at argv[*index], "-K", and its value: the rest of the word, or
- * the next one. */
+/* Parse the short option at argv[*index]. Its value is attached or is the next argument. */
 static enum pyr_err letter_take(const struct args_command *command,
                                 const char *const *argv,
                                 int *index,
@@ -292,7 +287,7 @@ static enum pyr_err letter_take(const struct args_command *command,
     const struct args_option *option = option_find(command, word);
     bool is_flag = option && option->kind == ARGS_FLAG;
     if (!option || (is_flag && word[2] != '\0')) {
-        return err_set(reterr, PYR_ERR_INVALID, "unknown option '%s'; %s --help lists them", word,
+        return err_set(reterr, PYR_ERR_INVALID, "unknown option '%s'; see %s --help", word,
                        command->words);
     }
     const char *text = word + 2;
@@ -333,7 +328,8 @@ static enum pyr_err defaults_set(const struct args_command *command,
     for (size_t index = 0; index < command->option_count; index++) {
         const struct args_option *option = &command->options[index];
         const char *text = option->variable ? getenv(option->variable) : NULL;
-        ASSERT(!option->variable || option->kind == ARGS_TEXT); /* Any text will do. */
+        /* Text values cannot fail to parse. */
+        ASSERT(!option->variable || option->kind == ARGS_TEXT);
         if (!text || text[0] == '\0') {
             text = option->fallback;
         }
@@ -348,8 +344,8 @@ static enum pyr_err defaults_set(const struct args_command *command,
     return PYR_OK;
 }
 
-/* Return what @command calls its operands from number @count on: of "GROUP TOPIC" the first may be
- * there. */
+/* Return the placeholders of the operands after the first @count, such as "TOPIC" for "GROUP
+ * TOPIC". */
 static const char *operand_after(const struct args_command *command, size_t count)
 {
     const char *name = command->operand;
@@ -378,7 +374,7 @@ enum pyr_err args_parse(const struct args_command *command,
     }
 
     enum pyr_err err = defaults_set(command, values, reterr);
-    ASSERT(err == PYR_OK); /* ARG-1: the defaults stand in our own table. */
+    ASSERT(err == PYR_OK); /* ARG-1: the defaults in the table are valid. */
     bool is_options = true;
     for (int index = 0; index < argc && err == PYR_OK; index++) {
         const char *word = argv[index];
@@ -449,7 +445,7 @@ static void print_lines(FILE *out, const char *title, const char *const *lines)
     }
 }
 
-/* Print the lines of a paragraph, broken anew: it fits a terminal however they were written. */
+/* Join @lines and rewrap them to the terminal width. */
 static void print_paragraph(FILE *out, const char *const *lines)
 {
     char text[PARAGRAPH_BYTES] = "";
@@ -465,8 +461,8 @@ static void print_paragraph(FILE *out, const char *const *lines)
     }
 }
 
-static const char *const statuses[] = {"0  done", "1  failed", "2  wrong usage", "3  corrupt data",
-                                       NULL};
+static const char *const statuses[] = {"0  success", "1  failed", "2  usage error",
+                                       "3  corrupt data", NULL};
 
 void args_help(const struct args_command *command, FILE *out)
 {
@@ -489,9 +485,9 @@ void args_help(const struct args_command *command, FILE *out)
     print_lines(out, "\nExit status:\n", command->statuses ? command->statuses : statuses);
 }
 
-/* -- Beginning and ending -- */
+/* -- Startup and exit -- */
 
-/* Return how many bytes of the words name the program: "pyralog log dump" is pyralog's. */
+/* Return the length of the program name, the first word of the command. */
 static int program_bytes(const struct args_command *command)
 {
     ASSERT(command->words[0] != '\0');
@@ -508,9 +504,9 @@ int args_fail(const struct args_command *command, const struct pyr_error *error)
 {
     ASSERT(error->code != PYR_OK);
 
-    /* "pyralog log dump" complains as "pyralog: log dump: ...". */
+    /* Errors of "pyralog log dump" are prefixed with "pyralog: log dump: ". */
     const char *blank = strchr(command->words, ' ');
-    const char *hint = error->code == PYR_ERR_NOT_LEADER ? " pyralog why says what is missing" : "";
+    const char *hint = error->code == PYR_ERR_NOT_LEADER ? " Run pyralog why for details" : "";
     (void)fflush(stdout);
     (void)fprintf(stderr, "%.*s: %s%s%s%s\n", program_bytes(command), command->words,
                   blank ? blank + 1 : "", blank ? ": " : "", error->message, hint);

@@ -1,21 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/common/args - one table per command: its options are parsed, explained and completed from it.
+ * Table-driven option parsing. One table per command drives parsing, help and completion.
  *
- *   --key=value   --key value   --flag   -k value   -kvalue   -h   --   words
+ *   --key=value   --key value   --flag   -k value   -kvalue   -h   --   operands
  *
- * A row of the table says where in the command's own struct the value goes, what it may be, and in
- * which words it is explained. The default is a text that goes through the same parser, so that the
- * help cannot name another. Everything is checked before a command touches a file, and an error is
- * one line that names the option and the value:
+ * Each row gives the destination field in the command's options struct, the allowed values and the
+ * help text. Defaults are strings that go through the same parser, so the help always shows the
+ * real default. An error is one line that names the option and the value:
  *
- *   pyralog-load: --size: '70000000' is above 16777216
  *   pyralog-load: unknown option '--tread', did you mean '--threads'?
  *
  * Invariants:
- *   ARG-1  A command runs only with values that lie within the ranges of its table.
+ *   ARG-1  A command runs only with option values that are within the ranges in its table.
  *
- * Threads: pure functions, but for those that print.
+ * Threads: no shared state.
  */
 #ifndef COMMON_ARGS_H
 #define COMMON_ARGS_H
@@ -25,7 +23,7 @@
 #include "base/bytes.h"
 #include "base/parse.h"
 
-/* What a value is, and the type of the field that takes it. */
+/* The kind of an option, and the C type of its field. */
 enum args_kind {
     ARGS_FLAG,      /* bool; no value. */
     ARGS_NUMBER,    /* int64_t */
@@ -33,7 +31,7 @@ enum args_kind {
     ARGS_DURATION,  /* int64_t, nanoseconds. */
     ARGS_TEXT,      /* const char *, borrowed from argv. */
     ARGS_CHOICE,    /* int64_t, the index of the name. */
-    ARGS_LIST,      /* struct args_list; may stand several times. */
+    ARGS_LIST,      /* struct args_list; may be repeated. */
     ARGS_DELIMITER, /* struct args_delimiter */
 };
 
@@ -43,7 +41,7 @@ struct args_delimiter {
     size_t count; /* 0 if the option was not given. */
 };
 
-/* Texts of one option, in the order in which they were typed. */
+/* The values of a repeated option, in command-line order. */
 #define ARGS_LIST_MAX 64
 
 struct args_list {
@@ -51,45 +49,44 @@ struct args_list {
     size_t count;
 };
 
-/* One option. */
 struct args_option {
     const char *name;     /* Without the dashes. */
-    const char *value;    /* What stands for the value in the help; NULL for a flag. */
-    const char *fallback; /* The default, as one would type it; NULL: the field stays zero. */
-    const char *help;     /* A phrase; the help adds the default to it. */
+    const char *value;    /* Placeholder in the help; NULL for a flag. */
+    const char *fallback; /* The default in command-line syntax; NULL leaves the field unchanged. */
+    const char *help;     /* Help text; the default is appended automatically. */
     enum args_kind kind;
     size_t field;             /* offsetof the field in the command's struct. */
     struct parse_range range; /* ARGS_NUMBER, ARGS_BYTES, ARGS_DURATION. */
     const char *const *names; /* ARGS_CHOICE. */
     size_t name_count;
-    const char *heading;  /* Not NULL: in the help, a line before this option. */
-    const char *variable; /* ARGS_TEXT: of the environment, whose value goes before the default. */
+    const char *heading;    /* Optional section heading printed before this option. */
+    const char *variable;   /* Environment variable that overrides the default (ARGS_TEXT only). */
     const char *aliases[2]; /* Other long names, as Kafka's tools and rpk spell the option. */
-    char letter;            /* The same for those in a hurry, "-K"; 0: there is none. */
+    char letter;            /* Short form, such as 'K' for -K; 0 if none. */
 };
 
 /* One command, or a whole program. */
 struct args_command {
     const char *words;        /* As typed: "pyralog log dump". */
     const char *summary;      /* One line, for lists and manual pages. */
-    const char *const *usage; /* Lines; NULL at the end. */
-    const char *const *about; /* Lines of a paragraph; NULL at the end. */
+    const char *const *usage; /* NULL-terminated lines. */
+    const char *const *about; /* NULL-terminated lines of one paragraph. */
     const struct args_option *options;
     size_t option_count;
-    const char *operand; /* What stands for an operand in messages, such as "DIR". */
+    const char *operand; /* Operand placeholder in messages, such as "DIR". */
     size_t operands_min;
     size_t operands_max;
-    const char *const *examples; /* Lines; NULL at the end. */
-    const char *const *statuses; /* Lines on the exit status; NULL: what most commands have. */
-    int (*run)(const struct args_command *command, int argc, char **argv); /* After the words. */
+    const char *const *examples; /* NULL-terminated lines. */
+    const char *const *statuses; /* Exit status descriptions; NULL for the standard ones. */
+    /* Gets the arguments after the command name. */
+    int (*run)(const struct args_command *command, int argc, char **argv);
 };
 
-/* The most words that are not options, which lie in the frame of each command, and the most options
- * of a command. */
+/* Maximum number of operands (stored on the stack) and of options per command. */
 #define ARGS_OPERANDS_MAX 128
 #define ARGS_OPTIONS_MAX  126
 
-/* What stood on the command line besides options. */
+/* The parts of the command line that are not in the option table. */
 struct args_found {
     bool wants_help;
     bool wants_version;
@@ -98,11 +95,10 @@ struct args_found {
 };
 
 /**
- * Read @argv (after the command's words) into @values by the table of @command: first all defaults,
- * then what was typed.
+ * Parse @argv, the arguments after the command name, into @values, applying defaults first.
  *
- * @values keeps pointers into @argv. PYR_ERR_INVALID names the option and what is wrong. With
- * --help or --version the rest is not checked.
+ * @values keeps pointers into @argv. Returns PYR_ERR_INVALID with a message that names the option.
+ * If --help or --version is present, nothing else is checked.
  */
 MUST_CHECK enum pyr_err args_parse(const struct args_command *command,
                                    int argc,
@@ -121,27 +117,24 @@ size_t args_unescape(const char *text, uint8_t *ret_byte);
 /** Print the help of @command to @out. */
 void args_help(const struct args_command *command, FILE *out);
 
-/** Return the one of @names that @word was probably meant to be, or NULL if none is near. */
+/** Return the entry of @names closest to the mistyped @word, or NULL if none is close. */
 const char *args_nearest(const char *word, const char *const *names, size_t name_count);
 
 /** Print "<words of @command>: <message>" to stderr and return the exit status for @error. */
 int args_fail(const struct args_command *command, const struct pyr_error *error);
 
-/**
- * Parse as args_parse, and answer --help and --version.
- *
- * Returns -1 if the command shall run, else the exit status to end with.
- */
+/** Parse like args_parse, and handle --help and --version. Returns -1 if the command should run,
+ * otherwise the exit status. */
 MUST_CHECK int args_begin(const struct args_command *command,
                           int argc,
                           char **argv,
                           void *values,
                           struct args_found *ret_found);
 
-/** Print the name and version of the program of @command, and what is inside. */
+/** Print the program's name, version and build details. */
 void args_version(const struct args_command *command);
 
-/** Flush stdout and return @status, or 1 with a message if what was printed did not arrive. */
+/** Flush stdout and return @status. If writing failed, print an error and return 1. */
 int args_end(const struct args_command *command, int status);
 
 #endif /* COMMON_ARGS_H */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/common/config_args - loading, and telling every problem at once.
- */
 #include "cli/common/config_args.h"
 
 #include <unistd.h>

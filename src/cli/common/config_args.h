@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/common/config_args - a node's configuration as commands take it: a file, --set, the environment.
- *
- * Threads: the one that calls.
+ * Loads a node's configuration for a command, from a file, the environment and --set options.
  */
 #ifndef COMMON_CONFIG_ARGS_H
 #define COMMON_CONFIG_ARGS_H
@@ -11,10 +9,10 @@
 #include "server/load_config.h"
 
 /**
- * Load @file (NULL: none), this program's environment and @assignments ("key=value").
+ * Load the configuration from @file (may be NULL), the environment and @assignments ("key=value").
  *
- * Returns -1 with the configuration in *@ret_settings (gives: settings_free), or the exit status
- * after all that is wrong was printed, a line each.
+ * On success, returns -1 and sets *@ret_settings, which the caller must free with settings_free.
+ * Otherwise prints every error and returns the exit status.
  */
 MUST_CHECK int typed_config_load(const struct args_command *command,
                                  const char *file,

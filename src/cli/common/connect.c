@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/common/connect - knocking at nodes, and asking what there is.
- */
 #include "cli/common/connect.h"
 
 #include <stdio.h>
@@ -13,7 +10,7 @@
 #include "base/time_units.h"
 #include "io/io.h"
 
-/* Ask any node for @names, by @deadline_ns. */
+/* Request the metadata of the @count topics in @names. */
 static enum pyr_err metadata_ask(struct reach *reach,
                                  struct wire_topic_name *names,
                                  uint32_t count,
@@ -110,7 +107,7 @@ int connect_fail(const struct args_command *command,
     if (error->code != PYR_ERR_INVALID && strcmp(options->addresses, REACH_ADDRESS) == 0) {
         size_t used = strlen(error->message); /* New users see this error first. */
         (void)snprintf(error->message + used, sizeof error->message - used,
-                       "; pyralog dev starts a cluster to try things out, --server names another");
+                       "; start a cluster with pyralog dev, or name one with --server");
     } else { /* Say where the addresses came from. */
         err_wrap(error, options->addresses == getenv(REACH_VARIABLE) ? REACH_VARIABLE : "--server");
     }
@@ -147,8 +144,9 @@ enum pyr_err reach_metadata_of(struct reach *reach,
                                      .is_safe = true,
                                      .deadline_ns = client_deadline_ns(reach->client, timeout_ms)};
     if (name && (row.name.count == 0 || row.name.count > TOPIC_NAME_BYTES_MAX)) {
-        return err_set(reterr, PYR_ERR_INVALID, "the name of a topic has 1 to %d letters, not %zu",
-                       TOPIC_NAME_BYTES_MAX, row.name.count);
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a topic name must have 1 to %d characters, not %zu", TOPIC_NAME_BYTES_MAX,
+                       row.name.count);
     }
     enum pyr_err err = metadata_ask(reach, &row, name ? 1 : 0, ret_call, reterr);
     if (err != PYR_OK || !name) {
@@ -157,8 +155,8 @@ enum pyr_err reach_metadata_of(struct reach *reach,
     const struct wire_metadata_answer *answer = &ret_call->answer.as.metadata_answer;
     ASSERT(answer->topic_count <= 1);
     if (answer->topic_count == 0 || answer->topics[0].error != PYR_OK) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND,
-                       "there is no topic '%s'; pyralog topic list names all", name);
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "topic '%s' not found; see pyralog topic list",
+                       name);
     }
     return PYR_OK;
 }
@@ -189,6 +187,6 @@ enum pyr_err reach_topic(struct reach *reach,
     enum pyr_err err = client_topic_open(reach->client, name, 0, ret_topic, reterr);
     ASSERT(name != NULL);
     return err == PYR_ERR_NOT_FOUND
-               ? err_set(reterr, err, "there is no topic '%s'; pyralog topic list names all", name)
+               ? err_set(reterr, err, "topic '%s' not found; see pyralog topic list", name)
                : err;
 }

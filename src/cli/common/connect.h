@@ -1,15 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/common/connect - a command's way to a cluster: the options that all have, and the first word
- * with a node.
+ * Connects a command to a cluster, and defines the connection options that all such commands share.
  *
- * Part of the path:  pyralog topic, produce, consume, cluster -> [reach] -> src/client
+ * An initial probe distinguishes a wrong address from a slow cluster. If nothing is listening, the
+ * command fails after REACH_KNOCK_MS. If the cluster is still forming or electing a leader, the
+ * command waits until --timeout.
  *
- * The first word is what tells a wrong address from a slow cluster: where nobody listens, a command
- * ends after REACH_KNOCK_MS and says so, while a cluster that has not formed yet, or looks for a
- * leader, is waited for until --timeout.
- *
- * Threads: the one that calls; blocks.   Memory: the heap.
+ * Threads: blocks the calling thread. Memory: heap.
  */
 #ifndef COMMON_CONNECT_H
 #define COMMON_CONNECT_H
@@ -18,15 +15,14 @@
 #include "client/client.h"
 #include "client/consumer/fetcher.h"
 
-/* How long an address may refuse before it counts as wrong, and a node be silent before it counts
- * as down. */
+/* How long to retry a refused address, and how long to wait before treating a node as down. */
 #define REACH_KNOCK_MS 1000
 #define REACH_NODE_MS  2000
 
-/* Where the cluster is, for all commands of a shell. */
+/* Environment variable with the default for --server. */
 #define REACH_VARIABLE "PYRALOG_SERVER"
 
-/* Where it is looked for if nobody says anything: where pyralog dev and configs/ have it. */
+/* Default address, as used by pyralog dev and the files in configs/. */
 #define REACH_ADDRESS "127.0.0.1:9192"
 
 struct reach_options {
@@ -37,7 +33,7 @@ struct reach_options {
     bool fails_if_not_formed; /* Do not wait until --timeout for the cluster to form. */
 };
 
-/* The rows of these options in a command's table, whose struct has them @offset bytes in. */
+/* Option table rows for a struct reach_options located at @offset in the command's options. */
 #define REACH_ROWS(offset, json_help)                                                    \
     {.name = "server",                                                                   \
      .aliases = {"bootstrap-server", "brokers"},                                         \
@@ -47,7 +43,7 @@ struct reach_options {
      .variable = REACH_VARIABLE,                                                         \
      .kind = ARGS_TEXT,                                                                  \
      .field = (offset) + offsetof(struct reach_options, addresses),                      \
-     .help = "a node of the cluster, host:port; or several, with commas"},               \
+     .help = "comma-separated host:port of one or more nodes"},                          \
         {.name = "timeout",                                                              \
          .value = "TIME",                                                                \
          .fallback = "30s",                                                              \
@@ -80,19 +76,17 @@ struct reach {
 };
 
 /**
- * Connect to the cluster that @options name, with @connections to each node. Gives: reach_close.
+ * Connect to the cluster in @options with @connections per node. The caller must call reach_close.
  *
- * PYR_ERR_INVALID: an address is none. Else why no node can be reached.
+ * Returns PYR_ERR_INVALID for a malformed address, or the reason why no node could be reached.
  */
 MUST_CHECK enum pyr_err reach_begin(const struct reach_options *options,
                                     uint32_t connections,
                                     struct reach *ret_reach,
                                     struct pyr_error *reterr);
 
-/**
- * Connect as reach_begin does, for @command. Returns -1, or the exit status after one line that
- * says what is wrong. Keeps @command. Gives: reach_close.
- */
+/** Connect like reach_begin. Returns -1 on success; otherwise prints the error and returns the exit
+ * status. @command must stay valid until the caller calls reach_close. */
 MUST_CHECK int reach_open(const struct args_command *command,
                           const struct reach_options *options,
                           struct reach *ret_reach);
@@ -105,27 +99,28 @@ int connect_fail(const struct args_command *command,
 /** Return whether @error says that the cluster is waiting for nodes before its first start. */
 bool connect_is_not_formed(const struct pyr_error *error);
 
-/** Close @reach; what came through it is given back. */
+/** Close @reach. All calls made through it must have been released. */
 void reach_close(struct reach *reach);
 
 /**
- * Ask the controller where the topic @name is (NULL: all topics), and who the nodes are. The answer
- * is in @ret_call->answer until client_call_release, which is due whatever is returned.
+ * Request the node list and the metadata of the topic @name (NULL for all) from the controller. The
+ * response is in @ret_call->answer. The caller must call client_call_release, even on failure.
  *
- * PYR_ERR_NOT_FOUND: there is no such topic. Else as a call that ends.
+ * Returns PYR_ERR_NOT_FOUND if the topic does not exist, or the error of the request.
  */
 MUST_CHECK enum pyr_err reach_metadata(struct reach *reach,
                                        const char *name,
                                        struct client_call *ret_call,
                                        struct pyr_error *reterr);
 
-/** Open the topic @name as client_topic_open does; who mistyped it is told where to look. */
+/** Open the topic @name like client_topic_open, adding a hint if it does not exist. */
 MUST_CHECK enum pyr_err reach_topic(struct reach *reach,
                                     const char *name,
                                     struct client_topic **ret_topic,
                                     struct pyr_error *reterr);
 
-/** Do as reach_metadata, but ask @target, and wait for @timeout_ms (0: until --timeout). */
+/** Request metadata like reach_metadata, but from @target and within @timeout_ms (0 for
+ * --timeout). */
 MUST_CHECK enum pyr_err reach_metadata_of(struct reach *reach,
                                           enum client_target target,
                                           uint32_t timeout_ms,
@@ -133,7 +128,7 @@ MUST_CHECK enum pyr_err reach_metadata_of(struct reach *reach,
                                           struct client_call *ret_call,
                                           struct pyr_error *reterr);
 
-/** Return a number that no other request has. */
+/** Return a random request ID. */
 struct wire_uuid reach_uuid(const struct reach *reach);
 
 #endif /* COMMON_CONNECT_H */

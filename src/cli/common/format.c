@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/common/format - formatting.
- */
 #include "cli/common/format.h"
 
 #include <inttypes.h>
@@ -114,7 +111,8 @@ void show_wrapped(FILE *out, const char *text, int column, int indent)
     while (*text) {
         int word = (int)strcspn(text, " ");
         while (text[word] == ' ' && word > 0 && text[word - 1] >= '0' && text[word - 1] <= '9') {
-            word += 1 + (int)strcspn(text + word + 1, " "); /* A number keeps its unit. */
+            /* Keep a number on the same line as its unit. */
+            word += 1 + (int)strcspn(text + word + 1, " ");
         }
         if (column > indent && column + 1 + word > TEXT_COLUMNS) {
             (void)fprintf(out, "\n%*s", indent, "");

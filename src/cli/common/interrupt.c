@@ -12,8 +12,8 @@
 
 /* -- The second signal -- */
 
-/* A signal that comes so soon after the first is no second: timeout(1) and some managers signal the
- * process and its group. */
+/* Signals this soon after the first are duplicates: timeout(1) and some service managers signal
+ * both the process and its group. */
 #define SAME_MS 100
 
 static void *second_wait(void *ctx)
@@ -81,7 +81,7 @@ enum pyr_err interrupt_begin(struct interrupt *interrupt,
     }
     interrupt->file = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (interrupt->file < 0) {
-        err = err_set_errno(reterr, errno, "take over the signals");
+        err = err_set_errno(reterr, errno, "set up signal handling");
         signals_close(&interrupt->signals);
         return err;
     }

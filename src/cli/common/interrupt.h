@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/common/interrupt - Ctrl-C in the midst of work that is to end in order.
+ * Graceful handling of Ctrl-C. The first signal sets a flag and wakes waiters so that in-flight
+ * work can finish. A second signal exits immediately.
  *
- *      first signal     has_come; whoever waits for `file` wakes; what is under way is awaited
- *      second signal    the process ends at once
- *
- * Threads: the main one begins, before it starts others, and ends; one more listens between.
+ * Threads: the main thread calls interrupt_begin before starting other threads. A helper thread
+ * waits for signals.
  */
 #ifndef COMMON_INTERRUPT_H
 #define COMMON_INTERRUPT_H
@@ -20,46 +19,47 @@
  * because the next start recovers from disk. */
 struct second {
     struct signals *signals;
-    const char *words; /* Said at the end: "pyralog: serve: stopped at once\n". */
+    const char *words; /* Message printed before exiting. */
     _Atomic bool is_over;
     pthread_t thread;
-    bool is_heard; /* There is such a thread. */
+    bool is_heard; /* The helper thread was started. */
 };
 
-/** Listen for a second signal by @signals, whose first has come. Keeps @second and @words until
+/** Start waiting for a second signal on @signals. @second and @words must stay valid until
  * second_end. */
 void second_begin(struct second *second, struct signals *signals, const char *words);
 
-/** Listen no more: all has stopped. */
+/** Stop waiting for a second signal. */
 void second_end(struct second *second);
 
-/* How a process ends whom SIGINT has ended, as shells have it. */
+/* The shell's conventional exit status after SIGINT. */
 #define INTERRUPT_STATUS 130
 
 struct interrupt {
     struct signals signals;
     struct second second;
-    const char *words; /* Said at the second signal. */
-    int file;          /* Readable once it has come. */
+    const char *words; /* Message printed on the second signal. */
+    int file;          /* An eventfd that becomes readable on the first signal. */
     _Atomic bool has_come;
     _Atomic bool is_over;
     pthread_t thread;
-    bool is_heard; /* There is such a thread. */
+    bool is_heard; /* The helper thread was started. */
 };
 
-/** Listen for signals that end a process. Keeps @interrupt and @words until interrupt_end. */
+/** Start handling termination signals. @interrupt and @words must stay valid until
+ * interrupt_end. */
 MUST_CHECK enum pyr_err interrupt_begin(struct interrupt *interrupt,
                                         const char *words,
                                         struct pyr_error *reterr);
 
-/** Listen no more. */
+/** Stop handling signals. */
 void interrupt_end(struct interrupt *interrupt);
 
-/** Return whether the work is to end. */
+/** Return whether a termination signal has arrived. */
 bool interrupt_has_come(const struct interrupt *interrupt);
 
-/** Wait until @file (-1: none) can be read, for @timeout_ms at most, below 0 without end. Return at
- * once if the work is to end. */
+/** Wait until @file (-1 for none) is readable, a signal arrives, or @timeout_ms passes (negative
+ * for no limit). */
 void interrupt_wait(const struct interrupt *interrupt, int file, int timeout_ms);
 
 #endif /* COMMON_INTERRUPT_H */

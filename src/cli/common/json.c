@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/common/json - strings, in pieces that fit a buffer.
- */
 #include "cli/common/json.h"
 
 #include <stdlib.h>
@@ -9,7 +6,7 @@
 #include "base/assert.h"
 #include "base/strbuf.h"
 
-/* A byte becomes at most six signs, and there are two quotes and a zero. */
+/* Up to six characters per escaped byte, plus two quotes and a NUL. */
 #define ROOM_BYTES(count) ((count)*6 + 3)
 
 void json_string_to(FILE *out, struct bytes value)

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/common/json - JSON on stdout, or in a file, one value after the other.
- *
- * Threads: the one that calls.
+ * Helpers for printing JSON to stdout or a file.
  */
 #ifndef COMMON_JSON_H
 #define COMMON_JSON_H
@@ -11,13 +9,13 @@
 
 #include "base/bytes.h"
 
-/** Print @value as a JSON string to @out; what is no UTF-8 becomes U+FFFD. Borrows. */
+/** Print @value as a JSON string to @out. Invalid UTF-8 is replaced with U+FFFD. */
 void json_string_to(FILE *out, struct bytes value);
 
-/** Print @value as a JSON string; what is no UTF-8 becomes U+FFFD. Borrows. */
+/** Print @value as a JSON string to stdout, like json_string_to. */
 void json_string(struct bytes value);
 
-/** Print "name":"value", with a comma in front if @is_next. Borrows. */
+/** Print "name":"value", preceded by a comma if @is_next is set. */
 void json_field(bool is_next, const char *name, const char *value);
 
 /** Print "name":value for a record's key, value or header, without losing a byte: null, a string if

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/common/terminal - modes, sizes and keys.
- */
 #include "cli/common/terminal.h"
 
 #include <poll.h>
@@ -12,7 +9,7 @@
 #include "base/assert.h"
 #include "cli/common/format.h"
 
-/* Another screen without a cursor; and back. */
+/* Enter the alternate screen and hide the cursor, and the reverse. */
 #define SCREEN_TAKE "\x1b[?1049h\x1b[?25l"
 #define SCREEN_GIVE "\x1b[?25h\x1b[?1049l"
 

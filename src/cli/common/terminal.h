@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/common/terminal - a whole screen for a while, and keys as they are pressed.
+ * Full-screen terminal mode with unbuffered key input.
  *
- * What is on the screen before comes back at the end. Ctrl-C is a key like others meanwhile, and
- * whoever opens one sees to it that a signal does not end the process without terminal_close.
- *
- * Threads: one.
+ * The previous screen is restored on close. While the terminal is open, Ctrl-C arrives as a key,
+ * and the caller must make sure that no signal ends the process before terminal_close.
  */
 #ifndef COMMON_TERMINAL_H
 #define COMMON_TERMINAL_H
@@ -18,28 +16,29 @@ struct terminal {
     bool is_open;
 };
 
-/* How many signs it has. */
+/* Terminal dimensions in characters. */
 struct terminal_extent {
     int rows;
     int columns;
 };
 
-/* What terminal_key returns besides keys. */
+/* Special return values of terminal_key. */
 enum { TERMINAL_NO_KEY = 0, TERMINAL_END = -1 };
 
 #define TERMINAL_CTRL_C 3
 
-/** Take the terminal of stdin and stdout over. False: they are none. Gives: terminal_close. */
+/** Switch to full-screen mode. Return false if stdin or stdout is not a terminal. The caller must
+ * call terminal_close. */
 bool terminal_open(struct terminal *ret_terminal);
 
-/** Leave the terminal as it was. Does nothing if it is not open. */
+/** Restore the terminal. Does nothing if it is not open. */
 void terminal_close(struct terminal *terminal);
 
-/** Return how large the terminal is now; 24 x 80 if it does not say. */
+/** Return the current terminal dimensions, or 24 x 80 if unknown. */
 struct terminal_extent terminal_extent(void);
 
-/** Wait for a key for @timeout_ms at most, or until @signal_fd can be read. TERMINAL_END: that can
- * be, or nobody types any more. */
+/** Wait up to @timeout_ms for a key. Returns TERMINAL_END if @signal_fd becomes readable or stdin
+ * is closed. */
 int terminal_key(int signal_fd, int timeout_ms);
 
 #endif /* COMMON_TERMINAL_H */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/common/topic_print - a topic in words.
- */
 #include "cli/common/topic_print.h"
 
 #include <inttypes.h>
@@ -22,7 +19,7 @@ const char *topic_sync(const struct wire_topic *topic)
                                                    : "unknown";
 }
 
-/* Print what a copy is that an append waits for. */
+/* Print where a replica must hold a record before it acknowledges. */
 static void put_copy(const struct wire_settings *settings)
 {
     uint64_t interval_ns = settings->sync_interval_ms * NS_PER_MS;
@@ -32,11 +29,11 @@ static void put_copy(const struct wire_settings *settings)
     if (settings->sync == 0) {
         (void)printf("on stable storage");
     } else {
-        (void)printf("in memory; they are synced within %s", interval.text);
+        (void)printf("in memory, synced within %s", interval.text);
     }
 }
 
-/* Print @span_ms in the largest unit of which it is a whole number. */
+/* Print @span_ms in the largest unit that divides it evenly. */
 static void put_span(uint64_t span_ms)
 {
     static const struct {
@@ -53,44 +50,39 @@ static void put_span(uint64_t span_ms)
     (void)printf("%" PRIu64 " %s", span_ms / units[index].span_ms, units[index].unit);
 }
 
-/* Say how long records stay. */
 static void put_retention(const struct wire_settings *settings)
 {
     ASSERT(settings->replication_factor > 0);
     ASSERT(settings->write_quorum > 0);
 
     if (settings->retention_ms == 0 && settings->retention_bytes == 0) {
-        (void)printf("  records     %s\n", settings->is_compacted
-                                               ? "stay until there is a newer one of their key"
-                                               : "stay");
+        (void)printf("  retention     %s\n",
+                     settings->is_compacted ? "compacted (latest record per key)" : "unlimited");
         return;
     }
-    (void)printf("  records     go");
+    (void)printf("  retention    ");
     if (settings->retention_ms > 0) {
-        (void)printf(" after ");
+        (void)printf(" ");
         put_span(settings->retention_ms);
     }
     if (settings->retention_bytes > 0) {
-        (void)printf("%s above %s a partition", settings->retention_ms > 0 ? ", and" : "",
+        (void)printf("%s %s per partition", settings->retention_ms > 0 ? " or" : "",
                      show_bytes(settings->retention_bytes).text);
     }
-    (void)printf(
-        ", the oldest files first%s\n",
-        settings->is_compacted ? ";\n              or once there is a newer one of their key" : "");
+    (void)printf("%s\n", settings->is_compacted ? ", compacted" : "");
 }
 
 void topic_put_text(const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
     ASSERT(topic->name.count > 0);
-    (void)printf("topic %.*s\n  partitions  %" PRIu32 "\n  replicas    %" PRIu32
-                 "; an append is acknowledged when %" PRIu32 " of them %s ",
+    (void)printf("topic %.*s\n  partitions    %" PRIu32 "\n  replicas      %" PRIu32
+                 "\n  write quorum  %" PRIu32 " ",
                  (int)topic->name.count, (const char *)topic->name.data, topic->partition_count,
-                 settings->replication_factor, settings->write_quorum,
-                 settings->write_quorum == 1 ? "is" : "are");
+                 settings->replication_factor, settings->write_quorum);
     put_copy(settings);
     (void)printf(
-        "\n  files       of %s\n",
+        "\n  segment size  %s\n",
         show_bytes(settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT)
             .text);
     put_retention(settings);

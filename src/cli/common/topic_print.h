@@ -1,22 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/common/topic_print - what a topic is like, for people and for programs.
- *
- * Threads: the one that calls.
+ * Prints a topic's settings as text or JSON.
  */
 #ifndef COMMON_TOPIC_PRINT_H
 #define COMMON_TOPIC_PRINT_H
 
 #include "wire/messages.h"
 
-/* The names of sync policies, in the order of their numbers. */
+/* Sync policy names, indexed by policy number. */
 #define TOPIC_SYNC_COUNT 3
 extern const char *const topic_sync_names[TOPIC_SYNC_COUNT];
 
-/** Print what @topic is like, some lines. Borrows. */
+/** Print the settings of @topic as text. */
 void topic_put_text(const struct wire_topic *topic);
 
-/** Print the same as a JSON object that is left open, for more fields. Borrows. */
+/** Print the settings of @topic as a JSON object, left unclosed so that the caller can add
+ * fields. */
 void topic_put_json(const struct wire_topic *topic);
 
 /** Return the name of the sync policy of @topic. */

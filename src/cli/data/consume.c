@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/data/consume - `pyralog consume`: records become lines.
+ * `pyralog consume`: prints records as lines.
  *
- * Without --follow one partition after the other is read, up to where it ended when its turn came.
- * With it all are read at once: each has a question waiting at its leader, and whichever has
- * records is printed. Within a partition the order is the log's; between them there is none.
+ * Without --follow, partitions are read one after another, each up to its end at the time it is
+ * opened. With --follow, all are fetched concurrently. Order is preserved only within a partition.
  */
 #include "cli/data/consume.h"
 
@@ -18,16 +17,16 @@
 #include "cli/commands.h"
 #include "io/io.h"
 
-#define PAUSE_MS 10 /* When no partition has anything. */
+#define PAUSE_MS 10 /* Sleep when no partition has records. */
 
 enum {
-    TURN_RECORDS = 1000, /* Of one partition, before the next has its turn. */
+    TURN_RECORDS = 1000, /* Maximum per partition before moving to the next. */
     NUMBER_BYTES = 16,
 };
 
-/* -- Where to begin -- */
+/* -- Start position -- */
 
-/* Read @text as a time in RFC 3339, "2026-12-22T17:00:00Z", or a day of UTC. False: it is none. */
+/* Parse @text as an RFC 3339 timestamp or a UTC date. Return false if it is neither. */
 static bool time_read(const char *text, int64_t *ret_time_ms)
 {
     static const char *const formats[] = {"%Y-%m-%dT%H:%M:%SZ", "%Y-%m-%dT%H:%M:%S%z", "%Y-%m-%d"};
@@ -36,7 +35,7 @@ static bool time_read(const char *text, int64_t *ret_time_ms)
         struct tm parts = {.tm_mday = 1};
         const char *end = strptime(text, formats[index], &parts);
         if (end && *end == '\0') {
-            long ahead_s = parts.tm_gmtoff; /* Which timegm does not look at. */
+            long ahead_s = parts.tm_gmtoff; /* timegm ignores the UTC offset. */
             *ret_time_ms = ((int64_t)timegm(&parts) - ahead_s) * 1000;
             return true;
         }
@@ -68,14 +67,14 @@ enum pyr_err place_find(struct reach *reach,
         time_ms = io_now_wall_ms(reach->io) - ago_ns / NS_PER_MS;
     } else if (!time_read(place, &time_ms)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "%s: '%s' is none of start, end, an offset, how long ago, such as 10m, or a "
-                       "time, such as 2026-12-22T17:00:00Z",
+                       "%s: invalid position '%s'; use start, end, an offset, an age such as 10m, "
+                       "or a time such as 2026-12-22T17:00:00Z",
                        option, place);
     }
     return client_find(reach->client, partition, CLIENT_PLACE_TIME, time_ms, ret_offset, reterr);
 }
 
-/* Return the offset of the last records but so many of @partition. */
+/* Find the start offset for --last. */
 static enum pyr_err last_find(struct consumption *consumption,
                               struct client_partition *partition,
                               int64_t *ret_offset,
@@ -135,7 +134,7 @@ enum pyr_err source_open(struct consumption *consumption,
 
 /* -- Reading -- */
 
-/* Go on behind what @source cannot read any more, and tell so. */
+/* Skip to the log start offset after records were deleted, and report the gap. */
 static enum pyr_err source_skip(struct consumption *consumption,
                                 struct source *source,
                                 struct pyr_error *reterr)
@@ -148,7 +147,7 @@ static enum pyr_err source_skip(struct consumption *consumption,
     enum pyr_err err =
         client_find(client, source->partition, CLIENT_PLACE_START, 0, &start, &error);
     if (err != PYR_OK || start <= offset) {
-        return PYR_ERR_OUT_OF_RANGE; /* Behind the end: @reterr says so already. */
+        return PYR_ERR_OUT_OF_RANGE; /* Past the end; @reterr is already set. */
     }
     gap_print(consumption, source->number, offset, start);
     const struct client_reader_options options = {
@@ -205,13 +204,13 @@ enum pyr_err sources_rest(struct pyr_error *reterr)
     const struct timespec pause = {.tv_nsec = PAUSE_MS * NS_PER_MS};
     ASSERT(pause.tv_sec == 0);
     if (fflush(stdout) != 0) {
-        return err_set(reterr, PYR_ERR_IO, "nobody takes what is printed");
+        return err_set(reterr, PYR_ERR_IO, "cannot write to standard output");
     }
     (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
     return PYR_OK;
 }
 
-/* Read the partitions that have come since, from their first record on, where all are read. */
+/* When consuming all partitions, start reading newly added ones from offset 0. */
 static enum pyr_err sources_grow(struct consumption *consumption, struct pyr_error *reterr)
 {
     struct client *client = consumption->reach.client;
@@ -232,7 +231,7 @@ static enum pyr_err sources_grow(struct consumption *consumption, struct pyr_err
     return err;
 }
 
-/* Print whatever any source has, until there were enough. */
+/* Print records from all sources as they arrive, until --count is reached. */
 static enum pyr_err sources_follow(struct consumption *consumption, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
@@ -254,9 +253,9 @@ static enum pyr_err sources_follow(struct consumption *consumption, struct pyr_e
     return err;
 }
 
-/* -- Which partitions -- */
+/* -- Partition selection -- */
 
-/* Mark in @is_wanted, one for each of @count partitions, what @text names: "0,2". */
+/* Mark the partitions listed in @text, such as "0,2", in @is_wanted. */
 static enum pyr_err wanted_take(const struct consumption *consumption,
                                 const char *text,
                                 bool *is_wanted,
@@ -276,7 +275,7 @@ static enum pyr_err wanted_take(const struct consumption *consumption,
         }
         if (number >= (int64_t)count) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "--partition: topic '%s' has the partitions 0 to %" PRIu32,
+                           "--partition: topic '%s' has partitions 0 to %" PRIu32,
                            consumption->topic_name, count - 1);
         }
         is_wanted[number] = true;
@@ -286,7 +285,6 @@ static enum pyr_err wanted_take(const struct consumption *consumption,
     return PYR_OK;
 }
 
-/* Find out which of the @count partitions to read. */
 static enum pyr_err wanted_find(const struct consumption *consumption,
                                 bool *is_wanted,
                                 uint32_t count,
@@ -302,7 +300,6 @@ static enum pyr_err wanted_find(const struct consumption *consumption,
     return err;
 }
 
-/* Read the partitions that @is_wanted marks, of @count. */
 static enum pyr_err partitions_consume(struct consumption *consumption,
                                        const bool *is_wanted,
                                        uint32_t count,
@@ -364,7 +361,7 @@ static enum pyr_err options_check(struct consume_options *options, struct pyr_er
     }
     if (options->group && (options->partitions.count > 0 || options->last > 0)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--group: the group says which partitions are read, and from where on");
+                       "--group cannot be combined with --partition or --last");
     }
     return options->format ? format_check(options->format, reterr) : PYR_OK;
 }
@@ -394,7 +391,7 @@ static int consume_run(const struct args_command *command, int argc, char **argv
     }
     if (status < 0 && consumption.options.group &&
         signals_open(&consumption.signals, &error) != PYR_OK) {
-        status = args_fail(command, &error); /* Before there are threads that would take them. */
+        status = args_fail(command, &error); /* Block signals before any thread starts. */
     }
     if (status < 0) {
         consumption.topic_name = found.operands[0];
@@ -423,11 +420,11 @@ static const struct args_option consume_table[] = {
      .value = "N",
      .kind = ARGS_LIST,
      FIELD(partitions),
-     .help = "read these, with commas between (default: all)"},
+     .help = "comma-separated partitions to read (default: all)"},
     {.name = "from",
      .aliases = {"offset"},
      .letter = 'o',
-     .value = "PLACE",
+     .value = "POSITION",
      .kind = ARGS_TEXT,
      FIELD(from),
      .help = "where to start: beginning (or start), end, an offset, -N for the last N offsets of "
@@ -442,38 +439,38 @@ static const struct args_option consume_table[] = {
      .kind = ARGS_NUMBER,
      FIELD(last),
      .range = {1, INT64_MAX},
-     .help = "begin so many offsets before the end of each partition"},
+     .help = "start N offsets before the end of each partition"},
     {.name = "count",
      .letter = 'c',
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(count),
      .range = {1, INT64_MAX},
-     .help = "stop after so many records"},
+     .help = "stop after N records"},
     {.name = "follow",
      .kind = ARGS_FLAG,
      FIELD(is_following),
-     .help = "go on at the end, and print what is appended then"},
+     .help = "keep waiting for new records"},
     {.name = "group",
      .letter = 'G',
      .value = "NAME",
      .kind = ARGS_TEXT,
      FIELD(group),
-     .help = "share the partitions with others who say the same, and go on where the group has got "
-             "to; --from counts where it has not read yet"},
+     .help = "join this consumer group and resume from its committed offsets; --from applies to "
+             "partitions without one"},
     {.name = "format",
      .letter = 'f',
      .value = "FORMAT",
      .kind = ARGS_TEXT,
      FIELD(format),
-     .help = "how to print a record: %s value, %k key, %t topic, %p partition, %o offset, %T "
-             "timestamp in ms, %h headers, %S and %K bytes of value and key, \\n new line"},
+     .help = "output format: %s value, %k key, %t topic, %p partition, %o offset, %T timestamp in "
+             "ms, %h headers, %S value size, %K key size, \\n newline"},
     {.name = "key-delimiter",
      .letter = 'K',
      .value = "TEXT",
      .kind = ARGS_DELIMITER,
      FIELD(key_delimiter),
-     .help = "print the key and this before a value that has one"},
+     .help = "print each record's key and this delimiter before its value"},
     {.name = "delimiter",
      .letter = 'D',
      .value = "TEXT",
@@ -489,9 +486,8 @@ static const struct args_option consume_table[] = {
      FIELD(level),
      .names = level_names,
      .name_count = sizeof level_names / sizeof *level_names,
-     .help =
-         "how new it has to be: leader (all that was acknowledged), local (what a replica knows to "
-         "be committed), quorum (a quorum is asked each time)"},
+     .help = "read consistency: leader (every acknowledged record), local (records that one "
+             "replica knows are committed), or quorum (confirmed with a quorum on each read)"},
     REACH_ROWS(offsetof(struct consume_options, reach),
                "print a JSON object for each record; a key or value that is not UTF-8 is printed "
                "as base64, with a key_encoding or value_encoding field"),
@@ -499,8 +495,8 @@ static const struct args_option consume_table[] = {
 
 static const char *const consume_usage[] = {"pyralog consume [options] TOPIC", NULL};
 static const char *const consume_about[] = {
-    "Prints the records of a topic, a line each: up to its end, or on and on with --follow.",
-    "Each record's checksum is looked at before. Of records that are gone it is said so.", NULL};
+    "Prints the records of a topic, one per line, up to the end or continuously with --follow.",
+    "Verifies checksums, and warns if records were deleted before they could be read.", NULL};
 static const char *const consume_examples[] = {
     "pyralog consume orders",
     "pyralog consume --last=10 orders",

@@ -1,12 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/data/consume - what the files of `pyralog consume` say to each other.
+ * Internal declarations of `pyralog consume`, shared by consume.c (options and direct partition
+ * reads), consume_group.c (consumer groups) and consume_print.c (output formats).
  *
- *      consume.c          options, where to begin, partitions of one's own choice
- *      consume_group.c    partitions that are shared out in a group
- *      consume_print.c    records as lines
- *
- * Threads: one.
+ * Threads: single-threaded.
  */
 #ifndef DATA_CONSUME_H
 #define DATA_CONSUME_H
@@ -17,8 +14,8 @@
 
 struct consume_options {
     struct reach_options reach;
-    struct args_list partitions; /* Numbers, with commas between; none: all. */
-    const char *from;            /* NULL: the start, or where the group has got to. */
+    struct args_list partitions; /* Comma-separated partition numbers; empty for all. */
+    const char *from;            /* NULL for the log start, or the group's committed offset. */
     struct args_delimiter key_delimiter;
     struct args_delimiter delimiter;
     const char *format;
@@ -30,14 +27,14 @@ struct consume_options {
     bool is_from_beginning;
 };
 
-/* One partition that is read. */
+/* A partition being consumed. */
 struct source {
-    struct client_reader *reader; /* NULL: there is nothing to read. */
+    struct client_reader *reader; /* NULL if there is nothing to read. */
     struct client_partition *partition;
     uint32_t number;
-    int64_t offset;     /* Where it begins. */
-    int64_t offset_end; /* Where to stop; 0: never. */
-    bool is_done;       /* It was read up to there. */
+    int64_t offset;     /* First offset to read. */
+    int64_t offset_end; /* Offset to stop at; 0 for none. */
+    bool is_done;       /* Reached @offset_end. */
 };
 
 struct consumption {
@@ -47,12 +44,13 @@ struct consumption {
     struct client_topic *topic;
     struct source *sources;
     uint32_t source_count;
-    int64_t left;           /* Records to print yet; -1: all. */
-    struct signals signals; /* Open for a group. */
+    int64_t left;           /* Records left to print; -1 for no limit. */
+    struct signals signals; /* Open only with --group. */
 };
 
-/** Find the @place in @partition that was typed for @option: start, end, an offset, how long ago, a
- * time. PYR_ERR_INVALID: it is none; else as client_find. */
+/** Resolve @place, the value of @option, to an offset in @partition. It may be start, end, an
+ * offset, an age or a timestamp. Returns PYR_ERR_INVALID for anything else, or an error of
+ * client_find. */
 MUST_CHECK enum pyr_err place_find(struct reach *reach,
                                    struct client_partition *partition,
                                    const char *option,
@@ -60,8 +58,8 @@ MUST_CHECK enum pyr_err place_find(struct reach *reach,
                                    int64_t *ret_offset,
                                    struct pyr_error *reterr);
 
-/** Begin to read partition @number, @partition, at @offset; -1: where the options say. Gives:
- * client_reader_close for @source->reader. Errors as client_find. */
+/** Start reading @partition at @offset, or at the position in the options if it is -1. Fails like
+ * client_find. The caller must close @source->reader. */
 MUST_CHECK enum pyr_err source_open(struct consumption *consumption,
                                     struct client_partition *partition,
                                     uint32_t number,
@@ -69,17 +67,17 @@ MUST_CHECK enum pyr_err source_open(struct consumption *consumption,
                                     struct source *source,
                                     struct pyr_error *reterr);
 
-/** Print what @source has, some at most; wait @timeout_ms for the first. PYR_ERR_TIMEOUT: there is
- * none now; PYR_ERR_NOT_FOUND: it is at its end. */
+/** Print a bounded number of records from @source, waiting up to @timeout_ms for the first. Returns
+ * PYR_ERR_TIMEOUT if none arrived, or PYR_ERR_NOT_FOUND at the end. */
 MUST_CHECK enum pyr_err source_print(struct consumption *consumption,
                                      struct source *source,
                                      uint32_t timeout_ms,
                                      struct pyr_error *reterr);
 
-/** Have what was printed arrive, and rest a moment: no partition has anything. */
+/** Flush stdout and sleep briefly. Called when no partition has records. */
 MUST_CHECK enum pyr_err sources_rest(struct pyr_error *reterr);
 
-/** Read what the group of the options gives, until there were enough or somebody wants an end. */
+/** Consume as a group member until done or interrupted. */
 MUST_CHECK enum pyr_err group_consume(struct consumption *consumption, struct pyr_error *reterr);
 
 /** Print @record of partition @number. */
@@ -87,10 +85,10 @@ void record_print(const struct consumption *consumption,
                   uint32_t number,
                   const struct record_view *record);
 
-/** Check that @format is one. PYR_ERR_INVALID names what is not known. */
+/** Validate the --format string. Returns PYR_ERR_INVALID for an unknown directive. */
 MUST_CHECK enum pyr_err format_check(const char *format, struct pyr_error *reterr);
 
-/** Tell that the records from @offset to below @offset_end of partition @number are gone. */
+/** Report that the offsets [@offset, @offset_end) of partition @number were deleted. */
 void gap_print(const struct consumption *consumption,
                uint32_t number,
                int64_t offset,

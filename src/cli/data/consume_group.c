@@ -1,16 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/data/consume_group - `pyralog consume --group`: a member of a group of consumers.
+ * `pyralog consume --group`: consumes as a member of a consumer group.
  *
- *      given: readers are opened where the group has got to
- *      commit: where it has kept nothing yet, that it begins there
- *      print ... flush ... commit, about once a second
- *      taken: the last commit, readers are closed
- *
- * What was printed is committed, never more: who takes over prints some records again rather than
- * leave any out. So the begin is kept before anything is read: who takes over from one that was
- * killed would else begin at what is the end by then. A signal ends it in order, so that others
- * take over at once.
+ * Offsets are committed about once a second and when partitions are revoked, always after the
+ * output has been flushed. Delivery is therefore at least once. The start position is committed
+ * before the first read; otherwise, with --from=end, a member that takes over after a crash would
+ * skip records. On a signal the member leaves the group, so that the others rebalance immediately.
  */
 #include <stdlib.h>
 
@@ -22,26 +17,26 @@
 #define COMMIT_NS UINT64_C(1000000000)
 #define STEP_MS   1000
 
-/* A member at work. */
+/* State of this group member. */
 struct member_work {
     struct consumption *consumption;
     struct client_group *group;
-    const struct client_share *shares; /* Of which source number i reads number i. */
-    int64_t *committed;                /* Of each. */
-    uint64_t commit_ns;                /* When the next is due. */
+    const struct client_share *shares; /* Assigned partitions, parallel to the sources. */
+    int64_t *committed;                /* Committed offset of each source. */
+    uint64_t commit_ns;                /* Time of the next commit. */
     bool has_been_given;
-    bool is_marked;         /* The group knows where each begins. */
-    struct pyr_error error; /* Of what was called from within a step. */
+    bool is_marked;         /* The start positions have been committed. */
+    struct pyr_error error; /* Error raised in a rebalance callback. */
 };
 
-/* Commit what was printed. */
+/* Flush stdout and commit the offsets of the printed records. */
 static enum pyr_err work_commit(struct member_work *work, struct pyr_error *reterr)
 {
     const struct consumption *consumption = work->consumption;
     uint32_t count = 0;
     enum pyr_err err = PYR_OK;
     if (fflush(stdout) != 0) {
-        return err_set(reterr, PYR_ERR_IO, "nobody takes what is printed");
+        return err_set(reterr, PYR_ERR_IO, "cannot write to standard output");
     }
     struct client_progress *rows = calloc(consumption->source_count + 1U, sizeof *rows);
     ASSERT(rows != NULL);
@@ -59,7 +54,8 @@ static enum pyr_err work_commit(struct member_work *work, struct pyr_error *rete
     }
     free(rows);
     work->commit_ns = io_now_mono_ns(consumption->reach.io) + COMMIT_NS;
-    return err == PYR_ERR_CONDITION ? PYR_OK : err; /* Others read there: the next step tells. */
+    /* The assignment changed; the next step handles it. */
+    return err == PYR_ERR_CONDITION ? PYR_OK : err;
 }
 
 static void given(void *ctx, const struct client_share *shares, uint32_t count)
@@ -105,7 +101,7 @@ static void taken(void *ctx, const struct client_share *shares, uint32_t count, 
     work->committed = NULL;
 }
 
-/* Print some of what there is. Return whether all was read, up to where it ended. */
+/* Print the available records. Return true when consumption is finished or has failed. */
 static bool work_print(struct member_work *work, struct pyr_error *reterr)
 {
     struct consumption *consumption = work->consumption;
@@ -131,13 +127,13 @@ static bool work_print(struct member_work *work, struct pyr_error *reterr)
     return is_done || consumption->left == 0;
 }
 
-/* Print some, and keep how far that went when it is due; first of all, where each source begins. */
+/* Print records and commit when due. After a new assignment, commit the start positions first. */
 static enum pyr_err work_turn(struct member_work *work, bool *is_done, struct pyr_error *reterr)
 {
     ASSERT(reterr->code == PYR_OK);
     if (!work->is_marked) {
         work->is_marked = true;
-        return work_commit(work, reterr); /* If others read there by now, the next step tells. */
+        return work_commit(work, reterr);
     }
     *is_done = work_print(work, reterr);
     if (reterr->code == PYR_OK && io_now_mono_ns(work->consumption->reach.io) >= work->commit_ns) {
@@ -146,7 +142,7 @@ static enum pyr_err work_turn(struct member_work *work, bool *is_done, struct py
     return reterr->code == PYR_ERR_CONDITION ? PYR_OK : reterr->code;
 }
 
-/* Read until there were enough, or until somebody wants an end. */
+/* Consume until finished or interrupted. */
 static enum pyr_err work_run(struct member_work *work, struct pyr_error *reterr)
 {
     struct consumption *consumption = work->consumption;
@@ -156,7 +152,7 @@ static enum pyr_err work_run(struct member_work *work, struct pyr_error *reterr)
     while (!is_done && signals_wait(&consumption->signals, 0) != SIGNALS_STOP) {
         err = client_group_step(work->group, STEP_MS, reterr);
         if (err == PYR_ERR_TIMEOUT) {
-            continue; /* The others are waited for. */
+            continue; /* Waiting for the rebalance to complete. */
         }
         if (err == PYR_OK && work->error.code != PYR_OK) {
             *reterr = work->error;
@@ -186,7 +182,7 @@ enum pyr_err group_consume(struct consumption *consumption, struct pyr_error *re
     enum pyr_err err = client_group_open(consumption->reach.client, &options, &work.group, reterr);
     if (err == PYR_OK) {
         err = work_run(&work, reterr);
-        client_group_close(work.group); /* Commits what was printed last. */
+        client_group_close(work.group); /* Commits the final offsets. */
         if (err == PYR_OK && work.error.code != PYR_OK) {
             *reterr = work.error;
             err = reterr->code;

@@ -1,11 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/data/consume_print - a record as a line, as JSON, or as a format of the user's says.
- *
- *      %s value   %k key   %t topic   %p partition   %o offset   %T timestamp, ms   %h headers
- *      %S, %K their bytes, -1 for none   %% a percent sign   \n \t \r \\ \0 \xNN
- *
- * The letters are those of kcat.
+ * Prints a record as a line, as JSON, or according to --format. The format directives are those of
+ * kcat; %S and %K print -1 for a null value or key.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -40,8 +36,8 @@ enum pyr_err format_check(const char *format, struct pyr_error *reterr)
         at++;
         if (!is_known) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "--format: '%.2s' is unknown; there are %%s %%k %%t %%p %%o %%T %%h %%S "
-                           "%%K %%%% and \\n \\t \\r \\\\ \\0 \\xNN",
+                           "--format: unknown directive '%.2s'; use %%s %%k %%t %%p %%o %%T %%h "
+                           "%%S %%K %%%% or \\n \\t \\r \\\\ \\0 \\xNN",
                            at - 1);
         }
     }
@@ -148,7 +144,7 @@ static void put_json(const struct consumption *consumption,
     (void)printf(is_first ? "}\n" : "]}\n");
 }
 
-/* -- All -- */
+/* -- Entry points -- */
 
 void record_print(const struct consumption *consumption,
                   uint32_t number,
@@ -188,7 +184,7 @@ void gap_print(const struct consumption *consumption,
     }
     (void)fflush(stdout);
     (void)fprintf(stderr,
-                  "pyralog: consume: %s-%" PRIu32 ": the records %" PRId64 " to %" PRId64
-                  " are gone: the log begins behind them\n",
+                  "pyralog: consume: %s-%" PRIu32 ": offsets %" PRId64 " to %" PRId64
+                  " were deleted before they could be read\n",
                   consumption->topic_name, number, offset, offset_end - 1);
 }

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/data/group - `pyralog group`: which groups there are, who is in one, how far it has read; to read
- * from elsewhere, and to forget it.
- *
- * What there is to know the client says (src/client/admin/groups.h), as it does to any program; here it
- * is printed.
+ * `pyralog group list`, `describe`, `reset` and `delete`, built on client/admin/groups.h.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -23,10 +19,10 @@ struct group_options {
     const char *to;
 };
 
-/* A command at work. */
+/* State of a running group command. */
 struct desk {
     struct group_options options;
-    const char *name; /* Of the group. */
+    const char *name; /* Group name. */
     const char *topic;
     struct reach reach;
 };
@@ -35,16 +31,15 @@ static const char *state_name(enum pyr_group_state state)
 {
     static const char *const names[] = {[PYR_GROUP_EMPTY] = "empty",
                                         [PYR_GROUP_JOINING] = "joining",
-                                        [PYR_GROUP_SHARING] = "sharing out",
+                                        [PYR_GROUP_SHARING] = "assigning",
                                         [PYR_GROUP_STABLE] = "stable"};
     ASSERT(names[0] != NULL);
     return (size_t)state < sizeof names / sizeof *names ? names[state] : "?";
 }
 
-/* -- Beginning and ending -- */
+/* -- Setup and teardown -- */
 
-/* Read the words of the command, and connect. Returns -1, or the exit status. Gives: reach_close
- * for desk->reach. */
+/* Parse the arguments and connect. Returns -1 on success, otherwise the exit status. */
 static int desk_open(const struct args_command *command, int argc, char **argv, struct desk *desk)
 {
     struct args_found found;
@@ -62,8 +57,7 @@ static int desk_open(const struct args_command *command, int argc, char **argv, 
     return -1;
 }
 
-/* End after @err, which @error explains; return the exit status. Whoever cannot go on is told what
- * helps. */
+/* Disconnect and return the exit status for @err, adding a hint to common errors. */
 static int desk_close(struct desk *desk, enum pyr_err err, struct pyr_error *error)
 {
     const struct args_command *command = desk->reach.command;
@@ -73,13 +67,12 @@ static int desk_close(struct desk *desk, enum pyr_err err, struct pyr_error *err
         return 0;
     }
     if (err == PYR_ERR_CONDITION) {
-        (void)err_set(error, err,
-                      "group '%s' has members, which have to end first; pyralog group describe %s "
-                      "names them",
-                      desk->name, desk->name);
+        (void)err_set(
+            error, err,
+            "group '%s' has active members; stop them first (see pyralog group describe %s)",
+            desk->name, desk->name);
     } else if (err == PYR_ERR_NOT_FOUND && desk->name && !desk->topic) {
-        (void)err_set(error, err, "there is no group '%s'; pyralog group list names all",
-                      desk->name);
+        (void)err_set(error, err, "group '%s' not found; see pyralog group list", desk->name);
     }
     return args_fail(command, error);
 }
@@ -94,7 +87,7 @@ static void groups_print(const struct pyr_groups *groups, bool is_json)
     } else if (groups->group_count > 0) {
         (void)printf("%-40s %-12s %8s\n", "GROUP", "STATE", "MEMBERS");
     } else {
-        (void)printf("no groups; pyralog consume --group=NAME makes one\n");
+        (void)printf("no groups; create one with pyralog consume --group=NAME\n");
     }
     for (size_t index = 0; index < groups->group_count; index++) {
         const struct pyr_group_entry *group = &groups->groups[index];
@@ -143,7 +136,7 @@ static void row_print(const struct pyr_group *group,
     if (is_json) {
         (void)printf("%s{", is_first ? "" : ",");
         json_field(false, "log", name);
-        (void)printf(",\"offset\":%" PRId64 ",\"end\":%" PRId64 ",\"behind\":%" PRId64, row->offset,
+        (void)printf(",\"offset\":%" PRId64 ",\"end\":%" PRId64 ",\"lag\":%" PRId64, row->offset,
                      row->offset_end, has_end ? row->lag : 0);
         json_field(true, "member", row->member ? row->member->id : "");
         (void)printf("}");
@@ -158,7 +151,7 @@ static void row_print(const struct pyr_group *group,
 static void members_print(const struct pyr_group *group, bool is_json)
 {
     if (!is_json && group->member_count > 0) {
-        (void)printf("\n%6s  %-40s %s\n", "MEMBER", "ID", "PROGRAM");
+        (void)printf("\n%6s  %-40s %s\n", "MEMBER", "ID", "CLIENT");
     }
     for (size_t index = 0; index < group->member_count; index++) {
         const struct pyr_group_member *member = &group->members[index];
@@ -192,7 +185,7 @@ static void group_print(const char *name, const struct pyr_group *group, bool is
     if (is_json) {
         (void)printf("],\"partitions\":[");
     } else {
-        (void)printf("\n%-32s %13s %13s %11s %7s\n", "PARTITION", "READ UP TO", "END", "BEHIND",
+        (void)printf("\n%-32s %13s %13s %11s %7s\n", "PARTITION", "COMMITTED", "END OFFSET", "LAG",
                      "MEMBER");
     }
     for (size_t index = 0; index < group->partition_count; index++) {
@@ -224,7 +217,6 @@ static int describe_run(const struct args_command *command, int argc, char **arg
 
 /* -- Reset -- */
 
-/* Print where the group goes on in @partition. */
 static void place_print(const struct view_partition *partition, int64_t offset, bool is_json)
 {
     ASSERT(offset >= 0);
@@ -233,11 +225,11 @@ static void place_print(const struct view_partition *partition, int64_t offset, 
         json_field(false, "log", partition->name);
         (void)printf(",\"offset\":%" PRId64 "}\n", offset);
     } else {
-        (void)printf("%s: from offset %" PRId64 " on\n", partition->name, offset);
+        (void)printf("%s: reset to offset %" PRId64 "\n", partition->name, offset);
     }
 }
 
-/* Have the group read the @count @partitions, of one topic, from the place that was typed on. */
+/* Reset the group's offsets in @count @partitions of one topic to the --to position. */
 static enum pyr_err partitions_reset(struct desk *desk,
                                      const struct view_partition *partitions,
                                      uint32_t count,
@@ -318,12 +310,12 @@ static const struct args_option group_table[] = {
 };
 
 static const char *const list_usage[] = {"pyralog group list", NULL};
-static const char *const list_about[] = {"Lists the groups of consumers.", NULL};
+static const char *const list_about[] = {"Lists the consumer groups.", NULL};
 static const char *const list_examples[] = {"pyralog group list", NULL};
 
 const struct args_command group_list_command = {
     .words = "pyralog group list",
-    .summary = "list the groups of consumers",
+    .summary = "list consumer groups",
     .usage = list_usage,
     .about = list_about,
     .options = group_table,
@@ -335,12 +327,12 @@ const struct args_command group_list_command = {
 
 static const char *const describe_usage[] = {"pyralog group describe GROUP", NULL};
 static const char *const describe_about[] = {
-    "Shows who is in a group, how far it has read each partition, and how much is left.", NULL};
+    "Shows a group's members, and its committed offset and lag in each partition.", NULL};
 static const char *const describe_examples[] = {"pyralog group describe billing", NULL};
 
 const struct args_command group_describe_command = {
     .words = "pyralog group describe",
-    .summary = "show who is in a group, and how far it is",
+    .summary = "show a group's members, offsets and lag",
     .usage = describe_usage,
     .about = describe_about,
     .options = group_table,
@@ -354,25 +346,25 @@ const struct args_command group_describe_command = {
 
 static const struct args_option reset_table[] = {
     {.name = "to",
-     .value = "PLACE",
+     .value = "POSITION",
      .fallback = "start",
      .kind = ARGS_TEXT,
      .field = offsetof(struct group_options, to),
-     .help = "where to go on: start, end, an offset, how long ago, such as 10m, or a time"},
+     .help = "new position: start, end, an offset, an age such as 10m, or a time"},
     REACH_ROWS(offsetof(struct group_options, reach), "print a JSON object for each partition"),
 };
 
 static const char *const reset_usage[] = {
-    "pyralog group reset [--to=PLACE] GROUP TOPIC[-PARTITION]", NULL};
+    "pyralog group reset [--to=POSITION] GROUP TOPIC[-PARTITION]", NULL};
 static const char *const reset_about[] = {
-    "Has a group read a topic, or a partition, from elsewhere on. Its members are to be",
-    "stopped before: while there are any this is refused.", NULL};
+    "Resets a group's committed offsets for a topic or a partition. Stop its consumers",
+    "first: the reset is rejected while the group has members.", NULL};
 static const char *const reset_examples[] = {"pyralog group reset billing orders",
                                              "pyralog group reset --to=1h billing orders-0", NULL};
 
 const struct args_command group_reset_command = {
     .words = "pyralog group reset",
-    .summary = "have a group read from elsewhere on",
+    .summary = "reset a group's offsets",
     .usage = reset_usage,
     .about = reset_about,
     .options = reset_table,
@@ -386,12 +378,12 @@ const struct args_command group_reset_command = {
 
 static const char *const delete_usage[] = {"pyralog group delete GROUP", NULL};
 static const char *const delete_about[] = {
-    "Forgets a group without members, and how far it has read.", NULL};
+    "Deletes a group and its committed offsets. The group must have no members.", NULL};
 static const char *const delete_examples[] = {"pyralog group delete billing", NULL};
 
 const struct args_command group_delete_command = {
     .words = "pyralog group delete",
-    .summary = "forget a group",
+    .summary = "delete a consumer group",
     .usage = delete_usage,
     .about = delete_about,
     .options = group_table,

@@ -1,18 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/data/produce - `pyralog produce`: lines of stdin become records.
+ * `pyralog produce`: appends lines of input as records.
  *
- *      read what is there --> lines --> a batch for each partition --> sent --> receipts, in order
- *              ^                                                                      |
- *              +--- more is waiting: at once; else when all has been acknowledged ----+
+ * The lines from each read are batched by partition and sent immediately. If more input is ready,
+ * reading continues with batches in flight; otherwise the command waits for acknowledgements. An
+ * interactive line is therefore acknowledged before the next is read, while a large file is
+ * pipelined.
  *
- * What came in one read goes out at once. So a line that somebody types is acknowledged before the
- * next, and a large file goes in large batches, many of them under way.
- *
- * Failure modes:   an append fails for good -> no more is read; the receipts of what was appended
- *                  are printed, then the lines that were not
- *
- * Length: lines, batches and receipts of one run share one struct, which nobody else has.
+ * If an append fails permanently, reading stops. The command prints the receipts so far, and then
+ * the line numbers that failed.
  */
 #include <inttypes.h>
 #include <pthread.h>
@@ -32,9 +28,9 @@
 #include "record/partitioner.h"
 
 enum {
-    SENT_MAX = 32,         /* Batches under way. */
-    READ_BYTES = 1 << 17,  /* Of one read. */
-    BATCH_BYTES = 1 << 17, /* A batch, unless a record is larger. */
+    SENT_MAX = 32, /* Maximum batches in flight. */
+    READ_BYTES = 1 << 17,
+    BATCH_BYTES = 1 << 17, /* Batch capacity, unless one record needs more. */
     RECORD_EXTRA_BYTES = 64,
 };
 
@@ -64,32 +60,33 @@ struct produce_options {
     bool has_tombstones;
 };
 
-/* Records on their way together. */
+/* A batch in flight. */
 struct batch_sent {
     struct client_append append;
     struct production *production;
     uint64_t line_first;
     uint64_t records;
     uint32_t partition;
-    bool has_ended; /* Under the lock. */
+    bool has_ended; /* Protected by the lock. */
 };
 
-/* One partition: the batch in the making, and what was reached so far. */
+/* Per-partition state: the open batch and the totals so far. */
 struct lane {
-    struct client_producer *producer; /* NULL: none yet. */
-    struct client_batch batch;        /* Without a frame: none yet. */
-    uint64_t line_first;              /* Of it. */
-    uint64_t records;                 /* In it. */
+    struct client_producer *producer; /* NULL until first used. */
+    struct client_batch batch;        /* Its frame is NULL if no batch is open. */
+    uint64_t line_first;              /* First input line in the open batch. */
+    uint64_t records;                 /* Records in the open batch. */
     uint64_t records_done;
-    struct adaptive adaptive;      /* Skips compression while it does not pay. */
-    struct client_receipt receipt; /* Of all that is done; copies: the fewest. */
+    struct adaptive adaptive; /* Skips compression while it does not pay. */
+    /* Combined receipt; replica counts are the minimum over all batches. */
+    struct client_receipt receipt;
 };
 
 struct production {
     struct produce_options options;
     const char *topic_name;
-    struct record_header headers[ARGS_LIST_MAX]; /* Of each record. */
-    size_t extra_bytes;                          /* Of a record, beside its line. */
+    struct record_header headers[ARGS_LIST_MAX]; /* Added to every record. */
+    size_t extra_bytes;                          /* Per-record overhead in addition to the line. */
     enum client_acks acks;
     const char *unit;               /* What errors call one input record: "line" or "record". */
     struct bytes_mut lz4_workspace; /* Empty without --compression. */
@@ -98,24 +95,24 @@ struct production {
     struct client_topic *topic;
     struct lane *lanes; /* One for each partition. */
     uint32_t lane_count;
-    uint32_t turn; /* The partition of records without a key. */
-    uint64_t line; /* The next. */
+    uint32_t turn; /* Current partition for records without a key. */
+    uint64_t line; /* Number of the next input line. */
 
     pthread_mutex_t lock;
     pthread_cond_t ended;
-    struct batch_sent sent[SENT_MAX]; /* A ring. */
+    struct batch_sent sent[SENT_MAX]; /* Ring buffer. */
     uint64_t sent_first;
     uint64_t sent_end;
 
     struct input input;
-    uint8_t *read; /* What was read and is no whole line yet. */
+    uint8_t *read; /* Input that does not form a complete line yet. */
     size_t read_bytes;
     size_t read_room;
 };
 
 /* -- Receipts -- */
 
-/* Take in that @sent was appended. */
+/* Add the receipt of @sent to its partition's totals. */
 static void receipt_take(struct production *production, const struct batch_sent *sent)
 {
     const struct client_receipt *receipt = &sent->append.receipt;
@@ -154,7 +151,7 @@ static void sent_done(struct client_append *append)
     (void)pthread_mutex_unlock(&production->lock);
 }
 
-/* Wait for the oldest batch under way. */
+/* Wait for the oldest batch in flight. */
 static enum pyr_err sent_wait(struct production *production, struct pyr_error *reterr)
 {
     struct batch_sent *sent = &production->sent[production->sent_first % SENT_MAX];
@@ -170,7 +167,7 @@ static enum pyr_err sent_wait(struct production *production, struct pyr_error *r
         return PYR_OK;
     }
     *reterr = sent->append.error;
-    const char *fate = reterr->code == PYR_ERR_TIMEOUT ? "it is not known whether it was appended"
+    const char *fate = reterr->code == PYR_ERR_TIMEOUT ? "outcome unknown, may have been appended"
                                                        : "not appended";
     if (sent->records == 1) {
         err_wrap(reterr, "%s %" PRIu64 " of the input: %s", production->unit, sent->line_first,
@@ -182,7 +179,7 @@ static enum pyr_err sent_wait(struct production *production, struct pyr_error *r
     return reterr->code;
 }
 
-/* Wait for all that is under way; return the first error. */
+/* Wait for all batches in flight. Return the first error. */
 static enum pyr_err sent_drain(struct production *production, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
@@ -197,7 +194,7 @@ static enum pyr_err sent_drain(struct production *production, struct pyr_error *
     return err;
 }
 
-/* Send the batch in the making of partition @number, if there is one. */
+/* Send the open batch of partition @number, if any. */
 static enum pyr_err lane_send(struct production *production,
                               uint32_t number,
                               struct pyr_error *reterr)
@@ -260,7 +257,7 @@ static enum pyr_err production_flush(struct production *production, struct pyr_e
     return err;
 }
 
-/* Begin a batch for partition @number with room for @bytes more than its header. */
+/* Open a batch for partition @number with space for at least @bytes of records. */
 static enum pyr_err lane_begin(struct production *production,
                                uint32_t number,
                                size_t bytes,
@@ -282,7 +279,7 @@ static enum pyr_err lane_begin(struct production *production,
     if (err == PYR_OK) {
         err = client_batch_begin(client, room, &lane->batch, reterr);
     }
-    if (err == PYR_ERR_BUSY) { /* All of the client's memory is under way, or in other batches. */
+    if (err == PYR_ERR_BUSY) { /* The client's buffers are exhausted; flush and retry. */
         err = lanes_send(production, reterr);
         err = err == PYR_OK ? production_flush(production, reterr) : err;
         err = err == PYR_OK ? client_batch_begin(client, room, &lane->batch, reterr) : err;
@@ -293,7 +290,6 @@ static enum pyr_err lane_begin(struct production *production,
 
 /* -- Lines -- */
 
-/* Make a record of @line. */
 static struct record record_of(const struct production *production, struct bytes line)
 {
     const struct produce_options *options = &production->options;
@@ -320,7 +316,7 @@ static struct record record_of(const struct production *production, struct bytes
     return record;
 }
 
-/* Wait until the next line is due, if there is a rate, with what was taken sent. */
+/* Enforce --rate: send the open batches and sleep until the next line is due. */
 static enum pyr_err line_await(struct production *production, struct pyr_error *reterr)
 {
     uint64_t lines = production->line - 1;
@@ -334,7 +330,7 @@ static enum pyr_err line_await(struct production *production, struct pyr_error *
     return err;
 }
 
-/* Put @line into the batch of its partition. */
+/* Add @line to the batch of its partition. */
 static enum pyr_err line_take(struct production *production,
                               struct bytes line,
                               struct pyr_error *reterr)
@@ -366,8 +362,8 @@ static enum pyr_err line_take(struct production *production,
     return err;
 }
 
-/* Take the whole lines of what was read; at the end of the input also the last one. After a signal
- * none: what was read may end in the midst of one. */
+/* Process the complete lines in the buffer, and at end of input also an unterminated one. Stops
+ * after a signal, because the last line may be incomplete. */
 static enum pyr_err lines_take(struct production *production, bool is_end, struct pyr_error *reterr)
 {
     const struct args_delimiter *delimiter = &production->options.delimiter;
@@ -406,7 +402,7 @@ static enum pyr_err file_add_record(struct production *production,
     return err == PYR_OK ? line_take(production, content, reterr) : err;
 }
 
-/* Read what there is of the input, and wait if there is nothing. */
+/* Read more input, blocking if none is available. */
 static enum pyr_err lines_read(struct production *production,
                                bool *ret_is_end,
                                struct pyr_error *reterr)
@@ -421,7 +417,7 @@ static enum pyr_err lines_read(struct production *production,
     if (room > production->read_room) {
         uint8_t *read = realloc(production->read, 2 * room);
         if (!read) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a line");
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an input line");
         }
         production->read = read;
         production->read_room = 2 * room;
@@ -435,7 +431,7 @@ static enum pyr_err lines_read(struct production *production,
     return err;
 }
 
-/* Have a lane for each partition that there is by now. */
+/* Add state for newly created partitions. */
 static enum pyr_err lanes_grow(struct production *production, struct pyr_error *reterr)
 {
     uint32_t count = client_topic_partitions(production->reach.client, production->topic);
@@ -446,7 +442,8 @@ static enum pyr_err lanes_grow(struct production *production, struct pyr_error *
     }
     struct lane *lanes = realloc(production->lanes, count * sizeof *lanes);
     if (!lanes) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %" PRIu32 " partitions", count);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %" PRIu32 " partitions",
+                       count);
     }
     memset(lanes + before, 0, (count - before) * sizeof *lanes);
     production->lanes = lanes;
@@ -486,7 +483,7 @@ static enum pyr_err production_run(struct production *production, struct pyr_err
 
 /* -- Opening and closing -- */
 
-/* Read the headers that were typed, "name=value". */
+/* Parse the --header options. */
 static enum pyr_err headers_read(struct production *production, struct pyr_error *reterr)
 {
     const struct produce_options *options = &production->options;
@@ -531,7 +528,7 @@ static enum pyr_err production_open(struct production *production, struct pyr_er
     }
     if (err == PYR_OK && wanted >= (int64_t)production->lane_count) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--partition: topic '%s' has the partitions 0 to %" PRIu32,
+                       "--partition: topic '%s' has partitions 0 to %" PRIu32,
                        production->topic_name, production->lane_count - 1);
     }
     if (err == PYR_OK) { /* Otherwise every short run would write to partition 0. */
@@ -541,7 +538,7 @@ static enum pyr_err production_open(struct production *production, struct pyr_er
     return err;
 }
 
-/* Free @production, also one whose cluster could not be reached. */
+/* Free @production, even if it never connected. */
 static void production_close(struct production *production)
 {
     ASSERT(production->sent_first == production->sent_end);
@@ -562,8 +559,7 @@ static void production_close(struct production *production)
     free(production);
 }
 
-/* Append what there is, with @operands for its topic and files, and say what was reached. Return
- * the exit status. */
+/* Produce all input to the topic in @operands and print the receipts. Return the exit status. */
 static int produce_all(struct production *production,
                        const struct args_command *command,
                        const struct args_found *operands)
@@ -581,7 +577,7 @@ static int produce_all(struct production *production,
     }
     input_close(&production->input);
     if (interrupt_has_come(&production->interrupt) && show_is_terminal(stderr)) {
-        (void)fputc('\n', stderr); /* Behind the ^C. */
+        (void)fputc('\n', stderr); /* End the line that shows ^C. */
     }
     for (uint32_t number = 0; production->lanes && number < production->lane_count; number++) {
         const struct lane *lane = &production->lanes[number];
@@ -592,7 +588,7 @@ static int produce_all(struct production *production,
     }
     if (err == PYR_OK && interrupt_has_come(&production->interrupt)) {
         (void)fflush(stdout);
-        (void)err_set(&error, PYR_ERR_CLOSED, "interrupted behind %s %" PRIu64 " of the input",
+        (void)err_set(&error, PYR_ERR_CLOSED, "interrupted after %s %" PRIu64 " of the input",
                       production->unit, production->line - 1);
         (void)args_fail(command, &error);
         return INTERRUPT_STATUS;
@@ -612,9 +608,10 @@ static int produce_run(const struct args_command *command, int argc, char **argv
         status = args_fail(command, &error);
     }
     if (status < 0 &&
-        interrupt_begin(&production->interrupt,
-                        "pyralog: produce: stopped at once; nobody knows what was appended last\n",
-                        &error) != PYR_OK) {
+        interrupt_begin(
+            &production->interrupt,
+            "pyralog: produce: stopped immediately; the outcome of the last appends is unknown\n",
+            &error) != PYR_OK) {
         status = args_fail(command, &error);
     }
     if (status >= 0) {
@@ -647,13 +644,13 @@ static const struct args_option produce_table[] = {
      .value = "TEXT",
      .kind = ARGS_TEXT,
      FIELD(key),
-     .help = "the key of all records"},
+     .help = "use this key for every record"},
     {.name = "key-delimiter",
      .letter = 'K',
      .value = "TEXT",
      .kind = ARGS_DELIMITER,
      FIELD(key_delimiter),
-     .help = "a line is a key, this, and a value; without it a value alone"},
+     .help = "split each line into key and value at this delimiter; lines without it have no key"},
     {.name = "delimiter",
      .letter = 'D',
      .value = "TEXT",
@@ -696,28 +693,26 @@ static const struct args_option produce_table[] = {
      .value = "NAME=VALUE",
      .kind = ARGS_LIST,
      FIELD(headers),
-     .help = "a header of all records; may stand several times"},
+     .help = "add this header to every record; may be repeated"},
     {.name = "rate",
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(rate),
      .range = {1, 1000000000},
-     .help = "append so many records a second (default: as fast as it goes)"},
+     .help = "limit to N records per second (default: unlimited)"},
     {.name = "receipts",
      .kind = ARGS_FLAG,
      FIELD(has_receipts),
-     .help =
-         "print a receipt for each batch at once, instead of one for each partition at the end"},
+     .help = "print a receipt per batch instead of a summary per partition"},
     REACH_ROWS(offsetof(struct produce_options, reach),
-               "print receipts as JSON, one object a line"),
+               "print receipts as JSON, one object per line"),
 };
 
 static const char *const produce_usage[] = {"pyralog produce [options] TOPIC [FILE]...", NULL};
 static const char *const produce_about[] = {
-    "Appends each line of the files, or of the input, as a record, and prints what was reached: "
-    "where the",
-    "records are, and how many copies are on stable storage. If a node falls meanwhile,",
-    "its successor is found, and nothing is appended twice.", NULL};
+    "Appends each line of the files, or of standard input, as a record. Prints the",
+    "resulting offsets and the number of replicas that hold them. If a leader fails,",
+    "appends are retried on the new leader without duplicates.", NULL};
 static const char *const produce_examples[] = {
     "echo hello | pyralog produce orders",
     "pyralog produce -K : orders pairs.txt",

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/data/produce_input - reading, and a line that says how far.
- */
 #include "cli/data/produce_input.h"
 
 #include <errno.h>
@@ -17,8 +14,8 @@
 #include "cli/common/format.h"
 
 #define SHOW_NS    UINT64_C(200000000)
-#define PATIENT_NS NS_PER_S           /* What is done sooner needs no line. */
-#define BURST_NS   UINT64_C(10000000) /* Else each record of a high rate would be a batch. */
+#define PATIENT_NS NS_PER_S           /* Shorter runs show no progress. */
+#define BURST_NS   UINT64_C(10000000) /* Minimum sleep, so that high rates still form batches. */
 
 enum { BAR_COLUMNS = 20 };
 

@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/data/produce_input - what `pyralog produce` reads: files one after the other, or stdin.
+ * Input of `pyralog produce`: a sequence of files, or stdin.
  *
- * All files are opened before the first is read, so that a slip in the last name does not leave
- * half of the work done. How far it is stands in one line on the terminal, if that is not where the
- * input comes from, and goes away at the end. A signal ends the input where it is.
+ * All files are opened up front, so that a mistyped name fails before anything is appended. A
+ * progress line is shown if stderr is a terminal and the input is not. A signal ends the input.
  *
- * Threads: one.
+ * Threads: single-threaded.
  */
 #ifndef DATA_PRODUCE_INPUT_H
 #define DATA_PRODUCE_INPUT_H
@@ -20,16 +19,16 @@ struct input {
     const struct interrupt *interrupt;
     int files[ARGS_OPERANDS_MAX];
     size_t file_count;
-    size_t file;          /* That is read. */
-    uint64_t bytes;       /* Read so far, */
-    uint64_t bytes_total; /* of so many; 0: nobody knows. */
+    size_t file;          /* Index of the current file. */
+    uint64_t bytes;       /* Bytes read so far. */
+    uint64_t bytes_total; /* 0 if unknown. */
     uint64_t start_ns;
-    uint64_t shown_ns; /* When it was said last how far it is; 0: never. */
-    bool is_live;      /* There is a terminal for that. */
+    uint64_t shown_ns; /* Time of the last progress update; 0 if none. */
+    bool is_live;      /* Whether to show progress. */
 };
 
-/** Open the files at @paths, @count of them; stdin if there are none, and for "-". Keeps
- * @interrupt. Gives: input_close. */
+/** Open the @count files in @paths; "-" or an empty list means stdin. @interrupt must stay valid
+ * until the caller calls input_close. */
 MUST_CHECK enum pyr_err input_open(struct io *io,
                                    const struct interrupt *interrupt,
                                    const char *const *paths,
@@ -37,11 +36,11 @@ MUST_CHECK enum pyr_err input_open(struct io *io,
                                    struct input *ret_input,
                                    struct pyr_error *reterr);
 
-/** Close what is open, and wipe the line away. */
+/** Close the files and erase the progress line. */
 void input_close(struct input *input);
 
-/** Read up to @room.count bytes of the file at hand to @room, waiting for the first; *@ret_count is
- * 0 at its end, and the next read is of the next file. After a signal nothing more comes. */
+/** Read from the current file into @room, blocking until data arrives. At end of file, sets
+ * *@ret_count to 0 and advances to the next file. Reads nothing after a signal. */
 MUST_CHECK enum pyr_err input_read(struct input *input,
                                    struct bytes_mut room,
                                    size_t *ret_count,
@@ -50,17 +49,17 @@ MUST_CHECK enum pyr_err input_read(struct input *input,
 /** Return whether all files were read, or a signal came. */
 bool input_is_over(const struct input *input);
 
-/** Return whether a read would not wait. */
+/** Return whether a read would not block. */
 bool input_is_ready(const struct input *input);
 
-/** Return how much too early the line behind @lines is for @rate lines a second (0: for any), so
- * that a wait is worth it. */
+/** Return how long to wait after @lines lines to stay at @rate lines per second. Returns 0 if the
+ * wait is negligible or @rate is 0. */
 uint64_t input_early_ns(const struct input *input, uint64_t lines, int64_t rate);
 
-/** Wait for @ns, and say how far it is. */
+/** Update the progress line and sleep for @ns. */
 void input_rest(struct input *input, uint64_t lines, uint64_t ns);
 
-/** Say how far it is, if that is due: @lines were read. */
+/** Update the progress line with @lines, if an update is due. */
 void input_show(struct input *input, uint64_t lines);
 
 #endif /* DATA_PRODUCE_INPUT_H */

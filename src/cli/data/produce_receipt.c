@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/data/produce_receipt - a line for people, or an object for programs.
- */
 #include "cli/data/produce_receipt.h"
 
 #include <inttypes.h>
@@ -46,6 +43,6 @@ void receipt_print(const struct client_receipt *receipt,
     if (receipt->offset_end - 1 > receipt->offset) {
         (void)printf(" to %" PRId64, receipt->offset_end - 1);
     }
-    (void)printf("; copies on stable storage: %" PRIu32 ", in memory: %" PRIu32 "\n",
+    (void)printf("; replicas on stable storage: %" PRIu32 ", in memory: %" PRIu32 "\n",
                  receipt->copies_durable, receipt->copies_memory);
 }

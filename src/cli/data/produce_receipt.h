@@ -1,15 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/data/produce_receipt - what `pyralog produce` prints of what it has reached.
- *
- * Threads: any.
+ * Prints the receipts of `pyralog produce` as text or JSON.
  */
 #ifndef DATA_PRODUCE_RECEIPT_H
 #define DATA_PRODUCE_RECEIPT_H
 
 #include "client/producer/partition_producer.h"
 
-/** Print @receipt, of @records in @topic. */
+/** Print @receipt for @records records appended to @topic. */
 void receipt_print(const struct client_receipt *receipt,
                    const char *topic,
                    uint64_t records,

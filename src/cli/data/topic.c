@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/data/topic - `pyralog topic create`, `alter`, `delete` and `restore`: what changes topics.
+ * `pyralog topic create`, `alter`, `delete` and `restore`.
  *
- * Each change has a number of its own, under which it is sent again if its answer is lost: it is
- * carried out once, and the second answer is the first one's.
+ * Each request carries a unique ID, so that a retry after a lost response is applied only once.
  */
 #include <inttypes.h>
 #include <time.h>
@@ -18,11 +17,11 @@
 #include "cli/common/topic_print.h"
 #include "io/io.h"
 
-/* How long the leaders of a new topic are waited for, and how often it is looked. */
+/* Timeout and poll interval when waiting for the leaders of a new topic. */
 #define LEADERS_NS UINT64_C(5000000000)
 #define PAUSE_NS   20000000
 
-enum { ALTERS_AGAIN = 250 }; /* A topic that was changed meanwhile. */
+enum { ALTERS_AGAIN = 250 }; /* Retries after a concurrent change to the topic. */
 
 struct topic_options {
     struct reach_options reach;
@@ -41,9 +40,9 @@ struct topic_options {
     bool if_not_exists;
 };
 
-/* -- One change -- */
+/* -- Helpers -- */
 
-/* What is done to a topic, and how. */
+/* State of a running topic command. */
 struct change {
     struct topic_options options;
     struct reach reach;
@@ -51,7 +50,7 @@ struct change {
     struct wire_message message;
 };
 
-/* Read the command line, and open the way to the cluster. As reach_open. */
+/* Parse the arguments and connect. Returns the same as reach_open. */
 static int change_begin(const struct args_command *command,
                         int argc,
                         char **argv,
@@ -68,7 +67,7 @@ static int change_begin(const struct args_command *command,
     return reach_open(command, &ret_change->options.reach, &ret_change->reach);
 }
 
-/* Have the controller carry out the message of @change. */
+/* Send the request of @change to the controller. */
 static enum pyr_err change_ask(struct change *change, struct pyr_error *reterr)
 {
     struct client_call call = {.target = CLIENT_CONTROLLER, .is_safe = true};
@@ -78,7 +77,7 @@ static enum pyr_err change_ask(struct change *change, struct pyr_error *reterr)
     return err;
 }
 
-/* Close the way, and say how @change ended, whose topic is @word now. */
+/* Disconnect and print the outcome; @word is the topic's new state, such as "deleted". */
 static int change_end(struct change *change,
                       enum pyr_err err,
                       const struct pyr_error *error,
@@ -100,7 +99,7 @@ static int change_end(struct change *change,
     return 0;
 }
 
-/* Print the topic of @change as it is now, in full. */
+/* Print the topic's current settings and disconnect. */
 static int change_show(struct change *change)
 {
     struct client_call call;
@@ -122,8 +121,8 @@ static int change_show(struct change *change)
     return status;
 }
 
-/* Wait until the topic of @change, which was just made, has leaders: then it can be written to. It
- * takes half a second, and whoever waits longer than LEADERS_NS learns more from `pyralog why`. */
+/* Wait up to LEADERS_NS until every partition has a leader, so that the topic is writable when the
+ * command returns. */
 static void leaders_await(struct change *change)
 {
     const struct timespec pause = {.tv_nsec = PAUSE_NS};
@@ -144,7 +143,7 @@ static void leaders_await(struct change *change)
     }
 }
 
-/* Take the texts of the name of @change into a message that has one. */
+/* Return the topic name, truncating an overlong one to a length that is still rejected. */
 static struct bytes change_name(const struct change *change)
 {
     struct bytes name = bytes_of_text(change->name);
@@ -194,7 +193,7 @@ static int create_run(const struct args_command *command, int argc, char **argv)
     return change_show(&change);
 }
 
-/* Put what @options name into @settings, which a topic has. */
+/* Apply @options to the existing @settings. */
 static void settings_alter(const struct topic_options *options, struct wire_settings *settings)
 {
     ASSERT(settings->replication_factor > 0);
@@ -209,7 +208,7 @@ static void settings_alter(const struct topic_options *options, struct wire_sett
     if (options->segment_bytes > 0) {
         settings->segment_bytes = (uint64_t)options->segment_bytes;
     }
-    if (options->replicas > 0) { /* Quorums that are not typed become majorities. */
+    if (options->replicas > 0) { /* Unspecified quorums become majorities. */
         settings->replication_factor = (uint32_t)options->replicas;
         settings->write_quorum = 0;
         settings->read_quorum = 0;
@@ -234,7 +233,6 @@ static void settings_alter(const struct topic_options *options, struct wire_sett
     }
 }
 
-/* Return whether @options name anything to change. */
 static bool has_change(const struct topic_options *options)
 {
     ASSERT(options->retention_ns >= 0);
@@ -244,7 +242,7 @@ static bool has_change(const struct topic_options *options)
            options->read_quorum > 0 || options->retention_ns > 0 || options->retention_bytes > 0;
 }
 
-/* Read what the topic is like, and ask for the change of that. */
+/* Read the current settings and request the change, conditional on their version. */
 static enum pyr_err alter_ask(struct change *change, struct pyr_error *reterr)
 {
     struct client_call call;
@@ -278,11 +276,10 @@ static int alter_run(const struct args_command *command, int argc, char **argv)
     if (!has_change(&change.options)) {
         reach_close(&change.reach);
         (void)err_set(&error, PYR_ERR_INVALID,
-                      "what shall be changed? pyralog topic alter --help lists it");
+                      "no setting to change; see pyralog topic alter --help");
         return args_fail(command, &error);
     }
-    /* Partitions on their way, and others who type, change a topic between the question and this.
-     */
+    /* A reassignment or another client may change the topic between the read and the request. */
     enum pyr_err err = alter_ask(&change, &error);
     const struct timespec pause = {.tv_nsec = PAUSE_NS};
     for (int again = 0; err == PYR_ERR_CONDITION && again < ALTERS_AGAIN; again++) {
@@ -298,7 +295,7 @@ static int alter_run(const struct args_command *command, int argc, char **argv)
     return change_show(&change);
 }
 
-/* Delete a topic, or take that back. */
+/* Delete or restore a topic. */
 static int choice_run(const struct args_command *command,
                       int argc,
                       char **argv,
@@ -345,7 +342,7 @@ static const struct args_option create_table[] = {
      .kind = ARGS_NUMBER,
      FIELD(partitions),
      .range = {1, WIRE_PARTITIONS_MAX},
-     .help = "logs that the topic is divided into: order holds within each"},
+     .help = "number of partitions; records are ordered within each"},
     {.name = "replicas",
      .aliases = {"replication-factor"},
      .letter = 'r',
@@ -353,64 +350,65 @@ static const struct args_option create_table[] = {
      .kind = ARGS_NUMBER,
      FIELD(replicas),
      .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "copies of each record, on as many nodes"},
+     .help = "number of replicas of each partition"},
     {.name = "write-quorum",
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(write_quorum),
      .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "copies before an append is acknowledged; the majority with --replicas alone"},
+     .help = "replicas that must have a record before it is acknowledged; defaults to a majority "
+             "if --replicas is given"},
     {.name = "read-quorum",
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(read_quorum),
      .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "replicas that an election and a quorum's read ask, likewise"},
+     .help = "replicas consulted by elections and quorum reads; defaults to a majority if "
+             "--replicas is given"},
     {.name = "unclean-election",
      .kind = ARGS_FLAG,
      FIELD(is_unclean),
-     .help = "allow quorums that do not overlap: a new leader may lack what was acknowledged"},
+     .help = "allow quorums that do not overlap; a new leader may lose acknowledged records"},
     {.name = "sync",
      .value = "POLICY",
      .kind = ARGS_CHOICE,
      FIELD(sync),
      .names = topic_sync_names,
      .name_count = TOPIC_SYNC_COUNT,
-     .help = "when a copy counts: always (on stable storage), batch or os (in memory, and synced "
-             "within --sync-interval)"},
+     .help = "when a replica acknowledges: always (after fsync), or batch or os (from memory, with "
+             "fsync within --sync-interval)"},
     {.name = "sync-interval",
      .value = "TIME",
      .kind = ARGS_DURATION,
      FIELD(sync_interval_ns),
      .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
-     .help =
-         "the longest that a record is in memory only, under batch and os; above 20ms it is 20ms"},
+     .help = "maximum delay before fsync with --sync=batch or os; capped at 20ms"},
     {.name = "segment-size",
      .value = "BYTES",
      .kind = ARGS_BYTES,
      FIELD(segment_bytes),
      .range = {(int64_t)SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX},
-     .help = "size of the log's files"},
+     .help = "size of each segment file"},
     {.name = "retention",
      .value = "TIME",
      .kind = ARGS_DURATION,
      FIELD(retention_ns),
      .range = {NS_PER_MS, INT64_MAX},
-     .help = "remove records that are older than this"},
+     .help = "delete records older than this"},
     {.name = "retention-size",
      .value = "BYTES",
      .kind = ARGS_BYTES,
      FIELD(retention_bytes),
      .range = {1, INT64_MAX},
-     .help = "remove the oldest files of a partition above this"},
+     .help = "delete the oldest segments when a partition exceeds this size"},
     {.name = "compact",
      .kind = ARGS_FLAG,
      FIELD(is_compacted),
-     .help = "remove records once there is a newer one of their key"},
+     .help = "keep only the latest record for each key"},
     {.name = "keep-all",
      .kind = ARGS_FLAG,
      FIELD(keeps_all),
-     .help = "remove nothing, but for what the three before say"},
+     .help = "ignore the configured default retention; explicit options still apply"},
     {.name = "if-not-exists",
      .kind = ARGS_FLAG,
      FIELD(if_not_exists),
@@ -420,16 +418,16 @@ static const struct args_option create_table[] = {
 
 static const char *const create_usage[] = {"pyralog topic create [options] TOPIC", NULL};
 static const char *const create_about[] = {
-    "Makes a topic, and prints what it is like. What is not said here goes by the nodes'",
-    "configuration. Unless that says else, there are 3 copies, an append waits until 2 are on",
-    "stable storage, and all records stay.", NULL};
+    "Creates a topic and prints its settings. Omitted options default to the node",
+    "configuration, which unless changed means 3 replicas, acknowledgement after fsync",
+    "on 2 of them, and unlimited retention.", NULL};
 static const char *const create_examples[] = {
     "pyralog topic create orders",
     "pyralog topic create --partitions=12 --replicas=3 --write-quorum=2 orders", NULL};
 
 const struct args_command topic_create_command = {
     .words = "pyralog topic create",
-    .summary = "make a topic",
+    .summary = "create a topic",
     .usage = create_usage,
     .about = create_about,
     .options = create_table,
@@ -448,13 +446,13 @@ static const struct args_option alter_table[] = {
      .kind = ARGS_NUMBER,
      FIELD(partitions),
      .range = {1, WIRE_PARTITIONS_MAX},
-     .help = "logs that the topic is divided into, more than before: some keys go elsewhere then"},
+     .help = "increase the number of partitions; some keys will map to a different partition"},
     {.name = "segment-size",
      .value = "BYTES",
      .kind = ARGS_BYTES,
      FIELD(segment_bytes),
      .range = {(int64_t)SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX},
-     .help = "size of the log's files from now on (default: as before)"},
+     .help = "size of new segment files (default: unchanged)"},
     {.name = "replicas",
      .aliases = {"replication-factor"},
      .letter = 'r',
@@ -462,61 +460,60 @@ static const struct args_option alter_table[] = {
      .kind = ARGS_NUMBER,
      FIELD(replicas),
      .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "copies of each partition; the quorums become majorities, unless they are typed"},
+     .help = "number of replicas; quorums that are not given become majorities"},
     {.name = "write-quorum",
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(write_quorum),
      .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "copies before an append is acknowledged"},
+     .help = "replicas that must have a record before it is acknowledged"},
     {.name = "read-quorum",
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(read_quorum),
      .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "replicas that an election and a quorum's read ask"},
+     .help = "replicas consulted by elections and quorum reads"},
     {.name = "sync",
      .value = "POLICY",
      .kind = ARGS_CHOICE,
      FIELD(sync),
      .names = topic_sync_names,
      .name_count = TOPIC_SYNC_COUNT,
-     .help = "when a copy counts: always (on stable storage), batch or os (in memory, and synced "
-             "within --sync-interval)"},
+     .help = "when a replica acknowledges: always (after fsync), or batch or os (from memory, with "
+             "fsync within --sync-interval)"},
     {.name = "sync-interval",
      .value = "TIME",
      .kind = ARGS_DURATION,
      FIELD(sync_interval_ns),
      .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
-     .help =
-         "the longest that a record is in memory only, under batch and os; above 20ms it is 20ms"},
+     .help = "maximum delay before fsync with --sync=batch or os; capped at 20ms"},
     {.name = "retention",
      .value = "TIME",
      .kind = ARGS_DURATION,
      FIELD(retention_ns),
      .range = {NS_PER_MS, INT64_MAX},
-     .help = "remove records that are older than this (default: as before)"},
+     .help = "delete records older than this (default: unchanged)"},
     {.name = "retention-size",
      .value = "BYTES",
      .kind = ARGS_BYTES,
      FIELD(retention_bytes),
      .range = {1, INT64_MAX},
-     .help = "remove the oldest files of a partition above this (default: as before)"},
+     .help = "delete the oldest segments when a partition exceeds this size (default: unchanged)"},
     {.name = "compact",
      .kind = ARGS_FLAG,
      FIELD(is_compacted),
-     .help = "remove records once there is a newer one of their key"},
+     .help = "keep only the latest record for each key"},
     {.name = "keep-all",
      .kind = ARGS_FLAG,
      FIELD(keeps_all),
-     .help = "remove nothing any more, but for what the three before say"},
+     .help = "turn off retention and compaction; explicit options still apply"},
     REACH_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
 };
 
 static const char *const alter_usage[] = {"pyralog topic alter [options] TOPIC", NULL};
 static const char *const alter_about[] = {
-    "Changes what is named of a topic. Partitions take other quorums one after the other,",
-    "while they are in use. Programs find new partitions within half a minute.", NULL};
+    "Changes the given settings of a topic. Partitions switch to new quorums one at a",
+    "time and stay available. Clients discover new partitions within 30 seconds.", NULL};
 static const char *const alter_examples[] = {"pyralog topic alter --segment-size=64MiB orders",
                                              "pyralog topic alter --partitions=12 orders",
                                              "pyralog topic alter --write-quorum=3 orders",
@@ -524,7 +521,7 @@ static const char *const alter_examples[] = {"pyralog topic alter --segment-size
 
 const struct args_command topic_alter_command = {
     .words = "pyralog topic alter",
-    .summary = "change a topic",
+    .summary = "change a topic's settings",
     .usage = alter_usage,
     .about = alter_about,
     .options = alter_table,
@@ -542,8 +539,8 @@ static const struct args_option choice_table[] = {
 
 static const char *const delete_usage[] = {"pyralog topic delete TOPIC", NULL};
 static const char *const delete_about[] = {
-    "Deletes a topic. Its records stay on the disks for a while, within which",
-    "pyralog topic restore takes it back: see storage.delete_grace_ms.", NULL};
+    "Deletes a topic. Its data stays on disk for storage.delete_grace_ms, during which",
+    "pyralog topic restore can undo the deletion.", NULL};
 static const char *const delete_examples[] = {"pyralog topic delete orders", NULL};
 
 const struct args_command topic_delete_command = {
@@ -562,12 +559,12 @@ const struct args_command topic_delete_command = {
 
 static const char *const restore_usage[] = {"pyralog topic restore TOPIC", NULL};
 static const char *const restore_about[] = {
-    "Takes the deletion of a topic back, with all of its records.", NULL};
+    "Restores a recently deleted topic with all of its records.", NULL};
 static const char *const restore_examples[] = {"pyralog topic restore orders", NULL};
 
 const struct args_command topic_restore_command = {
     .words = "pyralog topic restore",
-    .summary = "take the deletion of a topic back",
+    .summary = "restore a deleted topic",
     .usage = restore_usage,
     .about = restore_about,
     .options = choice_table,

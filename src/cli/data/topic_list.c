@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/data/topic_list - `pyralog topic list` and `pyralog topic describe`.
+ * `pyralog topic list` and `pyralog topic describe`.
  */
 #include <inttypes.h>
 
@@ -42,7 +42,7 @@ static void list_print(const struct wire_metadata_answer *answer,
     if (options->is_json) {
         (void)printf("]}\n");
     } else if (listed == 0) {
-        (void)printf("no topics; pyralog topic create makes one\n");
+        (void)printf("no topics; create one with pyralog topic create\n");
     }
 }
 
@@ -72,7 +72,7 @@ static int list_run(const struct args_command *command, int argc, char **argv)
 
 /* -- Describe -- */
 
-/* Print where the replicas of @partition are, and how far behind. */
+/* Print the nodes and lag of the replicas of @partition. */
 static void replicas_print(const struct view_partition *partition)
 {
     ASSERT(partition->row->replica_count > 0);
@@ -81,7 +81,7 @@ static void replicas_print(const struct view_partition *partition)
         int64_t lag = view_lag(partition, replica);
         (void)printf("%s%" PRId32, index > 0 ? ", " : "", replica->node.value);
         if (!replica->has_answer) {
-            (void)printf(replica->is_up ? " (none yet)" : " (silent)");
+            (void)printf(replica->is_up ? " (not created)" : " (down)");
         } else if (lag > 0) {
             (void)printf(" (%s behind)", show_count((uint64_t)lag).text);
         }
@@ -92,7 +92,7 @@ static void describe_text(const struct view *view)
 {
     ASSERT(view->partition_count > 0);
     topic_put_text(&view->answer->topics[0]);
-    (void)printf("\n%9s %6s %8s %14s %14s  %s\n", "PARTITION", "LEADER", "EPOCH", "FIRST",
+    (void)printf("\n%9s %6s %8s %14s %14s  %s\n", "PARTITION", "LEADER", "EPOCH", "START",
                  "COMMITTED", "REPLICAS");
     for (uint32_t index = 0; index < view->partition_count; index++) {
         const struct view_partition *partition = &view->partitions[index];
@@ -158,13 +158,13 @@ const struct args_command topic_list_command = {
 
 static const char *const describe_usage[] = {"pyralog topic describe TOPIC", NULL};
 static const char *const describe_about[] = {
-    "Shows what a topic is like, and of each partition who leads it, which records it",
-    "has, where its copies are, and how many records they are behind.", NULL};
+    "Shows a topic's settings and, for each partition, its leader, log start offset,",
+    "high watermark, replicas and replica lag in records.", NULL};
 static const char *const describe_examples[] = {"pyralog topic describe orders", NULL};
 
 const struct args_command topic_describe_command = {
     .words = "pyralog topic describe",
-    .summary = "show a topic and where its copies are",
+    .summary = "show a topic's settings, leaders and replicas",
     .usage = describe_usage,
     .about = describe_about,
     .options = describe_table,

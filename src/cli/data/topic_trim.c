@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/data/topic_trim - `pyralog topic trim`: the oldest records of a topic go, for good.
+ * `pyralog topic trim`: permanently deletes the oldest records by advancing the log start offset.
  *
- *      find the place in each partition --> ask their leaders, one after the other --> say so
- *
- * An offset says nothing of other partitions, so it wants one to be named; "end" and times hold for
- * all. All places are found before anything is deleted.
+ * A numeric offset requires a single partition; "end" and times apply to a whole topic. All offsets
+ * are resolved before anything is deleted.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -22,15 +20,15 @@ struct trim_options {
     const char *before;
 };
 
-/* Partitions of one topic. */
+/* The partitions to trim, all of one topic. */
 struct trimming {
     struct reach *reach;
     const struct trim_options *options;
     const struct view *view;
     struct client_topic *topic;
-    uint32_t first; /* In the view. */
+    uint32_t first; /* Index into the view's partitions. */
     uint32_t count;
-    int64_t *offsets; /* Where each is to begin. */
+    int64_t *offsets; /* New log start offset of each partition. */
 };
 
 static struct client_partition *partition_of(const struct trimming *trimming, uint32_t index)
@@ -40,7 +38,7 @@ static struct client_partition *partition_of(const struct trimming *trimming, ui
                                   trimming->view->partitions[trimming->first + index].row->number);
 }
 
-/* Find where all are to begin. */
+/* Resolve --before to an offset in each partition. */
 static enum pyr_err places_find(struct trimming *trimming, struct pyr_error *reterr)
 {
     static const struct parse_range offsets = {0, INT64_MAX};
@@ -50,7 +48,7 @@ static enum pyr_err places_find(struct trimming *trimming, struct pyr_error *ret
     ASSERT(before != NULL);
     if (trimming->count > 1 && parse_number(before, offsets, &offset, NULL) == PYR_OK) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--before: an offset is one of a partition: name that, such as %s",
+                       "--before: a numeric offset requires a single partition, such as %s",
                        trimming->view->partitions[trimming->first].name);
     }
     for (uint32_t index = 0; index < trimming->count && err == PYR_OK; index++) {
@@ -61,7 +59,7 @@ static enum pyr_err places_find(struct trimming *trimming, struct pyr_error *ret
             err = place_find(trimming->reach, partition, "--before", before,
                              &trimming->offsets[index], reterr);
         }
-        if (trimming->offsets[index] < offset) { /* It begins there already. */
+        if (trimming->offsets[index] < offset) { /* Already trimmed. */
             trimming->offsets[index] = offset;
         }
     }
@@ -78,11 +76,10 @@ static void begin_print(const struct trimming *trimming, uint32_t index)
         json_field(false, "log", name);
         (void)printf(",\"start\":%" PRId64 "}\n", offset);
     } else {
-        (void)printf("%s: begins at offset %" PRId64 "\n", name, offset);
+        (void)printf("%s: now starts at offset %" PRId64 "\n", name, offset);
     }
 }
 
-/* Delete what is below the places. */
 static enum pyr_err places_trim(const struct trimming *trimming, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
@@ -140,7 +137,7 @@ static int trim_run(const struct args_command *command, int argc, char **argv)
     int status = args_begin(command, argc, argv, &options, &found);
     if (status < 0 && !options.before) {
         (void)err_set(&error, PYR_ERR_INVALID,
-                      "where shall it begin? --before=PLACE; what is below is deleted for good");
+                      "missing --before=POSITION; records before it are deleted permanently");
         status = args_fail(command, &error);
     }
     if (status < 0) {
@@ -157,20 +154,20 @@ static int trim_run(const struct args_command *command, int argc, char **argv)
 
 static const struct args_option trim_table[] = {
     {.name = "before",
-     .value = "PLACE",
+     .value = "POSITION",
      .kind = ARGS_TEXT,
      .field = offsetof(struct trim_options, before),
-     .help = "delete what is below an offset of the partition, or older than a time, such as "
-             "2026-12-22T17:00:00Z, or than so long ago, such as 24h; end: everything"},
+     .help = "delete records before this position: an offset, a time such as 2026-12-22T17:00:00Z, "
+             "an age such as 24h, or end for all records"},
     REACH_ROWS(offsetof(struct trim_options, reach), "print a JSON object for each partition"),
 };
 
-static const char *const trim_usage[] = {"pyralog topic trim --before=PLACE TOPIC[-PARTITION]",
+static const char *const trim_usage[] = {"pyralog topic trim --before=POSITION TOPIC[-PARTITION]",
                                          NULL};
 static const char *const trim_about[] = {
-    "Deletes the oldest records of a topic, or of one of its partitions, for good. Offsets of",
-    "the others stay as they are. Disk space comes back by whole files. To have it done again",
-    "and again see pyralog topic alter --retention.", NULL};
+    "Permanently deletes the oldest records of a topic or partition. The remaining records",
+    "keep their offsets. Disk space is freed one whole segment at a time. For automatic",
+    "deletion, see pyralog topic alter --retention.", NULL};
 static const char *const trim_examples[] = {"pyralog topic trim --before=24h orders",
                                             "pyralog topic trim --before=4000 orders-0", NULL};
 

@@ -1,18 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/log/compare - two replicas of each log, read side by side.
+ * Reads two replicas of each log side by side.
  *
- *     first    | 0..9 | 10..14 | 15..19 | 20..21 |               committed below 20
- *     second            | 10..14 | 15..19 | 20..29 | 30..31 |    committed below 20
- *                       \___ the same ___/ \_ not decided _/
+ *     first    | 0..9 | 10..14 | 15..19 | 20..21 |             committed below 20
+ *     second          | 10..14 | 15..19 | 20..29 | 30..31 |    committed below 20
+ *                      \__ identical __/ \_ may differ _/
  *
- * What both have and both know to be committed must be the same bytes. That also says so of what
- * was before and is gone by now, if the running digests are the same. Behind that, leaders may have
- * given an offset to two batches; those of one epoch are one leader's, so they must be the same
- * too.
+ * Batches that both replicas know to be committed must be byte-identical. Equal running digests
+ * extend that guarantee to data that was already deleted. Uncommitted batches may differ, unless
+ * they have the same epoch and hence the same leader.
  *
- * A replicated log is never rewritten in its place. Another log may be: there the records that are
- * left are compared, each at its offset.
+ * Compaction can rewrite an unreplicated log in place. In that case the surviving records are
+ * compared by offset.
  */
 #include "cli/log/compare.h"
 
@@ -29,37 +28,37 @@
 
 enum {
     SIDES = 2,
-    FINDINGS_MAX = 8, /* Of one log; whoever has more knows enough. */
+    FINDINGS_MAX = 8, /* Per log. */
 };
 
 /* One of the two replicas of a log. */
 struct side {
     struct cursor cursor;
-    struct cursor_batch batch; /* The one at hand, if it has one. */
+    struct cursor_batch batch; /* Current batch, valid if @has_batch is set. */
     bool has_batch;
-    int64_t offset_first; /* Of its first batch; -1: it has none. */
+    int64_t offset_first; /* First offset; -1 if the log is empty. */
     uint8_t *unpacked;
 };
 
-/* What came out for one log. */
+/* Result for one log. */
 struct verdict {
     char findings[FINDINGS_MAX][2 * PATH_BYTES_MAX + 256];
     size_t finding_count;
-    uint64_t same;     /* Batches. */
-    int64_t undecided; /* From here on they are not of one mind yet; -1: they are. */
+    uint64_t same;     /* Number of identical batches. */
+    int64_t undecided; /* First offset at which uncommitted data diverges; -1 if none. */
 };
 
 struct comparison {
     struct offline replicas[SIDES];
     struct side sides[SIDES];
-    struct verdict verdict; /* Of the log at hand. */
+    struct verdict verdict; /* For the current log. */
     bool is_json;
     uint64_t logs;
     uint64_t different;
-    uint64_t alone; /* Logs that only one of them has. */
+    uint64_t alone; /* Logs present in only one directory. */
 };
 
-/* Return the room for the next finding, or the last one's again if there are too many. */
+/* Return the buffer for the next finding. When full, the last buffer is reused. */
 static char *finding_add(struct verdict *verdict)
 {
     size_t index =
@@ -71,7 +70,7 @@ static char *finding_add(struct verdict *verdict)
 #define FINDING(verdict, ...) \
     ((void)snprintf(finding_add(verdict), sizeof(verdict)->findings[0], __VA_ARGS__))
 
-/* -- Side by side -- */
+/* -- Comparison -- */
 
 /* In an unreplicated log, everything is committed. */
 static int64_t committed_end(const struct offline_log *log)
@@ -79,7 +78,7 @@ static int64_t committed_end(const struct offline_log *log)
     return log->is_replicated ? log->offset_committed : log->offset_end;
 }
 
-/* Step to the next batch of @side, and say so if it is damaged. */
+/* Advance @side to its next batch, recording any damage. */
 static void side_step(struct comparison *comparison, struct side *side)
 {
     struct cursor_batch *batch = &side->batch;
@@ -100,7 +99,7 @@ static void side_step(struct comparison *comparison, struct side *side)
     }
 }
 
-/* Begin to walk the records of @side's batch; false if they cannot be read. */
+/* Start iterating over the records of the current batch. Return false if it is unreadable. */
 static bool side_walk(struct side *side, struct walk *ret_walk)
 {
     struct batch_header header;
@@ -115,8 +114,8 @@ static bool side_walk(struct side *side, struct walk *ret_walk)
     return true;
 }
 
-/* Compare the records that both batches have, where compaction took some of them; return the offset
- * of the first that differs, or -1. */
+/* Compare the records that survive compaction in both batches. Return the first offset that
+ * differs, or -1. */
 static int64_t records_compare(struct side *one, struct side *two)
 {
     struct walk walks[SIDES];
@@ -124,7 +123,7 @@ static int64_t records_compare(struct side *one, struct side *two)
     struct record_view right = {.offset = -1};
     ASSERT(one != two);
     if (!side_walk(one, &walks[0]) || !side_walk(two, &walks[1])) {
-        return -1; /* A damaged one was told; one of an unknown codec nobody can read. */
+        return -1; /* Damage was already reported; an unknown codec cannot be compared. */
     }
     bool has_both = walk_next(&walks[0], &left) && walk_next(&walks[1], &right);
     while (has_both) {
@@ -140,8 +139,7 @@ static int64_t records_compare(struct side *one, struct side *two)
     return -1;
 }
 
-/* Say how the batches at hand, at one place, differ. Returns whether both logs can be followed on.
- */
+/* Record how the two current batches differ. Return whether the comparison can continue. */
 static bool difference_tell(struct comparison *comparison)
 {
     const struct cursor_batch *one = &comparison->sides[0].batch;
@@ -157,7 +155,7 @@ static bool difference_tell(struct comparison *comparison)
         return false;
     }
     if (is_same_place && (one->is_damaged || two->is_damaged)) {
-        return true; /* It was told. */
+        return true; /* Already reported. */
     }
     ASSERT(!bytes_equal(one->data, two->data) || !is_same_place);
     size_t at = 0;
@@ -168,13 +166,13 @@ static bool difference_tell(struct comparison *comparison)
     FINDING(&comparison->verdict,
             "at offset %" PRId64 " the first has offsets %" PRId64 " to %" PRId64
             " of epoch %" PRId32 " ('%s'), the second %" PRId64 " to %" PRId64 " of epoch %" PRId32
-            " ('%s'); they differ from byte %zu on",
+            " ('%s'); the first difference is at byte %zu",
             offset, one->offset, one->end - 1, one->epoch, one->path, two->offset, two->end - 1,
             two->epoch, two->path, at);
     return is_same_place;
 }
 
-/* Step over what both have at the same place. Returns false if there is no sense in going on. */
+/* Compare two overlapping batches and advance. Return false if the comparison cannot continue. */
 static bool pair_take(struct comparison *comparison)
 {
     struct side *one = &comparison->sides[0];
@@ -190,7 +188,7 @@ static bool pair_take(struct comparison *comparison)
         bool is_first = verdict->same == 0 && verdict->finding_count == 0;
         if (is_first && has_digests && one->cursor.digest != two->cursor.digest) {
             FINDING(verdict,
-                    "what was before offset %" PRId64 " was not the same: their digests differ",
+                    "the data before offset %" PRId64 " was different: the digests do not match",
                     one->batch.offset);
         }
         verdict->same++;
@@ -230,14 +228,14 @@ static void pairs_compare(struct comparison *comparison)
             is_going = pair_take(comparison);
         }
     }
-    for (size_t index = 0; index < SIDES; index++) { /* Damage may lie behind the other's end. */
+    for (size_t index = 0; index < SIDES; index++) { /* Check the remaining batches for damage. */
         while (comparison->sides[index].has_batch) {
             side_step(comparison, &comparison->sides[index]);
         }
     }
 }
 
-/* -- Telling -- */
+/* -- Output -- */
 
 static void range_json(const char *name, const struct side *side)
 {
@@ -268,7 +266,7 @@ static void verdict_json(const struct comparison *comparison, const char *name)
     (void)printf("]}");
 }
 
-/* Write the offsets that @side has to @text. */
+/* Format the offset range of @side into @text. */
 static void range_print(const struct side *side, char *text, size_t text_bytes)
 {
     ASSERT(text_bytes > 0);
@@ -289,14 +287,14 @@ static void verdict_print(const struct comparison *comparison, const char *name)
         (void)printf("DIFFERENT  %s: %s\n", name, verdict->findings[index]);
     }
     if (comparison->logs == 1) {
-        (void)printf("%-24s %-18s %-18s %12s\n", "LOG", "FIRST HAS", "SECOND HAS", "SAME BATCHES");
+        (void)printf("%-24s %-18s %-18s %12s\n", "LOG", "FIRST DIR", "SECOND DIR", "SAME BATCHES");
     }
     range_print(&comparison->sides[0], ranges[0], sizeof ranges[0]);
     range_print(&comparison->sides[1], ranges[1], sizeof ranges[1]);
     (void)printf("%-24s %-18s %-18s %12s", name, ranges[0], ranges[1],
                  show_count(verdict->same).text);
     if (verdict->undecided >= 0) {
-        (void)printf("  not decided from %" PRId64 " on", verdict->undecided);
+        (void)printf("  uncommitted data differs from offset %" PRId64 "", verdict->undecided);
     }
     (void)printf("%s\n", verdict->finding_count > 0 ? "  DIFFERENT" : "");
 }
@@ -311,7 +309,7 @@ static void summary_print(const struct comparison *comparison)
         return;
     }
     if (comparison->alone > 0) {
-        (void)printf("%s log%s only one of them has\n", show_count(comparison->alone).text,
+        (void)printf("%s log%s in only one directory\n", show_count(comparison->alone).text,
                      comparison->alone == 1 ? "" : "s");
     }
     (void)printf("%s log%s in both: %s\n", show_count(comparison->logs).text,
@@ -320,7 +318,7 @@ static void summary_print(const struct comparison *comparison)
 
 /* -- Logs -- */
 
-/* Compare @one and @two, which have one name. */
+/* Compare two logs with the same name. */
 static enum pyr_err log_compare(struct comparison *comparison,
                                 const struct offline_log *one,
                                 const struct offline_log *two,
@@ -339,9 +337,8 @@ static enum pyr_err log_compare(struct comparison *comparison,
         }
     }
     if (err == PYR_OK && !log_id_equal(&one->id, &two->id)) {
-        FINDING(&comparison->verdict, "they are two logs of one name: it was deleted and made "
-                                      "anew, or the folders are of two "
-                                      "clusters");
+        FINDING(&comparison->verdict, "the log IDs differ: the log was deleted and recreated, or "
+                                      "the directories belong to different clusters");
     } else if (err == PYR_OK) {
         pairs_compare(comparison);
     }
@@ -394,7 +391,7 @@ int log_compare_run(const struct args_command *command, const char *const *paths
     struct comparison *comparison = calloc(1, sizeof *comparison);
     ASSERT(paths[0] != NULL);
     if (!comparison) {
-        (void)err_set(&error, PYR_ERR_NO_MEMORY, "no memory");
+        (void)err_set(&error, PYR_ERR_NO_MEMORY, "out of memory");
         return args_fail(command, &error);
     }
     enum pyr_err err = PYR_OK;

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/log/compare - do two replicas agree?
- *
- * Threads: the one that calls.
+ * Compares the replicas in two data directories.
  */
 #ifndef LOG_COMPARE_H
 #define LOG_COMPARE_H
@@ -11,8 +9,8 @@
 
 #include "cli/common/args.h"
 
-/** Compare the stores in the folders @paths, two of them, and print where they differ. Returns the
- * exit status: that of damage if they do. */
+/** Compare the two data directories in @paths and print the differences. Returns the exit status,
+ * which is 3 (corrupt data) if they differ. */
 int log_compare_run(const struct args_command *command, const char *const *paths, bool is_json);
 
 #endif /* LOG_COMPARE_H */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * cli/log/datadir - opening, and adding up what checkpoint and journal say.
- */
 #include "cli/log/datadir.h"
 
 #include <stdio.h>
@@ -56,7 +53,7 @@ static struct offline_log *log_add(struct offline *offline, const struct offline
     return &offline->logs[offline->log_count++];
 }
 
-/* -- Folders -- */
+/* -- Log directories -- */
 
 /* Count the segments of @log. */
 static enum pyr_err log_count_segments(struct offline *offline,
@@ -89,8 +86,8 @@ static enum pyr_err log_count_segments(struct offline *offline,
     return PYR_OK;
 }
 
-/* Take what the folder of @log, at @path, says of it: a deleted one does, and a restored one until
- * a checkpoint has a row of it. */
+/* Load the state file in the log directory @path. A deleted log has one, and so does a restored log
+ * until the next checkpoint. */
 static enum pyr_err state_take(struct offline *offline,
                                struct offline_log *log,
                                const char *path,
@@ -111,7 +108,7 @@ static enum pyr_err state_take(struct offline *offline,
     return err;
 }
 
-/* Take the folder @name if it is a log's. */
+/* Add the directory @name if it contains a log. */
 static enum pyr_err folder_take(struct offline *offline, const char *name, struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
@@ -119,7 +116,7 @@ static enum pyr_err folder_take(struct offline *offline, const char *name, struc
     folder_path(&offline->folder, name, path);
     ASSERT(path[0] != '\0');
     if (segment_log_identify(offline->io, path, &metadata, NULL) != PYR_OK) {
-        return PYR_OK; /* Verify says what is wrong with it. */
+        return PYR_OK; /* Left for `pyralog log verify` to report. */
     }
     char name_before[LOG_NAME_BYTES_MAX];
     struct log_id id;
@@ -137,7 +134,7 @@ static enum pyr_err folder_take(struct offline *offline, const char *name, struc
         err = log_count_segments(offline, &log, path, reterr);
     }
     if (err == PYR_OK && !log_add(offline, &log)) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the table of logs");
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the log table");
     }
     if (err != PYR_OK) {
         log_free(&log);
@@ -172,9 +169,9 @@ static enum pyr_err folders_take(struct offline *offline, struct pyr_error *rete
     return err;
 }
 
-/* -- Checkpoint and journal -- */
+/* -- Checkpoint and WAL -- */
 
-/* Take the row @state of the checkpoint of @shard. */
+/* Load the checkpoint row @state of @shard. */
 static enum pyr_err row_take(struct offline *offline,
                              uint32_t shard,
                              const struct log_state *state,
@@ -193,7 +190,7 @@ static enum pyr_err row_take(struct offline *offline,
         log = log_add(offline, &fresh);
     }
     if (!log) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the table of logs");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the log table");
     }
     if (strcmp(log->name, state->name) != 0) {
         memcpy(log->name_wanted, state->name, sizeof log->name_wanted);
@@ -203,7 +200,6 @@ static enum pyr_err row_take(struct offline *offline,
     return offline_log_begin(log, state, reterr);
 }
 
-/* Take the rows of a checkpoint's body. */
 static enum pyr_err rows_take(struct offline *offline,
                               uint32_t shard,
                               struct bytes body,
@@ -226,7 +222,7 @@ static enum pyr_err rows_take(struct offline *offline,
     return err;
 }
 
-/* Whether the batch of @entry is whole; replay asks for what the journal leaves to it. */
+/* Replay callback: return whether the batch in @entry is intact. */
 static bool batch_is_whole(void *ctx, const struct wal_replay_entry *entry)
 {
     (void)ctx;
@@ -252,7 +248,7 @@ enum pyr_err offline_journal_open(const struct offline *offline,
     return wal_inspect_open(offline->io, path, batch_is_whole, NULL, ret_inspect, reterr);
 }
 
-/* Take the entries of the flush at hand. */
+/* Apply the entries of the current flush. */
 static enum pyr_err flush_take(struct offline *offline,
                                uint32_t index,
                                const struct wal_flush_header *header,
@@ -275,7 +271,7 @@ static enum pyr_err flush_take(struct offline *offline,
     return err;
 }
 
-/* Read the journal of shard @index to its end. */
+/* Read the WAL of shard @index to its end. */
 static enum pyr_err journal_read(struct offline *offline, uint32_t index, struct pyr_error *reterr)
 {
     struct offline_journal *journal = &offline->journals[index];
@@ -291,7 +287,7 @@ static enum pyr_err journal_read(struct offline *offline, uint32_t index, struct
     ASSERT(journal->info.file_bytes > 0);
     if (journal->info.shard != index ||
         memcmp(journal->info.storage_id, offline->folder.storage_id, WAL_STORAGE_ID_BYTES) != 0) {
-        return err_set(reterr, PYR_ERR_FOREIGN, "'%s' belongs to another storage or shard",
+        return err_set(reterr, PYR_ERR_FOREIGN, "'%s' belongs to another data directory or shard",
                        journal->folder);
     }
     err = rows_take(offline, index, journal->info.checkpoint_body, reterr);
@@ -309,7 +305,7 @@ static enum pyr_err journal_read(struct offline *offline, uint32_t index, struct
     if (err != PYR_OK && err != PYR_ERR_CORRUPT) {
         return err;
     }
-    /* Damage is a finding: it stands in the end. */
+    /* Corruption is not an error here; it is recorded in `end`. */
     wal_inspect_end(journal->inspect, &journal->end);
     return PYR_OK;
 }
@@ -331,7 +327,7 @@ static enum pyr_err offline_read(struct offline *offline, struct pyr_error *rete
     ASSERT(offline->folder.shards > 0);
     offline->journals = calloc(offline->folder.shards, sizeof *offline->journals);
     if (!offline->journals) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the journals");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the WAL table");
     }
     offline->journal_count = offline->folder.is_new ? 0 : offline->folder.shards;
     for (uint32_t index = 0; index < offline->journal_count && err == PYR_OK; index++) {

@@ -1,22 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/log/datadir - a data folder looked at while nobody has it open.
+ * Read-only access to a data directory that no node has open, for the `pyralog log` commands.
  *
- * Part of the path:  pyralog log stat|dump|verify|repair -> [offline] -> folder, wal/inspect, files
- *
- * Takes the folder's lock, as a start does, and writes nothing. What a log holds is the sum of two
- * things: the checkpoint's row says how far its segments reach, and the journal's entries go on
- * from there.
- *
- *     checkpoint row:  offset_end 4,000      journal: append 4,000..4,009, append 4,010..4,019
- *     the log ends at 4,020
- *
- * A replica's log may end with what is not committed, which a cut takes away again (replay.c).
+ * Opening takes the directory lock, as a node would. The extent of each log is computed from its
+ * checkpoint row, which gives the end of its segments, plus the WAL entries after that. A replica's
+ * log may end in uncommitted batches that a later WAL entry truncates (replay.c).
  *
  * Invariants:
- *   OFF-1  Looking changes nothing in the folder but the process id in its lock file.
+ *   OFF-1  Inspection changes nothing in the directory except the process ID in its lock file.
  *
- * Threads: the one that calls; blocks.   Memory: the heap.
+ * Threads: blocks the calling thread. Memory: heap.
  */
 #ifndef LOG_DATADIR_H
 #define LOG_DATADIR_H
@@ -34,32 +27,33 @@ struct offline_batch {
     bool is_in_wal;
 };
 
-/* A log of the folder. */
+/* One log in the data directory. */
 struct offline_log {
     struct log_id id;
     char name[LOG_NAME_BYTES_MAX];
     uint32_t shard;
     bool has_folder;
-    bool is_deleted;                       /* Its folder waits to be removed. */
-    bool has_row;                          /* In a checkpoint, or in a deleted log's folder. */
-    bool is_misplaced;                     /* That of another shard than its name maps to. */
-    char name_wanted[LOG_NAME_BYTES_MAX];  /* What the row calls it, if that is not `name`. */
-    char name_deleted[LOG_NAME_BYTES_MAX]; /* What a deleted log was called, or empty. */
+    bool is_deleted;   /* Its directory is awaiting removal. */
+    bool has_row;      /* Has saved state in a checkpoint or in a deleted log's directory. */
+    bool is_misplaced; /* Its row is in the checkpoint of the wrong shard. */
+    /* The name in its checkpoint row, if different from `name`. */
+    char name_wanted[LOG_NAME_BYTES_MAX];
+    char name_deleted[LOG_NAME_BYTES_MAX]; /* The original name of a deleted log, or empty. */
     int64_t offset_start;
-    int64_t offset_segments;  /* Synced segments reach so far, by the checkpoint. */
-    int64_t offset_end;       /* With what the journal brings. */
-    int64_t offset_committed; /* Of a replica, as far as it was noted. */
+    int64_t offset_segments;  /* End of the synced segments, according to the checkpoint. */
+    int64_t offset_end;       /* Log end offset after WAL replay. */
+    int64_t offset_committed; /* Last recorded high watermark of a replica. */
     int32_t epoch;            /* Of the last batch; -1 if none. */
-    uint64_t segments;        /* .log files. */
-    uint64_t bytes;           /* Of them. */
-    uint64_t journal_batches; /* That a start takes from journal and checkpoint. */
+    uint64_t segments;        /* Number of .log files. */
+    uint64_t bytes;           /* Their total size. */
+    uint64_t journal_batches; /* Batches that recovery replays from the WAL and checkpoint. */
     uint64_t journal_records;
     uint64_t journal_bytes;
-    uint64_t entry_number;  /* Of its last entry. */
-    uint64_t entry_claimed; /* The row covers this one and all before. */
-    bool has_hole;          /* The journal's next entry does not follow. */
+    uint64_t entry_number;  /* Sequence number of its last WAL entry. */
+    uint64_t entry_claimed; /* The checkpoint row covers entries up to this number. */
+    bool has_hole;          /* Its WAL entries have a gap. */
     bool is_replicated;
-    struct segment_epoch *epochs; /* Of a replica, from the last batch of its row on. */
+    struct segment_epoch *epochs; /* A replica's epoch history since its checkpoint row. */
     size_t epoch_count;
     size_t epoch_room;
     bool has_digest;
@@ -73,7 +67,7 @@ struct offline_log {
     struct bytes_mut checkpoint_batches; /* A copy of the batches in the log's checkpoint row. */
 };
 
-/* What a shard's journal came to. */
+/* The result of reading one shard's WAL. */
 struct offline_journal {
     struct wal_inspect *inspect;
     struct wal_inspect_info info;
@@ -81,27 +75,31 @@ struct offline_journal {
     char folder[PATH_BYTES_MAX];
     uint64_t flushes;
     uint64_t entries;
-    bool was_clean; /* The last flush is that of a clean stop. */
+    bool was_clean; /* The last flush marks a clean shutdown. */
 };
 
-/* An open folder. */
+/* An open data directory. */
 struct offline {
     struct io *io;
     bool owns_io;
     bool keeps_batches; /* See offline_open_batches. */
     struct io_loop *loop;
     struct folder folder;
-    struct offline_journal *journals; /* One a shard; their chains are read to the end. */
+    struct offline_journal *journals; /* One per shard, each read to its end. */
     uint32_t journal_count;
-    struct offline_log *logs; /* By name. */
+    struct offline_log *logs; /* Sorted by name. */
     size_t log_count;
     size_t log_room;
     uint64_t quarantined; /* Entries of quarantine/. */
 };
 
-/** Open the store in the folder @path and read its checkpoints and journals. Gives: offline_close.
+/**
+ * Open the data directory @path and read its checkpoints and WALs. The caller must call
+ * offline_close.
  *
- * PYR_ERR_CORRUPT only if nothing can be said; damage of a chain stands in journals[].end. */
+ * Returns PYR_ERR_CORRUPT only if the directory cannot be interpreted at all. Damage within a WAL
+ * is reported in that WAL's `end` field.
+ */
 MUST_CHECK enum pyr_err offline_open(const char *path,
                                      struct offline *ret_offline,
                                      struct pyr_error *reterr);
@@ -111,17 +109,17 @@ MUST_CHECK enum pyr_err offline_open_batches(const char *path,
                                              struct offline *ret_offline,
                                              struct pyr_error *reterr);
 
-/** As offline_open, in the environment @io, which outlives @ret_offline. */
+/** Open like offline_open, using @io, which must outlive @ret_offline. */
 MUST_CHECK enum pyr_err offline_open_in(struct io *io,
                                         const char *path,
                                         struct offline *ret_offline,
                                         struct pyr_error *reterr);
 
-/** Close @offline and give the lock back. A zeroed one is accepted. */
+/** Close @offline and release the lock. A zeroed struct is accepted. */
 void offline_close(struct offline *offline);
 
-/** Open the journal of shard @index again, to read it from its beginning. Gives: wal_inspect_close.
- */
+/** Reopen the WAL of shard @index to read it from the start. The caller must call
+ * wal_inspect_close. */
 MUST_CHECK enum pyr_err offline_journal_open(const struct offline *offline,
                                              uint32_t index,
                                              struct wal_inspect **ret_inspect,
@@ -132,12 +130,12 @@ struct offline_log *offline_log_find(const struct offline *offline,
                                      const char *name,
                                      const struct log_id *id);
 
-/** Let @log stand where @state, its row or its own file, says. PYR_ERR_NO_MEMORY. */
+/** Initialize @log from its saved @state. Fails only with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err offline_log_begin(struct offline_log *log,
                                           const struct log_state *state,
                                           struct pyr_error *reterr);
 
-/** Take the next @entry that the journal has of @log. PYR_ERR_NO_MEMORY. */
+/** Apply the next WAL @entry to @log. Fails only with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err offline_log_take(struct offline_log *log,
                                          const struct wal_inspect_entry *entry,
                                          struct pyr_error *reterr);

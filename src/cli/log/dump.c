@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/log/dump - pyralog log dump: the batches of segment files, or the journal's entries.
+ * `pyralog log dump`: prints the batches in segment files, or the entries in the WAL.
  *
- * Segment files are read as they are: batch after batch, without index or digest, so that a file
- * that a start refuses can still be looked at. What is found below the end that the checkpoint
- * claims must be whole; behind it lies what a crash may have left, which the journal brings again.
+ * Segments are read sequentially without their index or digest, so that a file that recovery
+ * rejects can still be inspected. A bad batch below the recovery point is corruption. Above it, it
+ * may be a torn write that WAL replay repairs.
  */
 #include "cli/log/dump.h"
 
@@ -21,7 +21,7 @@
 
 /* -- Segments -- */
 
-/* Read @count bytes of @file at @position; *@ret_count is less at its end. */
+/* Read @count bytes at @position into dump->batch; *@ret_count is smaller at end of file. */
 static enum pyr_err bytes_read(struct dump *dump,
                                struct io_file *file,
                                int64_t position,
@@ -32,7 +32,8 @@ static enum pyr_err bytes_read(struct dump *dump,
     if (count > dump->batch_bytes) {
         uint8_t *grown = realloc(dump->batch, count);
         if (!grown) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a batch of %zu bytes", count);
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a batch of %zu bytes",
+                           count);
         }
         dump->batch = grown;
         dump->batch_bytes = count;
@@ -52,8 +53,8 @@ static enum pyr_err bytes_read(struct dump *dump,
     return PYR_OK;
 }
 
-/* Read the batch at @position into dump->batch. *@ret_count is 0 where the file has no more.
- * PYR_ERR_CORRUPT and its like: none stands there. */
+/* Read the batch at @position into dump->batch. *@ret_count is 0 at the end of the data. Fails if
+ * there is no valid batch. */
 static enum pyr_err batch_read(struct dump *dump,
                                struct io_file *file,
                                int64_t position,
@@ -72,12 +73,12 @@ static enum pyr_err batch_read(struct dump *dump,
     if (err != PYR_ERR_OUT_OF_RANGE && err != PYR_OK) {
         return err;
     }
-    /* The header says how long it is; length and magic were looked at before the bytes were. */
+    /* The length and magic are already validated; read the rest of the batch. */
     bool has_length = count >= BATCH_HEADER_BYTES;
     uint32_t length = has_length ? get_be32(dump->batch + BATCH_LENGTH_POSITION) : 0;
     size_t whole = (size_t)length + BATCH_LENGTH_END;
     if (whole < BATCH_HEADER_BYTES || whole > BATCH_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "no whole batch stands there");
+        return err_set(reterr, PYR_ERR_CORRUPT, "invalid batch length");
     }
     err = bytes_read(dump, file, position, whole, &count, reterr);
     if (err == PYR_OK && count < whole) {
@@ -88,7 +89,7 @@ static enum pyr_err batch_read(struct dump *dump,
     return err;
 }
 
-/* Say that no batch stands at @position of @file, and whether that is damage. */
+/* Report an unreadable batch at @position of @file. */
 static void damage_tell(const struct offline_log *log,
                         const char *file,
                         int64_t position,
@@ -100,8 +101,8 @@ static void damage_tell(const struct offline_log *log,
     (void)fflush(stdout);
     (void)fprintf(stderr, "pyralog: log dump: '%s/%s', position %" PRId64 ": %s%s\n", log->name,
                   file, position, error->message,
-                  is_damage ? "; pyralog log verify tells what else is damaged"
-                            : "; it lies behind what is known to be written");
+                  is_damage ? "; run pyralog log verify for a full check"
+                            : "; this is past the recovery point and may be a torn write");
 }
 
 /* Print the batches of one segment. */
@@ -182,14 +183,14 @@ static enum pyr_err log_dump(struct dump *dump,
     }
     io_entries_free(dump->offline->io, &entries);
     if (err == PYR_OK && log->journal_batches > 0 && !dump->options->is_json) {
-        (void)printf("%s: %s batches with %s records are still in the journal: --wal shows them\n",
-                     log->name, show_count(log->journal_batches).text,
-                     show_count(log->journal_records).text);
+        (void)printf("%s: %s with %s only in the WAL; use --wal to show them\n", log->name,
+                     plural(log->journal_batches, "batch").text,
+                     plural(log->journal_records, "record").text);
     }
     return err;
 }
 
-/* -- Journal -- */
+/* -- WAL -- */
 
 static const char *entry_kind_name(enum wal_entry_kind kind)
 {
@@ -214,7 +215,7 @@ static const char *entry_kind_name(enum wal_entry_kind kind)
     return "unknown";
 }
 
-/* Print the entry @view, which is called @kind. */
+/* Print the entry @view with the label @kind. */
 static enum pyr_err entry_dump(struct dump *dump,
                                const struct wal_inspect_entry *view,
                                const char *kind,
@@ -257,7 +258,7 @@ static void flush_dump(const struct dump *dump, const struct wal_flush_header *h
     ASSERT(header->bytes > 0);
 
     const char *mark = header->flags & WAL_FLUSH_CLEAN   ? "  clean stop"
-                       : header->flags & WAL_FLUSH_CUT   ? "  cut by a repair"
+                       : header->flags & WAL_FLUSH_CUT   ? "  truncated by a repair"
                        : header->flags & WAL_FLUSH_EMPTY ? "  empty"
                                                          : "";
     if (dump->options->is_json) {
@@ -274,8 +275,8 @@ static void flush_dump(const struct dump *dump, const struct wal_flush_header *h
                  header->bytes, mark);
 }
 
-/* Print the batches that the checkpoint of @inspect keeps for replicas: what was not committed when
- * it was made stands in no segment, and the entries are gone. */
+/* Print the batches stored in the checkpoint of @inspect. They were uncommitted at checkpoint time,
+ * so they are in no segment, and their WAL entries are gone. */
 static enum pyr_err kept_dump(struct dump *dump,
                               const struct wal_inspect *inspect,
                               struct pyr_error *reterr)
@@ -309,7 +310,8 @@ static enum pyr_err kept_dump(struct dump *dump,
     return err;
 }
 
-/* Print the flushes that @next gives, with their entries. *@ret_is_damage: @next met damage. */
+/* Print the flushes returned by @next, with their entries. Sets *@ret_is_damage if @next hit
+ * corruption. */
 static enum pyr_err flushes_dump(struct dump *dump,
                                  struct wal_inspect *inspect,
                                  enum pyr_err (*next)(struct wal_inspect *inspect,
@@ -338,8 +340,8 @@ static enum pyr_err flushes_dump(struct dump *dump,
     return err;
 }
 
-/* Print what is whole behind the damage that @error tells of, and that a repair loses. The damage
- * stays the command's result. */
+/* Print the intact flushes after the corruption in @error, which a repair would discard. The
+ * command still fails. */
 static enum pyr_err rest_dump(struct dump *dump,
                               struct wal_inspect *inspect,
                               const struct pyr_error *error)
@@ -354,14 +356,15 @@ static enum pyr_err rest_dump(struct dump *dump,
         json_field(false, "damage", error->message);
         (void)printf(",\"position\":%" PRIu64 "}\n", end.position);
     } else {
-        (void)printf("Damaged at %" PRIu64 ". What follows is whole, and lost by a repair:\n",
+        (void)printf("Damaged at %" PRIu64
+                     ". The following entries are intact, but a repair discards them:\n",
                      end.position);
     }
     enum pyr_err err = flushes_dump(dump, inspect, wal_inspect_rest, &is_damage, &rest_error);
     return err == PYR_ERR_IO || err == PYR_ERR_NO_MEMORY ? err : PYR_ERR_CORRUPT;
 }
 
-/* Print the journal of shard @index from its checkpoint on. */
+/* Print the WAL of shard @index, starting at its checkpoint. */
 static enum pyr_err journal_dump(struct dump *dump, uint32_t index, struct pyr_error *reterr)
 {
     struct wal_inspect *inspect;
@@ -398,8 +401,7 @@ static enum pyr_err dump_all(struct dump *dump, struct pyr_error *reterr)
     enum pyr_err err = PYR_OK;
     ASSERT(offline->io != NULL);
     if (dump->options->log && !offline_log_find(offline, dump->options->log, NULL)) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND,
-                       "--log: '%s' is no log of this store; pyralog log stat lists them",
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "--log: log '%s' not found; see pyralog log stat",
                        dump->options->log);
     }
     for (uint32_t index = 0;
@@ -454,7 +456,7 @@ static const struct args_option dump_table[] = {
      .kind = ARGS_NUMBER,
      .field = offsetof(struct dump_options, from),
      .range = {0, INT64_MAX},
-     .help = "begin at the batch, or the record, with this offset"},
+     .help = "start at the batch or record with this offset"},
     {.name = "limit",
      .value = "N",
      .kind = ARGS_NUMBER,
@@ -468,11 +470,11 @@ static const struct args_option dump_table[] = {
     {.name = "wal",
      .kind = ARGS_FLAG,
      .field = offsetof(struct dump_options, shows_wal),
-     .help = "show the journal instead of the segments"},
+     .help = "show the WAL instead of the segments"},
     {.name = "json",
      .kind = ARGS_FLAG,
      .field = offsetof(struct dump_options, is_json),
-     .help = "print one JSON object a line"},
+     .help = "print one JSON object per line"},
 };
 
 static const char *const dump_usage[] = {
@@ -481,10 +483,9 @@ static const char *const dump_usage[] = {
     NULL,
 };
 static const char *const dump_about[] = {
-    "Prints the batches in the segment files of the store's folder DIR, or, with --wal, the",
-    "entries that a start would replay, and those behind a damage that makes it refuse. Nothing "
-    "may",
-    "have the store open; nothing is changed.",
+    "Prints the batches in the segment files of the data directory DIR. With --wal, prints the",
+    "WAL entries that recovery would replay, and any that follow a corruption. The directory",
+    "must not be in use, and is not modified.",
     NULL,
 };
 static const char *const dump_examples[] = {
@@ -495,7 +496,7 @@ static const char *const dump_examples[] = {
 
 const struct args_command log_dump_command = {
     .words = "pyralog log dump",
-    .summary = "print batches, records, or the journal",
+    .summary = "print batches, records or WAL entries",
     .usage = dump_usage,
     .about = dump_about,
     .options = dump_table,

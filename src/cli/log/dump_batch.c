@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/log/dump_batch - one batch as a line, its records as lines below it.
+ * Prints a batch as one line, followed by one line per record.
  *
- * Keys and values are shown as text; bytes that do not print are shown as \xNN, and after 60 of
- * them the rest is counted. JSON has them whole, but as text, too: what is no UTF-8 is U+FFFD.
+ * In text output, unprintable bytes appear as \xNN and long keys and values are truncated. JSON
+ * output is complete.
  */
 #include <ctype.h>
 #include <inttypes.h>
@@ -16,7 +16,7 @@
 #include "record/compress.h"
 #include "record/iterator.h"
 
-/* Bytes of a key or value shown. */
+/* Maximum bytes shown of a key or value. */
 enum { FIELD_BYTES_MAX = 60 };
 
 bool dump_is_full(const struct dump *dump)
@@ -115,7 +115,8 @@ enum pyr_err dump_records_unpack(uint8_t **memory,
     uint8_t *workspace = malloc(workspace_bytes > 0 ? workspace_bytes : 1);
     if (!*memory || !workspace) {
         free(workspace);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to unpack %zu bytes", room_bytes);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory to decompress %zu bytes",
+                       room_bytes);
     }
     size_t bytes = 0;
     err = compress_unpack(codec, packed, (struct bytes_mut){workspace, workspace_bytes},
@@ -163,7 +164,7 @@ void dump_heading(const struct dump *dump, const char *log, const char *file)
 
     if (!dump->options->is_json) {
         (void)printf("%s/%s\n%12s  %-25s %6s %8s %10s  %-6s  %s\n", log, file, "POSITION",
-                     "OFFSETS", "EPOCH", "RECORDS", "BYTES", "CODEC", "NEWEST RECORD");
+                     "OFFSETS", "EPOCH", "RECORDS", "BYTES", "CODEC", "MAX TIMESTAMP");
     }
 }
 

@@ -1,22 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/log/repair - pyralog log repair: say what a cut would lose, and make it if told to.
+ * `pyralog log repair`: reports what truncating a corrupt WAL would lose, and truncates it on
+ * request.
  *
- * A start refuses a journal with damage below what is known to have been durable: something that
- * was acknowledged cannot be read. Only a person can decide to go on without it. The journal is cut
- * where its chain ends; what lies behind is lost, although most of it may be whole, since entries
- * without those before them would leave a hole in a log.
+ * A node refuses to start if its WAL is corrupt below a point known to be durable, because
+ * acknowledged data is unreadable. Only an operator can decide to continue without it. The WAL is
+ * truncated at the corruption. Later flushes are lost even if intact, since they would leave gaps
+ * in the logs.
  *
- *     good flush <- good flush <- DAMAGED    good flush    good flush
- *                               ^ the cut    \______ listed, then lost ______/
- *
- * A node of a cluster must not go on so. Others counted on what it loses, and with its vote one who
- * lacks that, too, is elected: then records are gone although a disk has them. So its store is set
- * aside as it is, and the node comes back as one with a new disk, which the others fill.
+ * A cluster member must not continue with a truncated WAL: its vote could elect a leader that also
+ * lacks the lost records, although another disk still has them. Its data directory is therefore
+ * moved aside, and the node rejoins as if it had a new disk.
  *
  * Invariants:
  *   FIX-1  Nothing is written without --yes.
- *   FIX-2  No journal that other nodes counted on is cut without --accept-loss.
+ *   FIX-2  A WAL that other nodes depend on is never truncated without --accept-loss.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -36,27 +34,26 @@ struct repair_options {
     bool is_json;
 };
 
-/* What was found, and done. */
 struct outcome {
-    uint32_t damaged; /* Journals. */
-    bool goes_aside;  /* The store does, instead of being cut, */
+    uint32_t damaged; /* Number of corrupt WALs. */
+    bool goes_aside;  /* Move the data aside instead of truncating. */
     bool is_done;
-    char aside[PATH_BYTES_MAX]; /* to here. */
+    char aside[PATH_BYTES_MAX]; /* Where it was moved. */
 };
 
-/* What one log loses. */
+/* What one log loses by the truncation. */
 struct loss {
     const struct offline_log *log;
-    int64_t offset_end; /* One past the last lost record that can be read, and that was not cut
-                           later; -1: none can. */
-    uint64_t batches;   /* That can still be read, behind the cut. */
+    /* One past the last readable lost record, allowing for later truncate entries; -1 if none. */
+    int64_t offset_end;
+    uint64_t batches; /* Readable batches after the corruption. */
     uint64_t records;
-    uint64_t unreadable; /* Entries that its running numbers say are missing. */
-    uint64_t number;     /* Of the last entry seen behind the cut. */
-    uint64_t truncates;  /* Truncations that are forgotten. */
+    uint64_t unreadable; /* Missing entries, inferred from gaps in the entry numbers. */
+    uint64_t number;     /* Number of the last entry seen after the corruption. */
+    uint64_t truncates;  /* Truncate entries that are lost. */
 };
 
-/* Count an entry that lies behind the cut. */
+/* Account for one entry after the corruption. */
 static void loss_count(struct loss *loss, const struct wal_inspect_entry *view)
 {
     const struct wal_entry *entry = &view->entry;
@@ -83,7 +80,7 @@ static void loss_count(struct loss *loss, const struct wal_inspect_entry *view)
     }
 }
 
-/* Read what lies behind the end of @journal's chain. */
+/* Scan the flushes after the corruption in @journal. */
 static enum pyr_err losses_read(const struct offline *offline,
                                 const struct offline_journal *journal,
                                 struct loss *losses,
@@ -98,7 +95,7 @@ static enum pyr_err losses_read(const struct offline *offline,
         flushes++;
         while (wal_inspect_entry(journal->inspect, &entry)) {
             const struct offline_log *log = offline_log_find(offline, NULL, &entry.entry.log);
-            /* Behind the logs there is a place for entries of none. */
+            /* The extra last element collects entries of unknown logs. */
             size_t index = log ? (size_t)(log - offline->logs) : offline->log_count;
             loss_count(&losses[index], &entry);
         }
@@ -109,26 +106,26 @@ static enum pyr_err losses_read(const struct offline *offline,
     return err;
 }
 
-/* -- Telling -- */
+/* -- Output -- */
 
 static void loss_print(const struct loss *loss)
 {
     ASSERT(loss->log != NULL);
 
-    (void)printf("  %s: it will end at offset %" PRId64, loss->log->name, loss->log->offset_end);
+    (void)printf("  %s: will end at offset %" PRId64, loss->log->name, loss->log->offset_end);
     if (loss->offset_end > loss->log->offset_end) {
         (void)printf("; offsets %" PRId64 " to %" PRId64 " are lost", loss->log->offset_end,
                      loss->offset_end - 1);
     }
-    (void)printf("\n    %s batches with %s records can still be read behind the damage\n",
-                 show_count(loss->batches).text, show_count(loss->records).text);
+    (void)printf("\n    %s with %s still readable after the damage\n",
+                 plural(loss->batches, "batch").text, plural(loss->records, "record").text);
     if (loss->unreadable > 0) {
-        (void)printf("    %s entries cannot be read at all\n", show_count(loss->unreadable).text);
+        (void)printf("    unreadable entries: %s\n", show_count(loss->unreadable).text);
     }
     if (loss->truncates > 0) {
-        (void)printf("    %s truncations are forgotten: what they cut comes back%s\n",
-                     show_count(loss->truncates).text,
-                     loss->log->is_replicated ? ", until its leader cuts it again" : "");
+        (void)printf("    %s lost: the truncated records reappear%s\n",
+                     plural(loss->truncates, "truncation").text,
+                     loss->log->is_replicated ? " until the leader truncates them again" : "");
     }
 }
 
@@ -140,12 +137,12 @@ static void losses_print(const struct offline *offline,
     const struct offline_journal *journal = &offline->journals[index];
     ASSERT(journal->end.is_corrupt);
 
-    (void)printf("journal %" PRIu32 " (%s) is damaged:\n  %s\n", index, journal->folder,
+    (void)printf("WAL %" PRIu32 " (%s) is damaged:\n  %s\n", index, journal->folder,
                  journal->end.reason);
-    (void)printf("A repair cuts it at position %" PRIu64 " (file %" PRIu32 ", position %" PRId64
-                 "). %s flushes behind that are lost:\n",
+    (void)printf("A repair truncates it at position %" PRIu64 " (file %" PRIu32
+                 ", position %" PRId64 ") and discards the %s after that:\n",
                  journal->end.position, journal->end.slot, journal->end.in_file,
-                 show_count(flushes).text);
+                 plural(flushes, "flush").text);
     bool has_any = false;
     for (size_t log = 0; log < offline->log_count; log++) {
         bool has_loss = losses[log].number > 0;
@@ -155,9 +152,9 @@ static void losses_print(const struct offline *offline,
         }
     }
     if (!has_any) {
-        (void)printf("  no entry behind the damage can be read\n");
+        (void)printf("  no entry after the damage is readable\n");
     }
-    (void)printf("  The damaged place itself may have held records of other logs, too.\n");
+    (void)printf("  The damaged region may also have held records of other logs.\n");
 }
 
 static void losses_json(const struct offline *offline, uint32_t index, const struct loss *losses)
@@ -190,7 +187,8 @@ static void losses_json(const struct offline *offline, uint32_t index, const str
 
 /* -- The command -- */
 
-/* Return whether other nodes may have counted on the store; also if that cannot be read. */
+/* Return whether other nodes may depend on this data. Assumes so if the identity file is
+ * unreadable. */
 static bool is_counted_on(const struct offline *offline)
 {
     struct identity identity = {0};
@@ -199,7 +197,7 @@ static bool is_counted_on(const struct offline *offline)
     return identity_load(&offline->folder, &identity, NULL) != PYR_OK || identity.has_company;
 }
 
-/* Look at journal @index, and tell what a cut loses. */
+/* Print what truncating the WAL of shard @index would lose. */
 static enum pyr_err journal_tell(const struct repair_options *options,
                                  const struct offline *offline,
                                  uint32_t index,
@@ -210,7 +208,7 @@ static enum pyr_err journal_tell(const struct repair_options *options,
     struct loss *losses = calloc(offline->log_count + 1, sizeof *losses);
     uint64_t flushes = 0;
     if (!losses) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the list of losses");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the loss report");
     }
     for (size_t log = 0; log < offline->log_count; log++) {
         losses[log] = (struct loss){.log = &offline->logs[log], .offset_end = -1};
@@ -226,7 +224,7 @@ static enum pyr_err journal_tell(const struct repair_options *options,
     return err;
 }
 
-/* Cut the damaged journals, or set the store aside. */
+/* Truncate the corrupt WALs, or move the data aside. */
 static enum pyr_err repair_do(const struct repair_options *options,
                               struct offline *offline,
                               struct outcome *outcome,
@@ -252,24 +250,27 @@ static void outcome_print(const struct outcome *outcome)
     ASSERT(outcome->damaged > 0 || !outcome->is_done);
 
     if (outcome->damaged == 0) {
-        (void)printf("Nothing to repair: a start would accept the journals.\n");
+        (void)printf("Nothing to repair: the WAL is intact.\n");
     } else if (outcome->goes_aside && outcome->is_done) {
-        (void)printf("Other nodes counted on this one, so nothing was cut: its store is in\n  %s\n"
-                     "Start the node: it is filled by the others. Remove that folder once\n"
-                     "'pyralog cluster check' passes.\n",
-                     outcome->aside);
+        (void)printf(
+            "Other nodes depend on this one, so nothing was truncated. Its data was moved to\n"
+            "  %s\n"
+            "Start the node: it will replicate from the others. Remove that directory once\n"
+            "'pyralog cluster check' passes.\n",
+            outcome->aside);
     } else if (outcome->goes_aside) {
         (void)printf(
-            "Nothing was changed. Other nodes counted on this one: with a cut journal its vote\n"
-            "could lose records that one of them still has. Set its store aside, and let them\n"
-            "fill it anew:\n  pyralog log repair --yes DIR\n"
-            "Only if it has what no other node has, as of a topic with one copy, cut it:\n"
+            "Nothing was changed. This node belongs to a cluster: with a truncated WAL, its vote\n"
+            "could lose records that another node still has. Move its data aside and let it\n"
+            "replicate from the others:\n"
+            "  pyralog log repair --yes DIR\n"
+            "Truncate only if it has data that no other node has, such as a single-replica topic:\n"
             "  pyralog log repair --yes --accept-loss DIR\n");
     } else if (outcome->is_done) {
-        (void)printf("Repaired: a start will accept the journals.\n");
+        (void)printf("Repaired: the data directory can be opened again.\n");
     } else {
-        (void)printf("Nothing was changed. Copy the folder away, then repair with: pyralog log "
-                     "repair --yes DIR\n");
+        (void)printf(
+            "Nothing was changed. Back up the directory, then run: pyralog log repair --yes DIR\n");
     }
 }
 
@@ -282,7 +283,7 @@ static enum pyr_err repair_all(const struct repair_options *options,
     enum pyr_err err = PYR_OK;
     ASSERT(offline->io != NULL);
     if (options->is_json) {
-        (void)printf("{\"program\":\"pyralog log repair\",\"format\":1,\"journals\":[");
+        (void)printf("{\"program\":\"pyralog log repair\",\"format\":1,\"wals\":[");
     }
     for (uint32_t index = 0; index < offline->journal_count && err == PYR_OK; index++) {
         if (offline->journals[index].end.is_corrupt) {
@@ -338,15 +339,15 @@ static const struct args_option repair_table[] = {
     {.name = "dry-run",
      .kind = ARGS_FLAG,
      .field = offsetof(struct repair_options, is_dry_run),
-     .help = "only say what would be lost; this is what it does without --yes, too"},
+     .help = "only report what would be lost (the default)"},
     {.name = "yes",
      .kind = ARGS_FLAG,
      .field = offsetof(struct repair_options, is_agreed),
-     .help = "say it, and do it"},
+     .help = "perform the repair"},
     {.name = "accept-loss",
      .kind = ARGS_FLAG,
      .field = offsetof(struct repair_options, accepts_loss),
-     .help = "cut the journal of a cluster's node, too; others may lose records by its vote"},
+     .help = "truncate the WAL even on a cluster node; the cluster may lose acknowledged records"},
     {.name = "json",
      .kind = ARGS_FLAG,
      .field = offsetof(struct repair_options, is_json),
@@ -356,18 +357,19 @@ static const struct args_option repair_table[] = {
 static const char *const repair_usage[] = {
     "pyralog log repair [--dry-run|--yes] [--accept-loss] [--json] DIR", NULL};
 static const char *const repair_about[] = {
-    "For a store that refuses to start because its journal is damaged where it was durable: says",
-    "exactly which records are lost if the journal is cut there, and cuts it with --yes. The",
-    "store of a cluster's node is set aside instead, and the others fill it anew. Exit",
-    "status 3 means that there is damage, and it was left. Damage in segments is not repaired",
-    "here: pyralog log verify finds it.",
+    "Repairs a data directory that cannot be opened because its WAL is corrupt. Reports which",
+    "records are lost by truncating the WAL at the damage, and truncates it with --yes. On a",
+    "cluster node, the data is moved aside instead, and replicated again from the other nodes. "
+    "Exit",
+    "status 3 means that damage was found and not repaired. This command does not repair",
+    "segment files; check those with pyralog log verify.",
     NULL};
 static const char *const repair_examples[] = {"pyralog log repair ./data",
                                               "pyralog log repair --yes ./data", NULL};
 
 const struct args_command log_repair_command = {
     .words = "pyralog log repair",
-    .summary = "cut a damaged journal, having said what is lost",
+    .summary = "truncate a corrupt WAL and report what is lost",
     .usage = repair_usage,
     .about = repair_about,
     .options = repair_table,

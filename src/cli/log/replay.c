@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/log/replay - what a start would make of one log: its row, and then entry after entry.
+ * Computes what recovery would make of one log, from its checkpoint row and WAL entries.
  *
- * The rules are those of partition/recovery/recovery.c, without the batches. Most of them are about
- * replicas: of such a log the row has batches that no segment may have yet; the journal has some
- * that were cut since, and the cuts; and entries up to the row's number are passed over, whatever
- * they say.
- *
- * When you change what a start takes, also change this.
+ * This mirrors partition/recovery/recovery.c without storing batch data; keep the two in step. For
+ * a replica, the checkpoint row may hold batches that are in no segment yet, the WAL may hold
+ * batches that were later truncated, and entries up to the row's entry number are skipped.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -18,7 +15,7 @@
 
 enum { EPOCHS_MIN = 8, BATCHES_MIN = 64 };
 
-/* Let the replica @log go on from @offset under @epoch. */
+/* Record that @epoch starts at @offset. */
 static enum pyr_err epoch_add(struct offline_log *log,
                               int32_t epoch,
                               int64_t offset,
@@ -33,7 +30,7 @@ static enum pyr_err epoch_add(struct offline_log *log,
         size_t room = log->epoch_room ? 2 * log->epoch_room : EPOCHS_MIN;
         struct segment_epoch *rows = realloc(log->epochs, room * sizeof *rows);
         if (!rows) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the epochs of a log");
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a log's epoch history");
         }
         log->epochs = rows;
         log->epoch_room = room;
@@ -42,7 +39,7 @@ static enum pyr_err epoch_add(struct offline_log *log,
     return PYR_OK;
 }
 
-/* Note that a start replays the batch with @header. */
+/* Count a batch that recovery would replay. */
 static void batch_count(struct offline_log *log, const struct batch_header *header)
 {
     ASSERT(header->bytes > 0);
@@ -100,7 +97,7 @@ static enum pyr_err checkpoint_batches_keep(struct offline_log *log,
     return PYR_OK;
 }
 
-/* Take a batch of the replica @log, of its row or of the journal. */
+/* Append a batch from the checkpoint row or the WAL to the replica @log. */
 static enum pyr_err replica_append(struct offline_log *log,
                                    const struct batch_header *header,
                                    struct pyr_error *reterr)
@@ -109,7 +106,7 @@ static enum pyr_err replica_append(struct offline_log *log,
     ASSERT(log->is_replicated);
 
     if (offset < log->offset_end || header->epoch < log->epoch || header->epoch < 0) {
-        return PYR_OK; /* It was cut, or stands there already. */
+        return PYR_OK; /* Already truncated, or already present. */
     }
     if (offset > log->offset_end) {
         log->has_hole = true;
@@ -125,7 +122,7 @@ static void replica_cut(struct offline_log *log, int64_t offset)
 {
     ASSERT(log->is_replicated);
 
-    /* What is committed by now was not when this was cut. */
+    /* Never truncate below the high watermark, which may have advanced since. */
     offset = offset > log->offset_committed ? offset : log->offset_committed;
     if (offset < log->offset_end) {
         while (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].offset_start >= offset) {
@@ -160,7 +157,7 @@ enum pyr_err offline_log_begin(struct offline_log *log,
     log->digest = state->digest;
     enum pyr_err err = checkpoint_batches_keep(log, state->cached, reterr);
     if (err == PYR_OK && log->is_replicated && log->offset_end > 0) {
-        /* Nothing below its end is ever cut. */
+        /* Truncation never goes below the row's end offset. */
         err = epoch_add(log, log->epoch, log->offset_end - 1, reterr);
     }
     struct bytes batches = state->cached;
@@ -185,7 +182,7 @@ enum pyr_err offline_log_begin(struct offline_log *log,
     return err;
 }
 
-/* Let @log be empty, and go on where @entry says. */
+/* Reset @log to an empty log that starts at the offset in @entry. */
 static enum pyr_err replica_restart(struct offline_log *log,
                                     const struct wal_entry *entry,
                                     struct pyr_error *reterr)
@@ -209,7 +206,7 @@ static enum pyr_err replica_restart(struct offline_log *log,
     return epoch_add(log, log->epoch, log->offset_end - 1, reterr);
 }
 
-/* Take an append of the journal to a log that is no replica. */
+/* Apply a WAL append to an unreplicated log. */
 static void append_take(struct offline_log *log,
                         const struct wal_entry *entry,
                         const struct batch_header *header)
@@ -226,7 +223,7 @@ static void append_take(struct offline_log *log,
     batch_count(log, header);
 }
 
-/* Note what @entry says of how far its replicated log was committed. */
+/* Advance the high watermark from @entry. */
 static void commit_take(struct offline_log *log, const struct wal_entry *entry)
 {
     int64_t committed = wal_entry_commit(entry);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/log/stat - pyralog log stat: what a data folder holds.
+ * `pyralog log stat`: summarizes the logs and WALs in a data directory.
  */
 #include <inttypes.h>
 
@@ -21,10 +21,10 @@ static void stat_json(const struct offline *offline)
 
     offline_hex(offline->folder.storage_id, FOLDER_STORAGE_ID_BYTES, id);
     (void)printf("{\"program\":\"pyralog log stat\",\"format\":1");
-    json_field(true, "folder", offline->folder.path);
+    json_field(true, "directory", offline->folder.path);
     json_field(true, "storage_id", id);
     json_field(true, "backend", io_describe(offline->io));
-    (void)printf(",\"shards\":%" PRIu32 ",\"quarantined\":%" PRIu64 ",\"journals\":[",
+    (void)printf(",\"shards\":%" PRIu32 ",\"quarantined\":%" PRIu64 ",\"wals\":[",
                  offline->folder.shards, offline->quarantined);
     for (uint32_t index = 0; index < offline->journal_count; index++) {
         const struct offline_journal *journal = &offline->journals[index];
@@ -49,8 +49,8 @@ static void stat_json(const struct offline *offline)
         json_field(true, "log_id", id);
         (void)printf(",\"shard\":%" PRIu32 ",\"offset_first\":%" PRId64 ",\"offset_end\":%" PRId64
                      ",\"epoch\":%" PRId32 ",\"segments\":%" PRIu64 ",\"segment_bytes\":%" PRIu64
-                     ",\"journal_batches\":%" PRIu64 ",\"journal_records\":%" PRIu64
-                     ",\"journal_bytes\":%" PRIu64 ",\"is_deleted\":%s",
+                     ",\"wal_batches\":%" PRIu64 ",\"wal_records\":%" PRIu64
+                     ",\"wal_bytes\":%" PRIu64 ",\"is_deleted\":%s",
                      log->shard, log->offset_start, log->offset_end, log->epoch, log->segments,
                      log->bytes, log->journal_batches, log->journal_records, log->journal_bytes,
                      log->is_deleted ? "true" : "false");
@@ -70,28 +70,27 @@ static void journal_print(const struct offline_journal *journal, uint32_t index)
 {
     ASSERT(journal->inspect != NULL);
 
-    (void)printf("journal %" PRIu32 "\n", index);
+    (void)printf("WAL %" PRIu32 "\n", index);
     (void)printf("  files       %" PRIu32 " of %s\n", journal->info.files,
                  show_bytes(journal->info.file_bytes).text);
     (void)printf("  checkpoint  %s, at position %s; run %s\n",
                  show_count(journal->info.checkpoint_number).text,
                  show_count(journal->info.resume_position).text,
                  journal->info.is_run_readable ? show_count(journal->info.run).text : "unreadable");
-    (void)printf("  to replay   %s entries in %s flushes, up to position %s\n",
-                 show_count(journal->entries).text, show_count(journal->flushes).text,
+    (void)printf("  to replay   %s entries in %s, up to position %s\n",
+                 show_count(journal->entries).text, plural(journal->flushes, "flush").text,
                  show_count(journal->end.position).text);
     if (journal->end.is_corrupt) {
         (void)printf("  CORRUPT     %s\n", journal->end.reason);
-        (void)printf("              pyralog log repair says what a repair would lose\n");
+        (void)printf("              run pyralog log repair to see what a repair would lose\n");
     } else {
-        (void)printf("  last stop   %s%s%s%s\n",
-                     journal->was_clean ? "clean" : "a crash, or a kill",
+        (void)printf("  last stop   %s%s%s%s\n", journal->was_clean ? "clean" : "unclean",
                      journal->end.reason[0] ? " (" : "", journal->end.reason,
                      journal->end.reason[0] ? ")" : "");
     }
 }
 
-/* Return what is to be noted behind the row of @log. */
+/* Return the remark printed after the row of @log. */
 static const char *log_note(const struct offline_log *log)
 {
     ASSERT(log->name[0] != '\0');
@@ -100,10 +99,10 @@ static const char *log_note(const struct offline_log *log)
         return log->name_deleted[0] != '\0' ? "  deleted, was " : "  deleted";
     }
     if (!log->has_folder) {
-        return "  its folder is missing";
+        return "  directory missing";
     }
     if (log->has_hole) {
-        return "  the journal has a hole";
+        return "  gap in the WAL";
     }
     return log->is_replicated ? "  replica" : "";
 }
@@ -114,7 +113,8 @@ static void stat_text(const struct offline *offline)
     ASSERT(offline->folder.shards > 0);
 
     offline_hex(offline->folder.storage_id, FOLDER_STORAGE_ID_BYTES, id);
-    (void)printf("store %s\n  storage id  %s\n  backend     %s\n  shards      %" PRIu32 "\n",
+    (void)printf("data directory %s\n  storage id  %s\n  backend     %s\n  shards      %" PRIu32
+                 "\n",
                  offline->folder.path, id, io_describe(offline->io), offline->folder.shards);
     if (offline->quarantined > 0) {
         (void)printf("  quarantine  %s\n", show_count(offline->quarantined).text);
@@ -126,8 +126,8 @@ static void stat_text(const struct offline *offline)
         (void)printf("no logs\n");
         return;
     }
-    (void)printf("\n%-24s %14s %14s %6s %9s %10s %16s\n", "LOG", "FIRST", "END", "EPOCH",
-                 "SEGMENTS", "FILES", "RECORDS TO REPLAY");
+    (void)printf("\n%-24s %14s %14s %6s %9s %10s %16s\n", "LOG", "START", "END", "EPOCH",
+                 "SEGMENTS", "SIZE", "RECORDS TO REPLAY");
     for (size_t index = 0; index < offline->log_count; index++) {
         const struct offline_log *log = &offline->logs[index];
         (void)printf("%-24s %14s %14s %6" PRId32 " %9s %10s %17s%s%s\n", log->name,
@@ -170,14 +170,14 @@ static const struct args_option stat_table[] = {
 
 static const char *const stat_usage[] = {"pyralog log stat [--json] DIR", NULL};
 static const char *const stat_about[] = {
-    "Shows the logs in the store's folder DIR, its journals, and what a start would replay.",
-    "Nothing may have the store open; nothing is changed.", NULL};
+    "Shows the logs and WALs in the data directory DIR, and what recovery would replay.",
+    "The directory must not be in use, and is not modified.", NULL};
 static const char *const stat_examples[] = {"pyralog log stat ./data",
                                             "pyralog log stat --json ./data", NULL};
 
 const struct args_command log_stat_command = {
     .words = "pyralog log stat",
-    .summary = "show what a store holds",
+    .summary = "summarize a data directory",
     .usage = stat_usage,
     .about = stat_about,
     .options = stat_table,

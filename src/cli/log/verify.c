@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/log/verify - pyralog log verify: every byte of a store held against its checks.
+ * `pyralog log verify`: checks all data in a data directory without modifying it.
  *
- * The journal is followed as a start would, each log's folder is checked by segment/verify:
- * batches, chains, digests, indexes, names. Findings are told one by one with file and position;
- * nothing is changed.
+ * The WAL is read as recovery would read it. segment/verify checks each log's batches, hash chains,
+ * digests, indexes and file names. Each finding names a file and a position.
  */
 #include "segment/verify.h"
 
@@ -22,11 +21,10 @@ struct verify_options {
     bool is_json;
 };
 
-/* A verification under way. */
 struct verification {
     const struct verify_options *options;
     struct offline *offline;
-    struct segment_verdict *verdict; /* Of the log at hand; large. */
+    struct segment_verdict *verdict; /* Result for the current log; too large for the stack. */
     uint64_t findings;
     uint64_t logs;
     uint64_t segments;
@@ -36,7 +34,7 @@ struct verification {
     uint64_t unexplained;
 };
 
-/* Tell one thing that is wrong. @log is NULL for the journal. */
+/* Report one finding. @log is NULL for a finding in the WAL. */
 static void finding_tell(struct verification *verification, const char *log, const char *text)
 {
     ASSERT(text != NULL);
@@ -64,16 +62,16 @@ static void journals_verify(struct verification *verification)
         }
         if (journal->info.checkpoint_copies_bad > 0) {
             char text[PATH_BYTES_MAX + 96];
-            (void)snprintf(text, sizeof text,
-                           "'%s/checkpoint': one of its two copies is damaged; a start goes on "
-                           "with the other",
-                           journal->folder);
+            (void)snprintf(
+                text, sizeof text,
+                "'%s/checkpoint': one of its two copies is damaged; recovery will use the other",
+                journal->folder);
             finding_tell(verification, NULL, text);
         }
     }
 }
 
-/* Tell what checkpoint, journal and the folder's name say of @log that cannot be. */
+/* Report inconsistencies between the checkpoint, the WAL and the directory name of @log. */
 static void place_verify(struct verification *verification, const struct offline_log *log)
 {
     char text[2 * PATH_BYTES_MAX];
@@ -88,12 +86,13 @@ static void place_verify(struct verification *verification, const struct offline
     }
     if (log->is_misplaced) {
         (void)snprintf(text, sizeof text,
-                       "the checkpoint of '%s' names it, which another shard has", journal);
+                       "it is listed in the checkpoint of '%s', but belongs to another shard",
+                       journal);
         finding_tell(verification, log->name, text);
     }
     if (log->has_hole) {
         (void)snprintf(text, sizeof text,
-                       "the entries in '%s' do not follow each other, or what its segments hold",
+                       "the entries in '%s' have a gap, or do not continue from the segments",
                        journal);
         finding_tell(verification, log->name, text);
     }
@@ -107,7 +106,7 @@ static enum pyr_err log_verify(struct verification *verification,
     char folder[PATH_BYTES_MAX];
     ASSERT(verdict != NULL);
     if (log->is_deleted && !log->has_row) {
-        return PYR_OK; /* Some of it is removed already. */
+        return PYR_OK; /* Already partly removed. */
     }
     folder_path(&verification->offline->folder, log->name, folder);
     place_verify(verification, log);
@@ -122,7 +121,7 @@ static enum pyr_err log_verify(struct verification *verification,
         return err;
     }
     if (!log_id_equal(&verdict->metadata.log, &log->id) && verdict->finding_count == 0) {
-        finding_tell(verification, log->name, "its folder holds another log");
+        finding_tell(verification, log->name, "its directory contains a different log");
         return PYR_OK;
     }
     uint64_t told = verdict->finding_count < SEGMENT_FINDINGS_MAX ? verdict->finding_count
@@ -155,7 +154,7 @@ static enum pyr_err log_verify(struct verification *verification,
     return PYR_OK;
 }
 
-/* Print the sums. @is_through: all could be looked at. */
+/* Print the totals. @is_through is true if everything could be read. */
 static void summary_print(const struct verification *verification, bool is_through)
 {
     uint64_t journal_batches = 0;
@@ -165,7 +164,7 @@ static void summary_print(const struct verification *verification, bool is_throu
     ASSERT(verification->offline->io != NULL);
     if (verification->options->is_json) {
         (void)printf("],\"logs\":%" PRIu64 ",\"segments\":%" PRIu64 ",\"batches\":%" PRIu64
-                     ",\"records\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"journal_batches\":%" PRIu64
+                     ",\"records\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"wal_batches\":%" PRIu64
                      ",\"unexplained_files\":%" PRIu64 ",\"passed\":%s}\n",
                      verification->logs, verification->segments, verification->batches,
                      verification->records, verification->bytes, journal_batches,
@@ -174,15 +173,15 @@ static void summary_print(const struct verification *verification, bool is_throu
         return;
     }
     if (verification->unexplained > 0) {
-        (void)printf("%s files that nothing explains; a start moves them to quarantine/\n",
-                     show_count(verification->unexplained).text);
+        (void)printf("%s; recovery will move them to quarantine/\n",
+                     plural(verification->unexplained, "unrecognized file").text);
     }
-    (void)printf("%s log%s, %s in segments, %s batches in the journal: %s\n",
+    (void)printf("%s log%s, %s in segments, %s in the WAL: %s\n",
                  show_count(verification->logs).text, verification->logs == 1 ? "" : "s",
-                 show_bytes(verification->bytes).text, show_count(journal_batches).text,
+                 show_bytes(verification->bytes).text, plural(journal_batches, "batch").text,
                  verification->findings > 0 ? "DAMAGED"
-                 : is_through               ? "all is whole"
-                                            : "whole as far as it was read");
+                 : is_through               ? "no damage found"
+                                            : "check incomplete, no damage so far");
 }
 
 static enum pyr_err verify_all(struct verification *verification, struct pyr_error *reterr)
@@ -222,7 +221,7 @@ static int verify_run(const struct args_command *command, int argc, char **argv)
                                         .offline = &offline,
                                         .verdict = calloc(1, sizeof *verification.verdict)};
     enum pyr_err err = verification.verdict ? verify_all(&verification, &error)
-                                            : err_set(&error, PYR_ERR_NO_MEMORY, "no memory");
+                                            : err_set(&error, PYR_ERR_NO_MEMORY, "out of memory");
     status = err != PYR_OK               ? args_fail(command, &error)
              : verification.findings > 0 ? err_exit_status(PYR_ERR_CORRUPT)
                                          : 0;
@@ -241,12 +240,12 @@ static const struct args_option verify_table[] = {
 static const char *const verify_usage[] = {"pyralog log verify [--json] DIR",
                                            "pyralog log verify [--json] DIR OTHER", NULL};
 static const char *const verify_about[] = {
-    "Reads every byte of the store's folder DIR and holds it against its checks: batches, chains,",
-    "digests, indexes, the journal. Each thing that is wrong is told with file and position; then",
-    "the exit status is 3. Nothing may have the store open; nothing is changed.",
-    "With the folder of another replica, OTHER: do the two agree? Each batch that both have must",
-    "be the same, byte for byte, and so must the digests of what was before. One may begin later,",
-    "end earlier, or be compacted. What is not committed yet may differ.",
+    "Verifies the data directory DIR: batch checksums, hash chains, digests, indexes and the",
+    "WAL. Reports each problem with its file and position, and exits with status 3 if there",
+    "are any. The directory must not be in use, and is not modified.",
+    "With OTHER, compares the replicas in two data directories. Batches present in both must",
+    "be identical, as must the digests of earlier data. The logs may start or end at different",
+    "offsets, or be compacted. Uncommitted batches may differ.",
     NULL};
 static const char *const verify_examples[] = {"pyralog log verify ./data",
                                               "pyralog log verify --json ./data",
@@ -254,7 +253,7 @@ static const char *const verify_examples[] = {"pyralog log verify ./data",
 
 const struct args_command log_verify_command = {
     .words = "pyralog log verify",
-    .summary = "check every byte of a store",
+    .summary = "check a data directory for corruption",
     .usage = verify_usage,
     .about = verify_about,
     .options = verify_table,
