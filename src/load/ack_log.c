@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/ack_log - the lines, the table of streams, and the judgement.
- */
 #include "load/ack_log.h"
 
 #include <errno.h>
@@ -21,7 +18,6 @@ enum {
     NUMBERS_A_LINE = 5,
 };
 
-/* Bytes of a file read at once. */
 #define READ_BYTES 65536
 
 #define TITLE "pyralog-load acks 1\n"
@@ -45,7 +41,7 @@ size_t acks_line(const struct ack *ack, char *line)
     return (size_t)bytes;
 }
 
-/* Take a decimal number and the sign behind it off the front of *@line. */
+/* Parse a decimal number that ends with the character @behind, and remove both from *@line. */
 static bool number_take(struct bytes *line, uint8_t behind, uint64_t max, uint64_t *ret_value)
 {
     uint64_t value = 0;
@@ -67,7 +63,7 @@ static bool number_take(struct bytes *line, uint8_t behind, uint64_t max, uint64
     return true;
 }
 
-/* Read one whole line, its end included. */
+/* Parse one line, including its newline. */
 static bool line_parse(struct bytes line, struct ack *ret_ack)
 {
     ASSERT(line.count > 0);
@@ -100,8 +96,9 @@ static enum pyr_err line_add(struct acks *acks, struct pyr_error *reterr)
     }
     struct ack ack;
     if (!line_parse(line, &ack)) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "line %" PRIu64 ": no acknowledgement: '%.*s'",
-                       acks->line_number, (int)line.count - 1, acks->line);
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "line %" PRIu64 ": not a valid acknowledgement: '%.*s'", acks->line_number,
+                       (int)line.count - 1, acks->line);
     }
     enum pyr_err err = acks_add(acks, &ack, reterr);
     if (err != PYR_OK) {
@@ -117,7 +114,7 @@ enum pyr_err acks_feed(struct acks *acks, struct bytes data, struct pyr_error *r
     for (size_t index = 0; index < data.count; index++) {
         if (acks->line_bytes == sizeof acks->line) {
             return err_set(reterr, PYR_ERR_CORRUPT,
-                           "line %" PRIu64 ": too long; is this a file of acknowledgements?",
+                           "line %" PRIu64 ": line too long; was this file written by --ack-file?",
                            acks->line_number + 1);
         }
         acks->line[acks->line_bytes++] = (char)data.data[index];
@@ -199,10 +196,10 @@ static enum pyr_err table_grow(struct acks *acks, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Return the row of a stream, a new one if there is none; NULL if there is no memory. */
+/* Return the entry of a stream, creating it if needed. Return NULL if out of memory. */
 static struct ack_stream *stream_of(struct acks *acks, uint32_t run, uint32_t stream)
 {
-    /* At most half of the slots are taken, so that a search is short and ends. */
+    /* Keep the table at most half full, so that probing is short and terminates. */
     if (acks->row_count * 2 >= acks->slot_count && table_grow(acks, NULL) != PYR_OK) {
         return NULL;
     }
@@ -228,7 +225,7 @@ void acks_deinit(struct acks *acks)
     *acks = (struct acks){.rows = NULL};
 }
 
-/* Add a range to @stream, or make its last one longer. */
+/* Add a range to @stream, or extend its last range. */
 static enum pyr_err range_add(struct ack_stream *stream,
                               const struct ack *ack,
                               struct pyr_error *reterr)
@@ -269,7 +266,7 @@ enum pyr_err acks_add(struct acks *acks, const struct ack *ack, struct pyr_error
     }
     if (ack->sequence != stream->acked_end) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "stream %" PRIu32 " of run %" PRIu32 " goes on at %" PRIu64
+                       "stream %" PRIu32 " of run %" PRIu32 " continues at sequence %" PRIu64
                        ", but was acknowledged up to %" PRIu64,
                        ack->stream, ack->run, ack->sequence, stream->acked_end);
     }
@@ -281,7 +278,7 @@ enum pyr_err acks_add(struct acks *acks, const struct ack *ack, struct pyr_error
     return err;
 }
 
-/* -- Judging -- */
+/* -- Verification -- */
 
 enum pyr_err acks_check(struct acks *acks,
                         const struct load_record *record,
@@ -330,7 +327,7 @@ uint64_t acks_missing(const struct ack_stream *stream, int64_t offset_start)
         return 0;
     }
     uint64_t missing = stream->acked_end - stream->seen_end;
-    /* What was acknowledged below the log's start was deleted since, on purpose. */
+    /* Records before the log start offset were deleted on purpose and are not missing. */
     for (size_t index = 0; index < stream->range_count; index++) {
         const struct ack_range *range = &stream->ranges[index];
         uint64_t first = range->sequence > stream->seen_end ? range->sequence : stream->seen_end;

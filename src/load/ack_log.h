@@ -1,29 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/ack_log - what was acknowledged, kept outside of the process that may be killed.
+ * The acknowledgement log: a record of acknowledged appends that survives a kill of the writer.
  *
- * The writer prints one line for each acknowledged append, after the acknowledgement and before it
- * goes on, with one write() to a pipe or a file, so that a killed process takes at most a line that
- * it had not begun with it:
+ * After each acknowledgement, the writer emits one line with a single write() to a pipe or file:
  *
  *     pyralog-load acks 1
- *     <run> <stream> <sequence of the first record> <records> <offset of the first>
+ *     <run> <stream> <sequence of the first record> <records> <offset of the first record>
  *
- * All numbers decimal. A last line without its end is what a kill left, and does not count. Lines
- * of one stream follow each other without a gap; a line that does not is refused, since then the
- * file is not what it claims to be.
+ * All numbers are decimal. A final line without a newline was cut off by a kill and is ignored. The
+ * lines of a stream must have consecutive sequence numbers.
  *
- * The book of a verification holds, per stream, the acknowledged ranges, and walks along them while
- * the records are read back:
- *
- *     record -> acks_check: next in sequence?  at the offset that was acknowledged?
- *     end    -> acks_missing: every stream has been seen as far as it was acknowledged?
+ * For verification, the lines are loaded as acknowledged ranges per stream. acks_check() checks
+ * each record that is read back against them, and acks_missing() counts the records that never
+ * appeared.
  *
  * Invariants:
- *   ACK-1  A stream passes only if its records came one by one in sequence, each once, each
- *          acknowledged one at its acknowledged offset, and the last acknowledged one came.
+ *   ACK-1  A stream passes only if its records appear once each and in sequence, every acknowledged
+ *          record is at its acknowledged offset, and the last acknowledged record appears.
  *
- * Threads: one owner.   Memory: the heap; ranges that follow each other are one.
+ * Not thread-safe.
  */
 #ifndef LOAD_ACK_LOG_H
 #define LOAD_ACK_LOG_H
@@ -32,85 +27,87 @@
 #include "base/err.h"
 #include "load/record.h"
 
-/* The longest line, with its end. */
+/* The maximum length of a line, including the newline. */
 #define ACKS_LINE_BYTES_MAX 96
 
 /* One acknowledged append. */
 struct ack {
     uint32_t run;
     uint32_t stream;
-    uint64_t sequence; /* Of its first record. */
+    uint64_t sequence; /* Sequence number of the first record. */
     uint64_t count;
-    int64_t offset; /* Of its first record; -1 if only the count is known. */
+    int64_t offset; /* Offset of the first record; -1 if only the count is known. */
 };
 
-/* Records of a stream that were acknowledged at offsets that follow each other. */
+/* Records of one stream that were acknowledged at consecutive offsets. */
 struct ack_range {
     uint64_t sequence;
     uint64_t sequence_end;
     int64_t offset;
 };
 
-/* A stream: what was acknowledged, and what has been seen. */
+/* The acknowledged records of one stream, and how far verification has read it. */
 struct ack_stream {
     uint32_t run;
     uint32_t stream;
-    uint64_t acked_end; /* Records acknowledged. */
+    uint64_t acked_end; /* Number of acknowledged records. */
     uint64_t seen_end;  /* The next sequence expected. */
     bool is_seen;
     struct ack_range *ranges;
     size_t range_count;
     size_t range_room;
-    size_t cursor; /* The range that holds seen_end, or the first behind it. */
+    size_t cursor; /* The range that contains seen_end, or the next one. */
 };
 
-/* All streams, in a hash table. Zeroed it is empty. */
+/* A hash table of all streams. A zeroed struct is an empty table. */
 struct acks {
     struct ack_stream *rows; /* rows[].ranges are owned. */
     size_t row_count;
     uint32_t *slots; /* Index into rows plus 1; 0 is free. */
     size_t slot_count;
-    uint64_t acked; /* Records acknowledged, of all streams. */
-    /* Reading lines that come in pieces. */
+    uint64_t acked; /* Acknowledged records in all streams. */
+    /* The partial line that has been received so far. */
     char line[ACKS_LINE_BYTES_MAX];
     size_t line_bytes;
     uint64_t line_number;
 };
 
-/* What a record turned out to be. */
+/* The result of checking one record. */
 enum acks_verdict {
     ACKS_FINE,
-    ACKS_GAP,       /* Records of the stream before it are missing. */
-    ACKS_REPEATED,  /* It came before: a repetition, or the order is wrong. */
-    ACKS_MISPLACED, /* It was acknowledged at another offset. */
+    ACKS_GAP,       /* Earlier records of its stream are missing. */
+    ACKS_REPEATED,  /* The record is a duplicate or out of order. */
+    ACKS_MISPLACED, /* The record was acknowledged at another offset. */
 };
 
-/** Write the line of @ack to @line, which has ACKS_LINE_BYTES_MAX bytes; return its bytes. */
+/** Format @ack into @line, which holds ACKS_LINE_BYTES_MAX bytes. Return the length. */
 size_t acks_line(const struct ack *ack, char *line);
 
-/** Return the text that begins a file of lines. */
+/** Return the first line of an acknowledgement log. */
 const char *acks_title(void);
 
-/** Free what @acks holds and make it empty. */
+/** Free the memory of @acks and leave it empty. */
 void acks_deinit(struct acks *acks);
 
-/** Add @ack, which follows the stream's last one. PYR_ERR_CORRUPT if it does not,
- * PYR_ERR_NO_MEMORY. */
+/** Add @ack to its stream. Return PYR_ERR_CORRUPT if it does not continue the stream's previous
+ * acknowledgement, or PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err acks_add(struct acks *acks,
                                  const struct ack *ack,
                                  struct pyr_error *reterr);
 
-/** Add the lines in @data, which may begin and end within one. PYR_ERR_CORRUPT names the line. */
+/** Add the lines in @data, which may start or end in the middle of a line. Return PYR_ERR_CORRUPT,
+ * with the line number, if a line is invalid. */
 MUST_CHECK enum pyr_err acks_feed(struct acks *acks, struct bytes data, struct pyr_error *reterr);
 
 /** Add the lines of the file at @path. */
 MUST_CHECK enum pyr_err acks_read(struct acks *acks, const char *path, struct pyr_error *reterr);
 
 /**
- * Note that @record was read at @offset of a log that begins at @offset_start, and judge it.
+ * Check @record, which was read at @offset of a log that starts at @offset_start.
  *
- * A stream may begin late only in a log whose beginning was deleted. *@ret_lost is, for ACKS_GAP,
- * how many are missing, and for ACKS_MISPLACED the acknowledged offset.
+ * A stream may start at a nonzero sequence only if the beginning of the log was deleted.
+ * *@ret_detail is the number of missing records for ACKS_GAP, and the acknowledged offset for
+ * ACKS_MISPLACED.
  */
 MUST_CHECK enum pyr_err acks_check(struct acks *acks,
                                    const struct load_record *record,
@@ -119,8 +116,7 @@ MUST_CHECK enum pyr_err acks_check(struct acks *acks,
                                    enum acks_verdict *ret_verdict,
                                    int64_t *ret_detail);
 
-/** Return the acknowledged records of @stream that lie at or past @offset_start and were not seen.
- */
+/** Return how many acknowledged records of @stream at or after @offset_start were not read. */
 uint64_t acks_missing(const struct ack_stream *stream, int64_t offset_start);
 
 #endif /* LOAD_ACK_LOG_H */

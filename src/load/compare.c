@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/compare - parsing, the table, and the verdict.
- */
 #include "load/compare.h"
 
 #include <cjson/cJSON.h>
@@ -15,7 +12,7 @@
 #include "cli/common/format.h"
 
 enum {
-    KEPT_BYTES_MAX = 1 << 26, /* An hour of seconds takes less than two megabytes. */
+    KEPT_BYTES_MAX = 1 << 26, /* A one-hour run takes less than 2 MB. */
     CHANGE_FAR = 10,
 };
 
@@ -37,7 +34,7 @@ enum pyr_err kept_take(const char *name,
     if (!is_ours || !cJSON_IsNumber(format) || format->valueint != 1 || !has_figures) {
         kept_free(&kept);
         return err_set(reterr, PYR_ERR_INVALID,
-                       "'%s' is no result of a load: keep one with --report=FILE.json", name);
+                       "'%s' is not a pyralog-load result; save one with --report=FILE.json", name);
     }
     *ret_kept = kept;
     return PYR_OK;
@@ -51,7 +48,8 @@ enum pyr_err kept_read(const char *path, struct kept *ret_kept, struct pyr_error
     }
     char *text = NULL;
     size_t room = 0;
-    ssize_t bytes = getdelim(&text, &room, '\0', file); /* All of it: a text has no zero. */
+    /* Reads the whole file, because JSON contains no NUL. */
+    ssize_t bytes = getdelim(&text, &room, '\0', file);
     int error = ferror(file) ? errno : 0;
     (void)fclose(file);
     ASSERT(bytes < 0 || text != NULL);
@@ -75,14 +73,14 @@ void kept_free(struct kept *kept)
 /* -- Figures -- */
 
 enum figure_kind {
-    FIGURE_RATE, /* More is better. */
+    FIGURE_RATE, /* Higher is better. */
     FIGURE_BYTES,
-    FIGURE_TIME, /* Less is better. */
+    FIGURE_TIME, /* Lower is better. */
 };
 
 struct figure {
     const char *name;
-    const char *field; /* Of a role; of its latency for FIGURE_TIME. */
+    const char *field; /* The JSON field; for FIGURE_TIME, inside latency_ns. */
     enum figure_kind kind;
     bool is_judged; /* KPT-1 */
 };
@@ -102,7 +100,7 @@ static const char *const roles[] = {"append", "read"};
 
 #define COUNT_OF(list) (sizeof(list) / sizeof *(list))
 
-/* Return a figure of @role, negative if there is none. */
+/* Return the value of @figure for @role, or a negative number if it is absent. */
 static double figure_value(const struct kept *kept, const char *role, const struct figure *figure)
 {
     const cJSON *tally = cJSON_GetObjectItemCaseSensitive(kept->root, role);
@@ -113,14 +111,13 @@ static double figure_value(const struct kept *kept, const char *role, const stru
     return cJSON_IsNumber(value) && value->valuedouble >= 0 ? value->valuedouble : -1;
 }
 
-/* Return by how many percent @now is more than @before, which is above 0. */
 static double change_percent(double before, double now)
 {
     ASSERT(before > 0);
     return 100 * (now / before - 1);
 }
 
-/* Return the way from @before to @now in words: in percent, or, if it is far, as a factor. */
+/* Format the change from @before to @now as a percentage, or as a factor if it is large. */
 static struct show change_show(double before, double now)
 {
     struct show show;
@@ -152,7 +149,7 @@ static void compare_role(const struct kept *before,
                          FILE *out)
 {
     ASSERT(role != NULL);
-    (void)fprintf(out, "%-12s %16s %16s %10s\n", role, "A", "B", "B to A");
+    (void)fprintf(out, "%-12s %16s %16s %10s\n", role, "A", "B", "CHANGE");
     for (size_t index = 0; index < COUNT_OF(figures); index++) {
         const struct figure *figure = &figures[index];
         double values[] = {figure_value(before, role, figure), figure_value(now, role, figure)};
@@ -169,7 +166,6 @@ static void compare_role(const struct kept *before,
     }
 }
 
-/* Print @value as it was typed, more or less. */
 static void value_put(const cJSON *value, FILE *out)
 {
     char *text = value ? cJSON_PrintUnformatted(value) : NULL;
@@ -178,14 +174,14 @@ static void value_put(const cJSON *value, FILE *out)
     cJSON_free(text);
 }
 
-/* Print those fields of the objects @before and @now, or of the roots, that differ. */
+/* Print the fields that differ between the JSON objects @before and @now. */
 static void differences_put(const cJSON *before, const cJSON *now, FILE *out)
 {
     const cJSON *field = NULL;
     cJSON_ArrayForEach(field, now)
     {
         const cJSON *old = cJSON_GetObjectItemCaseSensitive(before, field->string);
-        /* What older results do not say cannot be told to differ. */
+        /* Skip fields that an older result does not have. */
         if (old && !cJSON_Compare(old, field, true)) {
             (void)fprintf(out, "  %-12s ", field->string);
             value_put(old, out);
@@ -213,7 +209,7 @@ void kept_compare(const struct kept *before, const struct kept *now, FILE *out)
                   text_of_field(before, "started"), now->name, text_of_field(now, "started"));
     differences_put(cJSON_GetObjectItemCaseSensitive(before->root, "options"),
                     cJSON_GetObjectItemCaseSensitive(now->root, "options"), out);
-    static const char *const others[] = {"version", "files", "answered"};
+    static const char *const others[] = {"version", "files", "acknowledged"};
     for (size_t index = 0; index < COUNT_OF(others); index++) {
         const char *old = text_of_field(before, others[index]);
         const char *new = text_of_field(now, others[index]);
@@ -229,10 +225,9 @@ void kept_compare(const struct kept *before, const struct kept *now, FILE *out)
     }
 }
 
-/* -- The verdict -- */
+/* -- Regressions -- */
 
-/* Add the figure to @worse if it is worse in @now by more than @worse_max percent; return whether
- * it is. */
+/* Return whether @figure regressed by more than @worse_max percent, and if so, add it to @worse. */
 static bool figure_judge(const struct kept *before,
                          const struct kept *now,
                          const char *role,

@@ -1,19 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/compare - results that were kept, and one held against the other.
+ * Compares two saved results of pyralog-load: their figures, their options, and what regressed.
  *
- *     before.json --\
- *                    >-- the same figures side by side, what was run differently, what got worse
- *     after.json  --/
- *
- * Only the JSON is looked at, also for a load that has just ended: what can be compared is what was
- * kept, and files of older versions stay good.
+ * The comparison uses only the JSON form, even for a run that has just ended, so files from older
+ * versions remain comparable.
  *
  * Invariants:
- *   KPT-1  Only throughput, p50 and p99 can fail a comparison: what few operations decide differs
- *          from run to run.
- *
- * Threads: the one that calls.   Memory: the heap.
+ *   KPT-1  Only throughput, p50 and p99 can fail a comparison, because higher percentiles vary too
+ *          much between runs.
  */
 #ifndef LOAD_COMPARE_H
 #define LOAD_COMPARE_H
@@ -24,33 +18,34 @@
 
 struct cJSON;
 
-/* One result. */
+/* A parsed result. */
 struct kept {
-    const char *name; /* Of its file, or what stands for it. */
+    const char *name; /* The file name, or a label. */
     char *text;
     struct cJSON *root;
 };
 
-/** Read the file at @path, whose name is kept. Gives: kept_free. PYR_ERR_INVALID: it is no result
- * of a load. */
+/** Read the result file at @path, which must outlive the result. The caller must call kept_free().
+ * Return PYR_ERR_INVALID if the file is not a result of pyralog-load. */
 MUST_CHECK enum pyr_err kept_read(const char *path,
                                   struct kept *ret_kept,
                                   struct pyr_error *reterr);
 
-/** Take @text, the JSON of a result, which is called @name. Gives: kept_free. As kept_read. */
+/** Parse the JSON @text as a result called @name, and take ownership of @text. Otherwise like
+ * kept_read(). */
 MUST_CHECK enum pyr_err kept_take(const char *name,
                                   char *text,
                                   struct kept *ret_kept,
                                   struct pyr_error *reterr);
 
-/** Free what @kept holds; zeroed it is accepted. */
+/** Free the memory of @kept, which may be zeroed. */
 void kept_free(struct kept *kept);
 
-/** Print the figures of @before and @now side by side, and what was run differently. */
+/** Print the figures of @before and @now side by side, and the options that differ. */
 void kept_compare(const struct kept *before, const struct kept *now, FILE *out);
 
-/** Return how many figures are worse in @now by more than @worse_max percent, and name them in
- * @text, which has @text_bytes. */
+/** Return how many figures in @now regressed by more than @worse_max percent, and list them in the
+ * buffer @text. */
 int kept_worse(const struct kept *before,
                const struct kept *now,
                double worse_max,

@@ -1,19 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/crash_demo - the log at work: load, kill -9, recover, verify.
+ * pyralog-load --demo: write to an embedded log, kill -9 the writer, recover, and verify.
  *
  *     parent                                     child
- *     folder, board, pipe, fork ------------->   opens the store, loads
- *     live line from the shared board            each acknowledgement -> a line in the pipe
- *     10 s: kill -9  --------------------------> is gone
- *     reads the pipe to its end
- *     opens the store: recovery
- *     reads everything, holds it against the lines
+ *     create a directory and a pipe, fork ---->  opens the store and appends
+ *     show progress from shared statistics       writes each acknowledgement to the pipe
+ *     after 10 s: kill -9  ------------------->  dies
+ *     drain the pipe
+ *     open the store, which recovers it
+ *     read all records and check them against the acknowledgements
  *
- * The child has no part in the proof: what was acknowledged is what arrived in the parent.
- *
- * Failure modes:   the child fails first -> its error is printed, exit 1
- *                  a signal -> the child is killed, the folder removed, death by that signal
+ * The verification does not trust the child: it uses only the acknowledgements that the parent
+ * received.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -34,10 +32,9 @@
 #include "load/run.h"
 #include "load/workers.h"
 
-/* Folders open at once while removing. */
+/* The most directories that nftw() keeps open. */
 enum { FOLDERS_OPEN_MAX = 16 };
 
-/* What the demonstration holds. */
 struct demo {
     struct load_options options;
     char folder[PATH_BYTES_MAX];
@@ -49,11 +46,11 @@ struct demo {
     struct verify_report verify;
     int signal_fd;
     int pipe_fd;
-    int signal; /* The one that interrupted; 0: none. */
+    int signal; /* The signal that interrupted the demo, or 0. */
     pid_t child;
 };
 
-/* -- The folder -- */
+/* -- The temporary directory -- */
 
 static int entry_remove(const char *path, const struct stat *stat, int kind, struct FTW *place)
 {
@@ -84,8 +81,8 @@ static enum pyr_err folder_make(struct demo *demo, struct pyr_error *reterr)
     }
     if (!mkdtemp(demo->folder)) {
         demo->folder[0] = '\0';
-        return err_set_errno(reterr, errno, "make a folder in '%s' (set TMPDIR to choose another)",
-                             base);
+        return err_set_errno(reterr, errno,
+                             "create a directory in '%s' (set TMPDIR to choose another)", base);
     }
     (void)snprintf(demo->data, sizeof demo->data, "%s/data", demo->folder);
     demo->options.folder = demo->data;
@@ -93,15 +90,15 @@ static enum pyr_err folder_make(struct demo *demo, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* -- The child -- */
+/* -- The child process -- */
 
-/* Load until killed. What goes wrong stands on the board. */
+/* Append until killed. Errors are reported through the shared statistics. */
 _Noreturn static void child_main(struct demo *demo, int ack_fd)
 {
     struct load_crew crew;
     struct pyr_error error;
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL); /* Never outlive the parent. */
-    demo->options.duration_ns = 0;          /* The parent ends it. */
+    demo->options.duration_ns = 0;          /* The parent kills this process. */
     if (crew_open(&demo->options, demo->board, &crew, &error) != PYR_OK) {
         board_fail(demo->board, &error);
         _exit(1);
@@ -110,7 +107,7 @@ _Noreturn static void child_main(struct demo *demo, int ack_fd)
     crew.ack_fd = ack_fd;
     crew_start(&crew);
     crew_join(&crew);
-    _exit(1); /* Only after a failure, which stands on the board. */
+    _exit(1); /* Reached only after a failure, which has been recorded. */
 }
 
 static enum pyr_err child_start(struct demo *demo, struct pyr_error *reterr)
@@ -119,7 +116,8 @@ static enum pyr_err child_start(struct demo *demo, struct pyr_error *reterr)
     if (pipe2(ends, O_CLOEXEC) != 0) {
         return err_set_errno(reterr, errno, "make a pipe");
     }
-    /* A larger pipe keeps the writers from waiting for this process. Without it they just may. */
+    /* A larger pipe keeps the writers from blocking on the parent. Failure to resize is
+     * harmless. */
     (void)fcntl(ends[1], F_SETPIPE_SZ, 1 << 20);
     (void)fflush(stdout);
     demo->child = fork();
@@ -137,7 +135,6 @@ static enum pyr_err child_start(struct demo *demo, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Kill the child, and wait until it is gone. */
 static void child_kill(struct demo *demo)
 {
     if (demo->child <= 0) {
@@ -160,7 +157,7 @@ static void step(const struct demo *demo, const char *name, const char *text)
     }
 }
 
-/* Let the child load for the asked time, then kill it. */
+/* Let the child append for the configured duration, then kill it. */
 static enum pyr_err step_load(struct demo *demo, struct pyr_error *reterr)
 {
     const struct load_watch watch = {
@@ -184,7 +181,7 @@ static enum pyr_err step_load(struct demo *demo, struct pyr_error *reterr)
         return reterr->code;
     }
     if (end == WATCH_END_DONE) {
-        return err_set(reterr, PYR_ERR_FAILED, "the loading process ended by itself");
+        return err_set(reterr, PYR_ERR_FAILED, "the writer process exited before it was killed");
     }
     enum pyr_err err = watch_drain(&watch, reterr);
     board_collect_end(demo->board, demo->result);
@@ -195,7 +192,7 @@ static enum pyr_err step_load(struct demo *demo, struct pyr_error *reterr)
         report_over_time(tally, "  ");
         char text[128];
         (void)snprintf(text, sizeof text,
-                       "process %ld was killed at work, having acknowledged %s records",
+                       "process %ld was killed while appending, after %s records were acknowledged",
                        (long)child, show_count(demo->acks.acked).text);
         step(demo, "kill -9", text);
     }
@@ -215,13 +212,13 @@ static enum pyr_err step_verify(struct demo *demo, struct pyr_error *reterr)
     if (demo->signal || demo->options.is_json) {
         return PYR_OK;
     }
-    step(demo, "recover", "the folder was opened again");
+    step(demo, "recover", "reopened the store");
     report_recovery(&demo->recovery, "  ");
-    step(demo, "verify ", "everything was read back and held against the acknowledgements");
+    step(demo, "verify ", "read all records and checked them against the acknowledgements");
     report_verify(&demo->verify, "  ");
     bool has_passed = verify_has_passed(&demo->verify);
     (void)printf("\n%s\n", has_passed ? "Passed: no acknowledged record was lost."
-                                      : "FAILED: the log did not keep its word.");
+                                      : "FAILED: acknowledged records are missing or wrong.");
     return PYR_OK;
 }
 
@@ -237,7 +234,7 @@ static enum pyr_err demo_run(struct demo *demo, struct pyr_error *reterr)
     }
     if (err == PYR_OK) {
         char text[PATH_BYTES_MAX + 64];
-        (void)snprintf(text, sizeof text, "%s of appends by a process of its own, in %s",
+        (void)snprintf(text, sizeof text, "%s of appends by a child process, in %s",
                        show_duration((uint64_t)demo->options.duration_ns).text, demo->data);
         step(demo, "load   ", text);
         err = child_start(demo, reterr);

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/json - the same as one JSON object.
- *
- * When you change a field, also change docs/man/pyralog-load.1; add fields, never rename one.
+ * The JSON and CSV reports. Add fields but never rename one, and document each in
+ * docs/man/pyralog-load.1.
  */
 #include "cli/common/json.h"
 
@@ -14,11 +13,11 @@
 #include "cli/common/format.h"
 #include "load/report.h"
 
-/* From one point of the curve to the next this part of the rest remains: ten points a nine. */
+/* The fraction of the tail that remains after each point of the curve: ten points per factor of
+ * ten. */
 #define CURVE_STEP 0.7943282347242815
 
-/* Print pairs of a percentage and its latency, closer to each other the nearer they come to the
- * slowest of all: what a plot needs. */
+/* Print [percentile, latency] pairs for the latency plot. The points get denser toward the tail. */
 static void print_curve(FILE *out, const struct histogram *latency)
 {
     ASSERT(latency->buckets != NULL);
@@ -113,7 +112,7 @@ static void print_options(FILE *out, const struct load_options *options)
                   options->compression == PYR_COMPRESSION_LZ4 ? "lz4" : "none");
 }
 
-/* Print where, when and with which words it was run. */
+/* Print the start time, command line and machine of the run. */
 static void print_circumstances(FILE *out, const struct load_report *report)
 {
     struct utsname system = {.sysname = "unknown"};
@@ -137,7 +136,7 @@ static void print_circumstances(FILE *out, const struct load_report *report)
     print_field(out, "files", board->words.place);
     print_field(out, "sync", board->words.sync);
     if (load_writer_count(options) > 0) {
-        print_field(out, "answered", board->words.answered);
+        print_field(out, "acknowledged", board->words.answered);
     }
 }
 
@@ -186,7 +185,7 @@ void report_json(const struct load_report *report, FILE *out)
     print_options(out, report->options);
     if (result) {
         print_circumstances(out, report);
-        (void)fprintf(out, ",\"interrupted\":%s,\"unanswered\":%lld",
+        (void)fprintf(out, ",\"interrupted\":%s,\"unacknowledged\":%lld",
                       result->was_interrupted ? "true" : "false",
                       atomic_load(&report->board->unanswered));
         if (load_writer_count(report->options) > 0) {

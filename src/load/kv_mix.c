@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/kv_mix - the mixes, and a distribution in which few keys are wanted most.
- */
 #include "load/kv_mix.h"
 
 #include <math.h>
@@ -10,18 +7,17 @@
 
 #define THETA 0.99
 
-/* Of more keys than so many the sum is an integral. */
+/* Beyond this many keys, the sum is approximated by an integral. */
 enum { SUMMED_MAX = 10000 };
 
 const struct load_mix load_mixes[] = {
-    {"a", {50, 50, 0, 0, 0}, false},      /* Sessions: as many writes as reads. */
-    {"b", {95, 5, 0, 0, 0}, false},       /* Tags: mostly reads. */
-    {"c", {100, 0, 0, 0, 0}, false},      /* Profiles: reads alone. */
-    {"d", {95, 0, 5, 0, 0}, true},        /* News: the newest is read most. */
-    {"e", {0, 0, 5, 95, 0}, false},       /* Threads of messages: short ranges. */
-    {"f", {50, 0, 0, 0, 50}, false},      /* Records that are read, changed and written back. */
-    {"mixed", {50, 25, 0, 25, 0}, false}, /* All of it. */
-    {NULL, {0}, false},
+    {"a", {50, 50, 0, 0, 0}, false}, /* Update heavy. */
+    {"b", {95, 5, 0, 0, 0}, false},  /* Read mostly. */
+    {"c", {100, 0, 0, 0, 0}, false}, /* Read only. */
+    {"d", {95, 0, 5, 0, 0}, true},   /* Read latest. */
+    {"e", {0, 0, 5, 95, 0}, false},  /* Short ranges. */
+    {"f", {50, 0, 0, 0, 50}, false}, /* Read-modify-write. */
+    {"mixed", {50, 25, 0, 25, 0}, false}, {NULL, {0}, false},
 };
 
 /* Return the sum of 1/n^THETA for n from 1 to @count. */
@@ -61,7 +57,7 @@ enum load_act load_draw_act(struct load_draw *draw)
     return (enum load_act)act;
 }
 
-/* Return a rank from 0 on, the lower the more often. */
+/* Return a random rank, starting at 0. With the Zipf distribution, low ranks are more likely. */
 static uint64_t rank_of(struct load_draw *draw)
 {
     if (draw->skew == LOAD_SKEW_UNIFORM) {
@@ -89,8 +85,10 @@ uint64_t load_draw_key(struct load_draw *draw, uint64_t keys)
 void load_key_put(uint64_t number, char out[LOAD_KEY_BYTES])
 {
     static const char digits[] = "0123456789abcdef";
-    uint64_t scattered = (number + 1) * UINT64_C(0x9e3779b97f4a7c15); /* Odd: no two alike. */
-    ASSERT_STATIC(LOAD_KEY_BYTES == 2 * sizeof scattered, "a key is its number");
+    /* An odd multiplier keeps keys distinct. */
+    uint64_t scattered = (number + 1) * UINT64_C(0x9e3779b97f4a7c15);
+    ASSERT_STATIC(LOAD_KEY_BYTES == 2 * sizeof scattered,
+                  "a key is a 64-bit number in hexadecimal");
     for (int index = LOAD_KEY_BYTES - 1; index >= 0; index--) {
         out[index] = digits[scattered & 15];
         scattered >>= 4;

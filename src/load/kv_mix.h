@@ -1,34 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/kv_mix - what is done to a table, and to which of its keys.
+ * Operation mixes and key distributions for table workloads.
  *
- * The mixes are those of YCSB, which other stores are measured with, and one more. Keys are numbers
- * from 0 on, scattered over the order of the table by a bijection, so that those which are asked
- * for most do not lie side by side.
+ * The mixes are YCSB's workloads A to F, plus "mixed". Keys are numbered from 0 and scrambled by a
+ * bijection, so that hot keys are not adjacent in key order. Each thread has its own struct
+ * load_draw.
  *
- * Threads: each has its own struct load_draw; the rest is constant.
- * Reference: B. Cooper et al., "Benchmarking cloud serving systems with YCSB", 2010; J. Gray et
- * al., "Quickly generating billion-record synthetic databases", 1994, for the distribution.
+ * References: B. Cooper et al., "Benchmarking cloud serving systems with YCSB", 2010; J. Gray et
+ * al., "Quickly generating billion-record synthetic databases", 1994.
  */
 #ifndef LOAD_KV_MIX_H
 #define LOAD_KV_MIX_H
 
 #include "base/prng.h"
 
-/* What can be done. */
 enum load_act {
     LOAD_ACT_GET,
-    LOAD_ACT_PUT,    /* Of a key that is there. */
-    LOAD_ACT_INSERT, /* Of a new one. */
+    LOAD_ACT_PUT,    /* Overwrite an existing key. */
+    LOAD_ACT_INSERT, /* Add a new key. */
     LOAD_ACT_SCAN,   /* Up to LOAD_SCAN_MAX keys. */
-    LOAD_ACT_CHANGE, /* A get and a put that depends on it, in a transaction. */
+    LOAD_ACT_CHANGE, /* A read-modify-write transaction. */
     LOAD_ACT_COUNT,
 };
 
-/* Which keys are asked for. */
+/* The key distribution. */
 enum load_skew {
-    LOAD_SKEW_ZIPF,    /* The n-th most wanted one 1/n^0.99 times as often as the first. */
-    LOAD_SKEW_UNIFORM, /* All alike. */
+    LOAD_SKEW_ZIPF, /* The key of rank n is chosen with weight 1/n^0.99. */
+    LOAD_SKEW_UNIFORM,
     LOAD_SKEW_COUNT,
 };
 
@@ -36,33 +34,33 @@ enum { LOAD_SCAN_MAX = 100, LOAD_KEY_BYTES = 16 };
 
 struct load_mix {
     const char *name;
-    uint8_t percent[LOAD_ACT_COUNT]; /* 100 together. */
-    bool is_latest;                  /* The newest keys are those which are wanted most. */
+    uint8_t percent[LOAD_ACT_COUNT]; /* Sums to 100. */
+    bool is_latest;                  /* The newest keys are the hottest. */
 };
 
-/* Draws of one thread. */
+/* One thread's generator of operations and keys. */
 struct load_draw {
     const struct load_mix *mix;
     struct prng prng;
     enum load_skew skew;
-    uint64_t keys; /* There were so many when the draws began. */
-    double zeta;   /* What all are wanted together, */
-    double eta;    /* and what follows from it. */
+    uint64_t keys; /* The initial number of keys. */
+    double zeta;   /* The sum of all Zipf weights. */
+    double eta;    /* A constant derived from zeta; see Gray et al. */
 };
 
-/** The mixes; the last has no name. */
+/** All mixes, terminated by an entry without a name. */
 extern const struct load_mix load_mixes[];
 
-/** Return draws over @keys, at least 2, with @seed. */
+/** Return a generator over @keys keys (at least 2). */
 struct load_draw load_draw_of(const struct load_mix *mix,
                               enum load_skew skew,
                               uint64_t keys,
                               uint64_t seed);
 
-/** Return what is to be done next. */
+/** Return the next operation. */
 enum load_act load_draw_act(struct load_draw *draw);
 
-/** Return the number of a key, of @keys that are there by now. */
+/** Return the number of the next key to use, given that the table now has @keys keys. */
 uint64_t load_draw_key(struct load_draw *draw, uint64_t keys);
 
 /** Write the key of @number to @out. */

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/kv_workload - threads that read and write a table, each operation measured by itself.
- *
- * The table is filled first, or taken as it is if a run before has left as many keys. Writers and
- * readers are the same threads: each draws what it does next from the mix.
+ * The table is filled first, unless an earlier run left enough keys. Each thread then picks random
+ * operations from the mix and measures the latency of each.
  */
 #include "load/kv_workload.h"
 
@@ -32,23 +30,22 @@ struct load_field {
     struct pyr_store *store;
     struct pyr_kv *kv;
     const uint8_t *filler;
-    atomic_uint_fast64_t keys; /* Numbers that were given to keys. */
+    atomic_uint_fast64_t keys; /* The number of keys created so far. */
     uint64_t stop_ns;
     atomic_bool has_failed;
-    bool is_cache; /* What is not found is put. */
+    bool is_cache; /* A miss inserts the key. */
 };
 
-/* A thread. */
 struct worker {
     struct load_field *field;
     struct pyr_kv_reader *reader;
     struct load_draw draw;
     pthread_t thread;
     bool is_started;
-    uint64_t scanned; /* Keys. */
+    uint64_t scanned; /* Keys returned by scans. */
     struct histogram latencies[LOAD_ACT_COUNT];
-    enum pyr_err err;       /* What ended it early, */
-    struct pyr_error error; /* in words. */
+    enum pyr_err err; /* The error that stopped the thread. */
+    struct pyr_error error;
 };
 
 static uint64_t now_ns(void)
@@ -59,7 +56,7 @@ static uint64_t now_ns(void)
     return (uint64_t)now.tv_sec * NS_A_SECOND + (uint64_t)now.tv_nsec;
 }
 
-/* Return the change that gives the key of @number, written to @key, a value. */
+/* Return a write of a random value to key @number. The key's bytes are stored in @key. */
 static struct pyr_kv_write write_of(const struct load_field *field,
                                     struct prng *prng,
                                     uint64_t number,
@@ -75,7 +72,7 @@ static struct pyr_kv_write write_of(const struct load_field *field,
 
 /* -- Filling -- */
 
-/* What is put at once. */
+/* One batch of the initial fill. */
 struct filling {
     char keys[FILL_BATCH][LOAD_KEY_BYTES];
     struct pyr_kv_write writes[FILL_BATCH];
@@ -107,7 +104,7 @@ static enum pyr_err fill(struct load_field *field, struct pyr_error *reterr)
     return err;
 }
 
-/* -- Working -- */
+/* -- The workload -- */
 
 static void scan(struct worker *worker, uint64_t number)
 {
@@ -123,7 +120,7 @@ static void scan(struct worker *worker, uint64_t number)
     }
 }
 
-/* Write back what stands at the key of @arg, with its first byte one higher. */
+/* Transaction body: increment the first byte of the value at key @arg. */
 static bool change(struct pyr_kv_txn *txn, void *arg)
 {
     struct pyr_kv_entry entry;
@@ -192,7 +189,7 @@ static void *work(void *arg)
     return NULL;
 }
 
-/* Let all @workers work until the time is over. */
+/* Run all @workers for the configured duration. */
 static enum pyr_err run(struct load_field *field, struct worker *workers, struct pyr_error *reterr)
 {
     const struct load_options *options = field->options;
@@ -250,7 +247,7 @@ static void print_act(const struct load_options *options,
     }
 }
 
-/* Say how often a cache had what was asked for. */
+/* Print the hit rate if the table is a cache. */
 static void print_hits(const struct load_field *field)
 {
     ASSERT(field->kv);
@@ -262,8 +259,7 @@ static void print_hits(const struct load_field *field)
         printf(",\"hits\":%" PRIu64 ",\"misses\":%" PRIu64 ",\"evicted\":%" PRIu64, stat.hits,
                stat.misses, stat.keys_evicted);
     } else if (field->is_cache) {
-        printf("\nfound %.1f %% of what was asked for, with %s keys\n", found,
-               show_count(stat.keys).text);
+        printf("\ncache hit rate %.1f %%, with %s keys\n", found, show_count(stat.keys).text);
     }
 }
 
@@ -289,7 +285,7 @@ static void print(const struct load_field *field, struct worker *workers)
                load_mixes[options->table - 1].name, show_count(atomic_load(&field->keys)).text,
                skews[options->skew], options->threads, options->threads == 1 ? "" : "s",
                show_count((uint64_t)rate).text);
-        printf("%-7s %13s %10s %10s %10s %10s\n", "", "a second", "p50", "p99", "p99.9", "max");
+        printf("%-7s %13s %10s %10s %10s %10s\n", "", "ops/s", "p50", "p99", "p99.9", "max");
     }
     for (int act = 0; act < LOAD_ACT_COUNT; act++) {
         if (workers[0].latencies[act].count > 0) {

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/main - pyralog-load: load a log, measure it, and prove that it kept what it acknowledged.
- *
- * A store is reached through include/pyralog.h alone, as a user's program would.
+ * pyralog-load: generates load on a log, measures it, and verifies that acknowledged records were
+ * kept. It uses an embedded store only through the public API.
  */
 #include "base/assert.h"
 #include "cli/common/completion.h"

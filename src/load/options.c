@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/options - the table of pyralog-load, and what follows from it.
- */
 #include "load/options.h"
 
 #include <inttypes.h>
@@ -31,7 +28,7 @@ enum {
 #define DURATION_NS     (INT64_C(10000) * NS_PER_MS)
 #define TIMEOUT_MAX_NS  (INT64_C(3600000) * NS_PER_MS)
 
-/* Behind the modes stand other words for them, those of `pyralog produce` and `pyralog consume`. */
+/* "produce" and "consume" are aliases of the first two modes. */
 static const char *const mode_names[] = {"append", "read", "mixed", "produce", "consume"};
 static const char *const table_names[] = {"none", "a", "b", "c", "d", "e", "f", "mixed"};
 static const char *const skew_names[] = {"zipf", "uniform"};
@@ -45,126 +42,123 @@ static const char *const level_names[] = {"leader", "local", "quorum"};
 #define NAMES(list) .names = (list), .name_count = sizeof(list) / sizeof *(list)
 
 static const struct args_option load_table[] = {
-    {"embedded", "DIR", NULL, "folder of the store, made if it is missing", ARGS_TEXT,
-     FIELD(folder)},
+    {"embedded", "DIR", NULL, "use an embedded store in this directory, creating it if needed",
+     ARGS_TEXT, FIELD(folder)},
     {"cluster", "ADDRESS", NULL,
-     "a node of a cluster, host:port, or several with commas: load a topic of it, made if it is "
-     "missing",
+     "use a cluster, given as comma-separated host:port addresses; the topic is created if needed",
      ARGS_TEXT, FIELD(cluster)},
     {"demo", NULL, NULL,
-     "load a log in a temporary folder for 10 s in a process of its own, kill that with -9, "
-     "recover, and verify that everything acknowledged is there",
+     "append to a temporary log for 10 s, kill -9 the writer, recover, and verify that no "
+     "acknowledged record was lost",
      ARGS_FLAG, FIELD(is_demo)},
     {"mode", "MODE", "append",
-     "append (or produce), read (or consume), or mixed: --threads append while --readers wait for "
-     "what they append",
-     ARGS_CHOICE, FIELD(mode), NAMES(mode_names), .heading = "How it is loaded:"},
+     "append (or produce), read (or consume), or mixed, in which --threads append while --readers "
+     "follow the log",
+     ARGS_CHOICE, FIELD(mode), NAMES(mode_names), .heading = "Workload:"},
     {"size", "SIZES", "100B",
-     "bytes of a record's value, 32B or more: 100B for all, 100B..4KiB for any between, "
-     "100B:90,64KiB:10 for nine of ten and one of ten",
+     "value size, at least 32B: fixed (100B), a range (100B..4KiB), or weighted (100B:90,64KiB:10)",
      ARGS_TEXT, FIELD(sizes_text)},
     {"batch", "RECORDS", NULL,
-     "records of one append, which is one measured operation; when reading, of one measured "
-     "operation (default: 1; 1000 when reading sequentially)",
+     "records per append or read; latency is measured per batch (default: 1, or 1000 for "
+     "sequential reads)",
      ARGS_NUMBER, FIELD(batch), .range = {1, BATCH_MAX}},
-    {"threads", "N", NULL, "threads that append, or read (default: 1; 16 with --demo)", ARGS_NUMBER,
-     FIELD(threads), .range = {1, THREADS_MAX}},
-    {"readers", "N", "1", "mixed: threads that read", ARGS_NUMBER, FIELD(readers),
+    {"threads", "N", NULL, "number of threads that append or read (default: 1, or 16 with --demo)",
+     ARGS_NUMBER, FIELD(threads), .range = {1, THREADS_MAX}},
+    {"readers", "N", "1", "number of reader threads in mixed mode", ARGS_NUMBER, FIELD(readers),
      .range = {1, THREADS_MAX}},
-    {"async", "N", "0",
-     "appends that a thread may have outstanding; 0: it waits for each before the next",
+    {"async", "N", "0", "appends in flight per thread; 0 waits for each acknowledgement",
      ARGS_NUMBER, FIELD(async_max), .range = {0, 65536}},
     {"rate", "RECORDS", NULL,
-     "records a second, of all threads together; latency counts from when each append was due "
-     "(default: as fast as it goes)",
+     "total records per second; latency is measured from each append's scheduled time (default: "
+     "unlimited)",
      ARGS_NUMBER, FIELD(rate), .range = {1, 1000000000}},
     {"duration", "TIME", NULL,
-     "how long, without the warm-up (default: 10s, or without limit if --count is given; reading "
-     "sequentially: once through the log)",
+     "length of the run, excluding the warm-up (default: 10s; unlimited with --count; one pass for "
+     "sequential reads)",
      ARGS_DURATION, FIELD(duration_ns), .range = {1, DURATION_MAX_NS}},
-    {"count", "RECORDS", NULL, "how many records, of all threads together", ARGS_NUMBER,
-     FIELD(count), .range = {1, INT64_MAX}},
-    {"warmup", "TIME", "0s", "time before anything is counted", ARGS_DURATION, FIELD(warmup_ns),
+    {"count", "RECORDS", NULL, "stop after this many records in total", ARGS_NUMBER, FIELD(count),
+     .range = {1, INT64_MAX}},
+    {"warmup", "TIME", "0s", "run for this long before measuring", ARGS_DURATION, FIELD(warmup_ns),
      .range = {0, DURATION_MAX_NS}},
-    {"order", "ORDER", "sequential", "reading: sequential or random", ARGS_CHOICE, FIELD(order),
+    {"order", "ORDER", "sequential", "read order: sequential or random", ARGS_CHOICE, FIELD(order),
      NAMES(order_names)},
-    {"keys", "N", "0", "give each record one of N keys; 0: none", ARGS_NUMBER, FIELD(keys),
-     .range = {0, UINT32_MAX}},
+    {"keys", "N", "0", "give each record one of N keys; 0 writes records without keys", ARGS_NUMBER,
+     FIELD(keys), .range = {0, UINT32_MAX}},
     {"partitions", "N", NULL,
-     "logs of the store, or of the topic; each thread goes round (default: 1; all of a topic that "
-     "is there)",
+     "number of partitions, which each thread uses in turn (default: 1, or all partitions of an "
+     "existing topic)",
      ARGS_NUMBER, FIELD(partitions), .range = {1, PARTITIONS_MAX}},
-    {"topic", "NAME", "load", "name of the topic, or of the logs", ARGS_TEXT, FIELD(topic)},
+    {"topic", "NAME", "load", "name of the topic", ARGS_TEXT, FIELD(topic)},
     {"sync", "POLICY", NULL,
-     "what an acknowledgement means: always (on stable storage), batch:5ms (in memory, on stable "
-     "storage that much later), os (in memory, with the kernel within 1 ms), os-now (with the "
-     "kernel) (default: always; what a topic has that is there)",
+     "sync policy: always (fsync before acknowledging), batch:5ms (fsync within that time), os "
+     "(write to the kernel within 1 ms), or os-now (write to the kernel before acknowledging) "
+     "(default: always, or the policy of an existing topic)",
      ARGS_TEXT, FIELD(sync_text)},
     {"compression", "NAME", "none",
-     "how batches are packed: none or lz4, where that saves an eighth or more", ARGS_CHOICE,
-     FIELD(compression), NAMES(compression_names)},
-    {"seed", "N", "1", "seed of keys, sizes, filler and random offsets", ARGS_NUMBER, FIELD(seed),
-     .range = {0, INT64_MAX}},
+     "batch compression: none or lz4; a batch is compressed only if that saves at least an eighth",
+     ARGS_CHOICE, FIELD(compression), NAMES(compression_names)},
+    {"seed", "N", "1", "random seed for keys, sizes, values and read offsets", ARGS_NUMBER,
+     FIELD(seed), .range = {0, INT64_MAX}},
     {"acks", "ACKS", "all",
-     "what an append waits for: all (it is committed), leader (which has it in memory), or none",
+     "acknowledgement to wait for: all (the write quorum), leader (in the leader's memory), or "
+     "none",
      ARGS_CHOICE, FIELD(acks), NAMES(acks_names), .heading = "With --cluster:"},
     {"level", "LEVEL", "leader",
-     "what is read: leader (all that is committed), quorum (the same, and a quorum was asked), or "
-     "local (what the node knows of, which may lag)",
+     "read level: leader (committed records), quorum (confirmed by a read quorum), or local (any "
+     "replica; may lag)",
      ARGS_CHOICE, FIELD(level), NAMES(level_names)},
-    {"timeout", "TIME", "30s", "how long an append may take before the load gives up",
-     ARGS_DURATION, FIELD(timeout_ns), .range = {NS_PER_MS, TIMEOUT_MAX_NS}},
+    {"timeout", "TIME", "30s", "fail if an append takes longer than this", ARGS_DURATION,
+     FIELD(timeout_ns), .range = {NS_PER_MS, TIMEOUT_MAX_NS}},
     {"table", "MIX", "none",
-     "load a table instead of a log, which keeps --keys keys (default: 1000000): a (half of it "
-     "reads, half writes), b (95% reads), c (reads), d (95% reads, mostly of what is new), e (95% "
-     "scans), f (half reads, half transactions), as YCSB has them; or mixed (50% reads, 25% "
-     "writes, "
-     "25% scans)",
-     ARGS_CHOICE, FIELD(table), NAMES(table_names), .heading = "A table, with --embedded:"},
-    {"skew", "NAME", "zipf", "which keys are wanted: zipf (few of them mostly) or uniform",
-     ARGS_CHOICE, FIELD(skew), NAMES(skew_names)},
+     "run a YCSB workload on a table of --keys keys (default: 1000000): a (50% reads, 50% writes), "
+     "b (95% reads), c (only reads), d (95% reads, mostly of new keys), e (95% scans), f (50% "
+     "reads, 50% transactions), or mixed (50% reads, 25% writes, 25% scans)",
+     ARGS_CHOICE, FIELD(table), NAMES(table_names), .heading = "Table workloads, with --embedded:"},
+    {"skew", "NAME", "zipf", "key distribution: zipf (a few hot keys) or uniform", ARGS_CHOICE,
+     FIELD(skew), NAMES(skew_names)},
     {"preset", "FILE", NULL,
-     "options of the store and the table, such as configs/tables/cache.json", ARGS_TEXT,
+     "read store and table options from a file such as configs/tables/cache.json", ARGS_TEXT,
      FIELD(preset)},
-    {"backend", "NAME", "auto", "how files are written: auto, posix or uring", ARGS_CHOICE,
-     FIELD(backend), NAMES(backend_names), .heading = "With --embedded or --demo:"},
-    {"segment-bytes", "BYTES", NULL, "bytes of a segment file (default: the library's)", ARGS_BYTES,
+    {"backend", "NAME", "auto", "I/O backend: auto, posix or uring", ARGS_CHOICE, FIELD(backend),
+     NAMES(backend_names), .heading = "With --embedded or --demo:"},
+    {"segment-bytes", "BYTES", NULL, "size of a segment file (default: the library's)", ARGS_BYTES,
      FIELD(segment_bytes), .range = {1, INT64_MAX}},
-    {"wal-file-bytes", "BYTES", NULL, "bytes of a journal file (default: the library's)",
-     ARGS_BYTES, FIELD(wal_file_bytes), .range = {WAL_FILE_BYTES_MIN, WAL_FILE_BYTES_MAX}},
-    {"wal-files", "N", NULL, "the most journal files (default: the library's)", ARGS_NUMBER,
+    {"wal-file-bytes", "BYTES", NULL, "size of a WAL file (default: the library's)", ARGS_BYTES,
+     FIELD(wal_file_bytes), .range = {WAL_FILE_BYTES_MIN, WAL_FILE_BYTES_MAX}},
+    {"wal-files", "N", NULL, "maximum number of WAL files (default: the library's)", ARGS_NUMBER,
      FIELD(wal_files), .range = {WAL_FILES_MIN, WAL_FILES_MAX}},
     {"shards", "N", "0",
-     "journals of the store; another number than it has changes that first; 0: what it has",
+     "number of shards, each with its own WAL; a different number reshards the store first; 0 "
+     "keeps the current number",
      ARGS_NUMBER, FIELD(shards), .range = {0, STORE_SHARDS_MAX}},
-    {"cache-bytes", "BYTES", NULL, "bytes of the write cache (default: the library's)", ARGS_BYTES,
+    {"cache-bytes", "BYTES", NULL, "size of the write cache (default: the library's)", ARGS_BYTES,
      FIELD(cache_bytes), .range = {1, INT64_MAX}},
-    {"no-cache", NULL, NULL, "every append goes to its segment at once", ARGS_FLAG,
+    {"no-cache", NULL, NULL,
+     "disable the write cache and write each append to its segment immediately", ARGS_FLAG,
      FIELD(without_cache)},
-    {"mmap", NULL, NULL, "read through mappings", ARGS_FLAG, FIELD(use_mmap)},
+    {"mmap", NULL, NULL, "read segments through memory mappings", ARGS_FLAG, FIELD(use_mmap)},
     {"verify", NULL, NULL,
-     "then read everything back: nothing acknowledged may be missing, repeated, out of order or "
-     "changed",
-     ARGS_FLAG, FIELD(must_verify), .heading = "The proof:"},
-    {"ack-file", "FILE", NULL,
-     "write a line for each acknowledged append to FILE (added at its end; may be a pipe)",
+     "afterward, read all records and check that none is missing, duplicated, reordered or corrupt",
+     ARGS_FLAG, FIELD(must_verify), .heading = "Verification:"},
+    {"ack-file", "FILE", NULL, "append a line to FILE (or a pipe) for each acknowledged append",
      ARGS_TEXT, FIELD(ack_file)},
-    {"verify-against", "FILE", NULL, "only verify, against the lines that --ack-file wrote",
-     ARGS_TEXT, FIELD(verify_against)},
+    {"verify-against", "FILE", NULL,
+     "generate no load; verify the log against a file written by --ack-file", ARGS_TEXT,
+     FIELD(verify_against)},
     {"report", "FILE", NULL,
-     "write the results to FILE, too: a page with plots if it ends in .html, one JSON object in "
-     ".json, a line a second in .csv; may stand several times",
-     ARGS_LIST, FIELD(reports), .heading = "The results:"},
-    {"json", NULL, NULL, "print one JSON object, as pyralog-load(1) describes it", ARGS_FLAG,
+     "also write the results to FILE: .html (with plots), .json, or .csv (one row per second); can "
+     "be repeated",
+     ARGS_LIST, FIELD(reports), .heading = "Results:"},
+    {"json", NULL, NULL, "print the results as one JSON object; see pyralog-load(1)", ARGS_FLAG,
      FIELD(is_json)},
-    {"quiet", NULL, NULL, "no live line on a terminal", ARGS_FLAG, FIELD(is_quiet)},
-    {"compare", NULL, NULL, "load nothing; hold the second of two kept results against the first",
-     ARGS_FLAG, FIELD(is_compare)},
-    {"baseline", "FILE", NULL, "hold this load's result against a kept one", ARGS_TEXT,
+    {"quiet", NULL, NULL, "do not show the progress line", ARGS_FLAG, FIELD(is_quiet)},
+    {"compare", NULL, NULL, "generate no load; compare two saved JSON results", ARGS_FLAG,
+     FIELD(is_compare)},
+    {"baseline", "FILE", NULL, "compare this run with a saved JSON result", ARGS_TEXT,
      FIELD(baseline)},
     {"fail-over", "PERCENT", NULL,
-     "with --compare or --baseline: end with status 4 if throughput, p50 or p99 is worse by more, "
-     "such as 10%",
+     "with --compare or --baseline: exit with status 4 if throughput, p50 or p99 regressed by more "
+     "than this, such as 10%",
      ARGS_TEXT, FIELD(fail_over)},
 };
 
@@ -179,9 +173,9 @@ static const char *const load_usage[] = {
 };
 
 static const char *const load_about[] = {
-    "Latency is that of one append (with --batch, of the batch) until it is acknowledged,",
-    "in mixed mode also from the append to its arrival at a reader. Sizes are written 100B,",
-    "64KiB, 1MiB; times 500us, 5ms, 10s, 1m.",
+    "Latency is the time from an append (with --batch, a batch) to its acknowledgement.",
+    "Mixed mode also reports end-to-end latency, from the append to a reader. Write sizes as",
+    "100B, 64KiB or 1MiB, and times as 500us, 5ms, 10s or 1m.",
     NULL,
 };
 
@@ -196,17 +190,18 @@ static const char *const load_examples[] = {
 };
 
 static const char *const load_statuses[] = {
-    "0  done; with a verification: it passed",
-    "1  failed, or interrupted",
-    "2  wrong usage",
-    "3  corrupt data, or a verification that did not pass",
-    "4  worse by more than --fail-over",
+    "0  success",
+    "1  the run failed or was interrupted",
+    "2  invalid arguments",
+    "3  corrupt data, or the verification failed",
+    "4  a regression of more than --fail-over",
     NULL,
 };
 
 static const struct args_command load_program = {
     .words = "pyralog-load",
-    .summary = "load a log, embedded or of a cluster, measure it, and verify what it kept",
+    .summary =
+        "benchmark a cluster or an embedded log, and verify that it keeps acknowledged records",
     .usage = load_usage,
     .about = load_about,
     .options = load_table,
@@ -220,10 +215,11 @@ static const struct args_command load_program = {
 const struct args_command *load_command(void)
 {
     ASSERT_STATIC(sizeof mode_names / sizeof *mode_names == LOAD_MODE_COUNT + 2,
-                  "a name a mode, and two more");
-    ASSERT_STATIC(sizeof skew_names / sizeof *skew_names == LOAD_SKEW_COUNT, "a name a skew");
+                  "one name per mode, and two aliases");
+    ASSERT_STATIC(sizeof skew_names / sizeof *skew_names == LOAD_SKEW_COUNT,
+                  "one name per distribution");
     ASSERT_STATIC(sizeof order_names / sizeof *order_names == LOAD_ORDER_RANDOM + 1,
-                  "a name an order");
+                  "one name per read order");
     return &load_program;
 }
 
@@ -233,7 +229,7 @@ const char *load_mode_name(const struct load_options *options)
     return mode_names[options->mode];
 }
 
-/* Read the policy: always, batch, batch:TIME, os, os-now. */
+/* Parse --sync: always, batch, batch:TIME, os or os-now. */
 static enum pyr_err sync_settle(struct load_options *options, struct pyr_error *reterr)
 {
     const char *text = options->sync_text ? options->sync_text : "always";
@@ -251,7 +247,7 @@ static enum pyr_err sync_settle(struct load_options *options, struct pyr_error *
     }
     if (strncmp(text, "batch", 5) != 0 || (text[5] != '\0' && text[5] != ':')) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--sync: '%s' is none of always, batch:TIME, os, os-now", text);
+                       "--sync: invalid policy '%s'; use always, batch:TIME, os or os-now", text);
     }
     options->sync = PYR_SYNC_BATCH;
     if (text[5] == '\0') {
@@ -268,7 +264,7 @@ static enum pyr_err sync_settle(struct load_options *options, struct pyr_error *
     return PYR_OK;
 }
 
-/* Return whether @options say something that only a store in this process can do. */
+/* Return whether @options include one that applies only to an embedded store. */
 static bool has_files(const struct load_options *options)
 {
     int64_t sizes = options->segment_bytes | options->wal_file_bytes | options->wal_files |
@@ -278,36 +274,35 @@ static bool has_files(const struct load_options *options)
            options->use_mmap || sizes > 0;
 }
 
-/* Refuse what the demonstration has no use for, and a load without a place. */
+/* Check that exactly one target is given, and that the other options apply to it. */
 static enum pyr_err place_agree(const struct load_options *options, struct pyr_error *reterr)
 {
     ASSERT(options->topic != NULL);
 
     if (options->is_demo && options->folder) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--demo uses a temporary folder of its own: leave --embedded out");
+                       "--demo uses its own temporary directory; remove --embedded");
     }
     bool is_other = options->verify_against || options->ack_file || options->count > 0 ||
                     options->mode != LOAD_MODE_APPEND;
     if (options->is_demo && is_other) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "--demo appends and verifies: leave --mode, --count, --ack-file and "
-                       "--verify-against out");
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "--demo cannot be combined with --mode, --count, --ack-file or --verify-against");
     }
     if (!options->is_demo && !options->folder && !options->cluster) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--embedded=DIR or --cluster=ADDRESS is missing (or --demo); pyralog-load "
-                       "--help explains");
+                       "no target given: use --cluster=ADDRESS, --embedded=DIR or --demo (see "
+                       "pyralog-load --help)");
     }
     if (options->cluster && has_files(options)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--cluster: its nodes know how they keep files: leave --embedded, --demo, "
-                       "--backend and what concerns files out");
+                       "--cluster cannot be combined with --embedded, --demo or storage options "
+                       "such as --backend; those are set in the nodes' configuration");
     }
     if (options->cluster && options->sync_text && strncmp(options->sync_text, "os", 2) == 0) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--sync: replicas sync for their readers in any case: a topic has always "
-                       "or batch:TIME");
+                       "--sync: a topic in a cluster supports only always or batch:TIME");
     }
     if (!options->cluster && (options->acks != 0 || options->level != 0)) {
         return err_set(reterr, PYR_ERR_INVALID, "--acks and --level need --cluster");
@@ -315,12 +310,11 @@ static enum pyr_err place_agree(const struct load_options *options, struct pyr_e
     return PYR_OK;
 }
 
-/* Refuse what a table has no use for. */
 static enum pyr_err table_agree(const struct load_options *options, struct pyr_error *reterr)
 {
     ASSERT(options->table >= 0);
     if (options->table == 0) {
-        return options->preset ? err_set(reterr, PYR_ERR_INVALID, "--preset is for a --table")
+        return options->preset ? err_set(reterr, PYR_ERR_INVALID, "--preset requires --table")
                                : PYR_OK;
     }
     bool is_of_log = options->mode != LOAD_MODE_APPEND || options->order != LOAD_ORDER_SEQUENTIAL ||
@@ -331,13 +325,13 @@ static enum pyr_err table_agree(const struct load_options *options, struct pyr_e
     if (!options->folder || is_of_log || is_proof) {
         return err_set(
             reterr, PYR_ERR_INVALID,
-            "--table needs --embedded, and takes only --keys, --skew, --size, --threads, "
-            "--duration, --topic, --seed, --preset, --json, and how files are kept");
+            "--table requires --embedded, and accepts only --keys, --skew, --size, --threads, "
+            "--duration, --topic, --seed, --preset, --json and storage options");
     }
     return PYR_OK;
 }
 
-/* Refuse options that contradict each other. */
+/* Reject options that contradict each other. */
 static enum pyr_err options_agree(const struct load_options *options, struct pyr_error *reterr)
 {
     enum pyr_err err = place_agree(options, reterr);
@@ -348,23 +342,23 @@ static enum pyr_err options_agree(const struct load_options *options, struct pyr
     ASSERT(options->mode < LOAD_MODE_COUNT);
     if (options->verify_against && options->ack_file) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--verify-against appends nothing: leave --ack-file out");
+                       "--verify-against does not append; remove --ack-file");
     }
     if (options->mode == LOAD_MODE_READ &&
         (options->ack_file || options->async_max > 0 || options->must_verify)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--mode=read appends nothing: leave --ack-file, --async and --verify out");
+                       "--mode=read does not append; remove --ack-file, --async and --verify");
     }
     if (options->acks == CLIENT_ACKS_NONE && (options->ack_file || options->must_verify)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "--acks=none: nothing is acknowledged that could be proved: leave "
-                       "--ack-file and --verify out");
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "--acks=none leaves no acknowledgements to verify; remove --ack-file and --verify");
     }
     if ((options->verify_against || options->is_demo) &&
         (options->reports.count > 0 || options->baseline)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "--report and --baseline are for a load: leave them out of --demo and "
-                       "--verify-against");
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "--report and --baseline cannot be combined with --demo or --verify-against");
     }
     return PYR_OK;
 }
@@ -385,7 +379,7 @@ enum load_report_kind load_report_kind(const char *path)
     return LOAD_REPORT_UNKNOWN;
 }
 
-/* Read "10%", with or without its sign and a fraction. */
+/* Parse --fail-over: a number with an optional percent sign. */
 static enum pyr_err worse_settle(struct load_options *options, struct pyr_error *reterr)
 {
     if (!options->fail_over) {
@@ -397,8 +391,7 @@ static enum pyr_err worse_settle(struct load_options *options, struct pyr_error 
     end += *end == '%' ? 1 : 0;
     if (!is_number || *end != '\0' || !(percent >= 0 && percent <= WORSE_MAX)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--fail-over: '%s' is no part of a hundred: write it as 10%%",
-                       options->fail_over);
+                       "--fail-over: '%s' is not a percentage such as 10%%", options->fail_over);
     }
     if (!options->is_compare && !options->baseline) {
         return err_set(reterr, PYR_ERR_INVALID, "--fail-over needs --baseline or --compare");
@@ -408,7 +401,7 @@ static enum pyr_err worse_settle(struct load_options *options, struct pyr_error 
     return PYR_OK;
 }
 
-/* Look at where the results go, and what they are compared with. */
+/* Validate the report and comparison options. */
 static enum pyr_err results_settle(struct load_options *options,
                                    const struct args_found *found,
                                    struct pyr_error *reterr)
@@ -424,17 +417,18 @@ static enum pyr_err results_settle(struct load_options *options,
     if (options->is_compare && (options->folder || options->cluster || options->is_demo ||
                                 options->baseline || options->is_json)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--compare loads nothing: only --fail-over and --report go with it");
+                       "--compare can be combined only with --fail-over and --report");
     }
     for (size_t index = 0; index < options->reports.count; index++) {
         const char *path = options->reports.texts[index];
         enum load_report_kind kind = load_report_kind(path);
         if (kind == LOAD_REPORT_UNKNOWN) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "--report: '%s' ends in none of .html, .json, .csv", path);
+                           "--report: '%s' must end in .html, .json or .csv", path);
         }
         if (options->is_compare && kind != LOAD_REPORT_HTML) {
-            return err_set(reterr, PYR_ERR_INVALID, "--report: a comparison is written as .html");
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "--report: a comparison can be written only as .html");
         }
     }
     options->compared[0] = found->operands[0];
@@ -458,7 +452,7 @@ static void defaults_settle(struct load_options *options)
     if (options->duration_ns == 0 && options->count == 0 && !is_one_pass) {
         options->duration_ns = DURATION_NS;
     }
-    /* What a topic has is known once the cluster was asked. */
+    /* For a cluster, the partition count comes from the topic's metadata later. */
     if (options->partitions == 0 && !options->cluster) {
         options->partitions = 1;
     }
@@ -490,11 +484,12 @@ enum pyr_err load_options_settle(struct load_options *options,
     options->record_bytes = options->sizes.bytes_max;
     defaults_settle(options);
     ASSERT(options->record_bytes >= LOAD_RECORD_BYTES_MIN);
-    /* A record's own numbers take a few bytes; the library knows exactly how many. */
+    /* This ignores the per-record overhead; the library checks the exact size. */
     bool is_appending = options->mode != LOAD_MODE_READ;
     if (is_appending && options->record_bytes * options->batch > BATCH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--size times --batch is %" PRId64 " bytes, a batch has at most %" PRId64,
+                       "--size times --batch is %" PRId64
+                       " bytes, but the maximum batch size is %" PRId64,
                        options->record_bytes * options->batch, (int64_t)BATCH_BYTES_MAX);
     }
     return PYR_OK;

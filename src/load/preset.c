@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/preset - the keys that a preset may have, and reading one.
- */
 #include "load/preset.h"
 
 #include <cjson/cJSON.h>
@@ -18,7 +15,6 @@
 
 enum kind { KIND_BYTES, KIND_MS, KIND_COUNT, KIND_FLAG, KIND_SYNC, KIND_COMPRESSION };
 
-/* What is read into. */
 struct preset {
     struct pyr_store_options store;
     struct pyr_kv_options table;
@@ -45,7 +41,7 @@ static const struct {
     {"table", "compression", KIND_COMPRESSION, offsetof(struct preset, table.compression)},
 };
 
-/* Read the text of a value into @field. */
+/* Parse @text as a value of @kind and store it in @field. */
 static enum pyr_err put_text(enum kind kind,
                              const char *text,
                              void *field,
@@ -80,7 +76,7 @@ static enum pyr_err put_text(enum kind kind,
     return err;
 }
 
-/* Read @item into what it names of @preset. */
+/* Store @item in the field of @preset that it names. */
 static enum pyr_err put(struct preset *preset,
                         const char *section,
                         const cJSON *item,
@@ -92,7 +88,7 @@ static enum pyr_err put(struct preset *preset,
         row++;
     }
     if (row == sizeof rows / sizeof *rows) {
-        return err_set(reterr, PYR_ERR_INVALID, "no preset has '%s.%s'", section, item->string);
+        return err_set(reterr, PYR_ERR_INVALID, "unknown key '%s.%s'", section, item->string);
     }
     uint8_t *field = (uint8_t *)preset + rows[row].at;
     enum kind kind = rows[row].kind;
@@ -106,7 +102,7 @@ static enum pyr_err put(struct preset *preset,
     } else if (kind != KIND_FLAG && kind != KIND_COUNT && cJSON_IsString(item)) {
         err = put_text(kind, item->valuestring, field, reterr);
     } else {
-        err = err_set(reterr, PYR_ERR_INVALID, "not a value that fits");
+        err = err_set(reterr, PYR_ERR_INVALID, "the value has the wrong type");
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "'%s.%s'", section, item->string);
@@ -122,7 +118,8 @@ static enum pyr_err put_all(struct preset *preset, const cJSON *tree, struct pyr
     for (const cJSON *part = tree ? tree->child : NULL; part && err == PYR_OK; part = part->next) {
         const cJSON *item = part->child;
         if (!cJSON_IsObject(part) || !part->string) {
-            return err_set(reterr, PYR_ERR_INVALID, "a preset has a \"store\" and a \"table\"");
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "expected an object with \"store\" and \"table\" objects");
         }
         for (; item && err == PYR_OK; item = item->next) {
             err = put(preset, part->string, item, reterr);
@@ -131,13 +128,12 @@ static enum pyr_err put_all(struct preset *preset, const cJSON *tree, struct pyr
     return err;
 }
 
-/* A file on its way into a preset. */
 struct reading {
     uint8_t text[CONFIG_FILE_BYTES_MAX];
     struct config_scan scan;
 };
 
-/* Put the bytes of the file @path into the scan of @reading, without comments. */
+/* Read the file at @path and strip its comments. */
 static enum pyr_err scan_file(const char *path, struct reading *reading, struct pyr_error *reterr)
 {
     FILE *file = fopen(path, "re");

@@ -1,12 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/preset - options of a store and a table out of a file, such as those in configs/tables.
+ * Reads store and table options from a preset file, such as those in configs/tables.
  *
- * The file is JSON with comments: {"store": {...}, "table": {...}}, whose keys are the fields of
- * struct pyr_store_options and struct pyr_kv_options. Whoever is content with a preset sets the
- * same fields in a program.
- *
- * Threads: the one that calls.
+ * The file is JSON with comments: {"store": {...}, "table": {...}}. Its keys are fields of struct
+ * pyr_store_options and struct pyr_kv_options, so an application can copy the same settings.
  */
 #ifndef LOAD_PRESET_H
 #define LOAD_PRESET_H
@@ -15,8 +12,8 @@
 
 #include "base/err.h"
 
-/** Read the file @path into @store and @table; what it does not name stays. PYR_ERR_INVALID names
- * the key, or where the file ceases to be JSON. */
+/** Apply the preset at @path to @store and @table, leaving other fields unchanged. Return
+ * PYR_ERR_INVALID with the key or the position of a syntax error. */
 MUST_CHECK enum pyr_err load_preset_read(const char *path,
                                          struct pyr_store_options *store,
                                          struct pyr_kv_options *table,

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/progress - one poll loop.
- */
 #include "load/progress.h"
 
 #include <errno.h>
@@ -16,7 +13,7 @@
 #include "base/time_units.h"
 #include "cli/common/format.h"
 
-/* The live line moves this often. */
+/* The refresh interval of the progress line. */
 enum { TICK_MS = 200 };
 
 int watch_signals_block(void)
@@ -28,7 +25,7 @@ int watch_signals_block(void)
     (void)sigaddset(&set, SIGTERM);
     (void)sigaddset(&set, SIGHUP);
     int fd = signalfd(-1, &set, SFD_NONBLOCK | SFD_CLOEXEC);
-    /* A closed pipe is an error of write, not a death that leaves a folder behind. */
+    /* Block SIGPIPE too: dying of it would leave the temporary directory behind. */
     (void)sigaddset(&set, SIGPIPE);
     (void)pthread_sigmask(SIG_BLOCK, &set, NULL);
     return fd;
@@ -54,10 +51,10 @@ void watch_signal_die(int number)
     (void)fflush(stdout);
     (void)raise(number);
     (void)pthread_sigmask(SIG_UNBLOCK, &set, NULL);
-    exit(1); /* Only if the signal was ignored from the start. */
+    exit(1); /* Reached only if the signal is ignored. */
 }
 
-/* -- The live line -- */
+/* -- The progress line -- */
 
 static void live_draw(const struct load_watch *watch, uint64_t now_ns)
 {
@@ -72,7 +69,7 @@ static void live_draw(const struct load_watch *watch, uint64_t now_ns)
         (void)fprintf(stderr, "\r\033[K  %4u s  warming up", (unsigned)seconds);
         return;
     }
-    /* Until the first second is over, what there is of it. */
+    /* During the first second, show the partial sample. */
     const struct load_sample begun = {
         .duration_ns = now_ns - tally->second_begin_ns,
         .records = tally->second_records,
@@ -95,7 +92,7 @@ static void live_draw(const struct load_watch *watch, uint64_t now_ns)
 
 /* -- Watching -- */
 
-/* Take what came over the pipe. Returns false at its end. */
+/* Read from the pipe. Return false at end of file or on an invalid line. */
 static bool pipe_read(const struct load_watch *watch, struct pyr_error *reterr)
 {
     uint8_t data[4096];

@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/progress - the reporting thread: collects, draws the live line, and hears signals.
+ * The reporting thread: collects statistics, draws the progress line, and handles signals.
  *
- * Signals are blocked in every thread and read from a file descriptor, so that no handler and no
- * hidden state is needed. The first one asks for an end; a second one ends the program at once.
- *
- * Threads: the one that calls.
+ * Signals are blocked in all threads and read from a signalfd, so no handler or global state is
+ * needed. The first signal stops the run, and a second one ends the program immediately.
  */
 #ifndef LOAD_PROGRESS_H
 #define LOAD_PROGRESS_H
@@ -13,40 +11,40 @@
 #include "load/ack_log.h"
 #include "load/stats.h"
 
-/* What ended a watch. */
+/* Why watch_run() returned. */
 enum watch_end {
-    WATCH_END_DONE,     /* The other end of `fd` was closed. */
-    WATCH_END_DEADLINE, /* Time is up. */
-    WATCH_END_SIGNAL,   /* The user wants an end. */
-    WATCH_END_ERROR,    /* What came over `fd` made no sense. */
+    WATCH_END_DONE, /* The other end of `fd` was closed. */
+    WATCH_END_DEADLINE,
+    WATCH_END_SIGNAL,
+    WATCH_END_ERROR, /* An invalid line was read from `fd`. */
 };
 
 struct load_watch {
     const struct load_options *options;
     struct load_board *board;
     struct load_result *result;
-    struct acks *acks;    /* What comes over `fd` goes here; NULL: nothing comes. */
-    int fd;               /* Closed at the other end when all is done. */
+    struct acks *acks;    /* Receives the lines read from `fd`; may be NULL. */
+    int fd;               /* The workers close the other end when they finish. */
     int signal_fd;        /* From watch_signals_block. */
-    uint64_t deadline_ns; /* Since the board's start; UINT64_MAX: none. */
-    bool is_live;         /* Draw the live line. */
+    uint64_t deadline_ns; /* Relative to the start of the run; UINT64_MAX: none. */
+    bool is_live;         /* Draw the progress line. */
 };
 
-/** Block the signals that end a program, here and in threads started later, and return a descriptor
- * that reads them; -1 if there is none to have. */
+/** Block SIGINT, SIGTERM and SIGHUP in this thread and in threads started later. Return a signalfd
+ * for them, or -1 on failure. */
 int watch_signals_block(void);
 
-/** Return the signal that came, 0 if none did. */
+/** Return a pending signal, or 0 if there is none. */
 int watch_signal_take(int signal_fd);
 
-/** Clean up after that: unblock @number and die of it, as the shell expects. */
+/** Unblock and raise signal @number, so that the shell sees the process die of it. */
 _Noreturn void watch_signal_die(int number);
 
-/** Watch until one of the ends. @reterr is filled for WATCH_END_ERROR, *@ret_signal for
+/** Collect statistics until the run ends. @reterr is set for WATCH_END_ERROR, and *@ret_signal for
  * WATCH_END_SIGNAL. */
 enum watch_end watch_run(const struct load_watch *watch, int *ret_signal, struct pyr_error *reterr);
 
-/** Read what is left in watch->fd up to its end. */
+/** Read watch->fd until end of file. */
 MUST_CHECK enum pyr_err watch_drain(const struct load_watch *watch, struct pyr_error *reterr);
 
 #endif /* LOAD_PROGRESS_H */

@@ -1,24 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/reader - one reading thread: through the log, at random places, or behind the writers.
+ * A reader thread: reads sequentially, reads at random offsets, or follows the writers.
  */
 #include <inttypes.h>
 
 #include "base/assert.h"
 #include "load/workers.h"
 
-/* A reader behind the writers looks this often whether it shall stop. */
+/* How often a following reader checks whether it should stop. */
 enum { TAIL_WAIT_MS = 100 };
 
-/* The state of a reading thread. */
 struct reading {
     struct load_target *target;
     struct target_reader *reader;
     uint32_t partition;
 };
 
-/* Read up to @count records at the reader's place. Returns PYR_ERR_TIMEOUT at the log's end if none
- * came. */
+/* Read up to @count records. Return PYR_ERR_TIMEOUT if the reader was already at the end of the
+ * log. */
 static enum pyr_err read_some(const struct reading *reading,
                               uint64_t count,
                               uint64_t *ret_records,
@@ -46,7 +45,7 @@ static enum pyr_err read_some(const struct reading *reading,
     return PYR_OK;
 }
 
-/* Go to where the next operation reads. */
+/* Seek to a random offset. */
 static enum pyr_err read_seek(struct load_member *member,
                               const struct reading *reading,
                               struct pyr_error *reterr)
@@ -62,7 +61,7 @@ static enum pyr_err read_seek(struct load_member *member,
     return ops->reader_seek(reading->reader, offset, reterr);
 }
 
-/* Read what is there, once or until the time is over. */
+/* Read existing records, for one pass or until the run ends. */
 static enum pyr_err read_stored(struct load_member *member,
                                 const struct reading *reading,
                                 struct pyr_error *reterr)
@@ -87,7 +86,7 @@ static enum pyr_err read_stored(struct load_member *member,
             member->round++;
             count = crew_take(member);
         } else if (err == PYR_ERR_TIMEOUT && !is_random) {
-            /* The end: once more from the beginning, or enough. */
+            /* At the end of the log, stop or start over. */
             err = is_one_pass
                       ? PYR_ERR_TIMEOUT
                       : reading->target->ops->reader_seek(reading->reader, PYR_READ_FIRST, reterr);
@@ -96,7 +95,7 @@ static enum pyr_err read_stored(struct load_member *member,
     return err == PYR_ERR_TIMEOUT ? PYR_OK : err;
 }
 
-/* Read what the writers append, as it comes; latency is the way from append to here. */
+/* Follow the writers and record the end-to-end latency of each record. */
 static enum pyr_err read_tail(struct load_member *member,
                               const struct reading *reading,
                               struct pyr_error *reterr)
@@ -139,7 +138,7 @@ void crew_read(struct load_member *member)
     enum pyr_err err = ops->bounds(reading.target, partition, &bounds, &error);
     if (err == PYR_OK && !is_tail && bounds.first == bounds.committed) {
         err = err_set(&error, PYR_ERR_NOT_FOUND,
-                      "it is empty: fill it with pyralog-load --mode=append first");
+                      "the partition is empty; fill it with pyralog-load --mode=append first");
     }
     if (err == PYR_OK) {
         err = ops->reader_open(reading.target, partition, is_tail ? PYR_READ_END : PYR_READ_FIRST,

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/record - putting and getting.
- */
 #include "load/record.h"
 
 #include "base/assert.h"

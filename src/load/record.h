@@ -1,22 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/record - the value of a record that pyralog-load appends: it proves itself.
+ * The self-verifying record values that pyralog-load appends.
  *
- * A stream is what one writer appends to one log during one run. Its records count from 0, so that
- * a reader sees by itself whether one is missing, repeated or out of order. All little-endian:
+ * A stream is the sequence of records that one writer appends to one partition during one run. Its
+ * records are numbered from 0, so a reader can detect missing, duplicated and reordered ones. All
+ * fields are little-endian:
  *
  *    0  4  "PYRL"
- *    4  4  run: drawn at random by each start of pyralog-load
- *    8  4  stream within the run
+ *    4  4  run ID, chosen at random when pyralog-load starts
+ *    8  4  stream number within the run
  *   12  4  CRC32C of all other bytes of the value
- *   16  8  sequence: this is the stream's so-manieth record
- *   24  8  the writer's monotonic clock when it meant to append, nanoseconds
+ *   16  8  sequence number within the stream
+ *   24  8  scheduled time of the append, in nanoseconds of the monotonic clock
  *   32     filler
  *
  * Invariants:
- *   LDR-1  A value of which one byte was changed is not taken for a record of pyralog-load.
- *
- * Threads: pure functions.
+ *   LDR-1  A value in which one byte was changed is not accepted as valid.
  */
 #ifndef LOAD_RECORD_H
 #define LOAD_RECORD_H
@@ -25,7 +24,6 @@
 
 enum { LOAD_RECORD_BYTES_MIN = 32 };
 
-/* What a value says. */
 struct load_record {
     uint32_t run;
     uint32_t stream;
@@ -33,17 +31,17 @@ struct load_record {
     uint64_t sent_ns;
 };
 
-/* How a value turned out. */
 enum load_record_kind {
     LOAD_RECORD_GOOD,
-    LOAD_RECORD_FOREIGN, /* Too short, or without the mark: somebody else's. */
+    LOAD_RECORD_FOREIGN, /* Not written by pyralog-load: too short, or no magic number. */
     LOAD_RECORD_DAMAGED, /* The checksum does not match. */
 };
 
-/** Make the value @data (LOAD_RECORD_BYTES_MIN at least), whose filler stands there already. */
+/** Write the header and checksum into @data, which has at least LOAD_RECORD_BYTES_MIN bytes and
+ * already contains the filler. */
 void load_record_put(struct bytes_mut data, const struct load_record *record);
 
-/** Read the value @data; @ret_record is written if it is good. Borrows. */
+/** Parse the value @data. @ret_record is set only if the result is LOAD_RECORD_GOOD. */
 enum load_record_kind load_record_get(struct bytes data, struct load_record *ret_record);
 
 #endif /* LOAD_RECORD_H */

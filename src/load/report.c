@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/report - the text.
- */
 #include "load/report.h"
 
 #include <inttypes.h>
@@ -12,16 +9,15 @@
 #include "cli/common/format.h"
 
 enum {
-    ROWS_MAX = 12, /* Of the throughput over time. */
+    ROWS_MAX = 12, /* Rows of the throughput chart. */
     BAR_COLUMNS = 30,
 };
 
-/* The rest of a second that is shorter says nothing about the rate. */
+/* Shorter samples are too noisy to chart. */
 #define SAMPLE_NS_MIN 250000000
 
-/* -- What is done -- */
+/* -- The workload -- */
 
-/* Return the bytes of a record in words. */
 static struct show sizes_show(const struct load_options *options)
 {
     struct show show;
@@ -40,32 +36,32 @@ void report_work(const struct load_options *options, const struct target_words *
         (void)printf("read: %s, %s", plural(threads, "thread").text,
                      options->order == LOAD_ORDER_RANDOM ? "at random offsets" : "sequentially");
         if (options->batch > 1) {
-            (void)printf(", measured in runs of %" PRId64 " records", options->batch);
+            (void)printf(", measured in batches of %" PRId64 " records", options->batch);
         }
     } else {
         (void)printf("append: %s, records of %s", plural(threads, "thread").text,
                      sizes_show(options).text);
         if (options->batch > 1) {
-            (void)printf(", %" PRId64 " an append", options->batch);
+            (void)printf(", %" PRId64 " per append", options->batch);
         }
         if (options->async_max > 0) {
-            (void)printf(", %" PRId64 " appends outstanding each", options->async_max);
+            (void)printf(", %" PRId64 " appends in flight per thread", options->async_max);
         }
     }
     if (options->partitions > 1) {
-        (void)printf(", %s logs", show_count((uint64_t)options->partitions).text);
+        (void)printf(", %s partitions", show_count((uint64_t)options->partitions).text);
     }
     if (options->rate > 0) {
-        (void)printf(", %s records/s wanted", show_count((uint64_t)options->rate).text);
+        (void)printf(", target rate %s records/s", show_count((uint64_t)options->rate).text);
     }
     (void)printf("\n");
-    (void)printf("  %s %s\n", options->cluster ? "cluster   " : "files     ", words->place);
+    (void)printf("  %s %s\n", options->cluster ? "cluster   " : "storage   ", words->place);
     if (options->mode != LOAD_MODE_READ) {
-        (void)printf("  answered   %s\n", words->answered);
+        (void)printf("  acked      %s\n", words->answered);
     }
 }
 
-/* -- What it came to -- */
+/* -- Results -- */
 
 void report_tally(const struct load_tally *tally, const char *indent)
 {
@@ -90,7 +86,7 @@ void report_tally(const struct load_tally *tally, const char *indent)
                  show_duration(latency->max).text);
 }
 
-/* Put samples @first to @end of @tally together. */
+/* Merge the samples from @first up to @end. */
 static struct load_sample samples_join(const struct load_tally *tally, uint64_t first, uint64_t end)
 {
     ASSERT(first < end);
@@ -142,18 +138,17 @@ void report_recovery(const struct pyr_recovery *recovery, const char *indent)
 {
     ASSERT(recovery != NULL);
 
-    (void)printf("%s%s; it took %s\n", indent,
-                 recovery->was_clean ? "the last stop was a clean one"
-                                     : "the last stop was a crash",
+    (void)printf("%s%s; recovery took %s\n", indent,
+                 recovery->was_clean ? "the last shutdown was clean"
+                                     : "the last shutdown was a crash",
                  show_duration(recovery->duration_us * 1000).text);
-    (void)printf("%s%s, %s; %s read: %s in %s came back from "
-                 "the journal\n",
-                 indent, plural(recovery->partitions, "log").text,
+    (void)printf("%s%s, %s; %s read: replayed %s in %s from the WAL\n", indent,
+                 plural(recovery->partitions, "log").text,
                  plural(recovery->segments, "segment").text,
                  show_bytes(recovery->bytes_scanned).text, plural(recovery->records, "record").text,
                  plural(recovery->batches, "batch").text);
     if (recovery->bytes_cut > 0) {
-        (void)printf("%s%s torn by the crash were cut off; none of them was acknowledged\n", indent,
+        (void)printf("%struncated %s of torn writes; none of it was acknowledged\n", indent,
                      show_bytes(recovery->bytes_cut).text);
     }
     if (recovery->cut_reason[0]) {
@@ -164,7 +159,7 @@ void report_recovery(const struct pyr_recovery *recovery, const char *indent)
                      recovery->indexes_rebuilt == 1 ? " was" : "es were");
     }
     if (recovery->quarantined > 0) {
-        (void)printf("%s%s that nothing explains moved to quarantine/\n", indent,
+        (void)printf("%smoved %s of unknown origin to quarantine/\n", indent,
                      plural(recovery->quarantined, "file").text);
     }
 }
@@ -184,24 +179,25 @@ void report_verify(const struct verify_report *verify, const char *indent)
     (void)printf("%s%s records, %s, read back in %s\n", indent, show_count(verify->records).text,
                  show_bytes(verify->bytes).text, show_duration(verify->duration_ns).text);
     if (verify->signal) {
-        (void)printf("%sinterrupted: nothing is proved\n", indent);
+        (void)printf("%sinterrupted: the verification is incomplete\n", indent);
         return;
     }
     if (verify_has_passed(verify)) {
         (void)printf("%s%s acknowledged: none missing, repeated, out of order or changed\n", indent,
                      show_count(verify->acked).text);
-        verify_count(indent, verify->beyond,
-                     "more are whole and in order, written but not yet acknowledged at the end");
-        verify_count(indent, verify->others, "records of other runs are whole and in order");
+        verify_count(
+            indent, verify->beyond,
+            "more records are intact and in order, but were not acknowledged before the end");
+        verify_count(indent, verify->others, "records of other runs are intact and in order");
         return;
     }
     verify_count(indent, verify->missing, "acknowledged records are MISSING");
     verify_count(indent, verify->gaps, "gaps in the sequence of a stream");
     verify_count(indent, verify->repeated, "records are repeated or out of order");
     verify_count(indent, verify->misplaced, "records are not at their acknowledged offset");
-    verify_count(indent, verify->damaged, "records are changed");
-    verify_count(indent, verify->foreign, "records are not pyralog-load's");
-    (void)printf("%sfirst: %s\n", indent, verify->first_problem);
+    verify_count(indent, verify->damaged, "records are corrupt");
+    verify_count(indent, verify->foreign, "records were not written by pyralog-load");
+    (void)printf("%sfirst problem: %s\n", indent, verify->first_problem);
 }
 
 static void report_interrupted(const struct load_report *report)
@@ -210,7 +206,7 @@ static void report_interrupted(const struct load_report *report)
     ASSERT(unanswered >= 0);
     (void)printf("  interrupted");
     if (unanswered > 0) {
-        (void)printf("; %s appends had no answer yet", show_count((uint64_t)unanswered).text);
+        (void)printf("; %s appends were not acknowledged", show_count((uint64_t)unanswered).text);
     }
     (void)printf("%s\n",
                  report->options->must_verify && !report->verify ? "; nothing was verified" : "");

@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/report - what a load came to: text for people, one JSON object for programs.
+ * Prints the results of a run as text, JSON or CSV.
  *
- * The JSON is a contract: "format" is 1, fields are only ever added, times are in nanoseconds
- * (names end in _ns) or seconds, amounts in bytes. pyralog-load(1) lists them.
- *
- * Threads: the one that calls; prints to stdout.
+ * The JSON format is stable: "format" is 1, and fields are only added. Times are in nanoseconds if
+ * the name ends in _ns, and otherwise in seconds. pyralog-load(1) lists the fields.
  */
 #ifndef LOAD_REPORT_H
 #define LOAD_REPORT_H
@@ -15,28 +13,28 @@
 #include "load/stats.h"
 #include "load/verify.h"
 
-/* All that can be reported; NULL is left out. */
+/* The contents of a report. NULL parts are omitted. */
 struct load_report {
     const struct load_options *options;
-    const struct load_result *result; /* NULL: nothing was loaded. */
-    const struct load_board *board;   /* Of that. */
+    const struct load_result *result; /* NULL if no load was generated. */
+    const struct load_board *board;
     const struct pyr_recovery *recovery;
     const struct verify_report *verify;
 };
 
-/** Print @report for people. */
+/** Print @report as text. */
 void report_text(const struct load_report *report);
 
 /** Print @report to @out as one JSON object on one line. */
 void report_json(const struct load_report *report, FILE *out);
 
-/** Print @report to @out as CSV: a line of names, then one a second and role. */
+/** Print @report to @out as CSV: a header, then one row per second and role. */
 void report_csv(const struct load_report *report, FILE *out);
 
-/** Print one role's line of rate and one of latency, each after @indent. */
+/** Print the throughput and latency lines of one role, each prefixed with @indent. */
 void report_tally(const struct load_tally *tally, const char *indent);
 
-/** Print the throughput of each second, or of equal runs of seconds. */
+/** Print a bar chart of the throughput over time. */
 void report_over_time(const struct load_tally *tally, const char *indent);
 
 /** Print what a recovery found, after @indent. */
@@ -45,7 +43,7 @@ void report_recovery(const struct pyr_recovery *recovery, const char *indent);
 /** Print what a verification found, after @indent. */
 void report_verify(const struct verify_report *verify, const char *indent);
 
-/** Print what is appended, or read, and how. */
+/** Print a description of the workload and its target. */
 void report_work(const struct load_options *options, const struct target_words *words);
 
 #endif /* LOAD_REPORT_H */

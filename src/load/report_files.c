@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/report_files - writing files, and the two ways to compare.
- */
 #include "load/report_files.h"
 
 #include <errno.h>
@@ -14,14 +11,14 @@
 #include "cli/common/json.h"
 #include "load/compare.h"
 
-/* Where the page wants the results. */
+/* The placeholder in report.html for the results. */
 #define PAGE_MARK "@RESULTS@"
 
 enum { WORSE_BYTES = 512 };
 
 /* -- The page -- */
 
-/* Print the JSON @text so that nothing in it can end the element of the page it stands in. */
+/* Print the JSON @text with '<' escaped, so that it cannot close the script element. */
 static void page_put_json(const char *text, FILE *out)
 {
     ASSERT(text != NULL);
@@ -30,13 +27,13 @@ static void page_put_json(const char *text, FILE *out)
         (void)fwrite(text, 1, plain, out);
         text += plain;
         if (*text == '<') {
-            (void)fputs("\\u003c", out); /* It stands in strings only. */
+            (void)fputs("\\u003c", out); /* In JSON, '<' occurs only inside strings. */
             text++;
         }
     }
 }
 
-/* Print the page of @count results, of which two are compared. */
+/* Print the HTML report for one result, or the comparison of two. */
 static void page_put(const struct kept *results, size_t count, FILE *out)
 {
     const char *page = (const char *)load_page;
@@ -71,7 +68,7 @@ static void page_put(const struct kept *results, size_t count, FILE *out)
 
 /* -- Files -- */
 
-/* Return @report as JSON; NULL: there is no memory. Gives: free. */
+/* Return @report as JSON, or NULL if out of memory. The caller must free it. */
 static char *report_to_text(const struct load_report *report)
 {
     char *text = NULL;
@@ -91,7 +88,6 @@ static char *report_to_text(const struct load_report *report)
     return text;
 }
 
-/* Open the file at @path for a report, and say so if that fails. */
 static enum pyr_err file_open(const char *path, FILE **ret_file, struct pyr_error *reterr)
 {
     FILE *file = fopen(path, "we");
@@ -103,7 +99,7 @@ static enum pyr_err file_open(const char *path, FILE **ret_file, struct pyr_erro
     return PYR_OK;
 }
 
-/* Close @file, all of which must have arrived. */
+/* Close @file and report any write error. */
 static enum pyr_err file_close(const char *path, FILE *file, struct pyr_error *reterr)
 {
     bool is_written = fflush(file) == 0 && !ferror(file);
@@ -116,7 +112,6 @@ static enum pyr_err file_close(const char *path, FILE *file, struct pyr_error *r
     return is_written ? PYR_OK : err_set_errno(reterr, error, "--report: write '%s'", path);
 }
 
-/* Write the page of @count results to @path. */
 static enum pyr_err page_write(const char *path,
                                const struct kept *results,
                                size_t count,
@@ -163,7 +158,7 @@ enum pyr_err results_prepare(const struct load_options *options, struct pyr_erro
 {
     for (size_t index = 0; index < options->reports.count; index++) {
         const char *path = options->reports.texts[index];
-        /* What is there stays until there is something new. */
+        /* No O_TRUNC: keep an existing report until the new one is ready. */
         int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0666);
         if (fd < 0) {
             return err_set_errno(reterr, errno, "--report: create '%s'", path);
@@ -197,7 +192,7 @@ enum pyr_err results_write(const struct load_report *report, struct pyr_error *r
 
 /* -- Comparing -- */
 
-/* Say what is worse in @now than --fail-over allows, and return the exit status. */
+/* Print the regressions that exceed --fail-over, and return the exit status. */
 static int compare_judge(const struct load_options *options,
                          const struct kept *before,
                          const struct kept *now)
@@ -226,7 +221,7 @@ enum pyr_err results_judge(const struct load_report *report,
     enum pyr_err err = kept_read(options->baseline, &before, reterr);
     char *text = err == PYR_OK ? report_to_text(report) : NULL;
     if (err == PYR_OK) {
-        err = text ? kept_take("this load", text, &now, reterr)
+        err = text ? kept_take("this run", text, &now, reterr)
                    : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a comparison");
     }
     if (err == PYR_OK) {

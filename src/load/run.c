@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/run - the two ways without a kill.
- */
 #include "load/run.h"
 
 #include <errno.h>
@@ -19,7 +16,6 @@
 #include "load/report_files.h"
 #include "load/workers.h"
 
-/* What one run holds. */
 struct run {
     struct load_options options;
     struct load_board *board;
@@ -32,7 +28,7 @@ struct run {
     int ack_fd;
 };
 
-/* Open the file that acknowledgements go to, and begin it if it is new. */
+/* Open the acknowledgement log, and write its header if the file is new. */
 static enum pyr_err ack_file_open(const char *path, int *ret_fd, struct pyr_error *reterr)
 {
     ASSERT(path != NULL);
@@ -53,7 +49,7 @@ static enum pyr_err ack_file_open(const char *path, int *ret_fd, struct pyr_erro
     return PYR_OK;
 }
 
-/* Start the members and watch them until they end. A first signal asks them to. */
+/* Start the workers and monitor them until they finish. The first signal asks them to stop. */
 static enum pyr_err run_members(struct run *run, struct pyr_error *reterr)
 {
     int ends[2];
@@ -80,7 +76,7 @@ static enum pyr_err run_members(struct run *run, struct pyr_error *reterr)
         end = watch_run(&watch, &number, NULL);
     }
     if (end == WATCH_END_SIGNAL) {
-        watch_signal_die(number); /* Asked twice: the store is as a crash leaves it. */
+        watch_signal_die(number); /* A second signal ends the process like a crash. */
     }
     crew_join(&run->crew);
     board_collect_end(run->board, run->result);
@@ -88,14 +84,14 @@ static enum pyr_err run_members(struct run *run, struct pyr_error *reterr)
     return board_failure(run->board, reterr) ? reterr->code : PYR_OK;
 }
 
-/* Read back what the members appended. */
+/* Read back and verify the records of this run. */
 static enum pyr_err run_verify(struct run *run, struct pyr_error *reterr)
 {
     const struct load_options *options = &run->options;
     struct load_target *target = run->crew.target;
     enum pyr_err err = crew_acks(&run->crew, &run->acks, reterr);
     ASSERT(target != NULL);
-    /* What is acknowledged from memory may not be readable yet. */
+    /* Records that were acknowledged from memory may not be readable until they are synced. */
     for (int64_t index = 0; index < options->partitions && err == PYR_OK; index++) {
         err = target->ops->sync(target, (uint32_t)index, reterr);
     }
@@ -128,12 +124,12 @@ static enum pyr_err run_all(struct run *run, struct pyr_error *reterr)
     if (err == PYR_OK) {
         err = run_members(run, reterr);
     }
-    /* Who interrupts a cluster that does not answer does not want to wait for it again. */
+    /* If the user interrupted an unresponsive cluster, do not wait for it again to verify. */
     bool is_stuck = run->result->was_interrupted && atomic_load(&run->board->unanswered) > 0;
     return err == PYR_OK && options->must_verify && !is_stuck ? run_verify(run, reterr) : err;
 }
 
-/* Return whether anything was measured: a report of nothing would only hide the error. */
+/* Return whether anything was measured. An empty report would only hide the error. */
 static bool result_has_records(const struct load_result *result)
 {
     ASSERT(LANE_ROLE_COUNT == 2);
@@ -141,7 +137,7 @@ static bool result_has_records(const struct load_result *result)
                       result->tallies[LANE_ROLE_READER].records > 0);
 }
 
-/* Print and write what @run came to; return the exit status that it means. */
+/* Print and write the results of @run, and set the exit status. */
 static enum pyr_err run_report(const struct run *run,
                                bool is_whole,
                                int *ret_status,

@@ -1,21 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/run - one load from the opening of the store to the report.
- *
- * Threads: the main one.
+ * The top-level flows of pyralog-load. They run on the main thread.
  */
 #ifndef LOAD_RUN_H
 #define LOAD_RUN_H
 
 #include "load/options.h"
 
-/** Load, report, and verify if that is asked for; return the exit status. */
+/** Run the workload, report the results, and verify if requested. Return the exit status. */
 int load_run(const struct load_options *options);
 
 /** Verify against a file of acknowledgements; return the exit status. */
 int load_verify_against(const struct load_options *options);
 
-/** Show the log at work: load in a process of its own, kill, recover, verify; return the exit
+/** Run the crash demo: append in a child process, kill it, recover and verify. Return the exit
  * status. */
 int load_demo(const struct load_options *options);
 

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/sizes - reading and drawing.
- */
 #include "load/sizes.h"
 
 #include <string.h>
@@ -13,7 +10,7 @@ enum {
     WEIGHT_MAX = 1000000,
 };
 
-/* Read "FIRST..LAST" or "BYTES", and cut it in doing so. */
+/* Parse "FIRST..LAST" or "BYTES". Modifies @text. */
 static enum pyr_err bytes_parse(char *text,
                                 struct parse_range range,
                                 struct parse_range *ret_bytes,
@@ -38,7 +35,7 @@ static enum pyr_err bytes_parse(char *text,
     return err;
 }
 
-/* Read a part, with or without ":WEIGHT", and add it to @sizes. */
+/* Parse one part, with an optional ":WEIGHT", and add it to @sizes. */
 static enum pyr_err part_parse(char *text,
                                struct parse_range range,
                                struct load_sizes *sizes,
@@ -82,8 +79,9 @@ enum pyr_err load_sizes_parse(const char *text,
         at += *at == ',' ? 1 : 0;
         size_t bytes = strcspn(at, ",");
         if (bytes >= sizeof part || sizes.count == LOAD_SIZES_MAX) {
-            return err_set(reterr, PYR_ERR_INVALID, "'%s' has more than %d parts, or a long one",
-                           text, LOAD_SIZES_MAX);
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "'%s' has more than %d parts, or a part that is too long", text,
+                           LOAD_SIZES_MAX);
         }
         memcpy(part, at, bytes);
         part[bytes] = '\0';
@@ -100,7 +98,7 @@ int64_t load_sizes_draw(const struct load_sizes *sizes, struct prng *prng)
 {
     ASSERT(sizes->count > 0);
 
-    /* Alike records, the usual case, cost no draw. */
+    /* A fixed size, the usual case, needs no random number. */
     uint32_t part = 0;
     if (sizes->count > 1) {
         uint64_t drawn = prng_below(prng, sizes->parts[sizes->count - 1].weight_end);

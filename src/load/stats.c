@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/stats - the shared mapping, and folding lanes into tallies.
- */
 #include "load/stats.h"
 
 #include <errno.h>
@@ -20,7 +17,7 @@ uint64_t load_now_ns(void)
     return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
 }
 
-/* -- The mapping -- */
+/* -- Shared memory -- */
 
 static size_t board_bytes(uint32_t lane_count)
 {
@@ -28,8 +25,7 @@ static size_t board_bytes(uint32_t lane_count)
     return sizeof(struct load_board) + lane_count * sizeof(struct load_lane);
 }
 
-/* Take @lock. A process that was killed with it left the counts whole but for its last operation.
- */
+/* Acquire @lock. If its holder was killed, only that holder's last operation is lost. */
 static void lock_take(pthread_mutex_t *lock)
 {
     int error = pthread_mutex_lock(lock);
@@ -70,8 +66,7 @@ enum pyr_err board_create(const struct load_options *options,
     void *memory = mmap(NULL, board_bytes(lane_count), PROT_READ | PROT_WRITE,
                         MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (memory == MAP_FAILED) {
-        return err_set_errno(reterr, errno, "memory for the measurements of %u threads",
-                             lane_count);
+        return err_set_errno(reterr, errno, "allocate statistics for %u threads", lane_count);
     }
     struct load_board *board = memory;
     board->lane_count = lane_count;
@@ -136,11 +131,10 @@ bool board_failure(struct load_board *board, struct pyr_error *ret_error)
     return has_failed;
 }
 
-/* -- Folding -- */
+/* -- Aggregation -- */
 
-/* Make one sample of each two. Their percentiles cannot be joined: the median becomes the mean of
- * both, by their records, and the 99th percentile the higher one, which the true one does not
- * exceed. */
+/* Merge adjacent samples. Percentiles cannot be merged exactly: p50 becomes the mean weighted by
+ * records, and p99 becomes the higher value, which is an upper bound. */
 static void samples_fold(struct load_tally *tally)
 {
     ASSERT(tally->sample_count == LOAD_SAMPLES_MAX);
@@ -165,7 +159,7 @@ static void samples_fold(struct load_tally *tally)
     tally->sample_seconds = 2 * (tally->sample_seconds > 0 ? tally->sample_seconds : 1);
 }
 
-/* Close the sample under way in @tally, if it has begun. */
+/* Finish the current sample of @tally, unless it is empty. */
 static void sample_close(struct load_tally *tally)
 {
     struct load_sample *sample = &tally->under_way;
@@ -186,7 +180,7 @@ static void sample_close(struct load_tally *tally)
     }
 }
 
-/* Close the second under way in @tally at @now_ns. */
+/* Finish the current second of @tally at @now_ns. */
 static void second_close(struct load_tally *tally, uint64_t now_ns)
 {
     ASSERT(now_ns >= tally->second_begin_ns);
@@ -219,7 +213,7 @@ static void second_close(struct load_tally *tally, uint64_t now_ns)
     }
 }
 
-/* Move what @lane measured to @tally. */
+/* Move the measurements of @lane to @tally. */
 static void lane_collect(struct load_lane *lane, struct load_tally *tally)
 {
     lock_take(&lane->lock);
@@ -236,7 +230,7 @@ static void lane_collect(struct load_lane *lane, struct load_tally *tally)
     ASSERT(lane->role < LANE_ROLE_COUNT);
 }
 
-/* Begin to count at @now_ns, or, without a warm-up, at the start, and forget what came before. */
+/* Start measuring. With a warm-up, start at @now_ns and discard earlier measurements. */
 static void tally_begin(struct load_tally *tally,
                         uint64_t start_ns,
                         bool has_warmup,
@@ -288,7 +282,7 @@ void board_collect_end(struct load_board *board, struct load_result *result)
     for (int role = 0; role < LANE_ROLE_COUNT; role++) {
         struct load_tally *tally = &result->tallies[role];
         if (tally->begin_ns == 0) {
-            /* It ended before anything was collected. */
+            /* The run ended before the first collection. */
             tally->begin_ns = board->start_ns;
             tally->second_begin_ns = board->start_ns;
         }

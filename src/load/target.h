@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/target - what is loaded: a store in this process, or a topic of a cluster.
+ * The target of a workload: an embedded store or a topic in a cluster.
  *
- * Part of the path:  crew, verify -> [target] -> include/pyralog.h, or src/client
- *
- * Writers and readers see partitions that take batches and give records, and nothing of where they
- * are. The words are those of include/pyralog.h, and so is what they mean.
- *
- * Threads: each lane one, and each reader one.   Memory: the heap.
+ * Writers, readers and the verifier use this interface and do not know which target they have. The
+ * operations have the same meaning as their counterparts in include/pyralog.h. Each lane (writer)
+ * and each reader is used by one thread.
  */
 #ifndef LOAD_TARGET_H
 #define LOAD_TARGET_H
@@ -16,10 +13,10 @@
 
 #include "load/options.h"
 
-/* What is loaded, in words for a report. */
+/* A description of the target for the report. */
 struct target_words {
-    char place[256];    /* Where it is, and how it keeps records. */
-    char answered[160]; /* Completes "an append is answered". */
+    char place[256];    /* Its location and storage settings. */
+    char answered[160]; /* Completes "an append is acknowledged ...". */
     char sync[24];      /* The policy, as --sync names it. */
 };
 
@@ -29,19 +26,18 @@ struct target_batch {
     uint32_t partition;
     const struct pyr_record *records;
     size_t count;
-    bool is_async; /* Only start it. */
+    bool is_async; /* Do not wait for the acknowledgement. */
 };
 
-/* An append. */
 struct target_append {
     uint32_t lane;
     uint32_t partition;
-    int64_t offset; /* Of its first record, once it is acknowledged. */
+    int64_t offset; /* The first record's offset, once acknowledged. */
     int64_t offset_end;
-    void *state; /* For the target. */
+    void *state; /* Private to the target. */
 };
 
-/* What a partition has. */
+/* The start and commit offsets of a partition. */
 struct target_bounds {
     int64_t first;
     int64_t committed;
@@ -51,47 +47,47 @@ struct load_target;
 struct target_reader;
 
 struct target_ops {
-    /** Free @target, whose appends and readers have ended. */
+    /** Free @target. Its appends must have completed, and its readers must be closed. */
     void (*close)(struct load_target *target);
 
-    /** Append @batch and wait until it is acknowledged, or start to. Of one lane at most --async
-     * are under way. Borrows @batch. */
+    /** Append @batch and, unless it is asynchronous, wait for the acknowledgement. A lane has at
+     * most --async appends in flight. */
     enum pyr_err (*append)(struct load_target *target,
                            const struct target_batch *batch,
                            struct target_append *ret_append,
                            struct pyr_error *reterr);
 
-    /** Wait until @append is acknowledged, which is the oldest of its lane, at most @timeout_ns
-     * (negative: without limit). PYR_ERR_TIMEOUT: it is not yet, which may be said sooner. */
+    /** Wait up to @timeout_ns (negative: forever) for @append, which must be the oldest of its
+     * lane. Return PYR_ERR_TIMEOUT, possibly early, if it is not acknowledged yet. */
     enum pyr_err (*wait)(struct load_target *target,
                          struct target_append *append,
                          int64_t timeout_ns,
                          struct pyr_error *reterr);
 
-    /** Have all that was acknowledged of @partition be readable. */
+    /** Make all acknowledged records of @partition readable. */
     enum pyr_err (*sync)(struct load_target *target, uint32_t partition, struct pyr_error *reterr);
 
-    /** Return what @partition has. */
+    /** Return the start and commit offsets of @partition. */
     enum pyr_err (*bounds)(struct load_target *target,
                            uint32_t partition,
                            struct target_bounds *ret_bounds,
                            struct pyr_error *reterr);
 
-    /** Open a reader of @partition: at PYR_READ_FIRST, for what is there now, or at PYR_READ_END,
-     * for what comes. */
+    /** Open a reader of @partition. PYR_READ_FIRST reads the existing records, and PYR_READ_END
+     * follows new ones. */
     enum pyr_err (*reader_open)(struct load_target *target,
                                 uint32_t partition,
                                 int64_t place,
                                 struct target_reader **ret_reader,
                                 struct pyr_error *reterr);
 
-    /** Return the next record. PYR_ERR_TIMEOUT: there is none, or none came in @timeout_ms. */
+    /** Return the next record, or PYR_ERR_TIMEOUT if none is available within @timeout_ms. */
     enum pyr_err (*reader_next)(struct target_reader *reader,
                                 int64_t timeout_ms,
                                 struct pyr_record *ret_record,
                                 struct pyr_error *reterr);
 
-    /** Go to @offset, or PYR_READ_FIRST. */
+    /** Seek to @offset, which may be PYR_READ_FIRST. */
     enum pyr_err (*reader_seek)(struct target_reader *reader,
                                 int64_t offset,
                                 struct pyr_error *reterr);
@@ -105,24 +101,24 @@ struct target_ops {
 
 struct load_target {
     const struct target_ops *ops;
-    struct pyr_recovery recovery; /* Of a store. */
+    struct pyr_recovery recovery; /* Embedded stores only. */
     struct target_words words;
-    const atomic_bool
-        *must_stop; /* Once it is true nobody waits long any more; NULL: nobody asks. */
+    const atomic_bool *must_stop; /* When it becomes true, waits end soon. May be NULL. */
 };
 
-/** Open the store of @options and its logs. Keeps @options. Gives: ops->close. */
+/** Open the embedded store and its logs. @options must outlive the target, which the caller frees
+ * with ops->close. */
 MUST_CHECK enum pyr_err target_store_open(const struct load_options *options,
                                           struct load_target **ret_target,
                                           struct pyr_error *reterr);
 
-/** Open the topic of @options in the cluster that they name, and make it if it is missing. Keeps
- * @options, and fills in their partitions. Gives: ops->close. */
+/** Connect to the cluster and open the topic, creating it if needed. Sets the partition count in
+ * @options. Otherwise like target_store_open(). */
 MUST_CHECK enum pyr_err target_cluster_open(struct load_options *options,
                                             struct load_target **ret_target,
                                             struct pyr_error *reterr);
 
-/** Open whichever @options say. */
+/** Open the embedded store or the cluster, as @options select. */
 MUST_CHECK enum pyr_err target_open(struct load_options *options,
                                     struct load_target **ret_target,
                                     struct pyr_error *reterr);

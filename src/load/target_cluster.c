@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/target_cluster - a topic of a cluster, through the client.
- *
- * Each writer is a producer of its own, for each partition that it appends to, and has a connection
- * of its own up to LINKS_MAX. An append that got no answer is sent again under its sequence,
- * so that nodes may fall and come back during a load, and the proof still holds.
+ * The cluster target. Each writer has its own idempotent producer per partition and, up to
+ * LINKS_MAX, its own connection. An append without a response is retried with the same sequence
+ * number, so verification still passes if nodes fail during the run.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -26,34 +24,34 @@
 
 enum {
     LINKS_MAX = 64,
-    LOOK_MS = 100,     /* Who waits for an answer looks this often whether all are to stop, */
-    PARTING_LOOKS = 5, /* and then waits this much longer. */
+    LOOK_MS = 100,     /* How often a waiting thread checks for a stop request. */
+    PARTING_LOOKS = 5, /* How many more such intervals it then waits. */
 };
 
-/* An append under way. */
+/* An append in flight. */
 struct lane_append {
     struct client_append append;
     sem_t ended;
 };
 
-/* What one writer has. */
+/* The state of one writer. */
 struct lane {
-    struct client_producer **producers; /* One for each partition, once it was appended to. */
-    struct lane_append *appends;        /* A ring. */
+    struct client_producer **producers; /* One per partition, created on first use. */
+    struct lane_append *appends;        /* A ring buffer. */
     uint64_t started;
-    uint64_t taken;             /* Whose end was. */
-    struct adaptive adaptive;   /* Whether packing pays. */
-    struct bytes_mut workspace; /* For that; none: batches are not packed. */
+    uint64_t taken;             /* Appends whose result has been collected. */
+    struct adaptive adaptive;   /* Tracks whether compression is worthwhile. */
+    struct bytes_mut workspace; /* For compression; empty if that is off. */
 };
 
 struct cluster_target {
-    struct load_target target; /* First. */
+    struct load_target target; /* Must be the first field. */
     struct load_options *options;
     struct reach reach;
     struct client_topic *topic;
     struct lane *lanes;
     uint32_t lane_count;
-    uint32_t appends_max; /* Of a lane. */
+    uint32_t appends_max; /* Per lane. */
     atomic_uint reader_count;
 };
 
@@ -63,7 +61,7 @@ struct target_reader {
     uint32_t partition;
     uint32_t lane;
     bool is_following;
-    int64_t offset_end; /* Unless it follows. */
+    int64_t offset_end; /* Unused if is_following. */
 };
 
 static struct cluster_target *cluster_of(struct load_target *target)
@@ -81,7 +79,6 @@ static void lane_append_done(struct client_append *append)
     ASSERT(error == 0);
 }
 
-/* Make a batch of @records. */
 static enum pyr_err batch_make(struct cluster_target *cluster,
                                const struct target_batch *wanted,
                                struct client_batch *ret_batch,
@@ -103,12 +100,12 @@ static enum pyr_err batch_make(struct cluster_target *cluster,
                                       .key = {one->key, one->key_bytes},
                                       .value = {one->value, one->value_bytes}};
         err = builder_add(&ret_batch->builder, &record, reterr);
-        ASSERT(err == PYR_OK); /* There was room for all. */
+        ASSERT(err == PYR_OK); /* The batch was sized for all records. */
     }
     return err;
 }
 
-/* Return the producer of @lane for @partition, which is made at its first use. */
+/* Return the producer of @lane for @partition, creating it on first use. */
 static enum pyr_err producer_take(struct cluster_target *cluster,
                                   uint32_t lane,
                                   uint32_t partition,
@@ -128,7 +125,7 @@ static enum pyr_err producer_take(struct cluster_target *cluster,
     return err;
 }
 
-/* Wait for the end of @append at most @timeout_ns (negative: without limit); false: it goes on. */
+/* Wait up to @timeout_ns (negative: forever) for @append. Return whether it completed. */
 static bool lane_append_wait(struct lane_append *append, int64_t timeout_ns)
 {
     struct timespec until;
@@ -143,7 +140,7 @@ static bool lane_append_wait(struct lane_append *append, int64_t timeout_ns)
     return error == 0;
 }
 
-/* Return @why a call to @cluster failed in the words of who waited for it. */
+/* Convert the client error @why into the error that the user sees. */
 static enum pyr_err failure_tell(struct cluster_target *cluster,
                                  const struct pyr_error *why,
                                  struct pyr_error *reterr)
@@ -153,15 +150,14 @@ static enum pyr_err failure_tell(struct cluster_target *cluster,
     if (!is_late) {
         return err_set(reterr, why->code, "%s", why->message);
     }
-    /* To the crew a time-out would say that it goes on. */
+    /* Not PYR_ERR_TIMEOUT, which the workers read as "still in flight". */
     return err_set(
         reterr, PYR_ERR_BUSY,
-        "no leader answered for %s: pyralog cluster status and the logs of the nodes say "
-        "why",
+        "no leader responded within %s; check pyralog cluster status and the nodes' logs",
         show_duration((uint64_t)cluster->options->timeout_ns).text);
 }
 
-/* Wait for the end of @append without limit; but soon after all are to stop, give it up. */
+/* Wait for @append to complete, but abandon it soon after a stop request. */
 static void lane_append_end(struct cluster_target *cluster, struct lane_append *append)
 {
     const atomic_bool *must_stop = cluster->target.must_stop;
@@ -237,7 +233,7 @@ static enum pyr_err cluster_sync(struct load_target *target,
                                  uint32_t partition,
                                  struct pyr_error *reterr)
 {
-    (void)reterr; /* It cannot fail: what a cluster acknowledges is committed. */
+    (void)reterr; /* Nothing to do, so it cannot fail. */
     ASSERT(partition < (uint32_t)cluster_of(target)->options->partitions);
     return PYR_OK;
 }
@@ -337,7 +333,8 @@ static enum pyr_err cluster_reader_next(struct target_reader *reader,
                                           .value_bytes = view.value.count};
     }
     if (err == PYR_ERR_TIMEOUT && !reader->is_following) {
-        return err_set(reterr, PYR_ERR_BUSY, "nobody gave the records that are there");
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "timed out fetching records that the partition should have");
     }
     return err == PYR_ERR_NOT_FOUND ? PYR_ERR_TIMEOUT : err;
 }
@@ -359,7 +356,7 @@ static void cluster_reader_close(struct target_reader *reader)
 
 /* -- Opening and closing -- */
 
-/* End the appends of @lane that are under way, as there are after a failure. */
+/* Cancel the appends of @lane that are still in flight after a failure. */
 static void lane_end(struct cluster_target *cluster, struct lane *lane)
 {
     ASSERT(lane->taken <= lane->started);
@@ -403,7 +400,7 @@ static void cluster_close(struct load_target *target)
     free(cluster);
 }
 
-/* Make what @lane needs to pack, if @options ask for it; false: there is no memory. */
+/* Allocate the compression workspace of @lane if needed. Return false if out of memory. */
 static bool workspace_make(struct lane *lane, const struct load_options *options)
 {
     size_t bytes = compress_pack_workspace_bytes() + COMPRESS_WORKSPACE_ALIGNMENT;
@@ -416,7 +413,6 @@ static bool workspace_make(struct lane *lane, const struct load_options *options
     return lane->workspace.data != NULL;
 }
 
-/* Make what the writers need. */
 static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error *reterr)
 {
     const struct load_options *options = cluster->options;
@@ -439,7 +435,7 @@ static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error 
                                 cluster->lane_count);
 }
 
-/* Make the topic of @options, unless somebody else just did. */
+/* Create the topic. It is not an error if another client has just created it. */
 static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error *reterr)
 {
     const struct load_options *options = cluster->options;
@@ -459,30 +455,30 @@ static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error 
     return err == PYR_ERR_EXISTS ? PYR_OK : err;
 }
 
-/* Say what the topic @topic is like, and when its appends are answered. */
+/* Describe @topic and its acknowledgement guarantee for the report. */
 static void topic_words(struct cluster_target *cluster, const struct wire_topic *topic)
 {
     static const char *const early[] = {
         [CLIENT_ACKS_LEADER] = "when the leader has it in memory",
-        [CLIENT_ACKS_NONE] = "by nobody: it counts once it is sent",
+        [CLIENT_ACKS_NONE] = "immediately: it counts as soon as it is sent",
     };
     const struct load_options *options = cluster->options;
     const struct wire_settings *settings = &topic->settings;
     struct target_words *words = &cluster->target.words;
-    const char *copies = settings->write_quorum == 1 ? "is" : "are";
+    const char *copies = settings->write_quorum == 1 ? "has it" : "have it";
     ASSERT(settings->write_quorum > 0);
 
     (void)snprintf(words->place, sizeof words->place,
-                   "topic %s of %s: %" PRIu32 " partition%s, %" PRIu32 " cop%s", options->topic,
+                   "topic %s of %s: %" PRIu32 " partition%s, %" PRIu32 " replica%s", options->topic,
                    options->cluster, topic->partition_count, topic->partition_count == 1 ? "" : "s",
-                   settings->replication_factor, settings->replication_factor == 1 ? "y" : "ies");
+                   settings->replication_factor, settings->replication_factor == 1 ? "" : "s");
     (void)snprintf(words->sync, sizeof words->sync, "%s", topic_sync(topic));
     if (options->acks != CLIENT_ACKS_ALL) {
         (void)snprintf(words->answered, sizeof words->answered, "%s", early[options->acks]);
         return;
     }
     int bytes = snprintf(words->answered, sizeof words->answered,
-                         "when %" PRIu32 " of %" PRIu32 " copies %s %s", settings->write_quorum,
+                         "when %" PRIu32 " of %" PRIu32 " replicas %s %s", settings->write_quorum,
                          settings->replication_factor, copies,
                          settings->sync == PYR_SYNC_ALWAYS ? "on stable storage" : "in memory");
     if (settings->sync != PYR_SYNC_ALWAYS) {
@@ -493,7 +489,7 @@ static void topic_words(struct cluster_target *cluster, const struct wire_topic 
     }
 }
 
-/* Say what the topic is like, hold it against what was typed, and fill in what was not. */
+/* Fetch the topic's settings, check the options against them, and fill in the partition count. */
 static enum pyr_err topic_describe(struct cluster_target *cluster, struct pyr_error *reterr)
 {
     struct load_options *options = cluster->options;
@@ -510,8 +506,8 @@ static enum pyr_err topic_describe(struct cluster_target *cluster, struct pyr_er
                           options->topic, topic->partition_count);
         } else if (options->sync_text && topic->settings.sync != (uint8_t)options->sync) {
             err = err_set(reterr, PYR_ERR_INVALID,
-                          "--sync: the policy of topic '%s' is %s: leave it out, or take another "
-                          "--topic",
+                          "--sync: topic '%s' already has the policy %s; remove --sync or use "
+                          "another --topic",
                           options->topic, topic_sync(topic));
         }
     }
@@ -519,7 +515,7 @@ static enum pyr_err topic_describe(struct cluster_target *cluster, struct pyr_er
     return err;
 }
 
-/* Reach the cluster, and see to it that the topic is there. */
+/* Connect to the cluster and create the topic if needed. */
 static enum pyr_err cluster_begin(struct cluster_target *cluster, struct pyr_error *reterr)
 {
     const struct load_options *options = cluster->options;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/target_embedded - a store in this process, by the public header alone.
+ * The embedded target. It uses only the public API.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -11,10 +11,10 @@
 #include "base/time_units.h"
 #include "load/target.h"
 
-#define NAP_NS INT64_C(20000) /* Between two looks for an acknowledgement. */
+#define NAP_NS INT64_C(20000) /* The polling interval for acknowledgements. */
 
 struct store_target {
-    struct load_target target; /* First. */
+    struct load_target target; /* Must be the first field. */
     const struct load_options *options;
     struct pyr_store *store;
     struct pyr_log **logs; /* One for each partition. */
@@ -64,11 +64,11 @@ static enum pyr_err store_wait(struct load_target *target,
     struct pyr_log *log = store_of(target)->logs[append->partition];
     int64_t timeout_ms = timeout_ns < 0 ? -1 : timeout_ns / NS_PER_MS;
     ASSERT(append->offset_end > append->offset);
-    if (timeout_ms == 0 && timeout_ns > 0) { /* A log waits for whole milliseconds only. */
+    if (timeout_ms == 0 && timeout_ns > 0) { /* pyr_log_wait() has millisecond resolution. */
         const struct timespec nap = {.tv_nsec = timeout_ns < NAP_NS ? timeout_ns : NAP_NS};
         (void)nanosleep(&nap, NULL);
     }
-    /* "Not yet" is the usual answer to who only looks, and needs no sentence. */
+    /* A poll usually times out, so do not spend time formatting an error for it. */
     enum pyr_err err =
         pyr_log_wait(log, append->offset_end, timeout_ms, timeout_ms == 0 ? NULL : reterr);
     bool has_failed = err != PYR_OK && err != PYR_ERR_TIMEOUT;
@@ -181,7 +181,7 @@ static enum pyr_err logs_open(struct store_target *store, struct pyr_error *rete
     return err;
 }
 
-/* Say where the store is, and what its policy means. */
+/* Describe the store and its acknowledgement guarantee for the report. */
 static void store_describe(struct store_target *store)
 {
     const struct load_options *options = store->options;
@@ -194,7 +194,7 @@ static void store_describe(struct store_target *store)
                    options->sync_text ? options->sync_text : "always");
     if (options->sync == PYR_SYNC_BATCH) {
         (void)snprintf(words->answered, sizeof words->answered,
-                       "when it is in memory; on stable storage it is within %" PRIu32 " ms",
+                       "when it is in memory; it is fsynced within %" PRIu32 " ms",
                        options->sync_interval_ms);
         return;
     }

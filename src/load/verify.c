@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/verify - the walk through the logs.
- */
 #include "load/verify.h"
 
 #include <inttypes.h>
@@ -10,10 +7,10 @@
 #include "load/progress.h"
 #include "load/stats.h"
 
-/* Signals are looked for once in so many records. */
+/* Check for a signal once per this many records. */
 enum { SIGNAL_RECORDS = 4096 };
 
-/* Keep the first problem's sentence. */
+/* Record the description of a problem, if it is the first. */
 static void problem_note(struct verify_report *report,
                          const struct load_options *options,
                          uint32_t partition,
@@ -29,7 +26,7 @@ static void problem_note(struct verify_report *report,
     }
 }
 
-/* Count what acks_check found. */
+/* Count the result of acks_check(). */
 static void verdict_note(struct verify_report *report,
                          const struct load_options *options,
                          uint32_t partition,
@@ -59,7 +56,7 @@ static void verdict_note(struct verify_report *report,
     problem_note(report, options, partition, offset, what);
 }
 
-/* Judge one record. Returns PYR_ERR_NO_MEMORY or PYR_OK. */
+/* Check one record. Return PYR_OK or PYR_ERR_NO_MEMORY. */
 static enum pyr_err record_judge(const struct load_options *options,
                                  uint32_t partition,
                                  const struct pyr_record *record,
@@ -95,7 +92,7 @@ static enum pyr_err record_judge(const struct load_options *options,
     return err;
 }
 
-/* Count what was acknowledged in log number @partition and did not come. */
+/* Count the acknowledged records of @partition that were not found. */
 static void missing_count(const struct load_options *options,
                           uint32_t partition,
                           const struct target_bounds *bounds,
@@ -114,7 +111,7 @@ static void missing_count(const struct load_options *options,
             char what[160];
             (void)snprintf(what, sizeof what,
                            "the log ends, but %" PRIu64 " acknowledged records of stream %" PRIu32
-                           " (run %" PRIu32 ") never came",
+                           " (run %" PRIu32 ") are missing",
                            missing, stream->stream, stream->run);
             problem_note(report, options, partition, bounds->committed, what);
         }
@@ -128,7 +125,6 @@ static void missing_count(const struct load_options *options,
     }
 }
 
-/* What a walk through one log needs. */
 struct verify_walk {
     const struct load_options *options;
     struct load_target *target;
@@ -137,8 +133,8 @@ struct verify_walk {
     struct verify_report *report;
 };
 
-/* Read log number @partition from its start to its end, and judge its records. *@ret_next is where
- * it ended. PYR_ERR_TIMEOUT at the end, PYR_OK after a signal. */
+/* Read and check all records of @partition, and set *@ret_next to the next offset. Return
+ * PYR_ERR_TIMEOUT at the end of the log, or PYR_OK if a signal arrived. */
 static enum pyr_err log_walk(const struct verify_walk *walk,
                              uint32_t partition,
                              int64_t offset_start,

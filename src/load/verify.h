@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/verify - reading everything back and holding it against what was acknowledged.
+ * Reads all records back and checks them against the acknowledgements.
  *
  * Invariants:
- *   LDV-1  A verification passes only if every log was read from its start to its end and each
- *          record in it is pyralog-load's, whole, in sequence, and where it was acknowledged.
- *
- * Threads: the one that calls.
+ *   LDV-1  Verification passes only if every partition was read from start to end, and every record
+ *          was written by pyralog-load, is intact and in sequence, and is at its acknowledged
+ *          offset.
  */
 #ifndef LOAD_VERIFY_H
 #define LOAD_VERIFY_H
@@ -14,29 +13,26 @@
 #include "load/ack_log.h"
 #include "load/target.h"
 
-/* What was found. */
 struct verify_report {
     uint64_t records;
     uint64_t bytes;
     uint64_t streams;
-    uint64_t acked; /* Records that were acknowledged. */
-    uint64_t
-        beyond; /* Behind what was acknowledged of a stream: written, and then the kill came. */
-    uint64_t others;    /* Of streams of which nothing was acknowledged here: other runs. */
-    uint64_t missing;   /* Acknowledged and not there. */
-    uint64_t gaps;      /* Places where records of a stream are missing between others. */
-    uint64_t repeated;  /* Came again, or too late. */
-    uint64_t misplaced; /* At another offset than was acknowledged. */
+    uint64_t acked;     /* Records that were acknowledged. */
+    uint64_t beyond;    /* Written but not acknowledged before the kill. */
+    uint64_t others;    /* Records of other runs. */
+    uint64_t missing;   /* Acknowledged but not found. */
+    uint64_t gaps;      /* Gaps in the sequence of a stream. */
+    uint64_t repeated;  /* Duplicated or out of order. */
+    uint64_t misplaced; /* Not at the acknowledged offset. */
     uint64_t damaged;
-    uint64_t foreign; /* Not pyralog-load's. */
+    uint64_t foreign; /* Not written by pyralog-load. */
     uint64_t duration_ns;
-    int signal;              /* The one that interrupted it; 0: none. */
+    int signal;              /* The signal that interrupted verification, or 0. */
     char first_problem[256]; /* Empty if there is none. */
 };
 
-/** Read all logs of @target to their ends, judge their records, and fill @ret_report.
- * PYR_ERR_CORRUPT if the library refuses to read one. A signal that @signal_fd (or -1) tells of
- * interrupts. */
+/** Read and check all partitions of @target, and fill in @ret_report. Return PYR_ERR_CORRUPT if a
+ * partition cannot be read. A signal on @signal_fd, which may be -1, stops the verification. */
 MUST_CHECK enum pyr_err verify_logs(const struct load_options *options,
                                     struct load_target *target,
                                     struct acks *acks,
@@ -44,8 +40,8 @@ MUST_CHECK enum pyr_err verify_logs(const struct load_options *options,
                                     struct verify_report *ret_report,
                                     struct pyr_error *reterr);
 
-/** Open what @options name and verify its logs. What the recovery of a store found goes to
- * @ret_recovery. */
+/** Open the target of @options and verify it. @ret_recovery receives the recovery report of an
+ * embedded store. */
 MUST_CHECK enum pyr_err verify_target(const struct load_options *options,
                                       struct acks *acks,
                                       int signal_fd,
@@ -53,7 +49,7 @@ MUST_CHECK enum pyr_err verify_target(const struct load_options *options,
                                       struct verify_report *ret_report,
                                       struct pyr_error *reterr);
 
-/** Return whether nothing was wrong. */
+/** Return whether the verification completed and found no problem. */
 bool verify_has_passed(const struct verify_report *report);
 
 #endif /* LOAD_VERIFY_H */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * load/workers - opening what is loaded, starting and ending the threads, and their pace.
- */
 #include "load/workers.h"
 
 #include <stdlib.h>
@@ -18,10 +15,10 @@ enum {
     STREAM_FILLER = 0xf1,
 };
 
-/* A sleeper looks this often whether it shall stop. */
+/* How often a sleeping worker checks whether it should stop. */
 #define SLEEP_NS_MAX (NS_PER_S / 10)
 
-/* -- Pace -- */
+/* -- Rate limiting -- */
 
 bool crew_is_over(const struct load_member *member)
 {
@@ -81,9 +78,10 @@ void crew_fail(struct load_member *member,
     ASSERT(error->code != PYR_OK);
 
     if (atomic_load(&member->crew->board->must_stop)) {
-        return; /* It was interrupted, or is the wake of what stands there. */
+        return; /* The error is a consequence of an interrupt or an earlier failure. */
     }
-    if (strncmp(error->message, "log '", 5) != 0) { /* Else it names the log by itself. */
+    /* Otherwise the message already names the partition. */
+    if (strncmp(error->message, "log '", 5) != 0) {
         err_wrap(error, "%s log '%s-%u'", what, member->crew->options->topic, partition);
     }
     board_fail(member->crew->board, error);
@@ -91,7 +89,7 @@ void crew_fail(struct load_member *member,
 
 /* -- Opening -- */
 
-/* Give @member what an appender needs. */
+/* Allocate the buffers of a writer. */
 static bool member_equip(struct load_member *member)
 {
     const struct load_options *options = member->crew->options;
@@ -133,7 +131,6 @@ static enum pyr_err members_make(struct load_crew *crew, struct pyr_error *reter
     return PYR_OK;
 }
 
-/* Get the filler, and touch it. */
 static enum pyr_err filler_make(struct load_crew *crew, struct pyr_error *reterr)
 {
     size_t bytes = CREW_FILLER_BYTES(crew->options->record_bytes);
@@ -148,7 +145,7 @@ static enum pyr_err filler_make(struct load_crew *crew, struct pyr_error *reterr
     return PYR_OK;
 }
 
-/* Draw the number that tells this run's records from those of others. */
+/* Choose the random ID that distinguishes this run's records. */
 static uint32_t run_draw(void)
 {
     struct prng prng = prng_of(load_now_ns(), (uint64_t)getpid());
@@ -211,7 +208,7 @@ void crew_close(struct load_crew *crew)
 
 /* -- Threads -- */
 
-/* Count @ended members as ended, and tell when all are. */
+/* Count @ended workers as exited, and close done_fd after the last. */
 static void members_end(struct load_crew *crew, int ended)
 {
     int left = atomic_fetch_sub(&crew->members_left, ended) - ended;
@@ -225,7 +222,7 @@ static void *member_main(void *arg)
 {
     struct load_member *member = arg;
     struct load_crew *crew = member->crew;
-    /* The clock's slack of 50 us would be counted as latency. */
+    /* The default timer slack of 50 us would be counted as latency. */
     (void)prctl(PR_SET_TIMERSLACK, 1);
     if (member->lane->role == LANE_ROLE_WRITER) {
         crew_write(member);
@@ -260,7 +257,7 @@ void crew_start(struct load_crew *crew)
             (void)err_set_errno(&failure, error, "start thread %u of %u", index + 1,
                                 crew->member_count);
             board_fail(crew->board, &failure);
-            /* Those that never started have ended, too. */
+            /* Count the workers that never started as exited. */
             members_end(crew, (int)(crew->member_count - index));
             return;
         }

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/writer - one appending thread.
- *
- * Happy path:      1. records that prove themselves   2. append, or start appending
- *                  3. acknowledged: note the latency, write the line of the ack file
+ * A writer thread: builds self-verifying records, appends them, and on each acknowledgement records
+ * the latency and writes a line to the acknowledgement log.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -15,12 +13,12 @@
 
 enum { KEY_BYTES = 16 };
 
-/* The filler of a stream's records begins at steps of a cache line. */
+/* Values are copied from the filler at multiples of a cache line. */
 #define FILLER_STEP  64
 #define FILLER_STEPS 1024
 
-/* Make the batch's records for @partition, meant to be appended at @begin_ns; return the bytes of
- * their values. */
+/* Build @count records for @partition, scheduled at @begin_ns. Return the total size of their
+ * values. */
 static uint64_t records_make(struct load_member *member,
                              uint64_t count,
                              uint32_t partition,
@@ -55,7 +53,7 @@ static uint64_t records_make(struct load_member *member,
     return bytes;
 }
 
-/* Tell the outside that @ack was acknowledged. Returns false if it could not be told. */
+/* Write @ack to the acknowledgement log, if there is one. Return false on failure. */
 static bool ack_tell(struct load_member *member, const struct ack *ack)
 {
     int fd = member->crew->ack_fd;
@@ -75,7 +73,7 @@ static bool ack_tell(struct load_member *member, const struct ack *ack)
     return false;
 }
 
-/* An append was acknowledged. */
+/* Handle the acknowledgement of an append. */
 static bool append_done(struct load_member *member, struct crew_pending *pending, uint64_t now_ns)
 {
     struct ack *ack = &pending->ack;
@@ -90,7 +88,7 @@ static bool append_done(struct load_member *member, struct crew_pending *pending
     return true;
 }
 
-/* The oldest of @appends that are under way was not acknowledged, so that the rest is given up. */
+/* Handle a failed append, and count the @appends in flight as abandoned. */
 static void append_fail(struct load_member *member,
                         uint64_t appends,
                         uint32_t partition,
@@ -101,7 +99,7 @@ static void append_fail(struct load_member *member,
     crew_fail(member, "append to", partition, error);
 }
 
-/* -- Outstanding appends -- */
+/* -- Appends in flight -- */
 
 static struct crew_pending *pending_at(const struct load_member *member, uint64_t index)
 {
@@ -110,8 +108,8 @@ static struct crew_pending *pending_at(const struct load_member *member, uint64_
     return &member->pending[index % places];
 }
 
-/* Wait at most @timeout_ns (negative: without limit) for the oldest outstanding append, and take
- * all that are acknowledged then. Returns false after a failure. */
+/* Wait up to @timeout_ns (negative: forever) for the oldest append in flight, then collect all that
+ * are acknowledged. Return false after a failure. */
 static bool pending_reap(struct load_member *member, int64_t timeout_ns)
 {
     bool is_going = true;
@@ -130,14 +128,14 @@ static bool pending_reap(struct load_member *member, int64_t timeout_ns)
         }
         is_going = append_done(member, oldest, load_now_ns());
         member->pending_first++;
-        timeout_ns = 0; /* The rest only if they are acknowledged already. */
+        timeout_ns = 0; /* Do not wait for the others. */
     }
     ASSERT(member->pending_first <= member->pending_end);
     return is_going;
 }
 
-/* Wait until @due_ns, taking acknowledgements as they come: one that is left lying would count as
- * slow. */
+/* Wait until @due_ns, collecting acknowledgements as they arrive so that their latency is
+ * accurate. */
 static bool pending_wait_until(struct load_member *member, uint64_t due_ns)
 {
     for (;;) {
@@ -155,7 +153,7 @@ static bool pending_wait_until(struct load_member *member, uint64_t due_ns)
 
 /* -- Appending -- */
 
-/* Append @count records to @partition; @begin_ns is when that was due. */
+/* Append @count records to @partition. @begin_ns is the scheduled time. */
 static bool append_batch(struct load_member *member,
                          uint64_t count,
                          uint32_t partition,
@@ -195,7 +193,7 @@ static bool append_batch(struct load_member *member,
     return is_full ? pending_reap(member, -1) : true;
 }
 
-/* Wait until the next append is due; false if it is over, or something failed. */
+/* Wait until the next append is scheduled. Return false if the run is over or has failed. */
 static bool append_wait(struct load_member *member, uint64_t due_ns)
 {
     if (member->crew->options->rate == 0) {
