@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * account.c - several programs keep one truth without a lock: an account that is never overdrawn.
+ * Optimistic concurrency: several programs share an account that is never overdrawn, without a
+ * lock.
  *
  *     cc account.c $(pkg-config --cflags --libs pyralog) -o account
- *     ./account 127.0.0.1:9192 100                         pay in
+ *     ./account 127.0.0.1:9192 100                         deposit
  *     for i in 1 2 3 4; do ./account 127.0.0.1:9192 -30 & done; wait
  *
- * The log is the account: each record is a change. Who wants to make one reads the log to its end,
- * decides, and appends on the condition that the log still ends there. If somebody was faster, the
- * append is refused; so read what is new, and decide again.
+ * Each record is a change to the balance. A writer reads the log to its end, checks the balance,
+ * and appends on the condition that the log still ends there. If another writer appended first, the
+ * append fails, and the writer reads the new records and tries again.
  */
 #include <pyralog.h>
 #include <stdio.h>
@@ -16,7 +17,7 @@
 
 enum { RECORD_BYTES = 24 };
 
-/* Read on to the end of the log: add its changes to the balance, and tell where it ends. */
+/* Read to the end of the log, add each change to @balance, and store the end offset in @end. */
 static enum pyr_err read_on(struct pyr_consumer *consumer,
                             long *balance,
                             int64_t *end,
@@ -36,7 +37,7 @@ static enum pyr_err read_on(struct pyr_consumer *consumer,
     return PYR_OK;
 }
 
-/* Change the account by the amount, unless it would be overdrawn. */
+/* Add @amount to the account, unless that would overdraw it. */
 static enum pyr_err change(struct pyr_producer *producer,
                            struct pyr_consumer *consumer,
                            long amount,

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * append.c - the first ten minutes: open a log, append a record, read everything back.
+ * Getting started: open a log, append a record, and read everything back.
  *
  *     cc append.c $(pkg-config --cflags --libs pyralog) -o append
  *     ./append ./data
  *
- * Run it twice: the second run finds the record of the first. Pull the plug between the two, and it
- * still does, because the receipt said that a copy is on stable storage.
+ * Run it twice: the second run also prints the record of the first. The record survives a power
+ * failure, because the receipt confirmed that it is on stable storage.
  */
 #include <pyralog.h>
 #include <stdio.h>
@@ -15,8 +15,8 @@ int main(int argument_count, char **arguments)
 {
     const char *folder = argument_count > 1 ? arguments[1] : "./data";
 
-    /* A log is a folder. It is made if it is missing, and recovered if the last program that had it
-     * open was killed. Every error is a code to act on and a sentence to show. */
+    /* A log is a directory. It is created if missing, and recovered after a crash. Every error has
+     * a code to act on and a message to display. */
     struct pyr_error error;
     struct pyr_log *log;
     if (pyr_log_open(folder, NULL, &log, &error) != PYR_OK) {
@@ -24,7 +24,7 @@ int main(int argument_count, char **arguments)
         return 1;
     }
 
-    /* The record is copied: its memory is yours again when the call returns. */
+    /* The record is copied, so its memory can be reused when the call returns. */
     struct pyr_record record = {.value = "hello", .value_bytes = 5};
     struct pyr_receipt receipt;
     enum pyr_err err = pyr_log_append(log, &record, &receipt, &error);
@@ -35,8 +35,8 @@ int main(int argument_count, char **arguments)
         fprintf(stderr, "%s\n", error.message);
     }
 
-    /* What a reader hands out is not copied: it is valid until the next call with that reader. With
-     * a time-out of 0 the end of the log is PYR_ERR_TIMEOUT. */
+    /* A returned record is valid until the next call on the reader. With a timeout of 0, the end of
+     * the log is reported as PYR_ERR_TIMEOUT. */
     struct pyr_reader *reader;
     if (pyr_reader_open(log, PYR_READ_FIRST, &reader, &error) == PYR_OK) {
         while (pyr_reader_next(reader, 0, &record, &error) == PYR_OK) {

@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * batch.c - many records in flight: start appends without waiting, then wait for all of them.
+ * Pipelining: start many appends without waiting, then wait once for all of them.
  *
  *     cc batch.c $(pkg-config --cflags --libs pyralog) -o batch
  *     ./batch ./data 100000
  *
- * Waiting for the disk after each record costs one trip to the disk a record. pyr_log_append_start
- * copies the records, gives them their offsets and returns; what was started meanwhile goes to the
- * disk in one piece. pyr_log_wait says when it is there. Nothing is acknowledged before that, so a
- * program answers its own callers only after the wait.
+ * Waiting after each record costs one fsync per record. pyr_log_append_start copies the records,
+ * assigns their offsets and returns, so many appends share one write. They are not durable until
+ * pyr_log_wait returns, so acknowledge your own callers only after the wait.
  */
 #include <inttypes.h>
 #include <pyralog.h>
@@ -16,7 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Records a batch: after a crash all of them are there, or none. */
+/* Records per batch. A batch is atomic: after a crash it is complete or absent. */
 enum { BATCH_RECORDS = 10 };
 
 /* Append @count records, in batches, and wait for all of them at the end. */
@@ -40,7 +39,7 @@ static enum pyr_err append_all(struct pyr_log *log, long count, struct pyr_error
     printf("all were started; known to be on stable storage before the wait: %s\n",
            receipt.copies_durable > 0 ? "all" : "not all");
 
-    /* A negative time-out waits without limit. */
+    /* A negative timeout waits forever. */
     return pyr_log_wait(log, receipt.offset_end, -1, error);
 }
 

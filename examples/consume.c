@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * consume.c - read all partitions of a topic from the beginning, and go on with what comes.
+ * Read all partitions of a topic from the beginning, then follow new records.
  *
  *     cc consume.c $(pkg-config --cflags --libs pyralog) -o consume
- *     ./consume 127.0.0.1:9192 numbers              until Ctrl-C, or with a number: so many records
+ *     ./consume 127.0.0.1:9192 numbers [COUNT]      until Ctrl-C, or COUNT records
  */
 #include <pyralog.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-/* Print what a poll returned. Its memory is the consumer's until the next call. */
+/* Print a polled batch. The batch is valid until the next call on the consumer. */
 static void print(const struct pyr_batch *batch)
 {
     if (batch->gap != PYR_GAP_NONE) {

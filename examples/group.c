@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * group.c - share the work: start it several times, stop one, start it again.
+ * A consumer group: run several instances, then stop and restart one to see a rebalance.
  *
  *     cc group.c $(pkg-config --cflags --libs pyralog) -o group
- *     ./group 127.0.0.1:9192 numbers              until Ctrl-C, or with a number: so many records
+ *     ./group 127.0.0.1:9192 numbers [COUNT]      until Ctrl-C, or COUNT records
  */
 #include <pyralog.h>
 #include <stdio.h>
@@ -12,17 +12,17 @@
 static void given(void *ctx, const char *topic, uint32_t partition, int64_t offset)
 {
     (void)ctx;
-    fprintf(stderr, "mine: %s-%u, from offset %lld on\n", topic, partition,
+    fprintf(stderr, "assigned %s-%u at offset %lld\n", topic, partition,
             (long long)(offset >= 0 ? offset : 0));
 }
 
 static void taken(void *ctx, bool is_lost)
 {
     (void)ctx;
-    fprintf(stderr, is_lost ? "others have taken over\n" : "all given back\n");
+    fprintf(stderr, is_lost ? "partitions lost\n" : "partitions revoked\n");
 }
 
-/* Print what a poll returned, and return how many records that is. */
+/* Print a polled batch and return its record count. */
 static size_t print(const struct pyr_batch *batch)
 {
     for (size_t index = 0; index < batch->record_count; index++) {
@@ -62,7 +62,7 @@ int main(int argument_count, char **arguments)
         printed += err == PYR_OK ? print(&batch) : 0;
     }
 
-    /* What is printed is printed: whoever reads on begins behind it. */
+    /* Commit, so that the next consumer starts after the printed records. */
     if (err == PYR_OK) {
         err = pyr_consumer_commit(consumer, &error);
     }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * kv.c - a table inside a program: put, get, delete, list, a counter and a history, from the
- * command line.
+ * An embedded key-value table with put, get, delete, list, a counter and a change feed.
  *
  *     cc kv.c $(pkg-config --cflags --libs pyralog) -o kv
  *     ./kv ./data put apple green
@@ -11,8 +10,7 @@
  *     ./kv ./data count visits
  *     ./kv ./data changes 2
  *
- * Each change is on stable storage when the program says so. Whatever happens to the program, the
- * next one finds every key as it was.
+ * Each change is on stable storage when its call returns, so it survives a crash.
  */
 #include <inttypes.h>
 #include <pyralog.h>
@@ -36,14 +34,14 @@ static enum pyr_err list(struct pyr_kv_reader *reader, const char *prefix, struc
     return err;
 }
 
-/* Print what has changed from @version on: "put" or "delete", and the key. */
+/* Print each change starting at @version: "put" or "delete", and the key. */
 static enum pyr_err changes(struct pyr_kv *kv, int64_t version, struct pyr_error *error)
 {
     struct pyr_kv_watch *watch = NULL;
     struct pyr_record change;
     enum pyr_err err = pyr_kv_watch_open(kv, NULL, version, &watch, error);
     while (err == PYR_OK) {
-        err = pyr_kv_watch_next(watch, 0, &change, error); /* -1 instead of 0: wait for more. */
+        err = pyr_kv_watch_next(watch, 0, &change, error); /* Pass -1 to wait for more. */
         if (err == PYR_OK) {
             printf("%" PRId64 " %s %.*s\n", change.offset, change.value ? "put" : "delete",
                    (int)change.key_bytes, (const char *)change.key);
@@ -53,8 +51,8 @@ static enum pyr_err changes(struct pyr_kv *kv, int64_t version, struct pyr_error
     return err == PYR_ERR_TIMEOUT ? PYR_OK : err;
 }
 
-/* Give the value of one key to another that is not there yet: a transaction, so that whatever
- * others do meanwhile, there is one of the two, and nothing is written over. */
+/* Rename a key unless the new name exists. The transaction guarantees that the value is never lost
+ * or duplicated, and that no concurrent write is overwritten. */
 static bool rename_key(struct pyr_kv_txn *txn, void *arg)
 {
     const char **names = arg;
@@ -68,7 +66,6 @@ static bool rename_key(struct pyr_kv_txn *txn, void *arg)
     return true;
 }
 
-/* Carry out @verb on @key. */
 static enum pyr_err obey(struct pyr_kv *kv,
                          struct pyr_kv_reader *reader,
                          const char *verb,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * lag.c - who is behind? One line for each group: its members, and what it has yet to read.
+ * Print the lag and the member count of each consumer group.
  *
  *     cc lag.c $(pkg-config --cflags --libs pyralog) -o lag
  *     ./lag 127.0.0.1:9192
@@ -8,7 +8,6 @@
 #include <pyralog.h>
 #include <stdio.h>
 
-/* Print how far the group @name is. */
 static enum pyr_err group_print(struct pyr_client *client,
                                 const char *name,
                                 struct pyr_error *error)
@@ -17,7 +16,7 @@ static enum pyr_err group_print(struct pyr_client *client,
     long long left = 0;
     enum pyr_err err = pyr_group_read(client, name, &group, error);
     if (err != PYR_OK) {
-        return err == PYR_ERR_NOT_FOUND ? PYR_OK : err; /* It was deleted meanwhile. */
+        return err == PYR_ERR_NOT_FOUND ? PYR_OK : err; /* Deleted since it was listed. */
     }
     for (size_t index = 0; index < group->partition_count; index++) {
         left += group->partitions[index].lag > 0 ? group->partitions[index].lag : 0;

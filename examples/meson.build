@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Programs that know the public header only. They are C99, as the header is.
+# The examples use only the public header. Like the header, they are C99.
 example_programs = {}
 foreach name : ['account', 'append', 'batch', 'consume', 'group', 'kv', 'lag', 'people', 'produce', 'tail', 'wal']
   example_programs += {name: executable('example_' + name, name + '.c',

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * people.c - values that are JSON, found by what is in them.
+ * Secondary indexes on JSON values.
  *
  *     cc people.c $(pkg-config --cflags --libs pyralog) -o people
  *     ./people ./data put ann '{"age": 41, "address": {"city": "Rome"}}'
@@ -8,8 +8,8 @@
  *     ./people ./data city R
  *     ./people ./data age 18
  *
- * The table has two indexes, which are always in step with it. One by city, where the last line but
- * one asks for all that begin with R; and one by age, where the last one asks for 18 and above.
+ * The table has two indexes, which are updated together with it. `city R` lists people whose city
+ * starts with R, and `age 18` lists people aged 18 or more.
  */
 #include <pyralog.h>
 #include <stdio.h>
@@ -20,8 +20,8 @@ static const struct pyr_kv_index indexes[] = {
     {"age", PYR_KV_INDEX_NUMBER, "age", 0, 0},
 };
 
-/* Print all people in the order of @index: those whose city begins with @bound, or who are at least
- * as old. */
+/* Print, in @index order, the people whose city starts with @bound or whose age is at least
+ * @bound. */
 static enum pyr_err list(struct pyr_kv *kv,
                          const char *index,
                          const char *bound,

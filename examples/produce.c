@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * produce.c - append to a cluster: one record with its receipt, then each line of the input.
+ * Append to a cluster: one record synchronously, then each input line asynchronously.
  *
  *     cc produce.c $(pkg-config --cflags --libs pyralog) -o produce
  *     pyralog dev                                          in another terminal
  *     seq 100000 | ./produce 127.0.0.1:9192 numbers
  *
- * Kill a node meanwhile: its successor is found, and each line is there once, in order.
+ * If you kill a node while it runs, the producer finds the new leader, and each line is still
+ * appended exactly once and in order.
  */
 #include <pyralog.h>
 #include <stdio.h>
@@ -24,7 +25,7 @@ static enum pyr_err append_lines(struct pyr_producer *producer, struct pyr_error
                (long long)receipt.offset, receipt.copies_durable, receipt.copies_memory);
     }
 
-    /* The record is copied: the line's memory is free for the next one when the call returns. */
+    /* The record is copied, so the line buffer can be reused when the call returns. */
     char line[4096];
     while (err == PYR_OK && fgets(line, sizeof line, stdin)) {
         record.value = line;

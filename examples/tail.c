@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * tail.c - one thread writes, another follows: a queue that survives the program.
+ * A durable queue: one thread writes and another follows the log.
  *
  *     cc tail.c $(pkg-config --cflags --libs pyralog) -pthread -o tail
  *     ./tail ./data
  *
- * The reader waits inside pyr_reader_next, without burning a processor, until a record is
- * committed. It never sees one that could still be lost: with the default policy, committed means
- * on stable storage.
+ * The reader sleeps in pyr_reader_next until a record is committed. It never sees a record that
+ * could still be lost: with the default sync policy, committed records are on stable storage.
  */
 #include <pthread.h>
 #include <pyralog.h>
@@ -33,7 +32,7 @@ static void *write_records(void *context)
     return NULL;
 }
 
-/* Print what comes until all records of this run were seen. */
+/* Start the writer and print new records until all of its records have arrived. */
 static enum pyr_err follow(struct pyr_log *log, struct pyr_error *error)
 {
     struct pyr_reader *reader;

@@ -1,21 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wal.c - a log as a program's own write-ahead log: a store of counters that survives kill -9.
+ * Use a log as an application's write-ahead log: counters that survive kill -9.
  *
  *     cc wal.c $(pkg-config --cflags --libs pyralog) -o wal
  *     printf 'apples 3\npears 1\napples 2\n' | ./wal ./data
  *     printf '?\n' | ./wal ./data
  *
- * Each line of input adds to a counter, "?" prints them all, "!" cuts the log short. An answer is
- * printed only after its change is on stable storage, so whatever was answered is there after a
- * crash, and a change that was not answered is there in whole or not at all.
+ * Each input line adds to a counter, "?" prints all counters, and "!" takes a checkpoint. A result
+ * is printed only after its change is on stable storage, so it survives a crash. A change whose
+ * result was not printed is applied completely or not at all.
  *
- *     start:   read the log from its first record; each one sets a counter
- *     change:  append "name -> new total", and only then change memory and answer
- *     cut:     append all totals as one batch, then delete everything before that batch
+ *     startup:     replay the log; each record sets a counter
+ *     change:      append "name -> new total", then update memory and print
+ *     checkpoint:  append all totals as one batch, then delete everything before it
  *
- * The records hold totals and not differences: to read one twice does no harm. A total is stored in
- * the machine's own byte order, which a program with users on several machines would not do.
+ * Records hold totals rather than differences, so replay is idempotent. Totals use the host's byte
+ * order; a portable program would use a fixed one.
  */
 #include <inttypes.h>
 #include <pyralog.h>
@@ -35,7 +35,8 @@ struct counters {
     int count;
 };
 
-/* Return the counter called @name, made if it is missing, or NULL if there is no room. */
+/* Return the counter @name, creating it if needed. Return NULL if the table is full or the name is
+ * too long. */
 static struct counter *counter_named(struct counters *counters, const char *name, size_t bytes)
 {
     for (int index = 0; index < counters->count; index++) {
@@ -54,7 +55,7 @@ static struct counter *counter_named(struct counters *counters, const char *name
     return row;
 }
 
-/* Bring the counters back from the log. */
+/* Restore the counters by replaying the log. */
 static enum pyr_err recover(struct pyr_log *log, struct counters *counters, struct pyr_error *error)
 {
     struct pyr_reader *reader;
@@ -70,10 +71,10 @@ static enum pyr_err recover(struct pyr_log *log, struct counters *counters, stru
         }
     }
     pyr_reader_close(reader);
-    return err == PYR_ERR_TIMEOUT ? PYR_OK : err; /* The time-out is the log's end. */
+    return err == PYR_ERR_TIMEOUT ? PYR_OK : err; /* Timeout: end of the log. */
 }
 
-/* Describe @row as a record, without copying it. */
+/* Return a record that points into @row. */
 static struct pyr_record record_of(const struct counter *row)
 {
     struct pyr_record record = {0, 0, NULL, 0, NULL, 0, NULL, 0};
@@ -93,7 +94,7 @@ static enum pyr_err change(struct pyr_log *log,
 {
     struct counter *row = counter_named(counters, name, strlen(name));
     if (!row) {
-        printf("no room for %s\n", name);
+        printf("no space for %s\n", name);
         return PYR_OK;
     }
     struct counter changed = *row;
@@ -107,7 +108,8 @@ static enum pyr_err change(struct pyr_log *log,
     return err;
 }
 
-/* Cut the log short. A crash between the two calls leaves more than is needed, never less. */
+/* Write all totals and delete the older records. A crash between the two steps leaves extra records
+ * but loses nothing. */
 static enum pyr_err cut(struct pyr_log *log, struct counters *counters, struct pyr_error *error)
 {
     struct pyr_record records[COUNTERS_MAX];
@@ -128,7 +130,6 @@ static enum pyr_err cut(struct pyr_log *log, struct counters *counters, struct p
     return err;
 }
 
-/* Carry out one line of input. */
 static enum pyr_err obey(struct pyr_log *log,
                          struct counters *counters,
                          char *line,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog/client.h - the way to a cluster; its nodes and topics.
+ * Connecting to a cluster, and managing its topics and replicas.
  */
 #ifndef PYRALOG_CLIENT_H
 #define PYRALOG_CLIENT_H
@@ -11,12 +11,13 @@
 extern "C" {
 #endif
 
-/* -- Client --
+/*
+ * -- Client --
  *
- * A client is a program's way to a cluster. It is told the address of one node, or better of
- * several, and finds the others; it follows leaders as they move, and asks again what can be asked
- * again without harm. Producers and consumers are opened on it, and share its connections and its
- * memory: one client serves a whole program.
+ * A client connects a program to a cluster. Given the address of one node, or preferably several,
+ * it discovers the others, follows leader changes, and retries requests that are safe to retry.
+ * Producers and consumers share their client's connections and memory, so one client is enough for
+ * a program.
  *
  *     struct pyr_error error;
  *     struct pyr_client *client;
@@ -31,23 +32,24 @@ extern "C" {
  *     }
  *     pyr_client_close(client);
  *
- * What changes something in a cluster ends in one of three ways:
+ * A call that changes the cluster has one of three outcomes:
  *
- *   PYR_OK            done
- *   PYR_ERR_TIMEOUT   nobody knows: it was sent, and no answer came in time
- *   any other error   certainly not done
+ *   PYR_OK            the change was made
+ *   PYR_ERR_TIMEOUT   unknown: the request was sent, but no response came in time
+ *   any other error   the change was not made
  *
- * A client belongs to the process that opened it: in a forked child calls return PYR_ERR_FORKED,
- * and closing leaves everything as it is. Its threads take none of the program's signals.
+ * A client belongs to the process that opened it. In a forked child, calls return PYR_ERR_FORKED
+ * and closing does nothing. The client's threads block all signals.
  */
 
-/* How a client is opened. Fill it with pyr_client_options_init, then change what you need. */
+/* Client options. Initialize them with pyr_client_options_init, then change what you need. */
 struct pyr_client_options {
-    const char *name;          /* Who this is, for the logs of the nodes. Copied. */
-    uint32_t timeout_ms;       /* Of every call that has no time-out of its own. */
-    uint32_t connections;      /* To each node, and as many to read by, once something is read; more
-                                  than 1 can pay above 1 GB/s. */
-    uint64_t memory_bytes_max; /* What is under way to nodes and from them, all together. */
+    const char *name;    /* Client name shown in the nodes' logs. Copied. */
+    uint32_t timeout_ms; /* Default timeout for calls that do not take one. */
+    /* Connections per node. Consumers open the same number again. More than 1 can help above 1
+     * GB/s. */
+    uint32_t connections;
+    uint64_t memory_bytes_max; /* Limit on memory for in-flight requests and responses. */
 };
 
 struct pyr_client;
@@ -56,25 +58,27 @@ struct pyr_client;
 PYR_API void pyr_client_options_init(struct pyr_client_options *options);
 
 /**
- * Open a client of the cluster that some node at @addresses belongs to: "host:port,host:port".
- * An address without a port uses the default client port, 9192.
+ * Open a client. @addresses lists bootstrap nodes as "host:port,host:port"; the default port is
+ * 9192.
  *
- * @options may be NULL. Gives: pyr_client_close. Does not wait: whether a node answers shows at the
- * first call, which then says why not. PYR_ERR_INVALID: there is no address, or one that is none.
+ * @options may be NULL. The caller must close the client with pyr_client_close. Does not block:
+ * connection errors are reported by the first request. PYR_ERR_INVALID: @addresses is empty or
+ * malformed.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_client_open(const char *addresses,
                                                     const struct pyr_client_options *options,
                                                     struct pyr_client **ret_client,
                                                     struct pyr_error *reterr);
 
-/** Close @client (NULL does nothing). Its producers and consumers were closed before. */
+/** Close @client (NULL does nothing). Close its producers and consumers first. */
 PYR_API void pyr_client_close(struct pyr_client *client);
 
-/* -- Topics --
+/*
+ * -- Topics --
  *
- * A topic is made once, by a program or by hand, and says how its records are kept: on how many
- * nodes, and how many of those have a record before it is acknowledged. What is left as
- * pyr_topic_options_init has it goes by the configuration of the nodes.
+ * A topic's options say how its records are stored: on how many nodes, and how many of them must
+ * have a record before it is acknowledged. Options left at their defaults come from the nodes'
+ * configuration.
  *
  *     struct pyr_topic_options options;
  *     pyr_topic_options_init(&options);
@@ -88,37 +92,40 @@ PYR_API void pyr_client_close(struct pyr_client *client);
  *     }
  */
 
-/* What a topic is like. Fill it with pyr_topic_options_init, then change what you need. */
+/* Topic options. Initialize them with pyr_topic_options_init, then change what you need. */
 struct pyr_topic_options {
-    uint32_t partitions;   /* Can grow later: then some keys go to others than before. */
-    uint32_t replicas;     /* Copies of each record, on as many nodes; 0: 3, or fewer nodes. */
-    uint32_t write_quorum; /* Copies before an append is acknowledged; 0: the majority. */
-    uint32_t read_quorum;  /* Replicas that an election asks; 0: the majority. */
-    bool unclean_election; /* Allow quorums that do not overlap: what was acknowledged can go. */
+    uint32_t partitions;   /* Can be increased later, which remaps some keys. */
+    uint32_t replicas;     /* Replication factor; 0: 3, or the node count if lower. */
+    uint32_t write_quorum; /* Replicas needed to acknowledge an append; 0: a majority. */
+    uint32_t read_quorum;  /* Replicas needed to elect a leader; 0: a majority. */
+    bool unclean_election; /* Allow non-overlapping quorums, which can lose acknowledged records. */
     /* When a replica counts toward write_quorum. PYR_SYNC_ALWAYS: after fsync. PYR_SYNC_BATCH and
      * PYR_SYNC_OS: once it has the record in memory, so an acknowledged record can be lost if all
      * of those replicas crash before they sync. */
     enum pyr_sync sync;
-    uint32_t sync_interval_ms; /* PYR_SYNC_BATCH, PYR_SYNC_OS: the bound; 0: the default. */
-    uint64_t segment_bytes;    /* A file of the log; 0: the default. */
-    uint64_t retention_ms;     /* Remove what is older; 0: never, or for a new topic the default. */
-    uint64_t retention_bytes;  /* Remove the oldest above this; 0: likewise. */
-    bool is_compacted;         /* Keep the newest record of each key rather than all. */
-    uint64_t version; /* Of what pyr_cluster_read said: pyr_topic_alter changes that, or nothing. */
+    /* Longest delay before fsync with PYR_SYNC_BATCH or PYR_SYNC_OS; 0: the default. */
+    uint32_t sync_interval_ms;
+    uint64_t segment_bytes; /* Segment file size; 0: the default. */
+    uint64_t retention_ms;  /* Delete older records; 0: unlimited (on create: the default). */
+    /* Delete the oldest records above this size; 0: as for retention_ms. */
+    uint64_t retention_bytes;
+    bool is_compacted; /* Keep only the newest record of each key. */
+    /* Set by pyr_cluster_read. pyr_topic_alter fails if the topic has changed since. */
+    uint64_t version;
 };
 
-/* A node. */
+/* A node of the cluster. */
 struct pyr_node {
     int32_t id;
-    const char *address; /* Where clients reach it. */
-    const char *rack;    /* What it fails together with; may be empty. */
+    const char *address; /* Address for client connections. */
+    const char *rack;    /* Failure domain; may be empty. */
 };
 
 /* A partition of a topic. */
 struct pyr_partition {
-    int32_t leader;          /* The id of the node that leads it, as last known; 0: none. */
-    int32_t epoch;           /* Of that leader. */
-    const int32_t *replicas; /* The ids of its nodes. */
+    int32_t leader;          /* Node ID of the last known leader; 0: none. */
+    int32_t epoch;           /* Leader epoch. */
+    const int32_t *replicas; /* Node IDs of the replicas. */
     size_t replica_count;
 };
 
@@ -126,41 +133,43 @@ struct pyr_partition {
 struct pyr_topic {
     const char *name;
     struct pyr_topic_options options;
-    const struct pyr_partition *partitions; /* As many as `options` says; the first is number 0. */
+    /* options.partitions entries, indexed by partition number. */
+    const struct pyr_partition *partitions;
 };
 
-/* A cluster, as a node knew it when it was asked. */
+/* A snapshot of the cluster metadata. */
 struct pyr_cluster {
     const struct pyr_node *nodes;
     size_t node_count;
     const struct pyr_topic *topics;
     size_t topic_count;
-    int32_t controller; /* The id of the node that takes changes of topics; 0: not known. */
+    int32_t controller; /* Node ID of the controller; 0: unknown. */
 };
 
 /**
- * Ask for the nodes, and for @topic, or all topics if it is NULL. Any thread. Waits.
+ * Fetch the metadata of the nodes and of @topic, or of all topics if @topic is NULL. Thread-safe.
+ * Blocks.
  *
- * Gives: pyr_cluster_free. PYR_ERR_NOT_FOUND: there is no such topic. PYR_ERR_IO: no node can be
- * reached; the message says why the last one could not.
+ * The caller must free the result with pyr_cluster_free. PYR_ERR_NOT_FOUND: the topic does not
+ * exist. PYR_ERR_IO: no node is reachable; the message has the last connection error.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_cluster_read(struct pyr_client *client,
                                                      const char *topic,
                                                      struct pyr_cluster **ret_cluster,
                                                      struct pyr_error *reterr);
 
-/** Free @cluster (NULL does nothing) with all that it points to. Any thread. */
+/** Free @cluster and everything it points to (NULL does nothing). Thread-safe. */
 PYR_API void pyr_cluster_free(struct pyr_cluster *cluster);
 
-/** Set every field of @options to its default: one partition, and the rest as the cluster has it.
- */
+/** Set @options to the defaults: one partition, and the cluster's defaults for the rest. */
 PYR_API void pyr_topic_options_init(struct pyr_topic_options *options);
 
 /**
- * Make the topic @name, and wait until it can be written to. Any thread.
+ * Create the topic @name and wait until it accepts appends. Thread-safe.
  *
- * @options may be NULL. PYR_ERR_EXISTS: there is one. PYR_ERR_INVALID: the name or an option cannot
- * be, such as more replicas than there are nodes. PYR_ERR_TIMEOUT: it may exist by now, or soon.
+ * @options may be NULL. PYR_ERR_EXISTS: the topic already exists. PYR_ERR_INVALID: the name or an
+ * option is invalid, such as more replicas than nodes. PYR_ERR_TIMEOUT: the topic may or may not be
+ * created.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_create(struct pyr_client *client,
                                                      const char *name,
@@ -168,94 +177,98 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_create(struct pyr_client *client,
                                                      struct pyr_error *reterr);
 
 /**
- * Change the topic @name to @options, which pyr_cluster_read gave and the program changed. Any
- * thread. Waits.
+ * Change the options of the topic @name. Read @options with pyr_cluster_read and modify them.
+ * Thread-safe. Blocks.
  *
- * PYR_ERR_CONDITION: somebody changed it since it was read. PYR_ERR_UNSUPPORTED: that cannot be
- * changed. PYR_ERR_NOT_FOUND. PYR_ERR_TIMEOUT: it may be changed.
+ * PYR_ERR_CONDITION: the topic has changed since it was read. PYR_ERR_UNSUPPORTED: an option cannot
+ * be changed. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the outcome is unknown.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_alter(struct pyr_client *client,
                                                     const char *name,
                                                     const struct pyr_topic_options *options,
                                                     struct pyr_error *reterr);
 
-/** Delete the topic @name with its records; pyr_topic_restore undoes it for a while. Any thread.
- * Waits. PYR_ERR_NOT_FOUND. PYR_ERR_TIMEOUT: it may be deleted. */
+/** Delete the topic @name and its records. pyr_topic_restore can undo this for a limited time.
+ * Thread-safe. Blocks. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the outcome is
+ * unknown. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_delete(struct pyr_client *client,
                                                      const char *name,
                                                      struct pyr_error *reterr);
 
-/** Undo the deletion of the topic @name: all its records are there again. Any thread. Waits.
- * PYR_ERR_NOT_FOUND: there is none, or its time is over. PYR_ERR_EXISTS: the name has been taken
- * again. PYR_ERR_TIMEOUT: it may be there again. */
+/** Restore the deleted topic @name with all its records. Thread-safe. Blocks. PYR_ERR_NOT_FOUND: no
+ * such topic was deleted, or its grace period has expired. PYR_ERR_EXISTS: the name has been
+ * reused. PYR_ERR_TIMEOUT: the outcome is unknown. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_restore(struct pyr_client *client,
                                                       const char *name,
                                                       struct pyr_error *reterr);
 
-/** Delete the records of @partition of @topic below @offset, for good: the log begins there.
- * Readers that come to them are told. Any thread. Waits. PYR_ERR_NOT_FOUND: there is no such topic.
- * PYR_ERR_OUT_OF_RANGE: @offset is past the end of what was acknowledged. PYR_ERR_TIMEOUT: they may
- * be deleted. */
+/** Delete the records of @partition of @topic below @offset permanently; @offset becomes the log
+ * start offset. Consumers that reach the deleted range receive a gap. Thread-safe. Blocks.
+ * PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_OUT_OF_RANGE: @offset is past the
+ * acknowledged records. PYR_ERR_TIMEOUT: the outcome is unknown. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_delete_before(struct pyr_client *client,
                                                             const char *topic,
                                                             uint32_t partition,
                                                             int64_t offset,
                                                             struct pyr_error *reterr);
 
-/* -- Copies --
+/*
+ * -- Replicas --
  *
- * A partition can go to other nodes while it is in use. Each new copy is filled before the one that
- * it replaces goes, and appends and reads go on.
+ * A partition can be reassigned to other nodes while appends and reads continue. Each new replica
+ * catches up before the replica that it replaces is removed.
  *
  *     const int32_t nodes[] = {2, 3, 1};
  *     enum pyr_err err = pyr_copies_move(client, "orders", 0, nodes, 3, &error);
- *     struct pyr_copies *copies;
- *     if (err == PYR_OK && pyr_copies_read(client, "orders", 0, &copies, &error) == PYR_OK) {
- *         for (size_t i = 0; i < copies->copy_count; i++) {
- *             printf("node %d lacks %lld records\n", copies->copies[i].node,
- *                    (long long)copies->copies[i].lag);
+ *     struct pyr_copies *status;
+ *     if (err == PYR_OK && pyr_copies_read(client, "orders", 0, &status, &error) == PYR_OK) {
+ *         for (size_t i = 0; i < status->replica_count; i++) {
+ *             printf("node %d lags by %lld records\n", status->replicas[i].node,
+ *                    (long long)status->replicas[i].lag);
  *         }
- *         puts(copies->is_moving ? "on its way" : "settled");
- *         pyr_copies_free(copies);
+ *         puts(status->is_moving ? "reassigning" : "done");
+ *         pyr_copies_free(status);
  *     }
  */
 
-/* A copy of a partition. */
+/* The status of one replica. */
 struct pyr_copy {
     int32_t node;
-    bool is_leaving;    /* It goes once those are there that replace it. */
-    int64_t offset_end; /* Where it ends; 0 also if there is nothing yet; -1: its node is silent. */
-    int64_t lag;        /* Records that the leader has and it has not; -1: not known. */
+    bool is_leaving;    /* Will be removed once its replacement has caught up. */
+    int64_t offset_end; /* Log end offset; 0 if it has no log yet; -1: no response. */
+    int64_t lag;        /* Records behind the leader; -1: unknown. */
 };
 
-/* Where the copies of a partition are. */
+/* The status of a partition's replicas. */
 struct pyr_copies {
-    int32_t leader; /* The id of the node that leads, by what the others say; 0: none. */
-    bool is_moving; /* It is on its way to other nodes. */
+    int32_t leader; /* Node ID of the leader, as the replicas report it; 0: none. */
+    bool is_moving; /* A reassignment is in progress. */
     const struct pyr_copy *copies;
     size_t copy_count;
 };
 
-/** Ask all who hold @partition of @topic how far they are. Any thread. Waits. Gives:
- * pyr_copies_free. PYR_ERR_NOT_FOUND: there is no such topic. PYR_ERR_INVALID: it has no such
- * partition. */
+/** Query the status of each replica of @partition of @topic. Thread-safe. Blocks. The caller must
+ * free the result with pyr_copies_free. PYR_ERR_NOT_FOUND: the topic does not exist.
+ * PYR_ERR_INVALID: the partition does not exist. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_copies_read(struct pyr_client *client,
                                                     const char *topic,
                                                     uint32_t partition,
                                                     struct pyr_copies **ret_copies,
                                                     struct pyr_error *reterr);
 
-/** Free @copies (NULL does nothing) with all that it points to. Any thread. */
+/** Free @copies and everything it points to (NULL does nothing). Thread-safe. */
 PYR_API void pyr_copies_free(struct pyr_copies *copies);
 
 /**
- * Have the @node_count @nodes hold @partition of @topic, as many as it has copies: the first of
- * them is to lead. Any thread. Waits for the decision; pyr_copies_read says when it is done. Until
- * then it can be changed, also back.
+ * Reassign @partition of @topic to @nodes. @node_count must equal the replication factor; the first
+ * node is the preferred leader. Thread-safe. Blocks until the controller accepts the reassignment;
+ * use pyr_copies_read to follow its progress. A reassignment in progress can be changed or
+ * reverted.
  *
- * PYR_ERR_INVALID: these cannot hold it. PYR_ERR_CONDITION: somebody else moves it at this moment.
- * PYR_ERR_BUSY: not now, since a node that this needs is silent, or too many copies are leaving.
- * PYR_ERR_NOT_FOUND: there is no such topic. PYR_ERR_TIMEOUT: it may be on its way.
+ * PYR_ERR_INVALID: @nodes is not a valid replica set. PYR_ERR_CONDITION: a concurrent request
+ * changed the assignment. PYR_ERR_BUSY: a required node is not responding, or too many replicas are
+ * being removed. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the outcome is
+ * unknown.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_copies_move(struct pyr_client *client,
                                                     const char *topic,
@@ -265,13 +278,13 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_copies_move(struct pyr_client *client,
                                                     struct pyr_error *reterr);
 
 /**
- * Have @node lead @partition of @topic, or, if it is 0, of the others who lacks the least. Any
- * thread. Waits until it does: nothing is lost, and appends go on. For how long it leads is the
- * cluster's choice, which prefers the first node of a partition: see pyr_copies_move.
+ * Transfer leadership of @partition of @topic to @node, or to the follower with the least lag if
+ * @node is 0. Thread-safe. Blocks until the transfer completes. No records are lost, and appends
+ * continue. The cluster may later return leadership to the preferred leader: see pyr_copies_move.
  *
- * PYR_ERR_INVALID: @node has no copy of it, or one that does not count yet. PYR_ERR_CONDITION: it
- * is silent, or none of the others answers. PYR_ERR_NOT_FOUND: there is no such topic.
- * PYR_ERR_TIMEOUT: it may lead soon.
+ * PYR_ERR_INVALID: @node has no replica, or is not yet a voter. PYR_ERR_CONDITION: @node, or every
+ * follower, is not responding. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the
+ * transfer may still complete.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_leader_move(struct pyr_client *client,
                                                     const char *topic,

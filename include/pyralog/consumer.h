@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog/consumer.h - reading topics of a cluster.
+ * Consuming records from a cluster, alone or in a consumer group.
  */
 #ifndef PYRALOG_CONSUMER_H
 #define PYRALOG_CONSUMER_H
@@ -13,11 +13,12 @@ extern "C" {
 
 struct pyr_client;
 
-/* -- Consumer --
+/*
+ * -- Consumer --
  *
- * A consumer reads any number of partitions, of one topic or of several, a fetch ahead of the
- * program. Each poll returns records of one partition, in order and where they arrived, without a
- * copy; the partitions take turns.
+ * A consumer reads any number of partitions from one or more topics, and prefetches records for
+ * each. Each poll returns records of one partition, in offset order and without copying them.
+ * Partitions are served round-robin.
  *
  *     struct pyr_consumer *consumer;
  *     enum pyr_err err = pyr_consumer_open(client, NULL, &consumer, &error);
@@ -35,78 +36,79 @@ struct pyr_client;
  *         pyr_consumer_close(consumer);
  *     }
  *
- * Nothing is left out in silence. Where the log has no records any more for offsets that a reader
- * comes to, the poll returns no records but the gap, with its reason; the next one goes on behind
- * it.
+ * Records are never skipped silently. When the consumer reaches offsets whose records no longer
+ * exist, the poll returns an empty batch that describes the gap. The next poll continues after it.
  *
- * A consumer belongs to one thread at a time; pyr_consumer_wake alone is for any.
+ * Only one thread at a time may use a consumer. Only pyr_consumer_wake is thread-safe.
  */
 
-/* How new what is read has to be. */
+/* Read consistency level. */
 enum pyr_level {
-    PYR_LEVEL_LEADER = 0, /* All that was acknowledged: the leader made sure that it leads still. */
-    PYR_LEVEL_LOCAL = 1,  /* What the node asked knows to be committed, which may lag behind. */
-    PYR_LEVEL_QUORUM = 2, /* All that was acknowledged: a quorum is asked each time. */
+    /* Sees all acknowledged records; the leader checks that it still leads. */
+    PYR_LEVEL_LEADER = 0,
+    PYR_LEVEL_LOCAL = 1,  /* Sees what the queried node knows to be committed; may be stale. */
+    PYR_LEVEL_QUORUM = 2, /* Sees all acknowledged records; each read consults a quorum. */
 };
 
-/* Why offsets have no records. */
+/* Why a range of offsets has no records. */
 enum pyr_gap {
     PYR_GAP_NONE = 0,
-    PYR_GAP_DELETED = 1, /* The log begins behind them now: retention, somebody deleted them, or
-                            compaction, which has carried what still counts to the end. */
-    PYR_GAP_LOST =
-        2, /* The log never had them, or lost them with a quorum. The consumer has gone back to
-              gap_first: what it read from there on is gone, and others may stand there. */
+    /* The log start offset has moved past them, through retention, explicit deletion, or compaction
+     * (which copies live records to the end of the log). */
+    PYR_GAP_DELETED = 1,
+    /* The log never had them, or lost them when a quorum failed. The consumer has rewound to
+     * gap_first: records it read from there are gone, and their offsets may be reused. */
+    PYR_GAP_LOST = 2,
 };
 
-/* How a consumer is opened. Fill it with pyr_consumer_options_init, then change what you need. */
+/* Consumer options. Initialize them with pyr_consumer_options_init, then change what you need. */
 struct pyr_consumer_options {
     enum pyr_level level;
-    uint32_t fetch_bytes; /* Asked for at a time; each partition holds two such answers. */
-    uint32_t records_max; /* Of one poll. */
+    uint32_t fetch_bytes; /* Bytes per fetch. Each partition buffers up to two responses. */
+    uint32_t records_max; /* Maximum records per poll. */
 };
 
-/* What a poll returned, all of one partition. Valid until the next call with the consumer. */
+/* The result of a poll, from one partition. Valid until the next call on the consumer. */
 struct pyr_batch {
     const char *topic;
     uint32_t partition;
     const struct pyr_record *records;
     size_t record_count;
-    int64_t offset_next;      /* Where reading goes on: to be assigned after a restart. */
-    int64_t offset_committed; /* The partition's end, as last heard of. */
+    int64_t offset_next;      /* Next offset to read; assign it to resume after a restart. */
+    int64_t offset_committed; /* Last known high watermark of the partition. */
     /* The consumer has reached the end of all its partitions, not counting paused ones. The batch
      * may still hold records. Later polls return new records as they arrive. */
     bool is_end;
     bool is_partition_end; /* This partition is at its end. Also reported without records. */
-    enum pyr_gap gap;  /* Why there are no records: gap_first is the first offset without one, */
-    int64_t gap_first; /* and offset_next is behind the last. */
+    enum pyr_gap gap;      /* Set if this batch reports a gap instead of records. */
+    int64_t gap_first;     /* First missing offset. The gap ends before offset_next. */
 };
 
 struct pyr_consumer;
 
-/* In place of a partition's number: all of them. */
+/* Pass as a partition number to select all partitions. */
 #define PYR_PARTITION_ALL (-1)
 
 /** Set every field of @options to its default. */
 PYR_API void pyr_consumer_options_init(struct pyr_consumer_options *options);
 
-/** Open a consumer that reads nothing yet. @options may be NULL. Any thread. Gives:
- * pyr_consumer_close. PYR_ERR_NO_MEMORY. */
+/** Open a consumer with no partitions assigned. @options may be NULL. Thread-safe. The caller must
+ * close it with pyr_consumer_close. PYR_ERR_NO_MEMORY: out of memory. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_open(struct pyr_client *client,
                                                       const struct pyr_consumer_options *options,
                                                       struct pyr_consumer **ret_consumer,
                                                       struct pyr_error *reterr);
 
-/** Close @consumer (NULL does nothing); what it handed out is gone. */
+/** Close @consumer (NULL does nothing). Batches that it returned become invalid. */
 PYR_API void pyr_consumer_close(struct pyr_consumer *consumer);
 
 /**
- * Read @partition of @topic, or PYR_PARTITION_ALL, from @offset on, or from PYR_READ_FIRST or
- * PYR_READ_END. What is read already goes on from there. Waits for the cluster to say where that
- * is.
+ * Assign @partition of @topic, or PYR_PARTITION_ALL, starting at @offset, PYR_READ_FIRST or
+ * PYR_READ_END. A partition that is already assigned seeks to that position. Blocks until the
+ * position is resolved.
  *
- * PYR_ERR_NOT_FOUND: there is no such topic. PYR_ERR_INVALID: it has no such partition. PYR_ERR_IO:
- * no node can be reached. After an error some of several partitions may be assigned.
+ * PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_INVALID: the partition does not exist.
+ * PYR_ERR_IO: no node is reachable. After an error, some of the partitions may be assigned.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_assign(struct pyr_consumer *consumer,
                                                         const char *topic,
@@ -114,52 +116,53 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_assign(struct pyr_consumer *con
                                                         int64_t offset,
                                                         struct pyr_error *reterr);
 
-/** As pyr_consumer_assign, from the first record that is not older than @timestamp_ms on. */
+/** Assign like pyr_consumer_assign, starting at the first record at or after @timestamp_ms. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_assign_time(struct pyr_consumer *consumer,
                                                              const char *topic,
                                                              int32_t partition,
                                                              int64_t timestamp_ms,
                                                              struct pyr_error *reterr);
 
-/** Read @partition of @topic, or PYR_PARTITION_ALL, no more. What is not read stays so. */
+/** Stop reading @partition of @topic, or PYR_PARTITION_ALL. Unassigned partitions are ignored. */
 PYR_API void pyr_consumer_unassign(struct pyr_consumer *consumer,
                                    const char *topic,
                                    int32_t partition);
 
-/** Return nothing of @partition of @topic, or PYR_PARTITION_ALL, until pyr_consumer_resume. */
+/** Pause @partition of @topic, or PYR_PARTITION_ALL: polls skip it until pyr_consumer_resume. */
 PYR_API void pyr_consumer_pause(struct pyr_consumer *consumer,
                                 const char *topic,
                                 int32_t partition);
 
-/** Undo pyr_consumer_pause: it goes on where it was. */
+/** Resume paused partitions at their previous position. */
 PYR_API void pyr_consumer_resume(struct pyr_consumer *consumer,
                                  const char *topic,
                                  int32_t partition);
 
 /**
- * Return the next records of some partition, waiting for @timeout_ms at most (negative: without
- * limit). In a group some seconds may come to that while partitions change hands and nobody
- * coordinates it.
+ * Return the next records of one partition, waiting up to @timeout_ms (negative: forever). In a
+ * group, the call can take a few seconds longer if the coordinator is unavailable during a
+ * rebalance.
  *
- * PYR_ERR_TIMEOUT: there are none yet. PYR_ERR_CLOSED: pyr_consumer_wake was called. Any other
- * error names its partition, and the next call tries again from the same offset: PYR_ERR_CORRUPT,
- * what arrived is damaged; PYR_ERR_IO, no node can be reached; PYR_ERR_NOT_FOUND, the topic was
- * deleted. Or it says why the group cannot keep how far it has read.
+ * PYR_ERR_TIMEOUT: no records arrived. PYR_ERR_CLOSED: pyr_consumer_wake was called. Other errors
+ * name their partition, and the next call retries from the same offset. PYR_ERR_CORRUPT: the
+ * fetched data is corrupt. PYR_ERR_IO: no node is reachable. PYR_ERR_NOT_FOUND: the topic was
+ * deleted. A poll also reports failures to commit the group's offsets.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
                                                       int64_t timeout_ms,
                                                       struct pyr_batch *ret_batch,
                                                       struct pyr_error *reterr);
 
-/** Let the poll that waits, or else the next one, return PYR_ERR_CLOSED at once, as when a program
- * is to end. Any thread. */
+/** Interrupt the current poll, or else the next one, with PYR_ERR_CLOSED, for example to shut down.
+ * Thread-safe. */
 PYR_API void pyr_consumer_wake(struct pyr_consumer *consumer);
 
-/* -- Group --
+/*
+ * -- Group --
  *
- * Consumers of one group share the work: each partition of their topics is read by one of them.
- * When members come, go or fall it is shared out anew, from within their polls, and the cluster
- * keeps how far the group has read.
+ * A consumer group assigns each partition of its topics to one member. When members join, leave or
+ * fail, the group rebalances from within the members' polls. The cluster stores the group's
+ * committed offsets.
  *
  *     const char *topics[] = {"orders"};
  *     struct pyr_group_options options;
@@ -178,73 +181,77 @@ PYR_API void pyr_consumer_wake(struct pyr_consumer *consumer);
  *         pyr_consumer_close(consumer);
  *     }
  *
- * Each record is worked off at least once. What a poll has returned counts as worked off when the
- * program polls again, or commits; that is kept every `commit_ms`, and when a partition changes
- * hands. What was not kept when a member falls is read again by the next, also where the group
- * began at the end: that place is kept before anything is read.
+ * Delivery is at least once. Polled records count as processed when the program polls again or
+ * commits. Their offsets are committed every `commit_ms` and before a rebalance. If a member fails,
+ * the next owner rereads the uncommitted records. This also holds for a group that starts at the
+ * end of the log, because the start position is committed before anything is read.
  */
 
-/* How partitions are shared out. */
+/* Partition assignment strategy. */
 enum pyr_assignor {
-    PYR_ASSIGNOR_STICKY = 0, /* Evenly, and who has one keeps it where that can be. */
-    PYR_ASSIGNOR_RANGE = 1,  /* Neighbours of each topic together. */
-    PYR_ASSIGNOR_TURN = 2,   /* One after the other, over all topics. */
+    PYR_ASSIGNOR_STICKY = 0, /* Balanced, moving as few partitions as possible. */
+    PYR_ASSIGNOR_RANGE = 1,  /* A contiguous range of each topic per member. */
+    PYR_ASSIGNOR_TURN = 2,   /* Round-robin across all topics. */
 };
 
-/** Hear that the consumer reads @partition of @topic from now on, from @offset, or, if that is -1,
- * from where the options say, since the group has kept nothing of it. Called from within polls; it
- * may call pyr_consumer_assign to begin elsewhere. */
+/** Called when @partition of @topic is assigned to the consumer. @offset is the committed offset,
+ * or -1 if there is none and the start position in the options applies. Runs inside a poll, and may
+ * call pyr_consumer_assign to start elsewhere. */
 typedef void pyr_share_given(void *ctx, const char *topic, uint32_t partition, int64_t offset);
 
-/** Hear that all partitions of the group are taken back: what is worked off can be committed now.
- * @is_lost: others may read there already, and a commit is refused. Called from within polls, and
- * when the consumer leaves. */
+/** Called when all of the consumer's group partitions are revoked; this is the last chance to
+ * commit. If @is_lost, other members may already own them and a commit will fail. Runs inside a
+ * poll, or when the consumer leaves. */
 typedef void pyr_shares_taken(void *ctx, bool is_lost);
 
-/* How a consumer joins a group. Fill it with pyr_group_options_init, then change what you need. */
+/* Group options. Initialize them with pyr_group_options_init, then change what you need. */
 struct pyr_group_options {
-    const char *const *topics; /* What the group reads. Copied. */
+    const char *const *topics; /* Topics to subscribe to. Copied. */
     size_t topic_count;
-    const char *instance; /* A name of this member, under which it keeps its partitions while it
-                             restarts within session_ms; or NULL. Copied. */
-    enum pyr_assignor assignor; /* What this member likes best. */
-    uint32_t session_ms;  /* After such a silence others get its partitions; 0: the default. */
-    uint32_t poll_ms_max; /* So long may the program take from one poll to the next; 0: likewise. */
-    uint32_t commit_ms;   /* How often polls keep what is worked off; 0: only commits do. */
-    int64_t begin;        /* Of what nothing is kept: PYR_READ_FIRST, PYR_READ_END, or an offset. */
-    pyr_share_given *given;  /* Or NULL. */
-    pyr_shares_taken *taken; /* Or NULL. */
-    void *ctx;               /* The first argument of both. */
+    /* Static membership ID, or NULL. A member that restarts with the same ID within session_ms
+     * keeps its partitions. Copied. */
+    const char *instance;
+    enum pyr_assignor assignor; /* This member's preferred strategy. */
+    uint32_t session_ms;        /* Session timeout; 0: the default. */
+    uint32_t poll_ms_max;       /* Maximum time between polls; 0: the default. */
+    uint32_t commit_ms;         /* Auto-commit interval; 0: explicit commits only. */
+    /* Start position if no offset is committed: PYR_READ_FIRST, PYR_READ_END or an offset. */
+    int64_t begin;
+    pyr_share_given *given;  /* May be NULL. */
+    pyr_shares_taken *taken; /* May be NULL. */
+    void *ctx;               /* Passed to both callbacks. */
 };
 
-/** Set every field of @options to its default: from the beginning, and kept every five seconds. */
+/** Set @options to the defaults: start at the beginning, and commit every five seconds. */
 PYR_API void pyr_group_options_init(struct pyr_group_options *options);
 
 /**
- * Join @group. Its partitions come with the polls that follow. Waits for the cluster.
+ * Join @group. Partitions are assigned during later polls. Blocks.
  *
- * PYR_ERR_NOT_FOUND: there is no such topic. PYR_ERR_INVALID: it is in a group already, or an
- * option cannot be. PYR_ERR_IO: no node can be reached.
+ * PYR_ERR_NOT_FOUND: a topic does not exist. PYR_ERR_INVALID: the consumer is already in a group,
+ * or an option is invalid. PYR_ERR_IO: no node is reachable.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
                                                       const char *group,
                                                       const struct pyr_group_options *options,
                                                       struct pyr_error *reterr);
 
-/** Leave the group, if @consumer is in one: others read on at once. Closing does so too. What the
- * last poll returned is worked off only if it was committed. */
+/** Leave the group, if any, so that other members take over immediately. Closing also leaves.
+ * Records from the last poll are delivered again unless they were committed. */
 PYR_API void pyr_consumer_leave(struct pyr_consumer *consumer);
 
 /**
- * Have the group keep that all is worked off that polls have returned. Waits.
+ * Commit the offsets of all records returned so far. Blocks.
  *
- * PYR_ERR_CONDITION: others may read there by now, and nothing was kept; the next poll tells.
- * PYR_ERR_TIMEOUT: it may be kept. PYR_ERR_INVALID: it is in no group.
+ * PYR_ERR_CONDITION: the partitions may have been reassigned, and nothing was committed; the next
+ * poll handles the rebalance. PYR_ERR_TIMEOUT: the outcome is unknown. PYR_ERR_INVALID: the
+ * consumer is not in a group.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer,
                                                         struct pyr_error *reterr);
 
-/** As pyr_consumer_commit, without waiting: if it fails, the next commit covers it. */
+/** Commit like pyr_consumer_commit, without blocking. If it fails, the next commit covers the same
+ * offsets. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_commit_start(struct pyr_consumer *consumer,
                                                               struct pyr_error *reterr);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog/producer.h - appending to a topic of a cluster.
+ * Appending records to a topic in a cluster.
  */
 #ifndef PYRALOG_PRODUCER_H
 #define PYRALOG_PRODUCER_H
@@ -13,11 +13,12 @@ extern "C" {
 
 struct pyr_client;
 
-/* -- Producer --
+/*
+ * -- Producer --
  *
- * A producer appends to one topic. It gathers records into batches, one in the making for each
- * partition, and has several batches under way. Records that go to one partition stand there in the
- * order of the calls. Who waits for each record gets its receipt; who does not gathers more speed:
+ * A producer appends to one topic. It accumulates records into a batch per partition and keeps
+ * several batches in flight. Within a partition, records are appended in call order. A blocking
+ * append returns a receipt; asynchronous appends give higher throughput:
  *
  *     struct pyr_producer *producer;
  *     if (pyr_producer_open(client, "orders", NULL, &producer, &error) != PYR_OK) {
@@ -38,79 +39,79 @@ struct pyr_client;
  *     }
  *     pyr_producer_close(producer);
  *
- * An append ends as every change does: done, certainly not done, or, with PYR_ERR_TIMEOUT, nobody
- * knows. The last is rare: a producer has a number, and its batches have sequences, so that what
- * got no answer is sent again, to the next leader if need be, and stands in the log once.
+ * An append succeeds, definitely fails, or returns PYR_ERR_TIMEOUT, which means that the outcome is
+ * unknown. Timeouts are rare: each batch carries a producer ID and a sequence number, so it can be
+ * retried, on a new leader if necessary, without creating duplicates.
  */
 
-/* What an append is acknowledged for. */
+/* When an append is acknowledged. */
 enum pyr_acks {
-    PYR_ACKS_ALL = 0,    /* It is committed: a write quorum has it, and no election loses it. */
-    PYR_ACKS_LEADER = 1, /* The leader has it in memory. */
-    PYR_ACKS_NONE = 2,   /* It was sent. Whether it arrived is never known. */
+    PYR_ACKS_ALL = 0,    /* Once committed by a write quorum; it survives elections. */
+    PYR_ACKS_LEADER = 1, /* Once the leader has it in memory. */
+    PYR_ACKS_NONE = 2,   /* Once sent; delivery is never confirmed. */
 };
 
-/* Where a record goes that names no partition. */
+/* How a partition is chosen for PYR_PARTITION_ANY. */
 enum pyr_partitioner {
-    PYR_PARTITIONER_KEY = 0,    /* By its key, as Kafka's clients do it; without one: sticky. */
+    PYR_PARTITIONER_KEY = 0,    /* Kafka-compatible key hash; sticky if there is no key. */
     PYR_PARTITIONER_STICKY = 1, /* One partition until its batch is full, then the next. */
-    PYR_PARTITIONER_TURN = 2,   /* Each record to the next partition. */
+    PYR_PARTITIONER_TURN = 2,   /* Round-robin, record by record. */
 };
 
-/** A partitioner of the program's own: return the number of the partition for @record, below
- * @partition_count. Called by the thread that appends; it calls nothing of the producer. */
+/** Custom partitioner: return the partition for @record, below @partition_count. Runs on the
+ * appending thread and must not call the producer. */
 typedef uint32_t pyr_partition_of(void *ctx,
                                   const struct pyr_record *record,
                                   uint32_t partition_count);
 
-/** Hear how one record ended: @error->code is PYR_OK, or an error as that of pyr_producer_append.
- * Both are valid during the call, which comes from threads that serve all connections, perhaps
- * several at once: it may start further appends, and must not wait. */
+/** Delivery callback for one record. @error->code is PYR_OK or an error of pyr_producer_append.
+ * @receipt and @error are valid only during the call. It runs on the client's I/O threads, possibly
+ * concurrently. It may start more appends but must not block. */
 typedef void pyr_delivered(void *ctx,
                            const struct pyr_receipt *receipt,
                            const struct pyr_error *error);
 
-/* How a producer is opened. Fill it with pyr_producer_options_init, then change what you need. */
+/* Producer options. Initialize them with pyr_producer_options_init, then change what you need. */
 struct pyr_producer_options {
     enum pyr_acks acks;
-    bool is_idempotent; /* Send again what got no answer, and have it in the log once. */
+    bool is_idempotent; /* Retry unacknowledged batches without creating duplicates. */
     enum pyr_compression compression;
     enum pyr_partitioner partitioner;
-    pyr_partition_of *partition_of; /* Instead of `partitioner`; or NULL. */
-    void *partition_ctx;            /* Its first argument. */
-    uint32_t linger_ms;        /* How long a started record may wait for others to fill a batch. */
-    uint32_t batch_bytes;      /* A batch is sent when it has so many bytes, */
-    uint32_t batch_records;    /* or so many records. */
-    uint32_t batches_max;      /* Batches under way to one partition; the next gathers meanwhile. */
-    uint64_t memory_bytes_max; /* Batches that are gathering or under way. */
-    uint32_t timeout_ms;       /* From the call to the end of an append; 0: the client's. */
-    int64_t token;             /* See pyr_producer_fence; -1: none. */
+    pyr_partition_of *partition_of; /* Overrides `partitioner`; may be NULL. */
+    void *partition_ctx;            /* Passed to the custom partitioner. */
+    uint32_t linger_ms;        /* How long an asynchronous append waits for its batch to fill. */
+    uint32_t batch_bytes;      /* Send a batch when it reaches this size. */
+    uint32_t batch_records;    /* Send a batch when it has this many records. */
+    uint32_t batches_max;      /* Maximum in-flight batches per partition. */
+    uint64_t memory_bytes_max; /* Limit on memory for open and in-flight batches. */
+    uint32_t timeout_ms;       /* Delivery timeout, from the call; 0: the client's timeout. */
+    int64_t token;             /* Fencing token (see pyr_producer_fence); -1: none. */
 };
 
 struct pyr_producer;
 
-/* In place of a partition's number: let the partitioner choose. */
+/* Pass as a partition number to let the partitioner choose. */
 #define PYR_PARTITION_ANY (-1)
 
-/* In place of an expected end: wherever the partition ends. */
+/* Pass as expected_end to append unconditionally. */
 #define PYR_END_ANY INT64_C(-1)
 
-/* Records to append together. */
+/* Records to append atomically. */
 struct pyr_append {
-    int32_t partition; /* Or PYR_PARTITION_ANY: where the first record goes. */
+    int32_t partition; /* PYR_PARTITION_ANY: chosen from the first record. */
     const struct pyr_record *records;
     size_t record_count;
-    int64_t expected_end; /* Only if the partition ends here: see pyr_producer_append_if. */
+    int64_t expected_end; /* Required end offset, or PYR_END_ANY; see pyr_producer_append_if. */
 };
 
-/** Set every field of @options to its default: all acknowledgements, idempotent, by key. */
+/** Set @options to the defaults: PYR_ACKS_ALL, idempotent, partitioned by key. */
 PYR_API void pyr_producer_options_init(struct pyr_producer_options *options);
 
 /**
- * Open a producer for @topic. Any thread. Waits for the cluster to say where the topic is.
+ * Open a producer for @topic. Thread-safe. Blocks until the topic's metadata arrives.
  *
- * @options may be NULL. Gives: pyr_producer_close. PYR_ERR_NOT_FOUND: there is no such topic.
- * PYR_ERR_IO: no node can be reached.
+ * @options may be NULL. The caller must close the producer with pyr_producer_close.
+ * PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_IO: no node is reachable.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_open(struct pyr_client *client,
                                                       const char *topic,
@@ -118,22 +119,23 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_open(struct pyr_client *client,
                                                       struct pyr_producer **ret_producer,
                                                       struct pyr_error *reterr);
 
-/** Wait for all that is under way, as pyr_producer_flush, and close @producer (NULL does nothing).
- * No other call is running. */
+/** Flush and close @producer (NULL does nothing). No other call on it may be running. */
 PYR_API void pyr_producer_close(struct pyr_producer *producer);
 
-/** Return the number of partitions of the topic, which may have got more. Any thread. */
+/** Return the topic's current partition count, which can grow. Thread-safe. */
 PYR_API uint32_t pyr_producer_partitions(const struct pyr_producer *producer);
 
 /**
- * Append @record to @partition, or PYR_PARTITION_ANY, and wait for what the producer's `acks` say.
+ * Append @record to @partition, or PYR_PARTITION_ANY, and wait for the acknowledgement that `acks`
+ * selects.
  *
- * @record is copied, @ret_receipt may be NULL. Any thread; many at once share batches.
+ * @record is copied. @ret_receipt may be NULL. Thread-safe; concurrent appends share batches.
  *
- * PYR_ERR_TIMEOUT: nobody knows whether it was appended. Certainly not appended: PYR_ERR_TOO_LARGE;
- * PYR_ERR_INVALID; PYR_ERR_BUSY, the memory is full, or no leader took it in time: try again;
- * PYR_ERR_FENCED, a newer writer has taken over; PYR_ERR_CONDITION, a batch before it failed, or
- * was acknowledged from memory and lost, and order is kept. The next append begins anew.
+ * PYR_ERR_TIMEOUT: the outcome is unknown. After any other error the record was not appended.
+ * PYR_ERR_TOO_LARGE, PYR_ERR_INVALID: the record or partition is not acceptable. PYR_ERR_BUSY: the
+ * buffer is full, or no leader accepted it in time; retry. PYR_ERR_FENCED: a newer writer has taken
+ * over. PYR_ERR_CONDITION: an earlier batch failed, or was lost after being acknowledged from
+ * memory, so this one was rejected to preserve order. The next append starts a new sequence.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_append(struct pyr_producer *producer,
                                                         int32_t partition,
@@ -142,13 +144,13 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_append(struct pyr_producer *pro
                                                         struct pyr_error *reterr);
 
 /**
- * Append the records of @append as one batch, and wait: all of them are there, or none. As
- * pyr_producer_append otherwise; the receipt is that of the whole batch.
+ * Append the records of @append atomically, as one batch. Otherwise like pyr_producer_append; the
+ * receipt covers the whole batch.
  *
- * With an `expected_end` it is appended only if nobody else has appended a record since: if that
- * offset is behind the last record that the writer has read, it is what pyr_batch calls
- * offset_next, or the offset_end of a receipt. Else PYR_ERR_CONDITION: read what is new, and decide
- * again. So several writers can keep one truth without a lock.
+ * If `expected_end` is set, the append succeeds only if no record has been appended at or after
+ * that offset. Pass offset_next from the last pyr_batch, or offset_end from a receipt. On
+ * PYR_ERR_CONDITION, read the new records and retry. This gives several writers optimistic
+ * concurrency control.
  *
  *     struct pyr_append append = {.records = &record, .record_count = 1, .expected_end = 17};
  */
@@ -158,12 +160,11 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_append_if(struct pyr_producer *
                                                            struct pyr_error *reterr);
 
 /**
- * Start to append @record as pyr_producer_append, and return. @delivered, which may be NULL, is
- * told with @ctx how it ended.
+ * Append @record asynchronously. @delivered, which may be NULL, is called with @ctx and the result.
+ * Thread-safe.
  *
- * Waits only while `memory_bytes_max` is reached, and from within `delivered` not even then:
- * PYR_ERR_BUSY. After any error here nothing was started, and `delivered` is not called. Any
- * thread.
+ * Blocks only while `memory_bytes_max` is reached; inside a delivery callback it returns
+ * PYR_ERR_BUSY instead. If this call fails, nothing was started and @delivered is not called.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_start(struct pyr_producer *producer,
                                                        int32_t partition,
@@ -173,24 +174,21 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_start(struct pyr_producer *prod
                                                        struct pyr_error *reterr);
 
 /**
- * Send at once what gathers, and wait until all that was started before this call has ended.
+ * Send all open batches now, and wait for every append that was started before this call.
  *
- * Return the first error, since the last flush, of a record that was started without `delivered`;
- * PYR_OK if there was none: who starts many records and flushes need not hear of each. Any thread;
- * not from within `delivered`.
+ * Return the first error since the last flush among records that had no delivery callback, or
+ * PYR_OK. Thread-safe, but must not be called from a delivery callback.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_flush(struct pyr_producer *producer,
                                                        struct pyr_error *reterr);
 
 /**
- * Let nobody with a lower token than this producer's append to @partition any more. Any thread.
- * Waits.
+ * Fence off all producers with a lower token than this one's from @partition. Thread-safe. Blocks.
  *
- * Tokens are for programs of which one at a time shall write, such as the holder of a lock: each
- * new one opens its producer with a higher `token`, and calls this before it reads where its
- * predecessor stopped. From then on the predecessor, should it still be alive, gets PYR_ERR_FENCED.
- * Producers without a token are let through. PYR_ERR_FENCED here: somebody has a higher token
- * already.
+ * Use tokens when only one writer may be active, such as the holder of a lock. Each new writer
+ * opens its producer with a higher `token` and calls this before reading where its predecessor
+ * stopped. From then on the predecessor's appends fail with PYR_ERR_FENCED. Producers without a
+ * token are not affected. PYR_ERR_FENCED: a higher token is already in effect.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
                                                        uint32_t partition,

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * base/assert - what happens when an assertion fails: one line to stderr, then abort.
- */
 #include "base/assert.h"
 
 #include <stdio.h>

@@ -1,20 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/assert - assertions that stay on in every build.
+ * Assertions that are enabled in every build.
  *
- * A failed assertion is a mistake in this program, never a property of its input: bad bytes and
- * failed calls are returned as errors. The process aborts at once, because a log that goes on with
- * a broken invariant is worse than one that stops. ASSERT_SLOW is for scans and sums and is on in
- * test builds only.
+ * A failed assertion means a bug, never bad input: invalid data and failed calls are returned as
+ * errors. The process aborts, because continuing with a broken invariant could corrupt the log.
+ * ASSERT_SLOW is for expensive checks and is enabled only in test builds.
  */
 #ifndef BASE_ASSERT_H
 #define BASE_ASSERT_H
 
-/**
- * Print the failed condition and abort.
- *
- * @condition text of the condition; @file and @line where it stands.
- */
+/** Print the failed @condition and its source location, then abort. */
 _Noreturn void assert_fail(const char *condition, const char *file, int line);
 
 #define ASSERT(condition) ((condition) ? (void)0 : assert_fail(#condition, __FILE__, __LINE__))

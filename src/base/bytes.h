@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/bytes - memory as a pointer and a count together, and the one way out of const.
+ * Byte slices (pointer and length) and alignment helpers.
  */
 #ifndef BASE_BYTES_H
 #define BASE_BYTES_H
@@ -10,19 +10,19 @@
 #include <stdint.h>
 #include <string.h>
 
-/* Bytes that someone else owns. `data` may be NULL only when `count` is 0. */
+/* A read-only slice that does not own its memory. `data` may be NULL only if `count` is 0. */
 struct bytes {
     const uint8_t *data;
     size_t count;
 };
 
-/* Bytes that may be written, owned by someone else. */
+/* A writable slice that does not own its memory. */
 struct bytes_mut {
     uint8_t *data;
     size_t count;
 };
 
-/** Return the view of the zero-terminated @text without its zero. Borrows. */
+/** Return a slice over the string @text, excluding the terminating NUL. */
 static inline struct bytes bytes_of_text(const char *text)
 {
     return (struct bytes){.data = (const uint8_t *)text, .count = strlen(text)};
@@ -35,8 +35,7 @@ static inline bool bytes_equal(struct bytes left, struct bytes right)
            (left.count == 0 || memcmp(left.data, right.data, left.count) == 0);
 }
 
-/** Return @data without its const, for a foreign signature that forgot it. Nothing writes through
- * it. */
+/** Cast away const, for third-party functions that only read @data but lack the qualifier. */
 static inline void *bytes_unconst(const void *data)
 {
     union {
@@ -47,13 +46,13 @@ static inline void *bytes_unconst(const void *data)
     return both.out;
 }
 
-/** Return @value raised to the next multiple of @alignment, a power of two. */
+/** Round @value up to a multiple of @alignment, a power of two. */
 static inline uint64_t align_up(uint64_t value, uint64_t alignment)
 {
     return (value + alignment - 1) & ~(alignment - 1);
 }
 
-/** Return @value lowered to a multiple of @alignment, a power of two. */
+/** Round @value down to a multiple of @alignment, a power of two. */
 static inline uint64_t align_down(uint64_t value, uint64_t alignment)
 {
     return value & ~(alignment - 1);

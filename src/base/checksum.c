@@ -1,16 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/checksum - the table way, the choice among the ways, and the hashes.
- *
- * The table way takes eight bytes a step ("slicing by eight"). A table's entry is linear in its
- * index: the entry of a byte is the exclusive or of the entries of its bits. So eight numbers
- * describe a table of 256, and the preprocessor writes the tables out.
- *
- * Combining rests on the same linearity: appending n zero bytes to a message multiplies its
- * checksum, read as a polynomial over GF(2), by x^(8n) modulo the Castagnoli polynomial.
- *
- * Reference: M. Kounavis, F. Berry, "A systematic approach to building high performance,
- * software-based, CRC generators", 2005; zlib's crc32_combine for the reflected multiplication.
+ * The portable CRC32C uses slicing-by-8 (Kounavis and Berry, 2005). A table entry is the XOR of the
+ * entries for the individual bits of its index, so the preprocessor can expand each table from
+ * eight constants.
  */
 #include "base/checksum.h"
 
@@ -20,7 +12,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 
-/* The Castagnoli polynomial 0x1EDC6F41 with its bits reflected, as the whole computation is. */
+/* The Castagnoli polynomial 0x1EDC6F41, bit-reflected. */
 #define POLYNOMIAL 0x82F63B78U
 
 enum { SLICES = 8, BYTE_VALUES = 256, CRC_BITS = 32 };
@@ -142,7 +134,7 @@ uint64_t checksum_digest64(uint64_t previous, struct bytes data)
 {
     ASSERT(data.data || data.count == 0);
 
-    /* The count goes in as well, so that an empty step is a step. */
+    /* Include the length, so that an empty input still changes the digest. */
     uint8_t link[3 * sizeof(uint64_t)];
     put_le64(link, previous);
     put_le64(link + sizeof(uint64_t), data.count);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/checksum_other - CRC32C on a machine that is not x86-64: the table way answers for all.
+ * CRC32C on CPUs other than x86-64: every variant uses the lookup tables.
  */
 #include "base/checksum.h"
 

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/checksum_x86 - CRC32C by the processor: the crc32 instruction, and ISA-L's folding.
- *
- * Built on x86-64 only; elsewhere checksum_other.c stands in its place.
+ * Hardware CRC32C for x86-64, using the crc32 instruction and ISA-L.
  */
 #include <immintrin.h>
 #include <isa-l/crc.h>
@@ -11,7 +9,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 
-/* ISA-L counts in int, so that a longer input goes piece by piece. */
+/* ISA-L takes an int length, so longer inputs are split. */
 #define FOLD_BYTES_MAX (UINT64_C(1) << 30)
 
 bool checksum_has_instruction(void)
@@ -56,8 +54,7 @@ uint32_t checksum_crc32c_fold(uint32_t seed_crc, struct bytes data)
 {
     ASSERT(data.data || data.count == 0);
 
-    /* crc32_iscsi() works on the bare register: the inversion before and after is ours. It takes
-     * its input without const and only reads it. */
+    /* crc32_iscsi() does not invert the CRC before and after. It only reads its non-const input. */
     unsigned char *at = bytes_unconst(data.data);
     size_t rest = data.count;
     uint32_t crc = ~seed_crc;

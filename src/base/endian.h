@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/endian - fixed-width numbers in bytes, with the width and the byte order in the name.
+ * Reads and writes fixed-width integers in an explicit byte order.
  *
- * The only place where numbers become bytes and bytes numbers. Our own formats are little-endian
- * (le), those we share with Kafka are big-endian (be). The calls do not check bounds: the caller
- * has, once, for the whole header.
+ * Pyralog's formats are little-endian (le); those shared with Kafka are big-endian (be). The caller
+ * checks bounds.
  */
 #ifndef BASE_ENDIAN_H
 #define BASE_ENDIAN_H

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * base/err - the table of codes and the building of messages.
- */
 #include "base/err.h"
 
 #include <errno.h>
@@ -140,8 +137,7 @@ enum pyr_err err_set_errno(struct pyr_error *reterr, int number, const char *for
     enum pyr_err err = err_from_errno(number);
     if (reterr) {
         char text[128];
-        /* The GNU form of strerror_r: thread-safe, and returns the text, which may be another
-         * buffer. */
+        /* GNU strerror_r may return a static string instead of filling the buffer. */
         const char *reason = strerror_r(number, text, sizeof text);
         va_list arguments;
         va_start(arguments, format);

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/err - one error type: a code, and a sentence that each level may extend.
+ * Error codes and messages.
  *
- * The message belongs to the caller and is passed last as `reterr`, which may be NULL. The level
- * that finds the error sets it; each level above may wrap it with what it was doing, so that the
- * reader gets "open segment 'p3/000..': read header: input/output error".
+ * Functions take a caller-owned `reterr`, which may be NULL, as their last argument. The function
+ * that detects an error sets it, and callers may prefix context: "open segment 'p3/000..': read
+ * header: input/output error".
  */
 #ifndef BASE_ERR_H
 #define BASE_ERR_H
@@ -22,29 +22,24 @@ const char *err_name(enum pyr_err err);
 /** Return the one-line text of @err. */
 const char *err_text(enum pyr_err err);
 
-/** Return whether the same call can succeed later without a change by the caller. */
+/** Return whether retrying the same call later may succeed. */
 bool err_can_retry(enum pyr_err err);
 
-/** Return the exit status of a program that ends with @err. */
+/** Return the process exit status for @err. */
 int err_exit_status(enum pyr_err err);
 
-/**
- * Fill @reterr (which may be NULL) with @err and a formatted message; return @err, so that a guard
- * is one line.
- */
+/** Store @err and a formatted message in @reterr (which may be NULL), and return @err. */
 enum pyr_err err_set(struct pyr_error *reterr, enum pyr_err err, const char *format, ...)
     ERR_PRINTF(3, 4);
 
-/**
- * Put a formatted text and ": " before the message in @reterr (which may be NULL). The end of a
- * message that becomes too long is cut.
- */
+/** Prefix the message in @reterr (which may be NULL) with formatted text and ": ", truncating the
+ * end if necessary. */
 void err_wrap(struct pyr_error *reterr, const char *format, ...) ERR_PRINTF(2, 3);
 
-/** Make @err the code in @reterr (which may be NULL), whose message stays; return @err. */
+/** Change the code in @reterr (which may be NULL) to @err, keeping the message. Returns @err. */
 enum pyr_err err_recode(struct pyr_error *reterr, enum pyr_err err);
 
-/** Return the code that stands for the errno value @number (0 gives PYR_OK). */
+/** Return the error code for the errno value @number (PYR_OK for 0). */
 enum pyr_err err_from_errno(int number);
 
 /**

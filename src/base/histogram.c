@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/histogram - from a value to its bucket and back.
- *
- * For a value of n + 8 bits, n > 0, the shift is n: the value shifted right has 8 bits, 128 to 255,
- * and that number plus 128 * n is the index. For n = 0 it is the value itself.
+ * A value with n + 8 significant bits maps to bucket 128 * n + (value >> n).
  */
 #include "base/histogram.h"
 
@@ -11,7 +8,7 @@
 
 #include "base/assert.h"
 
-/* More than a double errs by, less than one rank of any count. */
+/* Absorbs floating-point error without changing any rank. */
 #define ROUNDING 1e-15
 
 enum { SUB_BITS = 7, EXACT_BITS = SUB_BITS + 1, VALUE_BITS = 64 };
@@ -35,7 +32,6 @@ static size_t index_of(uint64_t value)
     return index;
 }
 
-/* Return the smallest value of the bucket at @index. */
 static uint64_t value_first(size_t index)
 {
     ASSERT(index <= HISTOGRAM_BUCKETS);
@@ -99,8 +95,7 @@ uint64_t histogram_percentile(const struct histogram *histogram, double percent)
     ASSERT(percent >= 0.0);
     ASSERT(percent <= 100.0);
 
-    /* The rank of the value asked for, counted from 1, rounded up: the nearest-rank definition. A
-     * fraction that only rounding made (99.9 % of 1,000) does not count. */
+    /* Nearest-rank method, 1-based. Ignore fractions caused only by rounding (99.9% of 1,000). */
     double rank_exact = percent / 100.0 * (double)histogram->count * (1.0 - ROUNDING);
     uint64_t rank = (uint64_t)rank_exact + 1;
     rank = rank < histogram->count ? rank : histogram->count;

@@ -1,24 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/list - a doubly linked list whose links lie inside its elements.
- *
- * The list allocates nothing and its operations take constant time. It is a circle through a node
- * of its own, so that no operation has a special case for the first or the last element:
- *
- *   +--> ends <--> element's node <--> element's node <--+
- *   +----------------------------------------------------+
- *
- *   struct timer { ...; struct list_node node; };
- *   list_push_back(&timers, &timer->node);
- *   LIST_FOREACH(node, &timers) {
- *       struct timer *timer = container_of(node, struct timer, node);
- *   }
+ * An intrusive, circular, doubly linked list with a sentinel node. Use container_of() to get from a
+ * node to its element.
  *
  * Invariants:
- *   LST-1  A node is in at most one list; outside of one both links are NULL.
- *   LST-2  Both neighbours of a node point back at it.
+ *   LST-1  A node is in at most one list; an unlinked node has NULL links.
+ *   LST-2  Both neighbors of a node point back at it.
  *
- * Threads: the owner of the list.   Memory: the elements belong to the caller.
+ * The list never allocates and is not thread-safe. A node must stay valid while it is linked.
  */
 #ifndef BASE_LIST_H
 #define BASE_LIST_H
@@ -29,18 +18,18 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 
-/* The links of one element. Zeroed memory is a node outside of every list. */
+/* Embedded in each element. A zeroed node is unlinked. */
 struct list_node {
     struct list_node *previous;
     struct list_node *next;
 };
 
-/* A list. list_init() first. */
+/* Must be initialized with list_init(). */
 struct list {
     struct list_node ends;
 };
 
-/** Make @list empty, whatever it held. */
+/** Initialize @list as empty. */
 static inline void list_init(struct list *list)
 {
     ASSERT(list);
@@ -62,7 +51,7 @@ static inline bool list_is_linked(const struct list_node *node)
     return node->next != NULL;
 }
 
-/** Put @node between @previous and what follows it. Keeps @node until list_remove(). */
+/** Insert @node after @previous. */
 static inline void list_insert_after(struct list_node *previous, struct list_node *node)
 {
     ASSERT(!list_is_linked(node)); /* LST-1 */
@@ -74,19 +63,19 @@ static inline void list_insert_after(struct list_node *previous, struct list_nod
     previous->next = node;
 }
 
-/** Put @node first in @list. Keeps @node until list_remove(). */
+/** Insert @node at the front of @list. */
 static inline void list_push_front(struct list *list, struct list_node *node)
 {
     list_insert_after(&list->ends, node);
 }
 
-/** Put @node last in @list. Keeps @node until list_remove(). */
+/** Insert @node at the back of @list. */
 static inline void list_push_back(struct list *list, struct list_node *node)
 {
     list_insert_after(list->ends.previous, node);
 }
 
-/** Take @node out of the list that it is in. */
+/** Unlink @node from its list. */
 static inline void list_remove(struct list_node *node)
 {
     ASSERT(list_is_linked(node));
@@ -110,7 +99,7 @@ static inline struct list_node *list_last(const struct list *list)
     return list_is_empty(list) ? NULL : list->ends.previous;
 }
 
-/** Take the first node out of @list and return it, NULL if the list is empty. */
+/** Remove and return the first node, or NULL if @list is empty. */
 static inline struct list_node *list_pop_front(struct list *list)
 {
     struct list_node *node = list_first(list);
@@ -120,7 +109,7 @@ static inline struct list_node *list_pop_front(struct list *list)
     return node;
 }
 
-/* Walk @list from the first node to the last. The body may remove the node it stands on. */
+/* Iterate from front to back. The body may remove the current node. */
 #define LIST_FOREACH(node, list)                                                     \
     for (struct list_node * (node) = (list)->ends.next, *node##_next = (node)->next; \
          (node) != &(list)->ends; (node) = node##_next, node##_next = (node)->next)

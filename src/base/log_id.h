@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/log_id - the name that a partition's log keeps for life: 16 random bytes.
+ * The permanent 16-byte random id of a partition's log.
  *
- * A topic can be deleted and its name taken again; the log id tells the old log's entries and files
- * from the new one's.
+ * A topic name can be reused after deletion; the id distinguishes the old log's data from the new
+ * one's.
  */
 #ifndef BASE_LOG_ID_H
 #define BASE_LOG_ID_H
@@ -13,9 +13,9 @@
 #include <string.h>
 
 #define LOG_ID_BYTES       16
-#define LOG_ID_TOPIC_BYTES 12 /* Its first ones, which are the same in all logs of a topic. */
+#define LOG_ID_TOPIC_BYTES 12 /* Prefix shared by all logs of a topic. */
 
-/* All zeros stands for no log. */
+/* All zeros means no log. */
 struct log_id {
     uint8_t value[LOG_ID_BYTES];
 };

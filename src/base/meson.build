@@ -12,7 +12,7 @@ base_sources += host_machine.cpu_family() == 'x86_64' ? files('checksum_x86.c') 
 if get_option('mutants')
   base_sources += files('mutant.c')
 endif
-# XXH3 runs at 32 GB/s with -O3 and at 18 GB/s with gcc's -O2, and the journal hashes every byte.
+# XXH3 runs at 32 GB/s with -O3 but 18 GB/s with gcc's -O2, and the WAL hashes every byte.
 hot_lib = static_library('base_hot', 'checksum.c', implicit_include_directories: false,
   include_directories: includes, dependencies: [dep_xxhash], pic: true,
   gnu_symbol_visibility: 'hidden', override_options: ['optimization=3'])

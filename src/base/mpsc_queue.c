@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * base/mpsc_queue - the bounded queue and its wake flag.
- */
 #include "base/mpsc_queue.h"
 
 #include "base/assert.h"
@@ -28,14 +25,14 @@ bool ring_push(struct ring *ring, void *item, bool *ret_must_wake)
     ASSERT(item);
     ASSERT(ret_must_wake);
 
-    /* Every failed round means that another producer went ahead, or that the turn seen was old. */
+    /* Retry if another producer claimed the position first or the loaded value was stale. */
     uint64_t position = atomic_load_explicit(&ring->tail, memory_order_relaxed);
     struct ring_cell *cell = &ring->cells[position & ring->cell_mask];
     for (bool is_taken = false; !is_taken;) {
         uint64_t turn = atomic_load_explicit(&cell->turn, memory_order_acquire);
         int64_t ahead = (int64_t)(turn - position);
         if (ahead < 0) {
-            return false; /* RNG-3: the cell still holds the item of the round before. */
+            return false; /* RNG-3: full; the cell holds an item from the previous lap. */
         }
         if (ahead > 0) {
             position = atomic_load_explicit(&ring->tail, memory_order_relaxed);
@@ -49,7 +46,7 @@ bool ring_push(struct ring *ring, void *item, bool *ret_must_wake)
     }
 
     cell->item = item;
-    /* Both sequentially consistent, against the pair in ring_arm(). */
+    /* Sequentially consistent; pairs with ring_arm(). */
     atomic_store(&cell->turn, position + 1);
     *ret_must_wake = atomic_load(&ring->is_armed) && atomic_exchange(&ring->is_armed, false);
     return true;
@@ -62,7 +59,7 @@ void *ring_pop(struct ring *ring)
     struct ring_cell *cell = &ring->cells[ring->head & ring->cell_mask];
     uint64_t turn = atomic_load_explicit(&cell->turn, memory_order_acquire);
     if (turn != ring->head + 1) {
-        ASSERT(turn == ring->head); /* RNG-1: nobody but us empties a cell. */
+        ASSERT(turn == ring->head); /* RNG-1: only the consumer empties cells. */
         return NULL;
     }
 
@@ -78,7 +75,7 @@ bool ring_arm(struct ring *ring)
 {
     ASSERT(ring->cells);
 
-    /* Both sequentially consistent, against the pair in ring_push(). */
+    /* Sequentially consistent; pairs with ring_push(). */
     atomic_store(&ring->is_armed, true);
     const struct ring_cell *cell = &ring->cells[ring->head & ring->cell_mask];
     bool is_empty = atomic_load(&cell->turn) == ring->head;

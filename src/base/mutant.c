@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * base/mutant - the choice of one deliberate mistake. Built with -Dmutants=true only.
- */
 #include "base/mutant.h"
 
 #include <stdatomic.h>
@@ -20,7 +17,7 @@ static const char *const mutant_names[MUTANT_END] = {
 #undef X
 };
 
-/* Return the mistake that the environment names; end the program if it names none that we know. */
+/* Return the mutant named in the environment. Aborts on an unknown name. */
 static enum mutant choose(void)
 {
     const char *wanted = getenv(MUTANT_VARIABLE);
@@ -41,8 +38,7 @@ bool mutant_is_chosen(enum mutant mutant)
     ASSERT(mutant > MUTANT_NONE);
     ASSERT(mutant < MUTANT_END);
 
-    /* The listed exception to "no hidden state": one value, the same for the whole life of the
-     * process, whichever thread computes it first. */
+    /* An exception to the rule against global state. Racing threads compute the same value. */
     static _Atomic int chosen_once = -1;
     int chosen = atomic_load_explicit(&chosen_once, memory_order_relaxed);
     if (chosen < 0) {

@@ -1,33 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/mutant - deliberate mistakes, built in only on request, that the suite must find.
- *
- * A test suite that has never missed a bug on purpose has never shown that it finds any. Each known
- * mistake stands in the code where a tired person would make it:
+ * Mutation testing: deliberate bugs that the test suite must detect.
  *
  *   if (MUTANT(ack_before_durable)) {
  *       durable_position = written_position;
  *   }
  *
- * In a normal build MUTANT(...) is the constant false: the compiler drops the branch, and no name
- * of a mistake is in the program. With -Dmutants=true all are built in, and the environment
- * variable PYRALOG_MUTANT picks at most one by name. A name that is not in base/mutant.def does not
- * compile, and a name in the variable that is not there aborts the program, so that a typing error
- * cannot pass for a mistake that was not found.
+ * In a normal build MUTANT() is constant false. With -Dmutants=true, the environment variable
+ * PYRALOG_MUTANT enables one mutant from base/mutant.def. An unknown name aborts, so that a typo is
+ * not mistaken for an undetected bug.
  *
  * Invariants:
- *   MUT-1  Without -Dmutants=true every mistake is off, whatever the environment says.
- *   MUT-2  With it, the mistake named by PYRALOG_MUTANT is on, and no other.
- *
- * Threads: any. The environment is read once, at the first question, which is the one exception to
- * the rule against hidden state, and exists in mutant builds only.
+ *   MUT-1  Without -Dmutants=true all mutants are disabled, regardless of the environment.
+ *   MUT-2  With it, only the mutant named by PYRALOG_MUTANT is enabled.
  */
 #ifndef BASE_MUTANT_H
 #define BASE_MUTANT_H
 
 #include <stdbool.h>
 
-/* Every mistake, in the order of the table. */
 enum mutant {
     MUTANT_NONE = 0,
 
@@ -39,15 +30,15 @@ enum mutant {
 
 #ifdef PYR_MUTANTS
 
-/** Return whether @mutant is the mistake chosen for this process. */
+/** Return whether @mutant is enabled in this process. Thread-safe. */
 bool mutant_is_chosen(enum mutant mutant);
 
 #define MUTANT(name) mutant_is_chosen(MUTANT_##name)
 
 #else
 
-/* False whatever the name, but only a name of the table compiles. clang takes a bare sizeof for a
- * matter of configuration, and does not call the branch unreachable code. */
+/* Always false, but compiles only for a known name. Using sizeof avoids clang's unreachable-code
+ * warning. */
 #define MUTANT(name) !sizeof(char[MUTANT_##name])
 
 #endif

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/node_id - who a node is: its number, and the identity of the storage that it runs on.
+ * Node ids and storage ids.
  *
- * The number is what people configure. The storage identity is drawn at random when the data folder
- * is made and lives in it, so that a disk that was lost, emptied or exchanged shows as another one:
- * the node that comes back under its old number is not the voter that made promises before.
+ * The operator configures the node id. The storage id is generated randomly when the data directory
+ * is created, so a node that returns with a wiped or replaced disk is not mistaken for the voter
+ * that it was.
  *
- * The same holds for a single log that a node gave away, and removed, before it gets it back. So
- * each stay of a log at a node has a number, 0 the first, and who is a member of the log is named
- * by disk and stay: the last four bytes are those of the disk's identity, changed by that number.
+ * The same applies to a partition that is removed from a node and later assigned to it again. Each
+ * assignment has an assignment epoch, starting at 0, which is XORed into the last four bytes of the
+ * storage id to identify the replica.
  */
 #ifndef BASE_NODE_ID_H
 #define BASE_NODE_ID_H
@@ -19,12 +19,12 @@
 
 #define STORAGE_ID_BYTES 16
 
-/* From 1 to EPOCH_NODES - 1 (base/limits.h); 0 stands for no node. */
+/* From 1 to EPOCH_NODES - 1 (base/limits.h); 0 means no node. */
 struct node_id {
     int32_t value;
 };
 
-/* All zeros stands for no storage. */
+/* All zeros means unset. */
 struct storage_id {
     uint8_t value[STORAGE_ID_BYTES];
 };
@@ -41,17 +41,17 @@ static inline bool storage_id_equal(const struct storage_id *left, const struct 
     return memcmp(left->value, right->value, STORAGE_ID_BYTES) == 0;
 }
 
-/** Return whether @id names a storage at all. */
+/** Return whether @id is nonzero. */
 static inline bool storage_id_is_set(const struct storage_id *id)
 {
     static const struct storage_id none = {{0}};
     return !storage_id_equal(id, &none);
 }
 
-/* Of a storage's identity, those that are the same in all stays. */
+/* Prefix of a storage id that is independent of the assignment epoch. */
 #define STORAGE_ID_DISK_BYTES 12
 
-/** Return what a replica on the storage @disk is called in its log in its stay @stay. */
+/** Return the storage id of a replica on @disk with the assignment epoch @stay. */
 static inline struct storage_id storage_id_of_stay(const struct storage_id *disk, uint32_t stay)
 {
     struct storage_id id = *disk;
@@ -61,14 +61,14 @@ static inline struct storage_id storage_id_of_stay(const struct storage_id *disk
     return id;
 }
 
-/** Return whether @left and @right, each with any stay, are on the same storage. */
+/** Return whether @left and @right are on the same disk, ignoring assignment epochs. */
 static inline bool storage_id_same_disk(const struct storage_id *left,
                                         const struct storage_id *right)
 {
     return memcmp(left->value, right->value, STORAGE_ID_DISK_BYTES) == 0;
 }
 
-/** Return the stay in which a replica on the storage @disk is called @id. */
+/** Return the assignment epoch encoded in @id, the storage id of a replica on @disk. */
 static inline uint32_t storage_id_stay(const struct storage_id *id, const struct storage_id *disk)
 {
     uint32_t stay = 0;

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * base/parse - digits, then a unit from a table, then the bounds.
- */
 #include "base/parse.h"
 
 #include <stdbool.h>
@@ -65,7 +62,7 @@ static int64_t unit_factor(const struct unit *units, size_t unit_count, const ch
     return 0;
 }
 
-/* Refuse @value if it is outside of @range; @bound_unit is added to the bound in the message. */
+/* @bound_unit is the unit printed after the bound in the error message. */
 static enum pyr_err check_range(const char *text,
                                 int64_t value,
                                 struct parse_range range,
@@ -189,5 +186,5 @@ enum pyr_err parse_choice(const char *text,
                                              : " or ",
                     names[index]);
     }
-    return err_set(reterr, PYR_ERR_INVALID, "'%s' is none of %s", text, list.data);
+    return err_set(reterr, PYR_ERR_INVALID, "'%s' is not one of %s", text, list.data);
 }

@@ -1,17 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/parse - numbers, amounts of bytes and durations from what a person typed.
+ * Strict parsers for user-supplied numbers, sizes and durations.
  *
- * Strict: the whole text must be one number, without blanks, signs where none belong, or a unit
- * left to be guessed. The message names the text, what is wrong with it, and what is right:
- *
- *   '70000' is above 65535
- *   '10' has no unit: write a whole number and ns, us, ms, s, m, h or d, such as 10ms
+ * The whole string must be one value, without whitespace. On failure each function returns
+ * PYR_ERR_INVALID with a message that quotes the input.
  *
  * Invariants:
- *   PRS-1  What is accepted lies within the bounds asked for; nothing wraps around.
- *
- * Threads: pure functions.
+ *   PRS-1  An accepted value is within the requested range; arithmetic never overflows.
  */
 #ifndef BASE_PARSE_H
 #define BASE_PARSE_H
@@ -21,40 +16,33 @@
 
 #include "base/err.h"
 
-/* The bounds of a number, both included. */
+/* Inclusive bounds. */
 struct parse_range {
     int64_t min;
     int64_t max;
 };
 
-/** Read a whole number in decimal digits, with '-' in front if @range goes below 0.
- *
- * PYR_ERR_INVALID: it is no number, or outside of @range. */
+/** Parse a decimal integer within @range. */
 MUST_CHECK enum pyr_err parse_number(const char *text,
                                      struct parse_range range,
                                      int64_t *ret_value,
                                      struct pyr_error *reterr);
 
-/** Read an amount of bytes: a whole number with an optional unit. KiB, MiB, GiB and TiB are powers
- * of 1024; KB, MB, GB and TB are powers of 1000.
- *
- * PYR_ERR_INVALID: it is none, or outside of @range. */
+/** Parse a size within @range: an integer with an optional unit. KiB, MiB, GiB and TiB are powers
+ * of 1024; KB, MB, GB and TB are powers of 1000. */
 MUST_CHECK enum pyr_err parse_bytes(const char *text,
                                     struct parse_range range,
                                     int64_t *ret_bytes,
                                     struct pyr_error *reterr);
 
-/** Read a duration in nanoseconds: a whole number and ns, us, ms, s, m, h or d, or just 0.
- *
- * PYR_ERR_INVALID: it is none, has no unit, or is outside of @range. */
+/** Parse a duration within @range into nanoseconds: an integer followed by ns, us, ms, s, m, h or
+ * d, or just 0. */
 MUST_CHECK enum pyr_err parse_duration_ns(const char *text,
                                           struct parse_range range,
                                           int64_t *ret_ns,
                                           struct pyr_error *reterr);
 
-/** Find @text among the @name_count @names.
- *
- * PYR_ERR_INVALID: it is not there; the message lists the names. */
+/** Find the index of @text in @names. If it is missing, the error lists the valid names. */
 MUST_CHECK enum pyr_err parse_choice(const char *text,
                                      const char *const *names,
                                      size_t name_count,

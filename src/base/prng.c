@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * base/prng - xoshiro256**, splitmix64, and ranges without bias.
- */
 #include "base/prng.h"
 
 #include "base/assert.h"
@@ -30,7 +27,7 @@ static uint64_t rotate_left(uint64_t value, unsigned bits)
 
 struct prng prng_of(uint64_t seed, uint64_t stream)
 {
-    /* Mix the stream before it meets the seed, or seed 1 stream 2 would be seed 2 stream 1. */
+    /* Mix the stream first; otherwise (seed 1, stream 2) would equal (seed 2, stream 1). */
     uint64_t state = seed ^ mix(stream + SPLITMIX_STEP);
     struct prng prng;
     for (size_t index = 0; index < sizeof prng.state / sizeof prng.state[0]; index++) {
@@ -63,8 +60,8 @@ uint64_t prng_below(struct prng *prng, uint64_t end)
 {
     ASSERT(end > 0);
 
-    /* The high half of a 128-bit product is the number. Each has 2^64 / end products, but for the
-     * first 2^64 mod end low halves, which are drawn again (Lemire, algorithm 5). */
+    /* Lemire's multiply-and-reject method ("Fast random integer generation in an interval",
+     * algorithm 5). */
     prng_u128 product = (prng_u128)prng_next(prng) * end;
     if ((uint64_t)product < end) {
         uint64_t biased_end = (0 - end) % end;
@@ -109,7 +106,7 @@ void prng_fill(struct prng *prng, struct bytes_mut data)
 
     uint8_t word[sizeof(uint64_t)];
     for (size_t done = 0; done < data.count; done += sizeof word) {
-        /* Through the codec, so that a big-endian machine fills the same bytes (RND-1). */
+        /* Fixed byte order, so that big-endian machines produce the same bytes (RND-1). */
         put_le64(word, prng_next(prng));
         size_t rest = data.count - done;
         memcpy(data.data + done, word, rest < sizeof word ? rest : sizeof word);

@@ -1,25 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/prng - seeded random numbers that one seed repeats exactly, on any machine.
+ * A deterministic random number generator (xoshiro256**, seeded by splitmix64). Not for secrets.
  *
- * The generator is xoshiro256**, its state filled by splitmix64. It is for choices that a test must
- * be able to repeat (fault injection, back-off, sampling), never for secrets.
- *
- * Each subsystem has a generator of its own, so that one more draw in one does not shift the others
- * and a failing seed still fails after an unrelated change:
- *
- *   seed --+-- prng_of(seed, 1): disk faults
- *          +-- prng_of(seed, 2): network delays
- *          +-- prng_of(seed, 3): the workload
+ * Each subsystem uses its own stream, so that an extra draw in one does not affect the others and a
+ * failing test seed survives unrelated changes.
  *
  * Invariants:
- *   RND-1  The same seed and the same calls give the same numbers, on every machine and for ever.
- *   RND-2  Every number of a range comes equally often: no modulo bias.
- *   RND-3  What prng_of() returns depends on seed and stream alone.
- *
- * Threads: one owner for each struct prng.
- * Reference: D. Blackman, S. Vigna, "Scrambled linear pseudorandom number generators", 2021;
- * D. Lemire, "Fast random integer generation in an interval", 2019.
+ *   RND-1  The same seed and calls produce the same numbers on every machine and in every version.
+ *   RND-2  Ranges are uniform, without modulo bias.
+ *   RND-3  The result of prng_of() depends only on the seed and the stream.
  */
 #ifndef BASE_PRNG_H
 #define BASE_PRNG_H
@@ -29,30 +18,30 @@
 
 #include "base/bytes.h"
 
-/* One generator. A plain value: a copy goes on with the same numbers. */
+/* Generator state. Not thread-safe. A copy produces the same sequence. */
 struct prng {
     uint64_t state[4]; /* Never all zero. */
 };
 
-/** Return the generator of @stream under @seed. Streams of one seed are independent. */
+/** Return a generator for @seed and @stream. Different streams are independent. */
 struct prng prng_of(uint64_t seed, uint64_t stream);
 
 /** Return the next 64 random bits. */
 uint64_t prng_next(struct prng *prng);
 
-/** Return a number from 0 to @end - 1, each equally likely. @end is above 0. */
+/** Return a uniform number in [0, @end). @end must be positive. */
 uint64_t prng_below(struct prng *prng, uint64_t end);
 
-/** Return a number from @first to @last, both included, each equally likely. */
+/** Return a uniform number in [@first, @last]. */
 int64_t prng_between(struct prng *prng, int64_t first, int64_t last);
 
-/** Return true in @hits of @tries cases; @hits is at most @tries, and @tries above 0. */
+/** Return true with probability @hits / @tries. */
 bool prng_chance(struct prng *prng, uint64_t hits, uint64_t tries);
 
-/** Return a number at least 0 and below 1. */
+/** Return a uniform number in [0, 1). */
 double prng_unit(struct prng *prng);
 
-/** Fill @data with random bytes. Borrows @data. */
+/** Fill @data with random bytes. */
 void prng_fill(struct prng *prng, struct bytes_mut data);
 
 #endif /* BASE_PRNG_H */

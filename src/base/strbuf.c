@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * base/strbuf - the bounded builder, and JSON's escapes.
- */
 #include "base/strbuf.h"
 
 #include <inttypes.h>
@@ -106,7 +103,7 @@ bool text_is_utf8(struct bytes bytes)
     return true;
 }
 
-/* Add the one character at the start of @rest, escaped; return how many bytes it took there. */
+/* Append the first character of @rest, escaped. Return the number of input bytes consumed. */
 static size_t put_json_character(struct text *text, struct bytes rest)
 {
     size_t count = utf8_bytes(rest);

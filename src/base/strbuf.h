@@ -1,17 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/strbuf - building text in a buffer that it cannot outgrow.
+ * A string builder over a fixed, caller-owned buffer.
  *
- * Everything that programs print for people and for other programs is put together here: reports,
- * JSON, trace lines. The text is always closed by a zero. What does not fit is cut, once: from then
- * on nothing more is added, so that a cut text is a true beginning of the whole, and the caller can
- * see that it was cut.
+ * Output that does not fit is truncated and later appends are ignored, so the result is always a
+ * prefix of the full string.
  *
  * Invariants:
- *   TXT-1  Never a byte outside the buffer, and a closing zero after each call.
- *   TXT-2  text_put_json_string() makes a valid JSON string of any bytes.
- *
- * Threads: one owner.   Memory: the buffer is the caller's.
+ *   TXT-1  No call writes outside the buffer, and the string is always NUL-terminated.
+ *   TXT-2  text_put_json_string() produces a valid JSON string from any bytes.
  */
 #ifndef BASE_STRBUF_H
 #define BASE_STRBUF_H
@@ -22,35 +18,30 @@
 
 #include "base/bytes.h"
 
-/* A text that grows within a buffer. */
 struct text {
-    char *data;        /* The text and its closing zero. */
-    size_t count;      /* Bytes of text, without the zero. */
-    size_t bytes_room; /* Of the buffer, the zero included; at least 1. */
-    bool is_cut;       /* Something did not fit. */
+    char *data;        /* NUL-terminated. */
+    size_t count;      /* Length, excluding the NUL. */
+    size_t bytes_room; /* Buffer size, including the NUL; at least 1. */
+    bool is_cut;       /* The output was truncated. */
 };
 
-/** Return an empty text over @bytes_room bytes at @data. Keeps @data as long as it is used. */
+/** Return an empty builder over the @bytes_room bytes at @data, which must outlive it. */
 struct text text_of(char *data, size_t bytes_room);
 
 /** Make @text empty again. */
 void text_clear(struct text *text);
 
-/** Add the zero-terminated @more. Borrows @more. */
+/** Append the string @more. */
 void text_put(struct text *text, const char *more);
 
-/** Add @more as it is. Borrows @more. */
+/** Append the bytes @more unchanged. */
 void text_put_bytes(struct text *text, struct bytes more);
 
-/** Add a formatted text. */
+/** Append printf-formatted text. */
 void text_format(struct text *text, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
-/**
- * Add @value as a JSON string with its quotes. Borrows @value.
- *
- * Quotes, backslashes and control characters are escaped; a byte that is not part of valid UTF-8
- * becomes U+FFFD. A string that does not fit is left out as a whole, and the text is cut.
- */
+/** Append @value as a quoted, escaped JSON string. Invalid UTF-8 becomes U+FFFD. A string that does
+ * not fit is omitted entirely, and @text is marked as truncated. */
 void text_put_json_string(struct text *text, struct bytes value);
 
 /** Return whether @bytes is valid UTF-8. */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * base/varint - the writer, and the readers for numbers of more than two bytes.
- */
 #include "base/varint.h"
 
 #include "base/assert.h"
@@ -23,8 +20,8 @@ size_t varint_put(uint8_t *data, int64_t value)
     return count;
 }
 
-/* Read a folded number of at most @bytes_max bytes, whose last byte holds at most @last_max. Return
- * how many bytes it took, 0 if it is none. */
+/* Decode at most @bytes_max bytes, of which the last may be at most @last_max. Return the bytes
+ * consumed, or 0 if invalid. */
 static size_t get_folded(struct bytes data,
                          size_t bytes_max,
                          uint8_t last_max,

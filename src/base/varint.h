@@ -1,25 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * base/varint - whole numbers in as few bytes as they need, as in Kafka's records.
+ * Zigzag-encoded variable-length integers (LEB128), as in Kafka records.
  *
- * A signed number is folded so that small magnitudes become small numbers (zig-zag: 0, -1, 1, -2
- * become 0, 1, 2, 3), then written seven bits a byte, lowest first; the high bit of a byte says
- * that another follows (LEB128).
- *
- *   300  ->  zig-zag 600 = 0b100'1011000  ->  1 1011000, 0 0000100  =  D8 04
- *
- * Most numbers of a record take one or two bytes: those are decoded inline. A number that would
- * need more bits than its type has, or that goes on past the bytes at hand, is refused. Zero
- * groups behind a number's last bit (80 00 for 0) are accepted within the type's length, although
- * they make a second spelling of it: Kafka's own readers accept them, and a batch is kept as it
- * came. Our writer never makes them.
+ * One- and two-byte values are decoded inline. Truncated or overflowing input is rejected.
+ * Non-minimal encodings (80 00 for 0) are accepted, as in Kafka, but never written.
  *
  * Invariants:
- *   VAR-1  What put writes, get reads back, from as many bytes as put said.
- *   VAR-2  get never reads past the bytes it is given, whatever they hold.
- *
- * Threads: pure functions.
- * Reference: docs/formats/ (the record); Protocol Buffers, "Encoding".
+ *   VAR-1  Decoding an encoded value returns that value and consumes exactly the bytes written.
+ *   VAR-2  Decoding never reads past the end of its input.
  */
 #ifndef BASE_VARINT_H
 #define BASE_VARINT_H
@@ -29,7 +17,7 @@
 
 #include "base/bytes.h"
 
-/* The most bytes that a number of 32 and of 64 bits takes: a group of seven bits each. */
+/* Maximum encoded sizes, at seven bits per byte. */
 #define VARINT32_BYTES_MAX 5
 #define VARINT64_BYTES_MAX 10
 
@@ -41,25 +29,18 @@ static inline size_t varint_bytes(int64_t value)
     return (bits + 6U) / 7U;
 }
 
-/**
- * Write @value to @data, which has room for varint_bytes(@value); return how many bytes that were.
- *
- * A 32-bit number takes the same bytes as the 64-bit number of the same value. Borrows @data.
- */
+/** Encode @value into @data, which must hold varint_bytes(@value) bytes. Returns the bytes
+ * written. */
 size_t varint_put(uint8_t *data, int64_t value);
 
-/** Decode a number of any length, as varint_get64() does. */
+/** Decode a value of any length; the slow path of varint_get64(). */
 size_t varint_get64_slow(struct bytes data, int64_t *ret_value);
 
-/** Decode a number of any length, as varint_get32() does. */
+/** Decode a value of any length; the slow path of varint_get32(). */
 size_t varint_get32_slow(struct bytes data, int32_t *ret_value);
 
-/**
- * Read a number of at most 64 bits from the start of @data.
- *
- * Returns how many bytes it took, or 0 if the number does not end within @data or within its type;
- * @ret_value is then untouched. Borrows @data.
- */
+/** Decode a 64-bit value from @data. Returns the bytes consumed, or 0, leaving @ret_value
+ * unchanged, if the input is truncated or overflows. */
 static inline size_t varint_get64(struct bytes data, int64_t *ret_value)
 {
     if (data.count >= 1 && data.data[0] < 0x80) {
@@ -75,7 +56,7 @@ static inline size_t varint_get64(struct bytes data, int64_t *ret_value)
     return varint_get64_slow(data, ret_value);
 }
 
-/** Read a number of at most 32 bits from the start of @data, as varint_get64() does. */
+/** Decode a 32-bit value, like varint_get64(). */
 static inline size_t varint_get32(struct bytes data, int32_t *ret_value)
 {
     if (data.count >= 1 && data.data[0] < 0x80) {

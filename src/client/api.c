@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * client/api - opening and closing a client, as a guest in the program.
- */
 #include "client/api.h"
 
 #include <signal.h>
@@ -21,7 +18,7 @@ void pyr_client_options_init(struct pyr_client_options *options)
     ASSERT(options->timeout_ms > 0);
 }
 
-/* Free @client, which may be half open. */
+/* Free @client, which may be partly initialized. */
 static void program_free(struct pyr_client *client)
 {
     ASSERT(client);
@@ -33,7 +30,7 @@ static void program_free(struct pyr_client *client)
     free(client);
 }
 
-/* Open what @client consists of, with threads that take none of the program's signals. */
+/* Initialize @client. Signals are blocked meanwhile, so that its threads inherit a full mask. */
 static enum pyr_err program_open(struct pyr_client *client,
                                  const char *addresses,
                                  const struct pyr_client_options *options,
@@ -57,8 +54,8 @@ static enum pyr_err program_open(struct pyr_client *client,
                                          .connections = options->connections,
                                          .timeout_ms = options->timeout_ms,
                                          .memory_bytes_max = options->memory_bytes_max,
-                                         /* The other one has threads that outlive the client, and
-                                            ends a forked child that opens one of its own. */
+                                         /* Not NNG: its threads outlive the client, and it aborts a
+                                          * forked child that opens a new client. */
                                          .carrier = TRANSPORT_CARRIER_SOCKET};
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
@@ -78,12 +75,12 @@ enum pyr_err pyr_client_open(const char *addresses,
     ASSERT(ret_client);
 
     if (given->connections > CLIENT_CONNECTIONS_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "%u connections to each node: the most are %d",
+        return err_set(reterr, PYR_ERR_INVALID, "too many connections per node: %u (maximum %d)",
                        given->connections, CLIENT_CONNECTIONS_MAX);
     }
     struct pyr_client *client = calloc(1, sizeof *client);
     if (!client) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a client");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a client");
     }
     (void)pthread_mutex_init(&client->lock, NULL);
     enum pyr_err err = program_open(client, addresses, given, reterr);
@@ -103,7 +100,7 @@ void pyr_client_close(struct pyr_client *client)
     }
 }
 
-/* -- For the files behind this one -- */
+/* -- Shared helpers -- */
 
 enum pyr_err program_check_fork(const struct pyr_client *client, struct pyr_error *reterr)
 {
@@ -122,7 +119,7 @@ enum pyr_err program_check_topic(const char *name, struct pyr_error *reterr)
     ASSERT(TOPIC_NAME_BYTES_MAX > 0);
 
     if (bytes == 0 || bytes > TOPIC_NAME_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "the name of a topic has 1 to %d letters, not %zu",
+        return err_set(reterr, PYR_ERR_INVALID, "topic name must be 1 to %d bytes long, not %zu",
                        TOPIC_NAME_BYTES_MAX, bytes);
     }
     return PYR_OK;

@@ -1,12 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/api - what programs hold: struct pyr_client, and what its calls have in common.
- *
- * Part of the path:  include/pyralog/ -> [program], topic, producer, consumer -> client, produce,
- * reader
- *
- * The files of this room up to here know calls and partitions; those behind it gather records,
- * choose partitions and read several at once, as include/pyralog/ promises it.
+ * The public struct pyr_client, and helpers shared by the implementations of the public API.
  */
 #ifndef CLIENT_API_H
 #define CLIENT_API_H
@@ -17,7 +11,7 @@
 
 #include "client/client.h"
 
-/* A thread that tells a program how its records ended. */
+/* Marks a thread that is running delivery callbacks. */
 struct teller {
     pthread_t thread;
     struct teller *next;
@@ -28,17 +22,18 @@ struct pyr_client {
     struct client *client;
     const uint8_t *fork_mark;
 
-    pthread_mutex_t lock; /* Taken last. Guards the rest. */
+    pthread_mutex_t lock; /* Innermost lock. Guards the fields below. */
     struct teller *tellers;
 };
 
-/** Return PYR_OK, or PYR_ERR_FORKED in a child of the process that opened @client. Any thread. */
+/** Return PYR_OK, or PYR_ERR_FORKED in a child of the process that opened @client. Thread-safe. */
 enum pyr_err program_check_fork(const struct pyr_client *client, struct pyr_error *reterr);
 
-/** Return PYR_OK if @name can be that of a topic; else PYR_ERR_INVALID. */
+/** Return PYR_OK if @name has a valid length for a topic name, or else PYR_ERR_INVALID. */
 enum pyr_err program_check_topic(const char *name, struct pyr_error *reterr);
 
-/** Open the topic @name. As client_topic_open; the message names the topic. */
+/** Open the topic @name like client_topic_open, after checking for a fork and validating the
+ * name. */
 MUST_CHECK enum pyr_err program_topic_open(struct pyr_client *client,
                                            const char *name,
                                            struct client_topic **ret_topic,
@@ -51,17 +46,17 @@ MUST_CHECK enum pyr_err program_metadata(struct pyr_client *client,
                                          struct client_call *ret_call,
                                          struct pyr_error *reterr);
 
-/** Note in @teller, which stays until program_tell_end, that this thread calls the program. */
+/** Mark this thread as running callbacks. @teller must stay valid until program_tell_end. */
 void program_tell_begin(struct pyr_client *client, struct teller *teller);
 
-/** Forget @teller: its thread has told all. */
+/** Remove the mark that program_tell_begin set. */
 void program_tell_end(struct pyr_client *client, struct teller *teller);
 
-/** Return whether this thread is telling the program of something, whichever producer it is about:
- * then it serves all connections, and must not wait. */
+/** Return whether this thread is inside a delivery callback of any producer, and so must not
+ * block. */
 bool program_is_telling(struct pyr_client *client);
 
-/** Return the time @timeout_ms from now by the monotonic clock; negative: never. */
+/** Return the monotonic time @timeout_ms from now, or IO_TIME_NEVER if it is negative. */
 uint64_t program_deadline_ns(const struct pyr_client *client, int64_t timeout_ms);
 
 #endif /* CLIENT_API_H */

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/client - opening and closing, waiting for a call, and the keeper.
+ * Client lifecycle, blocking calls, and the housekeeper thread.
  *
- * The keeper is the client's one thread. It does what must be done later, or can take a while: it
- * connects, sends again, ends what is late, and runs the chores of who gathers records. While all
- * goes well it sleeps.
+ * The housekeeper does all deferred or slow work: it connects, retries, expires calls, and runs
+ * timers such as the producers' linger. Otherwise it sleeps.
  */
 #include "client/client.h"
 
@@ -18,7 +17,7 @@
 #include "base/time_units.h"
 #include "client/internal.h"
 
-/* -- The keeper -- */
+/* -- Housekeeper -- */
 
 void client_wake(struct client *client)
 {
@@ -28,7 +27,7 @@ void client_wake(struct client *client)
     (void)pthread_cond_signal(&client->news);
 }
 
-/* Run one chore that is due, without the lock meanwhile; false: there is none. */
+/* Run one due timer, releasing the lock meanwhile. Return false if none is due. */
 static bool chores_run(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
 {
     for (struct client_chore **at = &client->chores; *at; at = &(*at)->next) {
@@ -51,7 +50,6 @@ static bool chores_run(struct client *client, uint64_t now_ns, uint64_t *ret_nex
     return false;
 }
 
-/* Sleep until @until_ns or for news. */
 static void keeper_sleep(struct client *client, uint64_t until_ns)
 {
     struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_S),
@@ -73,14 +71,15 @@ static void *keeper_run(void *arg)
     client_lock(client);
     while (!client->is_closing) {
         client->has_news = false;
-        client->wake_ns = IO_TIME_NEVER; /* Whatever gets a time from here on is news. */
+        client->wake_ns = IO_TIME_NEVER; /* Any deadline set from now on triggers another pass. */
         uint64_t now_ns = io_now_mono_ns(client->io);
         uint64_t next_ns = calls_look(client, now_ns);
         bool has_worked = calls_tell(client) || topics_refresh(client, now_ns, &next_ns) ||
                           chores_run(client, now_ns, &next_ns) ||
                           links_connect(client, now_ns, &next_ns);
         if (!has_worked && !client->has_news && !client->is_closing) {
-            /* Who wakes soon need not be woken by each call. */
+            /* While calls are active, use a short sleep so that each call need not signal this
+             * thread. */
             uint64_t rest_ns = client->is_used ? now_ns + CLIENT_REST_NS : IO_TIME_NEVER;
             client->is_used = false;
             keeper_sleep(client, next_ns < rest_ns ? next_ns : rest_ns);
@@ -139,7 +138,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
 
     if (frame_peek((struct bytes){frame->data, frame->count}, frame->count, &header, NULL) !=
         PYR_OK) {
-        transport_close(client->transport, from->connection, "sent what is no frame");
+        transport_close(client->transport, from->connection, "received an invalid frame");
     } else if (header.kind == WIRE_CLIENT_HELLO_ANSWER) {
         links_greeted(client, from->connection, frame);
     } else {
@@ -156,7 +155,7 @@ static void on_closed(void *ctx, const struct transport_from *from, const char *
     calls_lost(ctx, from->connection, reason);
 }
 
-/* Add the addresses of the list @text. */
+/* Add the comma-separated addresses in @text. */
 static enum pyr_err addresses_add(struct client *client, const char *text, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
@@ -169,11 +168,11 @@ static enum pyr_err addresses_add(struct client *client, const char *text, struc
     }
     ASSERT(client->node_count <= CLIENT_NODES_MAX);
     return err == PYR_OK && client->node_count == 0
-               ? err_set(reterr, PYR_ERR_INVALID, "no address of a node")
+               ? err_set(reterr, PYR_ERR_INVALID, "no node address given")
                : err;
 }
 
-/* Make the locks and start the keeper, which takes none of the program's signals. */
+/* Initialize the locks and start the housekeeper with all signals blocked. */
 static enum pyr_err keeper_start(struct client *client, struct pyr_error *reterr)
 {
     pthread_condattr_t attributes;
@@ -194,7 +193,7 @@ static enum pyr_err keeper_start(struct client *client, struct pyr_error *reterr
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "start the client's thread");
 }
 
-/* Free @client, whose keeper is gone. */
+/* Free @client. Its housekeeper must not be running. */
 static void client_free(struct client *client)
 {
     struct io *io = client->io;
@@ -216,7 +215,7 @@ enum pyr_err client_open(const struct client_options *options,
 
     struct client *client = io_alloc(io, sizeof *client, _Alignof(struct client));
     if (!client) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a client");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a client");
     }
     client->io = io;
     client->lanes = lane_of(options->connections > 0 ? options->connections : 1, false);
@@ -261,7 +260,7 @@ void client_close(struct client *client)
     int error = pthread_join(client->keeper, NULL);
     ASSERT(error == 0);
 
-    transport_stop(client->transport); /* No answer comes any more. */
+    transport_stop(client->transport); /* No responses arrive after this. */
     client_lock(client);
     calls_close(client);
     while (calls_tell(client)) {
@@ -273,7 +272,7 @@ void client_close(struct client *client)
     client_free(client);
 }
 
-/* -- Waiting -- */
+/* -- Blocking calls -- */
 
 static void ask_done(struct client_call *call)
 {

@@ -1,16 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/connections - which nodes there are, and the connections to them.
+ * The client's table of nodes, and its connections to them.
  *
- *      typed addresses --> greeting answered: it is node 2 --> metadata: nodes 1, 2 and 3 are there
+ * The client starts with the bootstrap addresses. Each handshake response gives that node's ID, and
+ * metadata supplies the other nodes. A bootstrap address is never replaced by the node's advertised
+ * address, because only the former is known to be reachable.
  *
- * A client begins with some addresses. A node that answers there says its number, and the metadata
- * name all others. The typed address of a node stays its address: the client got there, which
- * cannot be said of what the node believes of itself.
- *
- * A connection begins with the greeting, behind which requests may follow without waiting for its
- * answer. Only the keeper connects, one after the other; what failed is left alone for a while,
- * twice as long each time.
+ * Requests may follow the handshake without waiting for its response. Only the housekeeper
+ * connects, one link at a time, with exponential backoff after failures.
  */
 #include <stdio.h>
 #include <string.h>
@@ -26,7 +23,7 @@
 
 /* -- Nodes -- */
 
-/* Return a new node at @address, which is in the table; NULL: no memory, or too many. */
+/* Add a node to the table. Return NULL if memory or the table is exhausted. */
 static struct client_node *node_add(struct client *client, int32_t id, struct bytes address)
 {
     ASSERT(id >= 0);
@@ -78,7 +75,7 @@ enum pyr_err links_add(struct client *client, struct bytes address, struct pyr_e
     }
     struct client_node *node = node_add(client, 0, bytes_of_text(text));
     if (!node) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the node at '%s'", text);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the node at '%s'", text);
     }
     node->is_typed = true;
     return PYR_OK;
@@ -93,14 +90,14 @@ void links_learn(struct client *client, int32_t id, struct bytes address)
         return;
     }
     if (!node) {
-        (void)node_add(client, id, address); /* Without memory it is asked for again. */
+        (void)node_add(client, id, address); /* On failure a later refresh retries. */
     } else if (!node->is_typed) {
         memcpy(node->address, address.data, address.count);
         node->address[address.count] = '\0';
     }
 }
 
-/* -- Which way -- */
+/* -- Choosing a link -- */
 
 bool link_is_down(const struct client_link *link, uint64_t now_ns)
 {
@@ -153,7 +150,6 @@ struct client_link *links_next(struct client *client, uint32_t lane, uint64_t no
 
 /* -- Connecting -- */
 
-/* Greet the node at the other end of @connection. */
 static enum pyr_err greet(struct client *client,
                           struct connection_id connection,
                           struct pyr_error *reterr)
@@ -168,7 +164,7 @@ static enum pyr_err greet(struct client *client,
     size_t bytes = 0;
     ASSERT(connection.value != 0);
     if (!frame) {
-        return err_set(reterr, PYR_ERR_BUSY, "no room for a greeting");
+        return err_set(reterr, PYR_ERR_BUSY, "no buffer space for the handshake");
     }
     enum pyr_err err =
         wire_encode(&hello, (struct bytes_mut){frame->data, frame->count}, &bytes, reterr);
@@ -189,7 +185,7 @@ static void link_back_off(struct client *client, struct client_link *link)
     link->failures++;
 }
 
-/* Connect @link to @node, without the lock meanwhile. */
+/* Connect @link to @node, releasing the lock meanwhile. */
 static void link_open(struct client *client, struct client_node *node, struct client_link *link)
 {
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
@@ -203,11 +199,12 @@ static void link_open(struct client *client, struct client_node *node, struct cl
         transport_connect(client->transport, address, CLIENT_CONNECT_MS_MAX, &connection, &error);
     client_lock(client);
     if (err == PYR_OK) {
-        err = greet(client, connection, &error); /* Under the lock: its answer finds the link. */
+        /* Under the lock, so the response finds the link. */
+        err = greet(client, connection, &error);
     }
-    if (err != PYR_OK && connection.value != 0) { /* Nobody would use it, or ever close it. */
+    if (err != PYR_OK && connection.value != 0) { /* Otherwise the connection would leak. */
         client_unlock(client);
-        transport_close(client->transport, connection, "it could not be greeted");
+        transport_close(client->transport, connection, "handshake could not be sent");
         client_lock(client);
     }
     link->is_wanted = false;
@@ -221,7 +218,7 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     calls_relink(client);
 }
 
-/* Return link number @index of all that @client has, and its node. */
+/* Return the link at @index, counting across all nodes, and its node. */
 static struct client_link *link_at(const struct client *client,
                                    uint32_t index,
                                    struct client_node **ret_node)
@@ -250,7 +247,7 @@ bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns
     return false;
 }
 
-/* Return the link of @connection, and its node; NULL: it is gone. */
+/* Return the link that uses @connection and its node, or NULL. */
 static struct client_link *link_of(const struct client *client,
                                    uint64_t connection,
                                    struct client_node **ret_node)
@@ -331,12 +328,12 @@ void links_greeted(struct client *client,
     ASSERT(frame->count > 0);
 
     if (wire_decode((struct bytes){frame->data, frame->count}, &room, &hello, NULL) != PYR_OK) {
-        return; /* What else comes from there will not be readable either. */
+        return; /* Later frames will fail to decode too. */
     }
     const struct wire_client_hello_answer *answer = &hello.as.client_hello_answer;
     client_lock(client);
     if (answer->error != PYR_OK) {
-        (void)err_set(&client->trouble, answer->error, "a node refuses this client: %.*s",
+        (void)err_set(&client->trouble, answer->error, "node rejected this client: %.*s",
                       (int)answer->message.count, (const char *)answer->message.data);
         (void)snprintf(reason, sizeof reason, "%s", client->trouble.message);
     } else if (link_of(client, connection.value, &node)) {

@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/metadata - what the client knows of topics: where their partitions are, and who leads them.
+ * The client's cache of topic metadata: partitions, replicas and leaders.
  *
- * Answers to requests say most of it: a node that does not lead names who does. What they cannot
- * say is asked of a node, for all topics that are open at once, and not more often than needed:
- * after a topic was opened, a log was missing, or a leader was named whose address is unknown; and
- * now and then, since a topic may have got more partitions, which nobody would tell.
+ * Most leader changes are learned from hints in NOT_LEADER responses. A full refresh covers all
+ * open topics in one request. It runs after a topic is opened, a log is reported missing, or a hint
+ * names an unknown node, and also periodically to discover new partitions.
  *
- * That a topic is missing only the controller can say: others may not have heard of it yet.
+ * Only the controller can confirm that a topic does not exist, because other nodes may lag.
  */
 #include <string.h>
 
@@ -21,10 +20,9 @@ uint32_t client_shard(const char *topic, uint32_t number)
     return checksum_crc32c(0, bytes_of_text(topic)) + number;
 }
 
-/* -- What answers say -- */
+/* -- Applying responses -- */
 
-/* Return whether @row is about another topic than the one that was known by its name: it was
- * deleted and made anew. */
+/* Return whether @row shows that the topic was deleted and recreated under the same name. */
 static bool topic_is_new(const struct client_topic *topic, const struct wire_topic *row)
 {
     ASSERT(topic->partition_count <= topic->room);
@@ -34,7 +32,7 @@ static bool topic_is_new(const struct client_topic *topic, const struct wire_top
                   LOG_ID_TOPIC_BYTES) != 0;
 }
 
-/* Take @row in. False: there is no memory. */
+/* Update a partition from @row. Return false if out of memory. */
 static bool partition_take(struct client *client,
                            struct client_topic *topic,
                            uint32_t index,
@@ -64,7 +62,6 @@ static bool partition_take(struct client *client,
     return true;
 }
 
-/* Take @row in: what a node says of @topic. */
 static void topic_take(struct client *client,
                        struct client_topic *topic,
                        const struct wire_topic *row)
@@ -75,7 +72,7 @@ static void topic_take(struct client *client,
         struct partition_slot *partitions = io_alloc(
             client->io, row->partition_count * sizeof *partitions, _Alignof(struct partition_slot));
         if (!partitions) {
-            return; /* It is asked for again. */
+            return; /* A later refresh retries. */
         }
         if (topic->room > 0) {
             memcpy(partitions, topic->partitions, topic->room * sizeof *partitions);
@@ -90,8 +87,7 @@ static void topic_take(struct client *client,
         const struct wire_partition *partition = &row->partitions[index];
         is_whole = partition->number == index && partition_take(client, topic, index, partition);
     }
-    /* Partitions only come, unless it is another topic: a node that says fewer has not heard yet.
-     */
+    /* The partition count only grows unless the topic was recreated; a lower count is stale. */
     if (is_whole && (is_new || row->partition_count > topic->partition_count)) {
         topic->partition_count = row->partition_count;
     }
@@ -110,8 +106,7 @@ static struct client_topic *topic_find(struct client *client, struct bytes name)
     return topic;
 }
 
-/* Return whether what @call got, a METADATA_ANSWER, came from the controller itself, which knows
- * what there is; under the lock. */
+/* Return whether the metadata response came from the controller. The caller must hold the lock. */
 static bool is_certain(struct client *client, const struct client_call *call)
 {
     int32_t controller = call->answer.as.metadata_answer.controller.value;
@@ -120,7 +115,6 @@ static bool is_certain(struct client *client, const struct client_call *call)
     return link && link->connection == call->connection;
 }
 
-/* Take in what the refresh got. */
 static void metadata_take(struct client *client, const struct client_call *call)
 {
     const struct wire_metadata_answer *answer = &call->answer.as.metadata_answer;
@@ -155,7 +149,7 @@ static void refresh_done(struct client_call *call)
         client->is_stale = true;
         client->trouble = call->error;
     }
-    client_call_release(client, call); /* Before the next refresh may use it. */
+    client_call_release(client, call); /* Before the next refresh reuses the call. */
     client->is_refreshing = false;
     client->refresh_ns = io_now_mono_ns(client->io) + CLIENT_REFRESH_NS;
     client_wake(client);
@@ -163,7 +157,7 @@ static void refresh_done(struct client_call *call)
     client_unlock(client);
 }
 
-/* Return whether what @call got lacks a topic of @message, though others may know it. */
+/* Return whether a requested topic is missing from a response that is not authoritative. */
 static bool is_doubtful(struct client *client,
                         const struct client_call *call,
                         const struct wire_message *message)
@@ -207,7 +201,7 @@ enum pyr_err client_metadata_ask(struct client *client,
     return err;
 }
 
-/* Ask for @names, which are those of all topics that are open. */
+/* Request metadata for @names, releasing the lock meanwhile. */
 static void refresh_start(struct client *client, struct wire_topic_name *names, uint32_t count)
 {
     struct wire_message message = {.kind = WIRE_METADATA,
@@ -232,7 +226,7 @@ static void refresh_start(struct client *client, struct wire_topic_name *names, 
     }
 }
 
-/* Copy @name to *@place, which moves on. */
+/* Copy @name to *@place and advance the pointer. */
 static struct bytes name_copy(const char *name, uint8_t **place)
 {
     const struct bytes copy = {*place, strlen(name)};
@@ -264,7 +258,7 @@ bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_n
     for (const struct client_topic *topic = client->topics; topic; topic = topic->next) {
         count++;
     }
-    /* Their names are copied: topics may be closed while the question is on its way. */
+    /* Copy the names, because topics may be closed while the lock is released. */
     size_t row_bytes = sizeof(struct wire_topic_name) + TOPIC_NAME_BYTES_MAX;
     struct wire_topic_name *names =
         io_alloc(client->io, count * row_bytes, _Alignof(struct wire_topic_name));
@@ -277,7 +271,7 @@ bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_n
     for (const struct client_topic *topic = client->topics; topic; topic = topic->next) {
         names[count++].name = name_copy(topic->name, &texts);
     }
-    if (count == 0) { /* Nobody has that name: the answer has the nodes alone. */
+    if (count == 0) { /* Ask for a nonexistent topic, to get only the nodes. */
         names[count++].name = bytes_of_text("-");
     }
     client->is_stale = false;
@@ -290,7 +284,8 @@ bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_n
 
 /* -- Opening and closing -- */
 
-/* Return the open topic @name, which has one more holder; NULL: no memory. Under the lock. */
+/* Find or create the topic @name and take a reference, under the lock. Return NULL if out of
+ * memory. */
 static struct client_topic *topic_hold(struct client *client, const char *name)
 {
     struct client_topic *topic = topic_find(client, bytes_of_text(name));
@@ -308,7 +303,7 @@ static struct client_topic *topic_hold(struct client *client, const char *name)
     return topic;
 }
 
-/* Let go of @topic, under the lock. */
+/* Drop a reference to @topic, under the lock. */
 static void topic_release(struct client *client, struct client_topic *topic)
 {
     ASSERT(topic->holders > 0);
@@ -349,8 +344,8 @@ static enum pyr_err topic_await(struct client *client,
             return err != PYR_OK && err != PYR_ERR_TIMEOUT
                        ? err_set(reterr, err, "%s", client->trouble.message)
                        : err_set(reterr, PYR_ERR_BUSY,
-                                 "no node could say where topic '%s' is: has the cluster formed, "
-                                 "and are enough nodes up?",
+                                 "no node returned metadata for topic '%s': has the cluster "
+                                 "formed, and are enough nodes up?",
                                  topic->name);
         }
     }
@@ -377,12 +372,12 @@ enum pyr_err client_topics_open(struct client *client,
         bool is_name = bytes > 0 && bytes <= TOPIC_NAME_BYTES_MAX;
         struct client_topic *topic = is_name ? topic_hold(client, names[held]) : NULL;
         if (topic) {
-            topic->is_missing = false; /* It may have been made meanwhile. */
+            topic->is_missing = false; /* It may have been created since. */
             ret_topics[held] = topic;
         } else {
-            err = is_name ? err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a topic")
+            err = is_name ? err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a topic")
                           : err_set(reterr, PYR_ERR_INVALID,
-                                    "the name of a topic has 1 to %d letters, not %zu",
+                                    "topic name must be 1 to %d bytes long, not %zu",
                                     TOPIC_NAME_BYTES_MAX, bytes);
         }
     }
@@ -452,7 +447,8 @@ struct client_partition *client_topic_partition(struct client *client,
                                                 uint32_t number)
 {
     client_lock(client);
-    ASSERT(number < topic->room); /* A topic made anew may have fewer than the caller counted. */
+    /* A recreated topic may have fewer partitions than the caller saw. */
+    ASSERT(number < topic->room);
     struct client_partition *partition = topic->partitions[number].partition;
     client_unlock(client);
     return partition;

@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/request - the life of a call: sent, answered, judged, sent again, ended.
+ * The lifecycle of a call: sending, retrying, expiring and completing.
  *
- *                    +--------------------- again ---------------------+
- *                    v                                                 |
- *      start --> WAITING --> SENT --> answered, lost, or silence --> judged --> ENDED, told
- *                    |                                                           ^
- *                    +---- its time is over -------------------------------------+
+ *                    +--------------------- retry ------------------+
+ *                    v                                              |
+ *      start --> WAITING --> SENT --> response, disconnect or timeout --> ENDED
+ *                    |                                                      ^
+ *                    +------------------- deadline -------------------------+
  *
- * A frame is written once and sent as it is each time, with the same number; an answer counts if it
- * comes by the connection that the call was last sent by.
+ * A frame is encoded once and resent unchanged, with the same correlation ID. A response is
+ * accepted only from the connection that the call was last sent on.
  *
- * Streams: the sequences of a producer must reach the log without a hole. So when one call of a
- * stream has to go again, those behind it, which the log refuses for the hole, come back first, and
- * then all go again in their order. When one fails for good the rest of its stream fails with it.
+ * A producer's sequence numbers must reach the log without gaps. When one call of a stream needs a
+ * retry, the client waits for the later calls, which the log rejects because of the gap, and then
+ * resends all of them in order. If a call fails permanently, the rest of its stream fails too.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -22,7 +22,8 @@
 
 #define GENERATION_SHIFT 16
 
-ASSERT_STATIC(CLIENT_CALLS_MAX <= 1 << GENERATION_SHIFT, "a slot's number fits below");
+ASSERT_STATIC(CLIENT_CALLS_MAX <= 1 << GENERATION_SHIFT,
+              "the slot index fits below the generation");
 
 /* -- Lists -- */
 
@@ -144,7 +145,7 @@ void call_end(struct client *client, struct client_call *call)
         stream_remove(stream, call);
         stream->is_broken = stream->is_broken || (call->error.code != PYR_OK && !call->is_refused);
         if (stream->is_broken || stream->is_draining) {
-            client_wake(client); /* Those behind it may go now, or fail. */
+            client_wake(client); /* Later calls can now be sent or failed. */
         }
     }
 }
@@ -159,7 +160,6 @@ void call_end_later(struct client *client, struct client_call *call)
 
 /* -- Sending -- */
 
-/* Make @call, which waits or is new, one that is sent by @link. */
 static void call_mark_sent(struct client *client,
                            struct client_call *call,
                            struct client_link *link,
@@ -185,7 +185,7 @@ static void call_mark_sent(struct client *client,
     }
 }
 
-/* Deal with @err, for which the frame of @call did not leave. */
+/* Reschedule @call, whose frame the transport rejected with @err. */
 static void call_unsent(struct client *client, struct client_call *call, enum pyr_err err)
 {
     uint64_t now_ns = io_now_mono_ns(client->io);
@@ -198,7 +198,7 @@ static void call_unsent(struct client *client, struct client_call *call, enum py
     call_wait(client, call, now_ns + (err == PYR_ERR_CLOSED ? 0 : CLIENT_BUSY_NS));
 }
 
-/* Deal with what transport_answer returned for @call. */
+/* Handle the result of transport_answer for @call. */
 static void call_gone(struct client *client, struct client_call *call, enum pyr_err err)
 {
     ASSERT(call->state == CALL_SENT);
@@ -210,7 +210,8 @@ static void call_gone(struct client *client, struct client_call *call, enum pyr_
     }
 }
 
-/* Return the link by which @call can go now; else see to it that it can later, and return NULL. */
+/* Return a connected link for @call. If there is none, request a connection or a metadata refresh
+ * and return NULL. */
 static struct client_link *call_ready(struct client *client,
                                       struct client_call *call,
                                       uint64_t now_ns)
@@ -232,7 +233,7 @@ static struct client_link *call_ready(struct client *client,
     return NULL;
 }
 
-/* Send @call if it can go now, under the lock; false: it waits. */
+/* Send @call if possible, under the lock. Return false if it is still waiting. */
 static bool call_send(struct client *client, struct client_call *call, uint64_t now_ns)
 {
     struct client_link *link = call_ready(client, call, now_ns);
@@ -246,7 +247,7 @@ static bool call_send(struct client *client, struct client_call *call, uint64_t 
     return call->state != CALL_WAITING;
 }
 
-/* Send what of @stream can go, in its order. */
+/* Send the due calls of @stream in order, stopping at the first that must wait. */
 static void stream_send(struct client *client, struct client_stream *stream, uint64_t now_ns)
 {
     struct client_call *next = NULL;
@@ -265,10 +266,9 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
     }
 }
 
-/* -- The keeper's part -- */
+/* -- Housekeeper work -- */
 
-/* Say that nobody could be found who leads what @call is about. Each node that was asked has said
- * that it is not the one, which is of no use to people. */
+/* Replace the last node's "not the leader" error with a message that is useful to the user. */
 static void leader_miss(struct client_call *call)
 {
     ASSERT(call->error.code == PYR_ERR_NOT_LEADER);
@@ -279,24 +279,23 @@ static void leader_miss(struct client_call *call)
                       call->partition->topic->name, call->partition->number);
     } else if (call->target == CLIENT_CONTROLLER) {
         (void)err_set(&call->error, PYR_ERR_NOT_LEADER,
-                      "nobody decides about topics: are enough nodes up?");
+                      "no controller is available: are enough nodes up?");
     }
 }
 
-/* End @call, whose time is over. */
 static void call_expire(struct client *client, struct client_call *call)
 {
     ASSERT(call->state != CALL_ENDED);
 
     if (call->state == CALL_SENT) {
         call->is_open = true;
-        (void)err_set(&call->error, PYR_ERR_TIMEOUT, "no answer came in time");
+        (void)err_set(&call->error, PYR_ERR_TIMEOUT, "timed out waiting for a response");
     } else if (call->error.code == PYR_ERR_NOT_LEADER) {
         leader_miss(call);
     } else if (call->error.code == PYR_OK && client->trouble.code != PYR_OK) {
         call->error = client->trouble;
     } else if (call->error.code == PYR_OK) {
-        (void)err_set(&call->error, PYR_ERR_BUSY, "no node took it in time");
+        (void)err_set(&call->error, PYR_ERR_BUSY, "timed out before any node accepted the request");
     }
     struct pyr_error wrong_port;
     if (links_check_addresses(client, &wrong_port) != PYR_OK) {
@@ -305,7 +304,7 @@ static void call_expire(struct client *client, struct client_call *call)
     call_end_later(client, call);
 }
 
-/* Return when to take @call, which was sent and may go again, for lost. */
+/* Return the time at which the sent, idempotent @call is considered lost. */
 static uint64_t call_patience_ns(const struct client *client, const struct client_call *call)
 {
     const struct client_link *link = call->link;
@@ -319,7 +318,7 @@ static uint64_t call_patience_ns(const struct client *client, const struct clien
     return has_others && doubt_ns < end_ns ? doubt_ns : end_ns;
 }
 
-/* Look at @call; lower *@ret_next_ns to when to look again. */
+/* Expire, retry or send @call as needed, and lower *@ret_next_ns to its next due time. */
 static void call_look(struct client *client,
                       struct client_call *call,
                       uint64_t now_ns,
@@ -335,11 +334,11 @@ static void call_look(struct client *client,
     uint64_t patience_ns = is_patient ? IO_TIME_NEVER : call_patience_ns(client, call);
     if (patience_ns <= now_ns) {
         call->link->is_doubted = client->node_count > 1;
-        call_lost(client, call, "the node is silent");
+        call_lost(client, call, "the node is not responding");
         return;
     }
     if (call->state == CALL_WAITING && call->stream && call->stream->is_broken) {
-        (void)err_set(&call->error, PYR_ERR_CONDITION, "a batch before this one was not appended");
+        (void)err_set(&call->error, PYR_ERR_CONDITION, "an earlier batch was not appended");
         call_end_later(client, call);
         return;
     }
@@ -406,7 +405,7 @@ void calls_close(struct client *client)
         struct client_call *call = client->slots[index].call;
         if (call) {
             call->is_open = call->is_open || call->state == CALL_SENT;
-            (void)err_set(&call->error, PYR_ERR_CLOSED, "the client closes");
+            (void)err_set(&call->error, PYR_ERR_CLOSED, "the client is closing");
             call_end_later(client, call);
         }
     }
@@ -414,7 +413,8 @@ void calls_close(struct client *client)
 
 /* -- Starting -- */
 
-/* Write the head of @message before its payload in @frame, or all of it into a new one. */
+/* Encode the header of @message in front of the payload in @frame, or the whole message into a new
+ * frame if @frame is NULL. */
 static enum pyr_err call_encode(struct client *client,
                                 struct client_call *call,
                                 struct wire_message *message,
@@ -430,7 +430,7 @@ static enum pyr_err call_encode(struct client *client,
         frame = transport_buffer_acquire(client->transport, head + message->payload.count);
     }
     if (!frame) {
-        return err_set(reterr, PYR_ERR_BUSY, "too many bytes are under way to nodes");
+        return err_set(reterr, PYR_ERR_BUSY, "client memory limit reached by in-flight requests");
     }
     call->frame = frame;
     frame->count = (uint32_t)(head + message->payload.count);
@@ -440,7 +440,7 @@ static enum pyr_err call_encode(struct client *client,
     return wire_encode(message, (struct bytes_mut){frame->data, head}, &bytes, reterr);
 }
 
-/* Give @call a slot, and with it its number; false: all are taken. */
+/* Allocate a slot and a correlation ID for @call. Return false if no slot is free. */
 static bool slot_take(struct client *client, struct client_call *call)
 {
     uint32_t index = client->slots_used;
@@ -457,7 +457,7 @@ static bool slot_take(struct client *client, struct client_call *call)
     return true;
 }
 
-/* Return whether all calls of @stream were sent, so that the next may follow them. */
+/* Return whether all calls of @stream have been sent, so that a new one can be sent directly. */
 static bool stream_is_flowing(const struct client_stream *stream)
 {
     ASSERT(!stream->first == !stream->last);
@@ -466,8 +466,8 @@ static bool stream_is_flowing(const struct client_stream *stream)
     return is_sent && !stream->is_draining && !stream->is_broken;
 }
 
-/* Put @call on its way, under the lock. Return the frame to send, which is held, and by which
- * connection; NULL: it was sent, or waits. */
+/* Register @call, under the lock. If the caller should send it, return a reference to its frame and
+ * set @ret_connection. Return NULL if it was already sent or must wait. */
 static struct transport_buffer *call_begin(struct client *client,
                                            struct client_call *call,
                                            struct connection_id *ret_connection)
@@ -499,7 +499,8 @@ static struct transport_buffer *call_begin(struct client *client,
     return transport_buffer_retain(call->frame);
 }
 
-/* Send @frame of the call @correlation, without the lock: by now it may have ended. */
+/* Send @frame without the lock. The call may complete concurrently, so it is looked up again by
+ * @correlation. */
 static void call_hand_over(struct client *client,
                            uint64_t correlation,
                            struct connection_id connection,
@@ -541,7 +542,7 @@ enum pyr_err client_call_start(struct client *client,
     client_unlock(client);
     if (!is_taken) {
         transport_buffer_release(frame);
-        return err_set(reterr, PYR_ERR_BUSY, "%d requests are under way, which is the most",
+        return err_set(reterr, PYR_ERR_BUSY, "too many requests in flight (maximum %d)",
                        CLIENT_CALLS_MAX);
     }
     message->version = WIRE_VERSION_LEAST;

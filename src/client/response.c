@@ -1,24 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/response - what an answer, or that none came, means for its call.
+ * Handles responses and lost connections, and decides whether to retry.
  *
- *      done                                      the end
- *      another leads, busy, disk full            again, after a while that grows
- *      this log is not here                      again for some seconds: it may be in the making
- *      a batch is missing before this one        again, if that one is still under way
- *      timed out, or the connection was lost     nobody knows: again if it bears that, else the end
- *      anything else                             the end
+ *      success                         complete
+ *      not leader, busy, disk full     retry with exponential backoff
+ *      log not found                   retry for a few seconds: it may still be being created
+ *      sequence gap                    retry if the earlier batch is still pending
+ *      timeout or lost connection      outcome unknown: retry if idempotent, else fail
+ *      anything else                   fail
  */
 #include <string.h>
 
 #include "client/internal.h"
 
-/* What an answer says of how its request ended. */
+/* The status fields that all responses share. */
 struct verdict {
     enum pyr_err err;
     struct bytes message;
     struct node_id leader;
-    bool is_unaware; /* The node does not know the topics: it decides about none. */
+    bool is_unaware; /* The node has no metadata yet, so it is not the controller. */
 };
 
 static struct verdict verdict_of(const struct wire_message *answer)
@@ -76,7 +76,7 @@ static struct verdict verdict_of(const struct wire_message *answer)
 #undef VERDICT
 }
 
-/* Return whether it can help to send @call again after @err; note what it means. */
+/* Return whether to retry @call, and update the routing state from the error. */
 static bool can_retry(struct client *client,
                       struct client_call *call,
                       const struct verdict *verdict)
@@ -89,7 +89,7 @@ static bool can_retry(struct client *client,
     case PYR_ERR_NOT_LEADER:
         leader_note(client, call, verdict->leader);
         return call->target == CLIENT_CONTROLLER || call->target == CLIENT_LEADER;
-    case PYR_ERR_BUSY: /* Where any node would do, the next may not be. */
+    case PYR_ERR_BUSY: /* If any node will do, try the next one. */
         client->controller =
             verdict->is_unaware && call->target == CLIENT_CONTROLLER ? 0 : client->controller;
         client->turn += call->target == CLIENT_ANY ||
@@ -102,7 +102,7 @@ static bool can_retry(struct client *client,
         call->is_open = true;
         return call->is_safe;
     case PYR_ERR_NOT_FOUND:
-        /* A log that was just made, or moved, may not be there yet. */
+        /* A newly created or moved log may not be open yet. */
         if (call->target != CLIENT_LEADER || call->partition->topic->is_missing) {
             return false;
         }
@@ -111,27 +111,27 @@ static bool can_retry(struct client *client,
         call->missing_ns = call->missing_ns ? call->missing_ns : now_ns + CLIENT_MISSING_NS;
         return now_ns < call->missing_ns;
     case PYR_ERR_CONDITION:
-        /* Behind a hole that is being filled. */
+        /* A sequence gap that an earlier call's retry will fill. */
         return stream && stream->first != call && !stream->is_broken;
     default:
         return false;
     }
 }
 
-/* Have @call go again, sooner or later. */
+/* Schedule a retry of @call, with backoff and jitter. */
 static void call_again(struct client *client, struct client_call *call)
 {
     uint64_t wait_ns = CLIENT_AGAIN_NS << (call->tries < 6 ? call->tries : 6);
     ASSERT(call->state == CALL_SENT);
 
-    /* Who was just told where to go has no reason to wait. */
+    /* Follow the first leader hint without delay. */
     bool is_told = call->tries == 0 && call->error.code == PYR_ERR_NOT_LEADER &&
                    call->target == CLIENT_LEADER && call->partition->leader != 0;
     wait_ns = is_told ? 0 : wait_ns + prng_below(&client->prng, wait_ns);
     call_wait(client, call, io_now_mono_ns(client->io) + wait_ns);
 }
 
-/* Judge @call, which was answered with @verdict; false: it goes again. */
+/* Apply @verdict to @call. Return true if the call is complete, false if it will be retried. */
 static bool call_judge(struct client *client,
                        struct client_call *call,
                        const struct verdict *verdict)
@@ -149,7 +149,7 @@ static bool call_judge(struct client *client,
         call_again(client, call);
         return false;
     }
-    /* Who answers this to a request that bears repeating says it of all its tries. */
+    /* A definite error for an idempotent request also applies to its earlier attempts. */
     bool is_sure = call->is_safe && verdict->err != PYR_ERR_TIMEOUT &&
                    (verdict->err != PYR_ERR_NOT_FOUND || call->target != CLIENT_LEADER);
     call->is_open = call->is_open && !is_sure;
@@ -160,7 +160,7 @@ void call_lost(struct client *client, struct client_call *call, const char *reas
 {
     ASSERT(call->state == CALL_SENT);
 
-    (void)err_set(&call->error, PYR_ERR_TIMEOUT, "no answer came: %s", reason);
+    (void)err_set(&call->error, PYR_ERR_TIMEOUT, "no response: %s", reason);
     call->is_open = true;
     if (call->is_safe) {
         call_again(client, call);
@@ -169,9 +169,9 @@ void call_lost(struct client *client, struct client_call *call, const char *reas
     }
 }
 
-/* -- Answers -- */
+/* -- Responses -- */
 
-/* Return whether answers of @kind have rows. */
+/* Return whether responses of @kind contain arrays. */
 static bool has_rows(uint32_t kind)
 {
     ASSERT(kind <= UINT16_MAX);
@@ -180,7 +180,7 @@ static bool has_rows(uint32_t kind)
            kind == WIRE_GROUP_DESCRIBE_ANSWER;
 }
 
-/* Decode @frame into @answer; *@ret_rows holds its rows, if it has any. */
+/* Decode @frame into @answer. The caller must free *@ret_rows, which holds its arrays. */
 static enum pyr_err answer_read(struct client *client,
                                 const struct transport_buffer *frame,
                                 struct wire_message *answer,
@@ -215,7 +215,7 @@ void calls_answered(struct client *client,
     struct wire_message answer;
     void *rows = NULL;
     if (answer_read(client, frame, &answer, &rows) != PYR_OK) {
-        transport_close(client->transport, connection, "sent what is no answer");
+        transport_close(client->transport, connection, "received an invalid response");
         transport_buffer_release(frame);
         return;
     }
@@ -227,12 +227,12 @@ void calls_answered(struct client *client,
     if (is_its) {
         call->link->heard_ns = io_now_mono_ns(client->io);
         call->link->is_doubted = false;
-    } else { /* It went elsewhere meanwhile. */
+    } else { /* The call has completed or was resent elsewhere. */
         links_heard(client, connection.value, io_now_mono_ns(client->io));
     }
     bool is_over = is_its && call_judge(client, call, &verdict);
     if (is_over) {
-        /* A hole before it is told by the same error, but without an end. */
+        /* A sequence gap has the same error code, but no end offset. */
         call->is_refused = answer.kind == WIRE_PRODUCE_ANSWER && verdict.err == PYR_ERR_CONDITION &&
                            answer.as.produce_answer.offset_end >= 0;
         call->answer = answer;

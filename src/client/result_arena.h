@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/result_arena - one piece of memory for an answer to the program: a struct, what it points to, and
- * their texts.
+ * A bump allocator for API results, so that the caller can free a result with one call.
  *
- *      | the struct | rows | rows of rows | texts |      freed by one call
+ *      | struct | arrays | nested arrays | strings |
  *
- * Parts are taken from its front, rows before texts, so that every row is aligned. Who takes has
- * counted before how much that is.
- *
- * Threads: one.   Memory: the caller's.
+ * The user computes the total size in advance, and allocates arrays before strings to keep them
+ * aligned. Not thread-safe.
  */
 #ifndef CLIENT_RESULT_ARENA_H
 #define CLIENT_RESULT_ARENA_H
@@ -21,7 +18,7 @@ struct shelf {
     uint8_t *end;
 };
 
-/** Take @count rows of @bytes each, which is a multiple of the rows' alignment. */
+/** Allocate @count elements of @bytes each. @bytes must be a multiple of their alignment. */
 static inline void *shelf_rows(struct shelf *shelf, size_t count, size_t bytes)
 {
     void *rows = shelf->at;
@@ -31,7 +28,7 @@ static inline void *shelf_rows(struct shelf *shelf, size_t count, size_t bytes)
     return rows;
 }
 
-/** Take a copy of @text, with a zero behind it. */
+/** Return a NUL-terminated copy of @text. */
 static inline const char *shelf_text(struct shelf *shelf, struct bytes text)
 {
     char *copy = shelf_rows(shelf, text.count + 1, 1);

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/route - to which node a call goes.
+ * Chooses the node for a call.
  *
- * To the leader, if one is known and can be reached. Else to its partition's replicas in turn: one
- * of them leads, or knows who does. So it goes, too, if the leader says nothing any more. Changes
- * of topics go to the controller in the same way, and to all nodes in turn until one names it.
+ * A partition call goes to the leader if it is known and responsive. Otherwise it tries the
+ * replicas round-robin, until one is the leader or names it. Controller calls work the same way,
+ * across all nodes.
  */
 #include "client/internal.h"
 
-/* Return the link by which @call goes to a replica while no leader is known. */
+/* Return a link to the next usable replica, for a partition whose leader is unknown. */
 static struct client_link *replica_link(struct client *client,
                                         struct client_call *call,
                                         uint64_t now_ns)
@@ -64,7 +64,8 @@ void leader_note(struct client *client, const struct client_call *call, struct n
     struct client_link *link = links_find(client, leader.value, call->lane);
     bool is_unknown = leader.value != 0 && !link;
     client->is_stale = client->is_stale || is_unknown;
-    if (link && link->is_doubted) { /* It is only slow, then; or the others have not noticed yet. */
+    /* It is only slow, or its peers have not noticed a failure yet. */
+    if (link && link->is_doubted) {
         link->is_doubted = false;
         link->trust_ns = io_now_mono_ns(client->io) + CLIENT_DOUBT_NS;
     }

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * config/docgen - one row after the other; sections open and close where paths part.
- */
 #include "config/docgen.h"
 
 #include <inttypes.h>
@@ -10,12 +7,11 @@
 #include "config/override.h"
 #include "config/value.h"
 
-/* What a level of the schema is moved in. */
 static const size_t indent = 2;
 
 static const char *const scope_names[] = {"node", "shard", "topic"};
 
-/* -- The schema -- */
+/* -- JSON Schema -- */
 
 static void put_line_start(struct text *text, size_t depth)
 {
@@ -23,7 +19,6 @@ static void put_line_start(struct text *text, size_t depth)
     text_format(text, "\n%*s", (int)(depth * indent), "");
 }
 
-/* Put ', "maximum": ...' and its like for a whole number. */
 static void put_bounds(const struct config_range *range, struct text *text)
 {
     ASSERT(range->min <= range->max);
@@ -52,7 +47,6 @@ static void put_choices(const struct config_key *key, struct text *text)
     text_put(text, "]");
 }
 
-/* Put what a list of nodes may be: numbers, or objects. */
 static void put_nodes_schema(struct text *text)
 {
     ASSERT_STATIC(CONFIG_NODES_MAX > 1, "a cluster has several nodes");
@@ -67,7 +61,6 @@ static void put_nodes_schema(struct text *text)
     text_put(text, "\"required\": [\"id\", \"address\"]}]}");
 }
 
-/* Put what the value of @key may be, as members of its schema. */
 static void put_value_schema(const struct config_key *key, struct text *text)
 {
     const struct config_range *range = &key->range;
@@ -81,10 +74,10 @@ static void put_value_schema(const struct config_key *key, struct text *text)
         put_bounds(range, text);
         text_put(text, range->has_zero ? ", {\"const\": 0}" : "");
         if (key->type == CONFIG_TYPE_BYTES) {
-            text_put(text, ", {\"type\": \"string\", \"pattern\": \"^[0-9]+(B|[KMGT]iB)?$\"}");
+            text_put(text, ", {\"type\": \"string\", \"pattern\": \"^[0-9]+(B|kB|[KMGT]i?B)?$\"}");
         } else if (key->type == CONFIG_TYPE_MILLISECONDS) {
             text_put(text,
-                     ", {\"type\": \"string\", \"pattern\": \"^(0|[0-9]+(ns|us|ms|s|m|h))$\"}");
+                     ", {\"type\": \"string\", \"pattern\": \"^(0|[0-9]+(ns|us|ms|s|m|h|d))$\"}");
         }
         text_put(text, "]");
         break;
@@ -111,7 +104,6 @@ static void put_value_schema(const struct config_key *key, struct text *text)
     }
 }
 
-/* Put one property: its name, its sentence, its default, what it may be. */
 static void put_property(const struct config_key *key,
                          struct bytes name,
                          size_t depth,
@@ -132,7 +124,7 @@ static void put_property(const struct config_key *key,
     text_put(text, "}");
 }
 
-/* Return how many sections @left and @right have in common; all of them if both are the same. */
+/* Return the number of leading sections that the two key paths share. */
 static size_t shared_sections(const char *left, const char *right)
 {
     ASSERT(left);
@@ -172,7 +164,7 @@ static void put_object_end(struct text *text, size_t depth)
     text_put(text, "}");
 }
 
-/* Return the word of @path behind @sections dots. */
+/* Return the component of the dotted @path at index @sections. */
 static struct bytes path_word(const char *path, size_t sections)
 {
     const char *at = path;
@@ -221,9 +213,8 @@ void config_put_schema(const struct config_table *table, struct text *text)
     text_put(text, "\n");
 }
 
-/* -- For people -- */
+/* -- Markdown and value listing -- */
 
-/* Put the default of @key. */
 static void put_default(const struct config_key *key, struct text *text)
 {
     ASSERT(key->path);
@@ -253,7 +244,8 @@ void config_put_markdown(const struct config_table *table, struct text *text)
     ASSERT_STATIC(sizeof scope_names / sizeof *scope_names == CONFIG_SCOPE_TOPIC + 1, "all scopes");
     ASSERT(table->count > 0);
 
-    text_put(text, "| key | of a | default | allowed | what it is |\n|---|---|---|---|---|\n");
+    text_put(text, "| key | scope | default | allowed values | description |\n"
+                   "|---|---|---|---|---|\n");
     for (size_t index = 0; index < table->count; index++) {
         const struct config_key *key = &table->keys[index];
         text_format(text, "| `%s` | %s | `", key->path, scope_names[key->scope]);

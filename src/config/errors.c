@@ -1,13 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * config/errors - the bounded list.
- */
 #include "config/errors.h"
 
 #include "base/assert.h"
 
-/* The first byte that is no control character, the one above the others, and the bits that mark a
- * byte inside a UTF-8 character. */
 enum { BLANK = 0x20, DELETE = 0x7F, UTF8_INNER_MASK = 0xC0, UTF8_INNER = 0x80 };
 
 void config_problem_add(struct config_problems *problems, const struct text *message)

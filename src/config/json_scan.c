@@ -1,17 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * config/json_scan - a state machine over characters, with a stack for what is open.
- *
- *   VALUE --scalar--> AFTER --','--> KEY or VALUE        KEY --"name":--> VALUE
- *   VALUE --'{'--> FIRST_KEY      VALUE --'['--> FIRST_VALUE      AFTER --'}' or ']'--> AFTER
- *   AFTER, nothing open, at the end of the text: done
- */
 #include "config/json_scan.h"
 
 #include "base/assert.h"
 #include "config/errors.h"
 
-/* Signs of UTF-8, escapes and control characters. */
 enum {
     BLANK = 0x20,
     ASCII_END = 0x80,
@@ -27,34 +19,32 @@ enum {
     SURROGATE_LAST = 0xDFFF,
 };
 
-/* What may come next. */
+/* Scanner state: the token expected next. */
 enum expected {
     EXPECT_VALUE,
-    EXPECT_FIRST_VALUE, /* Or the end of the list. */
+    EXPECT_FIRST_VALUE, /* A value or ']'. */
     EXPECT_KEY,
-    EXPECT_FIRST_KEY, /* Or the end of the object. */
-    EXPECT_AFTER,     /* A comma or an end. */
+    EXPECT_FIRST_KEY, /* A key or '}'. */
+    EXPECT_AFTER,     /* A comma or a closing bracket. */
 };
 
-/* A scan under way. */
 struct scanner {
     struct config_scan *out;
     const uint8_t *data;
     size_t count;
     size_t at;
-    size_t spot_at; /* What `spot` is the spot of. */
+    size_t spot_at; /* Byte offset that `spot` corresponds to. */
     struct config_spot spot;
-    struct config_spot key_spot; /* Of the key whose value comes next. */
+    struct config_spot key_spot; /* Position of the next value's key. */
     enum expected expected;
     size_t depth;
-    size_t open[CONFIG_DEPTH_MAX]; /* The places of what is open. */
+    size_t open[CONFIG_DEPTH_MAX]; /* Token indexes of unclosed objects and arrays. */
     struct text *problem;
 };
 
 /* -- Characters -- */
 
-/* Add to @code the bits of the @more bytes behind the first of @bytes. Return false if one of them
- * is missing or none that may stand inside of a character. */
+/* Decode @more UTF-8 continuation bytes into @code. Return false if one is missing or invalid. */
 static bool utf8_inner(struct bytes bytes, size_t more, uint32_t *code)
 {
     ASSERT(bytes.count > 0);
@@ -71,13 +61,13 @@ static bool utf8_inner(struct bytes bytes, size_t more, uint32_t *code)
     return true;
 }
 
-/* Return the bytes of the UTF-8 character at the start of @bytes, 0 if it is none. */
+/* Return the length of the first UTF-8 character in @bytes, or 0 if it is invalid. */
 static size_t utf8_bytes(struct bytes bytes)
 {
     static const struct {
         uint8_t mask;
         uint8_t lead;
-        uint32_t least; /* Code that needs so many bytes. */
+        uint32_t least; /* Smallest code point of this length. */
     } forms[] = {{0x80, 0x00, 0}, {0xE0, 0xC0, 0x80}, {0xF0, 0xE0, 0x800}, {0xF8, 0xF0, 0x10000}};
 
     static const uint32_t code_last = 0x10FFFF;
@@ -99,7 +89,7 @@ static size_t utf8_bytes(struct bytes bytes)
     return is_surrogate ? 0 : more + 1;
 }
 
-/* Bring the scanner's spot to @at, which lies at or behind the last one asked for. */
+/* Advance the line and column to byte offset @at, which must not move backward. */
 static struct config_spot spot_of(struct scanner *scanner, size_t at)
 {
     ASSERT(at >= scanner->spot_at);
@@ -112,11 +102,10 @@ static struct config_spot spot_of(struct scanner *scanner, size_t at)
             scanner->spot.column++;
         }
     }
-    /* Inside of a character, the column is that of the character. */
     return scanner->spot;
 }
 
-/* End the scan at @at because of @why. Return false, for the caller to return. */
+/* Record the syntax error @why at offset @at. Always returns false. */
 static bool refuse(struct scanner *scanner, size_t at, const char *why)
 {
     ASSERT(scanner->problem->count == 0);
@@ -134,7 +123,7 @@ static bool is_word_sign(uint8_t sign)
            sign >= ASCII_END;
 }
 
-/* Return the run at the scanner of what a word or a number is made of; else the next character. */
+/* Return the word or number at the current offset, or else the next character. */
 static struct bytes word_here(const struct scanner *scanner)
 {
     ASSERT(scanner->at < scanner->count);
@@ -147,7 +136,7 @@ static struct bytes word_here(const struct scanner *scanner)
     return (struct bytes){.data = scanner->data + scanner->at, .count = count};
 }
 
-/* End the scan here because something else was @wanted. */
+/* Record a syntax error that says @wanted was expected here. Always returns false. */
 static bool refuse_here(struct scanner *scanner, const char *wanted)
 {
     if (scanner->at == scanner->count) {
@@ -164,9 +153,8 @@ static bool refuse_here(struct scanner *scanner, const char *wanted)
     return false;
 }
 
-/* -- Whole text -- */
+/* -- Encoding, whitespace and comments -- */
 
-/* Check what concerns the text as bytes, before anything is read from it. */
 static bool check_bytes(struct scanner *scanner)
 {
     static const uint8_t mark[] = {0xEF, 0xBB, 0xBF};
@@ -189,20 +177,18 @@ static bool check_bytes(struct scanner *scanner)
     return true;
 }
 
-/* Make a comment at the scanner blank, up to the end of its line. */
 static void comment_blank(struct scanner *scanner)
 {
     ASSERT(scanner->data[scanner->at] == '/');
 
     while (scanner->at < scanner->count && scanner->data[scanner->at] != '\n') {
-        /* Blanks take the place of inner bytes too, so that columns no longer count here: the spot
-         * goes on first. */
+        /* Update the column first: blanking UTF-8 continuation bytes would change the count. */
         (void)spot_of(scanner, scanner->at);
         scanner->out->plain[scanner->at++] = ' ';
     }
 }
 
-/* Go to the next sign that is neither blank nor comment. */
+/* Skip whitespace and comments. */
 static bool skip_blanks(struct scanner *scanner)
 {
     ASSERT(scanner->at <= scanner->count);
@@ -227,7 +213,6 @@ static bool skip_blanks(struct scanner *scanner)
 
 /* -- Strings, numbers, words -- */
 
-/* Read the four hexadecimal digits at @at. */
 static bool read_hex(const struct scanner *scanner, size_t at, uint32_t *ret_code)
 {
     ASSERT(ret_code);
@@ -248,7 +233,7 @@ static bool read_hex(const struct scanner *scanner, size_t at, uint32_t *ret_cod
     return true;
 }
 
-/* Go over the escape \uXXXX at the scanner, or the two of a pair. */
+/* Consume a \uXXXX escape or a surrogate pair. */
 static bool take_code(struct scanner *scanner)
 {
     ASSERT(scanner->data[scanner->at] == '\\');
@@ -277,7 +262,6 @@ static bool take_code(struct scanner *scanner)
     return true;
 }
 
-/* Go over the escape at the scanner. */
 static bool take_escape(struct scanner *scanner)
 {
     ASSERT(scanner->data[scanner->at] == '\\');
@@ -294,7 +278,7 @@ static bool take_escape(struct scanner *scanner)
     return true;
 }
 
-/* Go over the string at the scanner. @ret_source is it with its quotes. */
+/* Consume a string. @ret_source includes the quotes. */
 static bool take_string(struct scanner *scanner, struct bytes *ret_source)
 {
     size_t first = scanner->at;
@@ -324,7 +308,6 @@ static bool take_string(struct scanner *scanner, struct bytes *ret_source)
     return refuse(scanner, first, "a string without its closing quote on the same line");
 }
 
-/* Count the digits of @word from @at on. */
 static size_t digits_at(struct bytes word, size_t at)
 {
     ASSERT(at <= word.count);
@@ -336,7 +319,6 @@ static size_t digits_at(struct bytes word, size_t at)
     return end - at;
 }
 
-/* Return whether @word is a number of JSON. */
 static bool is_number(struct bytes word)
 {
     ASSERT(word.count > 0);
@@ -366,7 +348,7 @@ static bool is_number(struct bytes word)
     return at == word.count;
 }
 
-/* Go over the number or the word at the scanner. */
+/* Consume a number, true, false or null. */
 static bool take_word(struct scanner *scanner, struct config_place *place)
 {
     static const struct {
@@ -397,9 +379,9 @@ static bool take_word(struct scanner *scanner, struct config_place *place)
     return true;
 }
 
-/* -- The machine -- */
+/* -- State machine -- */
 
-/* Note a value that begins at the scanner, and go over it, or into it. */
+/* Record a token, then consume the scalar or enter the object or array. */
 static bool take_value(struct scanner *scanner)
 {
     struct config_scan *out = scanner->out;
@@ -447,7 +429,7 @@ static bool take_key(struct scanner *scanner)
     }
     ASSERT(source.count >= 2);
     if (scanner->at == scanner->count || scanner->data[scanner->at] != ':') {
-        return refuse_here(scanner, "':' behind the key");
+        return refuse_here(scanner, "':' after the key");
     }
     scanner->at++;
     scanner->key_spot = spot;
@@ -455,7 +437,7 @@ static bool take_key(struct scanner *scanner)
     return true;
 }
 
-/* Return whether the scanner stands at the end of what is open, and go over it. */
+/* Consume the closing bracket of the innermost object or array. Return false if it is not next. */
 static bool take_end(struct scanner *scanner)
 {
     struct config_scan *out = scanner->out;
@@ -475,7 +457,7 @@ static bool take_end(struct scanner *scanner)
     return true;
 }
 
-/* Go over what stands behind a value, while something is open. */
+/* Consume the comma or closing bracket after a value. */
 static bool take_after(struct scanner *scanner)
 {
     ASSERT(scanner->depth > 0);
@@ -495,13 +477,12 @@ static bool take_after(struct scanner *scanner)
     bool is_end = scanner->at < scanner->count &&
                   (scanner->data[scanner->at] == '}' || scanner->data[scanner->at] == ']');
     if (is_end) {
-        return refuse(scanner, scanner->at, "a comma before the end; leave it out");
+        return refuse(scanner, scanner->at, "trailing comma; remove it");
     }
     scanner->expected = is_object ? EXPECT_KEY : EXPECT_VALUE;
     return true;
 }
 
-/* Take one step from the sign at the scanner. */
 static bool step(struct scanner *scanner)
 {
     switch (scanner->expected) {
@@ -545,7 +526,7 @@ static bool scan_all(struct scanner *scanner)
         }
     } while (scanner->depth > 0 || scanner->expected != EXPECT_AFTER);
     if (scanner->at < scanner->count) {
-        return refuse_here(scanner, "nothing behind the first value");
+        return refuse_here(scanner, "end of file after the top-level value");
     }
     ASSERT(scanner->out->place_count > 0);
     return true;
@@ -556,10 +537,10 @@ bool config_scan(struct bytes input,
                  struct config_spot *ret_spot,
                  struct text *ret_problem)
 {
-    ASSERT_STATIC(CONFIG_FILE_BYTES_MAX == 65536, "as the problem's sentence has it");
-    ASSERT_STATIC(CONFIG_VALUES_MAX == 1024, "as the problem's sentence has it");
-    ASSERT_STATIC(CONFIG_DEPTH_MAX == 8, "as the problem's sentence has it");
-    ASSERT_STATIC(CONFIG_NUMBER_BYTES_MAX == 32, "as the problem's sentence has it");
+    ASSERT_STATIC(CONFIG_FILE_BYTES_MAX == 65536, "update the number in the error message");
+    ASSERT_STATIC(CONFIG_VALUES_MAX == 1024, "update the number in the error message");
+    ASSERT_STATIC(CONFIG_DEPTH_MAX == 8, "update the number in the error message");
+    ASSERT_STATIC(CONFIG_NUMBER_BYTES_MAX == 32, "update the number in the error message");
     ASSERT(input.data || input.count == 0);
     ASSERT(ret_problem->count == 0);
 

@@ -1,22 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * config/json_scan - whether a text is JSON, and where each of its values stands.
+ * Strict JSON validator that records the line and column of every value.
  *
- * Part of the path:  file's bytes -> [scan] -> cJSON, places -> read
- *
- * cJSON knows no lines, rounds numbers, and takes more than JSON. So this goes over the text first:
- * strict, without recursion, within the limits of base/limits.h. It notes for each value, in the
- * order of the text, where it and its key stand and which bytes it is; cJSON then decodes strings
- * and builds the tree, in the same order. `//` begins a comment to the end of the line; a copy of
- * the text with blanks in place of comments is what cJSON reads.
- *
- *   {"wal": {"files_max": 9}}      places: object 1:1, object 1:9 (key 1:2), number 1:23 (key 1:10)
+ * cJSON has no line numbers, rounds numbers and accepts invalid JSON, so this scanner runs first.
+ * It records the position and source bytes of each value in document order; cJSON then decodes
+ * strings and builds the tree. `//` comments are allowed: cJSON parses a copy in which they are
+ * replaced by spaces.
  *
  * Invariants:
- *   CFG-4  What is accepted is JSON once its comments are blanks: cJSON takes it, with one item for
- *          each place, in the same order.
+ *   CFG-4  cJSON parses any input that the scanner accepts (with comments blanked), and produces
+ *          one item per token, in the same order.
  *
- * Threads: one owner.   Memory: the caller's; no allocation, a stack of fixed depth.
+ * Not thread-safe. Does not allocate or recurse.
  */
 #ifndef CONFIG_JSON_SCAN_H
 #define CONFIG_JSON_SCAN_H
@@ -27,7 +22,7 @@
 #include "base/limits.h"
 #include "base/strbuf.h"
 
-/* What stands at a place. */
+/* JSON value types. */
 enum config_kind {
     CONFIG_KIND_OBJECT,
     CONFIG_KIND_LIST,
@@ -38,31 +33,31 @@ enum config_kind {
     CONFIG_KIND_NULL,
 };
 
-/* Line and column, from 1; a column is a character, however many bytes it takes. */
+/* A 1-based line and column. Columns count characters, not bytes. */
 struct config_spot {
     uint32_t line;
     uint32_t column;
 };
 
-/* One value of the text. */
+/* One JSON value and its position in the input. */
 struct config_place {
     enum config_kind kind;
-    struct config_spot key;   /* Of its name in an object; zeros elsewhere. */
-    struct config_spot value; /* Where it begins. */
-    struct bytes source;      /* Its bytes; of an object or a list those of its first sign. */
-    size_t end;               /* Of the places: one past the last that lies within it. */
+    struct config_spot key;   /* Position of its key; zero outside an object. */
+    struct config_spot value; /* Position of the value. */
+    struct bytes source;      /* Source text; only the opening bracket of an object or array. */
+    size_t end;               /* Index of the first token after this value and its children. */
 };
 
-/* A text and its places. */
+/* The scanned input and its tokens. */
 struct config_scan {
-    char plain[CONFIG_FILE_BYTES_MAX + 1]; /* The text, its comments blank; places point here. */
+    char plain[CONFIG_FILE_BYTES_MAX + 1]; /* Input with comments blanked; tokens point into it. */
     size_t plain_count;
     struct config_place places[CONFIG_VALUES_MAX];
     size_t place_count;
 };
 
-/** Go over @input and fill @scan. Borrows @input. Return whether it is JSON with comments; if not,
- * *@ret_spot says where it ceases to be, and the sentence in @ret_problem why. */
+/** Scan @input into @scan. Return false on a syntax error, with its position in *@ret_spot and its
+ * description in @ret_problem. */
 bool config_scan(struct bytes input,
                  struct config_scan *scan,
                  struct config_spot *ret_spot,

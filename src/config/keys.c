@@ -1,17 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * config/keys - the table made of keys.def, its defaults, and looking up names.
- *
- * What was meant by an unknown name: the key or section at the least edit distance, if that is at
- * most a quarter of its letters (two at least); else a key of the same last word, which stands in
- * another section.
- */
 #include "config/keys.h"
 
 #include "base/assert.h"
 #include "config/value.h"
 
-/* A misspelt name differs in so many letters at least, or one in so many. */
+/* Suggest a name if its edit distance is at most 2, or a quarter of its length. */
 enum { DISTANCE_MIN = 2, DISTANCE_SHARE = 4 };
 
 #define CONFIG_MEMBER_NODE  node
@@ -35,7 +28,6 @@ static const struct config_table table_of_all = {.keys = rows, .count = CONFIG_K
 
 /* -- Names -- */
 
-/* Return @path behind its last dot. */
 static struct bytes last_word(struct bytes path)
 {
     ASSERT(path.data);
@@ -136,7 +128,7 @@ size_t config_distance(struct bytes left, struct bytes right)
     right.count = least_of(right.count, CONFIG_PATH_BYTES_MAX);
     ASSERT(left.data || left.count == 0);
 
-    /* The row of distances from the first letters of `left` to each beginning of `right`. */
+    /* Levenshtein distance, computed one row at a time. */
     size_t row[CONFIG_PATH_BYTES_MAX + 1];
     for (size_t at = 0; at <= right.count; at++) {
         row[at] = at;
@@ -153,13 +145,12 @@ size_t config_distance(struct bytes left, struct bytes right)
     return row[right.count];
 }
 
-/* A name of the table, and how far it is from the one looked for. */
 struct candidate {
     struct bytes name;
     size_t distance;
 };
 
-/* Make @best the closest to @path of itself, of @key and of the sections that @key stands in. */
+/* Update @best if @key or one of its enclosing sections is closer to @path. */
 static void closest_of(struct bytes key, struct bytes path, struct candidate *best)
 {
     ASSERT(key.count > 0);

@@ -1,22 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * config/keys - the table of keys, and the structs that hold their values.
+ * The table of configuration keys, and the structs that hold their values.
  *
- * Part of the path:  file, environment, command line -> read, override -> [keys] -> who uses them
- *
- * One line of keys.def makes a field, and a row here that says where the field lies and what it may
- * be. Everything else (parser, overrides, schema, pages) goes through rows, and knows no key by
- * name; tests bring a table of their own for types that no key uses yet. Only config/validate names
- * keys, since it holds them against one another.
- *
- *   "storage.wal.files_max" -> row {type NUMBER, 2 to 1024, default 16} ->
- * config.shard.wal_files_max
+ * Each line of keys.def generates a struct field and a table row with the field's offset, type and
+ * range. The parser, overrides and documentation generator work only from rows; only validation
+ * refers to keys by name.
  *
  * Invariants:
- *   CFG-1  Every field that is set by a file, a variable or an option lies within its row's range.
- *   CFG-2  No path is the section of another key, and no two keys share a variable's name.
+ *   CFG-1  Every value set from a file, environment variable or option is within its key's range.
+ *   CFG-2  No key path is also a section, and no two keys map to the same environment variable.
  *
- * Threads: the table is constant; a target has one owner.   Memory: all of it is the caller's.
+ * The table is constant. A target is not thread-safe, and the caller provides all memory.
  */
 #ifndef CONFIG_KEYS_H
 #define CONFIG_KEYS_H
@@ -29,26 +23,26 @@
 #include "base/limits.h"
 #include "base/strbuf.h"
 
-/* What a value is. */
+/* Value types, with the C type of the field. */
 enum config_type {
-    CONFIG_TYPE_NUMBER,       /* A whole number; int64_t. */
-    CONFIG_TYPE_BYTES,        /* A number of bytes, or a text such as "64MiB"; int64_t. */
-    CONFIG_TYPE_MILLISECONDS, /* A number of milliseconds, or a text such as "10ms"; int64_t. */
-    CONFIG_TYPE_FLAG,         /* Bool. */
-    CONFIG_TYPE_CHOICE,       /* One of some words; uint32_t, the number of the word. */
-    CONFIG_TYPE_TEXT,         /* Char[CONFIG_TEXT_BYTES_MAX], closed by a zero. */
-    CONFIG_TYPE_TEXTS,        /* Struct config_texts. */
-    CONFIG_TYPE_NODES,        /* Struct config_nodes. */
+    CONFIG_TYPE_NUMBER,       /* Integer; int64_t. */
+    CONFIG_TYPE_BYTES,        /* Byte count, or a string such as "64MiB"; int64_t. */
+    CONFIG_TYPE_MILLISECONDS, /* Milliseconds, or a string such as "10ms"; int64_t. */
+    CONFIG_TYPE_FLAG,         /* Boolean; bool. */
+    CONFIG_TYPE_CHOICE,       /* One of a list of words; uint32_t index. */
+    CONFIG_TYPE_TEXT,         /* NUL-terminated char[CONFIG_TEXT_BYTES_MAX]. */
+    CONFIG_TYPE_TEXTS,        /* String list; struct config_texts. */
+    CONFIG_TYPE_NODES,        /* Node list; struct config_nodes. */
 };
 
-/* Of what a value is a property. */
+/* Whether a setting applies per node, per shard or per topic. */
 enum config_scope {
     CONFIG_SCOPE_NODE,
     CONFIG_SCOPE_SHARD,
     CONFIG_SCOPE_TOPIC,
 };
 
-/* Where a value came from; a later one wins over an earlier one. */
+/* The source of a value, in increasing order of precedence. */
 enum config_source {
     CONFIG_SOURCE_DEFAULT,
     CONFIG_SOURCE_FILE,
@@ -56,7 +50,7 @@ enum config_source {
     CONFIG_SOURCE_COMMAND_LINE,
 };
 
-/* A list of texts. */
+/* A list of strings. */
 struct config_texts {
     size_t count;
     char texts[CONFIG_TEXTS_MAX][CONFIG_TEXT_BYTES_MAX];
@@ -65,7 +59,7 @@ struct config_texts {
 /* A node of the cluster. */
 struct config_peer {
     int64_t id;
-    char address[CONFIG_TEXT_BYTES_MAX]; /* Where peers reach it; "": by its number. */
+    char address[CONFIG_TEXT_BYTES_MAX]; /* Peer address; "" derives it from the node id. */
 };
 
 /* The nodes of the cluster (config/nodes.h). */
@@ -74,28 +68,28 @@ struct config_nodes {
     struct config_peer nodes[CONFIG_NODES_MAX];
 };
 
-/* Bounds, both included: of a number, of a text's bytes, of a list's elements. */
+/* Inclusive bounds on a number, a string's length or a list's length. */
 struct config_range {
     int64_t min;
     int64_t max;
-    int64_t step;  /* The value is a multiple of this; 0: any. */
-    bool has_zero; /* 0 is allowed besides. */
+    int64_t step;  /* The value must be a multiple of this; 0 for any. */
+    bool has_zero; /* Zero is also allowed. */
 };
 
-/* One row of the table. */
+/* The definition of one configuration key. */
 struct config_key {
-    const char *path; /* Sections and name, with dots between. */
+    const char *path; /* Dotted name, such as "storage.wal.files_max". */
     enum config_type type;
     enum config_scope scope;
-    size_t offset; /* Of the field in the table's struct. */
+    size_t offset; /* Offset of the field in the values struct. */
     struct config_range range;
     const char *choices; /* "one|two" for a choice, else NULL. */
     int64_t default_number;
-    const char *default_text; /* Of a choice or a text. */
-    const char *help;         /* One sentence. */
+    const char *default_text; /* Default for a choice or string. */
+    const char *help;         /* User-facing description. */
 };
 
-/* Rows; those of one section stand together. */
+/* A table of keys. Keys of the same section must be adjacent. */
 struct config_table {
     const struct config_key *keys;
     size_t count;
@@ -104,17 +98,17 @@ struct config_table {
 /* Where one value came from. */
 struct config_origin {
     enum config_source source;
-    uint32_t line; /* In the file, from 1; 0 elsewhere. */
+    uint32_t line; /* 1-based; 0 unless the source is a file. */
     uint32_t column;
     bool is_rejected; /* A value was given but not accepted, so the intended value is unknown. */
 };
 
-/* What is filled: the values that a table describes, and the origin of each. */
+/* The destination of parsing: the values of a table's keys, and the origin of each. */
 struct config_target {
     const struct config_table *table;
     void *values;
-    struct config_origin *origins; /* As many as the table has rows. */
-    const char *file_name;         /* Of the file read, "" before. */
+    struct config_origin *origins; /* One per key. */
+    const char *file_name;         /* "" until a file is read. */
 };
 
 #define CONFIG_FIELD_NUMBER(field)       int64_t field;
@@ -126,7 +120,7 @@ struct config_target {
 #define CONFIG_FIELD_TEXTS(field)        struct config_texts field;
 #define CONFIG_FIELD_NODES(field)        struct config_nodes field;
 
-/* What a row allows and begins with; see keys.def. */
+/* Allowed values and defaults, for use in keys.def. */
 #define CONFIG_FROM(least, most)        .range = {.min = (least), .max = (most)}
 #define CONFIG_ZERO_OR(least, most)     .range = {.min = (least), .max = (most), .has_zero = true}
 #define CONFIG_STEPS(least, most, each) .range = {.min = (least), .max = (most), .step = (each)}
@@ -135,7 +129,7 @@ struct config_target {
 #define CONFIG_IS(number)               .default_number = (int64_t)(number)
 #define CONFIG_IS_TEXT(words)           .default_text = (words)
 
-/* Each struct takes the rows of its scope. */
+/* These select the keys of one scope for each struct below. */
 #define CONFIG_NODE_NODE(declaration) declaration
 #define CONFIG_NODE_SHARD(declaration)
 #define CONFIG_NODE_TOPIC(declaration)
@@ -146,7 +140,7 @@ struct config_target {
 #define CONFIG_TOPIC_SHARD(declaration)
 #define CONFIG_TOPIC_TOPIC(declaration) declaration
 
-/* Values of a node. Fields: keys.def. */
+/* Per-node settings, generated from keys.def. */
 struct config_node {
 #define CONFIG_KEY(scope, type, field, path, allowed, initial, help) \
     CONFIG_NODE_##scope(CONFIG_FIELD_##type(field))
@@ -154,7 +148,7 @@ struct config_node {
 #undef CONFIG_KEY
 };
 
-/* Values of each shard of a node. */
+/* Per-shard settings. */
 struct config_shard {
 #define CONFIG_KEY(scope, type, field, path, allowed, initial, help) \
     CONFIG_SHARD_##scope(CONFIG_FIELD_##type(field))
@@ -162,7 +156,7 @@ struct config_shard {
 #undef CONFIG_KEY
 };
 
-/* Values that a topic has unless it says otherwise. */
+/* Default topic settings, which a topic may override. */
 struct config_topic {
 #define CONFIG_KEY(scope, type, field, path, allowed, initial, help) \
     CONFIG_TOPIC_##scope(CONFIG_FIELD_##type(field))
@@ -170,14 +164,14 @@ struct config_topic {
 #undef CONFIG_KEY
 };
 
-/* All values. */
+/* The complete configuration. */
 struct config {
     struct config_node node;
     struct config_shard shard;
     struct config_topic topic;
 };
 
-/* A byte for each key, to count them. */
+/* One byte per key, so that sizeof gives the number of keys. */
 struct config_counter {
 #define CONFIG_KEY(scope, type, field, path, allowed, initial, help) uint8_t field;
 #include "config/keys.def"
@@ -186,26 +180,26 @@ struct config_counter {
 
 #define CONFIG_KEY_COUNT sizeof(struct config_counter)
 
-/* All values with their origins. */
+/* A configuration and the origin of each value. */
 struct config_loaded {
     struct config config;
     struct config_origin origins[CONFIG_KEY_COUNT];
 };
 
-/** Return the table of all keys, whose struct is struct config. */
+/** Return the table of all keys, which describes struct config. */
 const struct config_table *config_table(void);
 
-/** Set @loaded to the defaults and return the target that fills it. Keeps @loaded while the target
- * is used. */
+/** Set @loaded to the defaults and return a target that writes to it. @loaded must outlive the
+ * target. */
 struct config_target config_begin(struct config_loaded *loaded);
 
 /** Set every value of @target to its default. */
 void config_defaults(struct config_target *target);
 
-/** Find the key named @path. Return whether there is one; *@ret_index is its row. */
+/** Look up the key @path and store its row in *@ret_index. Return false if it does not exist. */
 bool config_find(const struct config_table *table, struct bytes path, size_t *ret_index);
 
-/** Return whether @path is a section: some key begins with it and a dot. */
+/** Return whether @path names a section, such as "storage.wal". */
 bool config_is_section(const struct config_table *table, struct bytes path);
 
 /** Mark the key @path, or all keys in the section @path, as rejected. An empty path marks all. */
@@ -214,16 +208,14 @@ void config_mark_rejected(struct config_target *target, struct bytes path);
 /** Return whether the key @path is marked as rejected. */
 bool config_is_rejected(const struct config_target *target, const char *path);
 
-/** Find the key or section whose name is most like @path. Return whether one is near enough to be
- * meant. *@ret_path lies in the table. */
+/** Suggest a key or section for the misspelled @path. Return false if none is close. *@ret_path
+ * points into the table. */
 bool config_nearest(const struct config_table *table, struct bytes path, struct bytes *ret_path);
 
-/** Return how many letters have to be put in, left out or changed to make @left into @right. Both
- * are cut to CONFIG_PATH_BYTES_MAX. */
+/** Return the edit distance between @left and @right, each truncated to CONFIG_PATH_BYTES_MAX. */
 size_t config_distance(struct bytes left, struct bytes right);
 
-/** Put where the value of row @index came from: "default", "node.json:3:7", "environment", "--set".
- */
+/** Append the origin of key @index: "default", "node.json:3:7", "environment" or "--set". */
 void config_put_origin(const struct config_target *target, size_t index, struct text *text);
 
 #endif /* CONFIG_KEYS_H */

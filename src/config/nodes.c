@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * config/nodes - lists of nodes, from text and back.
- */
 #include "config/nodes.h"
 
 #include <inttypes.h>
@@ -53,7 +50,7 @@ bool config_set_nodes(const struct config_key *key, void *values, const struct c
     return true;
 }
 
-/* Add the node that @word says, "1" or "1=host:port". */
+/* Parse and add one node, "1" or "1=host:port". */
 static bool typed_add(struct config_nodes *nodes, struct bytes word)
 {
     char room[CONFIG_NUMBER_BYTES_MAX];
@@ -80,7 +77,7 @@ bool config_set_typed_nodes(const struct config_key *key, void *values, const ch
         bool is_last = text[count] == '\0';
         bool is_added = typed_add(&nodes, (struct bytes){(const uint8_t *)text, count});
         if (!is_added || (!is_last && text[count + 1] == '\0')) {
-            return false; /* A comma ends the text: what follows it was forgotten. */
+            return false; /* Trailing comma. */
         }
         text += count + (is_last ? 0 : 1);
     }

@@ -1,35 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * config/nodes - the value of node.cluster_nodes: who the cluster is, in three spellings.
+ * Parses and formats node.cluster_nodes, which has three forms:
  *
- *   [1, 2, 3]                                     numbers: all on this machine, ports by their
- * number
- *   [{"id": 1, "address": "a.example:9193"}, ...] objects: where peers reach each
- *   1,2,3   or   1=a.example:9193,2=b:9193        in the environment and on the command line
- *
- * Threads: pure functions.   Memory: the caller's.
+ *   [1, 2, 3]                               one machine; ports follow from the ids
+ *   [{"id": 1, "address": "a:9193"}, ...]   explicit peer addresses
+ *   1,2,3  or  1=a:9193,2=b:9193            environment and command line
  */
 #ifndef CONFIG_NODES_H
 #define CONFIG_NODES_H
 
 #include "config/keys.h"
 
-/** Add the node @id at @address, "" if it has none. Return false if @id is no node's number or is
- * there already, if the address is too long, or if there is no room. Borrows @address. */
+/** Add node @id with a copy of @address (may be empty). Return false if @id is invalid or a
+ * duplicate, the address is too long, or the list is full. */
 bool config_nodes_add(struct config_nodes *nodes, int64_t id, struct bytes address);
 
 /** Return the index of the node @id in @nodes, or `count` if it is not there. */
 size_t config_nodes_find(const struct config_nodes *nodes, int64_t id);
 
-/** Set the NODES at @key to @nodes. Return false if it is none, or if some have addresses and
- * others have not. */
+/** Set @key to @nodes. Return false if @key is not a node list, or if only some nodes have
+ * addresses. */
 bool config_set_nodes(const struct config_key *key, void *values, const struct config_nodes *nodes);
 
-/** Set them from what a person typed, "1,2,3" or "1=host:port,...". Borrows @text. Return false if
- * it is neither. */
+/** Set @key from @text, either "1,2,3" or "1=host:port,...". Return false if it is invalid. */
 bool config_set_typed_nodes(const struct config_key *key, void *values, const char *text);
 
-/** Put @nodes as a file would have them. */
+/** Append @nodes to @text as JSON. */
 void config_put_nodes(const struct config_nodes *nodes, struct text *text);
 
 #endif /* CONFIG_NODES_H */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * config/override - names of variables, and values as a person types them.
- */
 #include "config/override.h"
 
 #include "base/assert.h"
@@ -9,10 +6,10 @@
 
 #define PREFIX "PYRALOG_"
 
-/* Distance up to which a name is taken for a misspelt one. */
+/* Maximum edit distance for a "did you mean" suggestion. */
 enum { DISTANCE_MAX = 3 };
 
-/* Put @path in capitals with '_' for each dot. */
+/* Append @path in uppercase, with '_' for '.'. */
 static void put_capitals(struct bytes path, struct text *text)
 {
     ASSERT(path.data);
@@ -34,7 +31,7 @@ void config_put_variable(const struct config_key *key, struct text *text)
     put_capitals(bytes_of_text(key->path), text);
 }
 
-/* Set row @index from @value, or add the problem, which begins with @where. */
+/* Set key @index from @value, or add an error prefixed with @where. */
 static void take(struct config_target *target,
                  size_t index,
                  const char *value,
@@ -60,13 +57,13 @@ static void take(struct config_target *target,
 
 /* -- The environment -- */
 
-/* Return whether @name begins as the variables of some section of @table do. */
+/* Return whether the variable @name has the prefix of a section of @table. */
 static bool is_of_section(const struct config_table *table, struct bytes name)
 {
     for (size_t index = 0; index < table->count; index++) {
         const char *path = table->keys[index].path;
         const char *dot = strchr(path, '.');
-        ASSERT(dot); /* CFG-2: each key stands in a section. */
+        ASSERT(dot); /* CFG-2: every key is in a section. */
         char room[CONFIG_PATH_BYTES_MAX * 2];
         struct text start = text_of(room, sizeof room);
         text_put(&start, PREFIX);

@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * config/override - values from the environment and from the command line.
+ * Configuration overrides from the environment and the command line.
  *
- * The environment wins over the file, the command line over both; of two the later wins. A variable
- * is PYRALOG_ and the path in capitals, with '_' for each dot: PYRALOG_STORAGE_WAL_FILES_MAX. A
- * variable of a section that the table has, but of no key, is a mistake; other PYRALOG_ names
- * belong to others.
- *
- * Threads: one owner.   Memory: no allocation.
+ * The environment overrides the file, and the command line overrides both. A key's variable is
+ * PYRALOG_ plus its path in uppercase with '_' for '.', such as PYRALOG_STORAGE_WAL_FILES_MAX. An
+ * unknown variable within a known section is an error; other PYRALOG_ variables are ignored.
  */
 #ifndef CONFIG_OVERRIDE_H
 #define CONFIG_OVERRIDE_H
@@ -15,15 +12,15 @@
 #include "config/errors.h"
 #include "config/keys.h"
 
-/** Put the name of the variable of @key. */
+/** Append the name of the environment variable for @key. */
 void config_put_variable(const struct config_key *key, struct text *text);
 
-/** Take values from @environment, "NAME=value" each and NULL at its end. Borrows it. */
+/** Apply overrides from @environment, a NULL-terminated array of "NAME=value" strings. */
 void config_environment(struct config_target *target,
                         const char *const *environment,
                         struct config_problems *problems);
 
-/** Take the value of one option --set, @assignment "key=value". Borrows it. */
+/** Apply one --set option. @assignment has the form "key=value". */
 void config_override(struct config_target *target,
                      const char *assignment,
                      struct config_problems *problems);

@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * config/read - the walk over cJSON's tree, and over the places beside it.
- *
- * Both have the order of the text, so that the item and the place of a value are stepped together:
- * the item has its decoded name and strings, the place its line and the digits of its number. The
- * walk keeps a stack of fixed depth, of the siblings that come next and the path so far.
+ * Walks cJSON's tree and the scanner's tokens in lockstep. The cJSON item supplies decoded names
+ * and strings; the token supplies the position and a number's exact digits.
  */
 #include "config/read.h"
 
@@ -15,29 +12,28 @@
 #include "config/nodes.h"
 #include "config/value.h"
 
-/* An object that is being read. */
+/* A stack entry for a JSON object being parsed. */
 struct level {
-    const cJSON *item;  /* The object. */
-    const cJSON *next;  /* Its member that comes next. */
-    size_t first_place; /* The place of its first member. */
-    size_t path_bytes;  /* Of the path, up to and with this object. */
+    const cJSON *item;
+    const cJSON *next;  /* Next member to parse. */
+    size_t first_place; /* Token index of the first member. */
+    size_t path_bytes;  /* Length of this object's key path. */
 };
 
-/* A file being read. */
 struct reader {
     struct config_target *target;
     const struct config_scan *scan;
     struct config_problems *problems;
-    size_t place; /* Of the member at hand. */
+    size_t place; /* Refers to the current member. */
     char path_room[CONFIG_PATH_BYTES_MAX * 2];
-    struct text path; /* Of the member at hand. */
+    struct text path; /* Refers to the current member. */
     struct level levels[CONFIG_DEPTH_MAX + 1];
     size_t depth;
 };
 
 /* -- Problems -- */
 
-/* Add the problem @what of the member at hand at @spot. */
+/* Report the error @what for the current key at @spot. */
 static void problem_at(struct reader *reader, struct config_spot spot, const struct text *what)
 {
     char room[CONFIG_PROBLEM_BYTES_MAX];
@@ -54,7 +50,6 @@ static void problem_at(struct reader *reader, struct config_spot spot, const str
     config_problem_add(reader->problems, &message);
 }
 
-/* Put what stands at @place, as the file has it. */
 static void put_found(struct text *text, const struct config_place *place)
 {
     ASSERT(place->source.count > 0);
@@ -80,7 +75,7 @@ static void problem_unknown(struct reader *reader, const struct config_place *pl
     if (config_nearest(reader->target->table, path, &nearest)) {
         config_mark_rejected(reader->target, nearest);
         bool is_same = bytes_equal(nearest, path);
-        text_put(&what, is_same ? "; a dot is no part of a name, write sections as objects: '"
+        text_put(&what, is_same ? "; key names cannot contain dots, use nested objects for '"
                                 : "; did you mean '");
         text_put_bytes(&what, nearest);
         text_put(&what, is_same ? "'" : "'?");
@@ -110,7 +105,7 @@ static void problem_value(struct reader *reader,
 
 /* -- Values -- */
 
-/* Set @key to the number at @place, whose digits are not rounded. */
+/* Parse the source digits, because cJSON rounds large numbers. */
 static bool set_number(const struct config_key *key, void *values, struct bytes digits)
 {
     static const struct parse_range any = {.min = INT64_MIN + 1, .max = INT64_MAX};
@@ -152,7 +147,7 @@ static bool add_node(struct config_nodes *nodes, const cJSON *item)
         }
         address = bytes_of_text(text->valuestring);
     }
-    /* Numbers of nodes are small enough for cJSON's doubles to be exact. */
+    /* Node ids are small enough for cJSON's doubles to be exact. */
     return cJSON_IsNumber(id) && id->valuedouble == id->valueint &&
            config_nodes_add(nodes, id->valueint, address);
 }
@@ -170,7 +165,6 @@ static bool set_nodes(const struct config_key *key, void *values, const cJSON *i
     return config_set_nodes(key, values, &nodes);
 }
 
-/* Set @key to what stands at @place, which is @item. */
 static bool set_value(const struct config_key *key,
                       void *values,
                       const struct config_place *place,
@@ -195,9 +189,9 @@ static bool set_value(const struct config_key *key,
     return false;
 }
 
-/* -- The walk -- */
+/* -- Tree traversal -- */
 
-/* Add a problem if an earlier member of @level has the name of @item, too. */
+/* Report an error and return true if @item repeats an earlier key of its object. */
 static bool is_doubled(struct reader *reader, const struct level *level, const cJSON *item)
 {
     size_t place = level->first_place;
@@ -209,7 +203,7 @@ static bool is_doubled(struct reader *reader, const struct level *level, const c
         }
         char room[CONFIG_PROBLEM_BYTES_MAX];
         struct text what = text_of(room, sizeof room);
-        text_format(&what, "doubled key; it stands in line %u before, allowed: once",
+        text_format(&what, "duplicate key; first set on line %u",
                     reader->scan->places[place].key.line);
         problem_at(reader, reader->scan->places[reader->place].key, &what);
         return true;
@@ -217,7 +211,6 @@ static bool is_doubled(struct reader *reader, const struct level *level, const c
     return false;
 }
 
-/* Go into the object @item at the place at hand. */
 static void level_push(struct reader *reader, const cJSON *item)
 {
     ASSERT(reader->depth <= CONFIG_DEPTH_MAX);
@@ -229,13 +222,13 @@ static void level_push(struct reader *reader, const cJSON *item)
     reader->place++;
 }
 
-/* Read the member @item at the place at hand, and go on behind it, or into it. */
+/* Parse the object member @item, descending into it if it is a section. */
 static void member_read(struct reader *reader, const struct level *level, const cJSON *item)
 {
     ASSERT(reader->place < reader->scan->place_count); /* CFG-4 */
     const struct config_place *place = &reader->scan->places[reader->place];
     struct config_target *target = reader->target;
-    ASSERT(place->key.line > 0); /* CFG-4: it has a name, as its item. */
+    ASSERT(place->key.line > 0); /* CFG-4: the token has a key, like its item. */
 
     struct bytes path = {(const uint8_t *)reader->path.data, reader->path.count};
     bool is_name = !strchr(item->string, '.') && !reader->path.is_cut;
@@ -315,7 +308,7 @@ enum pyr_err config_read(struct config_target *target,
     }
     cJSON *root = cJSON_ParseWithLength(scan->plain, scan->plain_count);
     if (!root) {
-        /* CFG-4: cJSON takes whatever the scan takes, so that only memory can be missing. */
+        /* CFG-4: the input is valid, so cJSON can only fail for lack of memory. */
         return err_set(reterr, PYR_ERR_NO_MEMORY, "read '%s': out of memory", file_name);
     }
     walk(&reader, root);

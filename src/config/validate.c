@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * config/validate - quorums, and policies that exclude each other.
- *
- * W + R > N makes every quorum read meet every acknowledged record. A topic without that may lose
- * records at a failover, and so has to say that it takes it: unclean_election.
+ * W + R > N guarantees that every read quorum overlaps every write quorum. Without it a failover
+ * may lose acknowledged records, so the operator must opt in with unclean_election.
  */
 #include "config/validate.h"
 
@@ -13,7 +11,7 @@
 #include "base/assert.h"
 #include "config/value.h"
 
-/* The other keys that the rules for a key read. */
+/* For each key, the other keys that its validation depends on. */
 static const struct {
     const char *path;
     const char *inputs[3];
@@ -67,7 +65,7 @@ void config_refuse(const struct config_target *target,
     config_problem_add(problems, &message);
 }
 
-/* Settle one quorum. Return false if it is larger than there are replicas. */
+/* Default a quorum to the majority. Return false if it exceeds the replication factor. */
 static bool quorum_settle(const struct config_target *target,
                           const char *path,
                           int64_t *quorum,
@@ -115,8 +113,9 @@ static void quorums_settle(struct config_target *target, struct config_problems 
     char room[CONFIG_PROBLEM_BYTES_MAX];
     struct text what = text_of(room, sizeof room);
     text_format(&what,
-                "more than replication_factor %" PRId64 " together with read_quorum %" PRId64
-                "; or unclean_election true, where a failover may lose acknowledged records",
+                "write_quorum + read_quorum > replication_factor (%" PRId64
+                "), where read_quorum is %" PRId64
+                "; or set unclean_election to accept that a failover may lose acknowledged records",
                 topic->replication_factor, topic->read_quorum);
     config_refuse(target, "replication.quorum.write_quorum", what.data, problems);
 }

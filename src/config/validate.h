@@ -1,15 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * config/validate - what several keys must be together.
+ * Derived defaults and cross-key validation, run after all overrides are applied.
  *
- * After file, environment and command line: quorums that were left at 0 become the majority,
- * addresses that were left out become the node's, and keys that contradict each other are refused,
- * at the place of the one that has to change.
+ * Quorums left at 0 become a majority, and missing addresses get defaults. A conflict is reported
+ * against the key that has to change.
  *
  * Invariants:
- *   CFG-6  Without problems 1 <= W <= N and 1 <= R <= N, and W + R > N unless unclean_election.
- *
- * Threads: one owner.   Memory: no allocation.
+ *   CFG-6  In a valid configuration 1 <= W <= N and 1 <= R <= N, and W + R > N unless
+ *          unclean_election is set.
  */
 #ifndef CONFIG_VALIDATE_H
 #define CONFIG_VALIDATE_H
@@ -17,17 +15,18 @@
 #include "config/errors.h"
 #include "config/keys.h"
 
-/** Settle the values of @target, which config_begin made. */
+/** Fill in derived defaults and validate @target, which must come from config_begin. */
 void config_settle(struct config_target *target, struct config_problems *problems);
 
-/** Settle besides what only a node has: its peers and its listeners. After config_settle. */
+/** Fill in and validate the settings specific to a node: peers and listeners. Call after
+ * config_settle. */
 void config_settle_node(struct config_target *target, struct config_problems *problems);
 
-/** Return whether only this machine reaches a listener at @address. */
+/** Return whether @address is reachable only from this machine. */
 bool config_is_local(const char *address);
 
-/** Add the problem of the key named @path, whose value has to be @what. Adds nothing if the
- * problem may only be a consequence of a value that was already rejected. */
+/** Report that the value of key @path is invalid; @what describes the allowed values. Reports
+ * nothing if the error may only be a consequence of a value that was already rejected. */
 void config_refuse(const struct config_target *target,
                    const char *path,
                    const char *what,

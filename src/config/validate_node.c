@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * config/validate_node - who the nodes are, where this one listens, and who may reach it.
+ * Validates a node's peers and listeners.
  *
- * Addresses that were left out are filled in, so that `pyralog config print` shows them: the node
- * numbered i of a cluster on one machine has the default ports plus 10 (i - 1), or its entry of
- * node.cluster_nodes. Without authentication whoever reaches a port may do everything, so that one
- * that others can reach has to be wanted: network.allow_insecure.
+ * Default addresses are filled in here so that `pyralog config print` shows them. There is no
+ * authentication, so listening on a non-loopback address requires network.allow_insecure.
  */
 #include <inttypes.h>
 
@@ -14,7 +12,7 @@
 #include "config/nodes.h"
 #include "config/validate.h"
 
-/* Put the address that the listener at @port has by default on the node @id of one machine. */
+/* Write the default address of node @id in a single-machine cluster, given the base @port. */
 static void address_default(char *address, int64_t port, int64_t id)
 {
     struct text text = text_of(address, CONFIG_TEXT_BYTES_MAX);
@@ -22,7 +20,7 @@ static void address_default(char *address, int64_t port, int64_t id)
     text_format(&text, "127.0.0.1:%" PRId64, port + PORT_STEP * (id - 1));
 }
 
-/* Give every node of @nodes its address, and make this node one of them. */
+/* Fill in missing addresses. An empty node list becomes just this node. */
 static void nodes_settle(struct config_node *node)
 {
     struct config_nodes *nodes = &node->cluster_nodes;
@@ -56,7 +54,7 @@ bool config_is_local(const char *address)
 {
     static const char *const local[] = {"localhost:", "[::1]:", "ipc://", "inproc://"};
     ASSERT(address != NULL);
-    /* 127.0.0.0/8, in digits: 127.example.com is somebody's name. */
+    /* Match 127.0.0.0/8, but not a host name such as 127.example.com. */
     if (strncmp(address, "127.", 4) == 0 && address[strspn(address, "0123456789.")] == ':') {
         return true;
     }
@@ -68,9 +66,7 @@ bool config_is_local(const char *address)
     return false;
 }
 
-/* Refuse the listener of the key @path at @address if others reach it and nobody said that they
- * may.
- */
+/* Reject a non-loopback @address unless network.allow_insecure is set. */
 static void listener_check(const struct config_target *target,
                            const char *path,
                            const char *address,
@@ -80,13 +76,13 @@ static void listener_check(const struct config_target *target,
     bool is_set = address[0] != '\0'; /* No default is filled in if node.node_id is wrong. */
     if (is_set && !config->node.allow_insecure && !config_is_local(address)) {
         config_refuse(target, path,
-                      "an address of this machine alone, such as 127.0.0.1:9193; or "
-                      "network.allow_insecure true, which lets everybody who reaches it do all",
+                      "a loopback address such as 127.0.0.1:9193; or set network.allow_insecure to "
+                      "give anyone who can connect full access",
                       problems);
     }
 }
 
-/* Refuse what only a store inside a program does: docs/decisions/0014. */
+/* Reject settings that only embedded stores support (docs/decisions/0014). */
 static void embedded_check(const struct config_target *target, struct config_problems *problems)
 {
     const struct config *config = target->values;
@@ -97,13 +93,13 @@ static void embedded_check(const struct config_target *target, struct config_pro
         const char *allowed;
     } keys[] = {
         {config->topic.use_mmap, "storage.segment_config.use_mmap",
-         "false: a node mends what it cannot read, and a mapping would end it instead"},
+         "false: a node repairs unreadable data, but with mmap a read error would crash it"},
         {config->topic.sync_on_write, "storage.segment_config.sync_on_write",
-         "false: a node syncs its journal before it acknowledges, and writes segments after"},
+         "false: a node syncs its WAL before it acknowledges, and writes segments later"},
         {config->topic.hand_over_at_once, "topics.defaults.hand_over_at_once",
          "false: only an embedded store supports this key"},
         {config->topic.compression != PYR_COMPRESSION_NONE, "topics.defaults.compression",
-         "\"none\": a node keeps batches as their producers have packed them"},
+         "\"none\": a node stores batches as their producers compressed them"},
     };
 
     ASSERT(problems);
@@ -122,14 +118,14 @@ void config_settle_node(struct config_target *target, struct config_problems *pr
 
     struct config_nodes *nodes = &config->node.cluster_nodes;
     if (nodes->count > 0 && config_nodes_find(nodes, config->node.node_id) == nodes->count) {
-        config_refuse(target, "node.node_id", "a node of node.cluster_nodes", problems);
+        config_refuse(target, "node.node_id", "an id listed in node.cluster_nodes", problems);
     } else {
         nodes_settle(&config->node);
     }
     if (config->topic.replication_factor > (int64_t)nodes->count) {
         char room[CONFIG_PROBLEM_BYTES_MAX];
         struct text what = text_of(room, sizeof room);
-        text_format(&what, "at most the nodes of node.cluster_nodes, which are %zu", nodes->count);
+        text_format(&what, "at most the number of nodes in node.cluster_nodes (%zu)", nodes->count);
         config_refuse(target, "replication.quorum.replication_factor", what.data, problems);
     }
     embedded_check(target, problems);

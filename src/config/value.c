@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * config/value - fields by their offset, amounts with units, and what a row allows in words.
- */
 #include "config/value.h"
 
 #include <inttypes.h>
@@ -47,7 +44,7 @@ static bool is_in_range(const struct config_range *range, int64_t number)
     return number >= range->min && number <= range->max && is_step;
 }
 
-/* Copy @text, which fits, into @room of CONFIG_TEXT_BYTES_MAX, whose rest is zeroed. */
+/* Copy @text into a buffer of CONFIG_TEXT_BYTES_MAX bytes and zero the rest. */
 static void text_keep(char *room, const char *text)
 {
     size_t count = strlen(text);
@@ -109,7 +106,7 @@ static bool set_milliseconds(const struct config_key *key, void *values, const c
     return config_set_number(key, values, time_ns / NS_PER_MS);
 }
 
-/* Set texts from @text with commas between them; an empty text is the empty list. */
+/* Parse a comma-separated list. An empty string is the empty list. */
 static bool set_typed_texts(const struct config_key *key, void *values, const char *text)
 {
     ASSERT(key->type == CONFIG_TYPE_TEXTS);
@@ -125,7 +122,7 @@ static bool set_typed_texts(const struct config_key *key, void *values, const ch
         memcpy(list.texts[list.count++], at, count);
         at += count + (comma ? 1 : 0);
         if (comma && *at == '\0') {
-            return false; /* A comma ends the text: what follows it was forgotten. */
+            return false; /* Trailing comma. */
         }
     }
     return config_set_texts(key, values, &list);
@@ -147,7 +144,7 @@ void config_value_default(const struct config_key *key, void *values)
     } else {
         is_set = config_set_string(key, values, key->default_text);
     }
-    ASSERT(is_set); /* CFG-1: a default lies in its range. */
+    ASSERT(is_set); /* CFG-1: every default is within its range. */
 }
 
 bool config_set_number(const struct config_key *key, void *values, int64_t number)
@@ -230,9 +227,9 @@ bool config_set_typed(const struct config_key *key, void *values, const char *te
     return config_set_string(key, values, text);
 }
 
-/* -- Back to text -- */
+/* -- Formatting -- */
 
-/* Put @number bytes with the largest unit that divides it. */
+/* Append a byte count, using the largest unit that divides it. */
 static void put_bytes(int64_t number, struct text *text)
 {
     static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB"};
@@ -246,12 +243,12 @@ static void put_bytes(int64_t number, struct text *text)
     text_format(text, "%" PRId64 "%s", number, units[unit]);
 }
 
-/* Put @number milliseconds with the largest unit that divides it. */
+/* Append a duration in milliseconds, using the largest unit that divides it. */
 static void put_time(int64_t number, struct text *text)
 {
     static const struct {
         const char *name;
-        int64_t factor; /* Of the unit before. */
+        int64_t factor; /* Multiple of the previous unit. */
     } units[] = {{"ms", 1}, {"s", 1000}, {"m", 60}, {"h", 60}};
 
     ASSERT(number >= 0);
@@ -265,7 +262,6 @@ static void put_time(int64_t number, struct text *text)
     text_format(text, "%" PRId64 "%s", number, units[unit].name);
 }
 
-/* Put @number of the type of @key without quotes. */
 static void put_amount(const struct config_key *key, int64_t number, struct text *text)
 {
     ASSERT(is_numeric(key));
@@ -343,7 +339,7 @@ void config_put_value(const struct config_key *key, const void *values, struct t
     }
 }
 
-/* -- What is allowed -- */
+/* -- Describing allowed values -- */
 
 static void put_range(const struct config_key *key, const char *what, struct text *text)
 {

@@ -1,13 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * node/applier - from the cache at once, from segments in pieces, each read on the pool.
- */
 #include "node/applier.h"
 
 #include "node/internal.h"
 
-/* Tell people that @feed cannot be read, for @error, and try again after a while: a disk that fails
- * does not get better by being asked without a pause. */
+/* Log @error and back off, so that a failing disk is not retried in a tight loop. */
 static void feed_fail(struct feed *feed, const struct pyr_error *error)
 {
     struct station *station = feed->resident->station;
@@ -32,7 +28,6 @@ static void feed_read(struct resident *resident, const struct log_read *read)
     resident_wake(resident);
 }
 
-/* Begin to read @view, which is of a segment, from @offset on. */
 static void segment_read(struct feed *feed, const struct partition_view *view, int64_t offset)
 {
     struct pyr_error error;
@@ -42,7 +37,7 @@ static void segment_read(struct feed *feed, const struct partition_view *view, i
         .want = {.offset = offset, .offset_end = view->offset_end, .bytes_max = feed->bytes_max}};
     ASSERT(view->kind == PARTITION_VIEW_SEGMENT);
 
-    feed->is_reading = true; /* Before, since it may be over when the call returns. */
+    feed->is_reading = true; /* Set first: the read may complete inline. */
     if (resident_read(feed->resident, &read, feed_read, &error) != PYR_OK) {
         feed->is_reading = false;
         feed_fail(feed, &error);

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/applier - what is committed in a log, in its order, to whoever folds it.
+ * Passes the committed batches of a log, in order, to a state machine.
  *
- * It is read where a follower's reader would: from the cache, or on the pool from a segment. The
- * metadata log feeds the node's office, and partitions of `__offsets` the offsets of groups.
+ * Batches come from the cache, or from a segment read on the thread pool. Used for the metadata log
+ * and for the partitions of `__offsets`.
  *
- * Threads: the station's owner.   Memory: a buffer while a segment is read.
+ * Threads: the shard's thread only.
  */
 #ifndef NODE_APPLIER_H
 #define NODE_APPLIER_H
@@ -14,22 +14,23 @@
 
 struct feed {
     struct resident *resident;
-    const char *trouble; /* What people are told when it cannot be read. */
-    size_t bytes_max;    /* Taken in one step from a segment. */
+    const char *trouble; /* Log event name used when a read fails. */
+    size_t bytes_max;    /* Maximum size of one segment read. */
     void *ctx;
-    /** Return the offset behind what was taken. */
+    /** Return the next offset to apply. */
     int64_t (*end)(void *ctx);
-    /** Take @batches, whole ones that follow there. Borrows. */
+    /** Apply @batches, which are whole and start at that offset. They are valid only during the
+     * call. */
     void (*take)(void *ctx, struct bytes batches);
-    /** Forget what was taken, and go on at @offset, where the log begins: what it has lost since
-     * may have said that something is gone (CMP-1). NULL: the log loses nothing. */
+    /** Discard the state and resume at @offset, the log start offset, because the removed prefix
+     * may have held tombstones (CMP-1). NULL if the log is never trimmed. */
     void (*restart)(void *ctx, int64_t offset);
-    bool is_reading;   /* A piece of it, from a segment. */
-    uint64_t retry_ns; /* It could not be read: not again before. */
+    bool is_reading;   /* A segment read is in progress. */
+    uint64_t retry_ns; /* Earliest retry after a failed read. */
 };
 
-/** Give what is committed and not yet taken, as far as it is at hand; the rest comes when it was
- * read, and wakes the resident. */
+/** Apply the committed batches that are cached. For others, start a segment read, which wakes the
+ * partition when it completes. */
 void feed_step(struct feed *feed);
 
 #endif /* NODE_APPLIER_H */

@@ -1,14 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/broker_shard - the turn of the wheel: frames and notes come in, and a step does what follows.
- *
- *      dispatch (completions, timers, mail) -> station_step:
- *          shard       what became durable
- *          residents   those that are awake: their members, what waits for room, commit or records
- *          office      station 0: the metadata log
- *          beats       if one is due
- *          members     what was appended goes to the others, in one letter each
- *          shard       the journal goes
+ * The event loop step of a shard. After I/O completions, timers and mail are dispatched,
+ * station_step processes newly durable writes, active partitions, the metadata log and heartbeats.
+ * It then replicates new appends, one message per follower, and starts the WAL write.
  */
 #include "node/broker_shard.h"
 
@@ -24,7 +18,7 @@
 
 #define GRACE_NEVER_NS (UINT64_MAX / 4)
 
-/* -- Telling and sending -- */
+/* -- Logging and sending -- */
 
 void station_tell(struct station *station, const char *event, const char *format, ...)
 {
@@ -59,7 +53,6 @@ void string_take(struct bytes text, char *ret_text, size_t bytes_max)
     ret_text[count] = '\0';
 }
 
-/* Return this node as frames say it. */
 static struct frame_sender sender_of(const struct station_node *node)
 {
     ASSERT(node->self.node.value > 0);
@@ -83,7 +76,8 @@ void station_send(struct station *station,
     struct station_room room;
     ASSERT(wire_is_peer(message->kind));
 
-    const struct storage_id as = message->sender.storage; /* A letter says in which stay. */
+    /* Replication messages set their own storage id. */
+    const struct storage_id as = message->sender.storage;
     message->version = neighbour ? neighbour->version : WIRE_VERSION_LEAST;
     message->sender = sender_of(station->node);
     message->sender.storage = storage_id_is_set(&as) ? as : message->sender.storage;
@@ -123,7 +117,7 @@ size_t station_greeting(const struct station_node *node, struct bytes_mut out)
     return wire_encode(&message, out, &bytes, NULL) == PYR_OK ? bytes : 0;
 }
 
-/* -- Neighbours -- */
+/* -- Peers -- */
 
 struct neighbour *station_neighbour(struct station *station, struct node_id node)
 {
@@ -137,7 +131,6 @@ struct neighbour *station_neighbour(struct station *station, struct node_id node
     return NULL;
 }
 
-/* Note what a node says of itself in its greeting. */
 static void greeting_take(struct station *station, const struct wire_message *message)
 {
     ASSERT(message->kind == WIRE_HELLO);
@@ -150,11 +143,13 @@ static void greeting_take(struct station *station, const struct wire_message *me
                    !node_id_equal(sender->node, station->node->self.node);
     struct neighbour *neighbour = station_neighbour(station, sender->node);
     if (!is_good || (!neighbour && station->neighbour_count == CLUSTER_SEATS_MAX)) {
-        station_tell(station, "greeting_refused", "node %d", sender->node.value);
+        station_tell(station, "greeting_refused",
+                     "rejected handshake from node %d: invalid or incompatible, or too many peers",
+                     sender->node.value);
         return;
     }
     if (neighbour && neighbour->run == sender->run) {
-        return; /* Another connection of the same start. */
+        return; /* Another connection from the same process. */
     }
     if (neighbour) {
         beats_end(station, neighbour);
@@ -169,7 +164,8 @@ static void greeting_take(struct station *station, const struct wire_message *me
     string_take(hello->client_address, neighbour->client_address, sizeof neighbour->client_address);
     string_take(hello->rack, neighbour->rack, sizeof neighbour->rack);
     if (!beats_begin(station, neighbour)) {
-        station_tell(station, "beat_lost", "no memory to hear node %d", sender->node.value);
+        station_tell(station, "beat_lost", "out of memory tracking heartbeats of node %d",
+                     sender->node.value);
     }
 }
 
@@ -227,7 +223,7 @@ void station_take_peer(struct station *station, const struct station_frame *fram
             office_arrived(station->office, &message.as.arrived.log, message.as.arrived.move);
         }
         break;
-    default: /* Of a newer program, or none of ours. */
+    default: /* Ignore unknown kinds, which a newer version may send. */
         break;
     }
     station->world.frame_release(station->world.ctx, frame->handle); /* NOD-1 */
@@ -242,7 +238,7 @@ void station_take_client(struct station *station,
     struct wire_message message;
     station->now_ns = io_now_mono_ns(station->io);
     bool is_read = station_decode(station, frame, &message) && !wire_is_peer(message.kind) &&
-                   (int)message.kind % 2 == 0; /* Answers are odd. */
+                   (int)message.kind % 2 == 0; /* Responses have odd kinds. */
     struct request *request = NULL;
     if (is_read && message.kind >= WIRE_METADATA) {
         request = request_take(station, connection, frame, &message);
@@ -259,7 +255,6 @@ void station_take_client(struct station *station,
 
 /* -- Steps -- */
 
-/* Look at the residents that are awake. */
 static void residents_step(struct station *station)
 {
     ASSERT(station->shard);
@@ -292,7 +287,7 @@ void station_step(struct station *station)
     leading_step(station);
     membership_step(station);
     beats_step(station);
-    shard_members_step(station->shard); /* What was appended since goes out now. */
+    shard_members_step(station->shard); /* Replicate what this step appended. */
     shard_kick(station->shard);
 }
 
@@ -317,7 +312,7 @@ enum pyr_err station_health(const struct station *station, struct pyr_error *ret
     return shard_health(station->shard, reterr);
 }
 
-/* -- Life -- */
+/* -- Open and close -- */
 
 enum pyr_err station_open(struct io_loop *loop,
                           const struct station_options *options,
@@ -331,10 +326,10 @@ enum pyr_err station_open(struct io_loop *loop,
     struct io *io = io_loop_io(loop);
     struct shard_options shard = options->shard;
     shard.delete_grace_ns =
-        GRACE_NEVER_NS; /* The metadata say when it is over: see replica_manager.h. */
+        GRACE_NEVER_NS; /* The metadata ends the grace period; see replica_manager.h. */
     struct station *station = io_alloc(io, sizeof *station, _Alignof(struct station));
     if (!station) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "open a station");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");
     }
     station->node = options->node;
     station->world = options->world;
@@ -347,8 +342,9 @@ enum pyr_err station_open(struct io_loop *loop,
     station->scratch = io_alloc_raw(io, STATION_SCRATCH_BYTES, BLOCK_BYTES);
     station->rows = io_alloc_raw(io, STATION_ROWS_BYTES, BLOCK_BYTES);
     bool has_memory = leading_begin(station) && station->scratch && station->rows;
-    enum pyr_err err = has_memory ? shard_open(loop, &shard, &station->shard, ret_report, reterr)
-                                  : err_set(reterr, PYR_ERR_NO_MEMORY, "open a station");
+    enum pyr_err err = has_memory
+                           ? shard_open(loop, &shard, &station->shard, ret_report, reterr)
+                           : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");
     if (err == PYR_OK && station->index == 0) {
         err = office_open(station, reterr);
     }
@@ -374,7 +370,6 @@ bool station_is_quiet(const struct station *station)
     return station->is_stopping && station->resident_count == 0;
 }
 
-/* Free the requests that are kept for reuse. */
 static void requests_free(struct station *station)
 {
     while (station->free_requests) {

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/collect_stats - what a station says of itself: its replicas and neighbours, for the board.
- *
- * A row is filled from what lies at hand, since there may be thousands, several times a second.
+ * Collects a shard's replica and peer statistics. Uses only values that are cheap to read, because
+ * it runs several times a second for up to thousands of partitions.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -11,14 +10,17 @@
 #include "node/peer/heartbeat.h"
 #include "segment/log.h"
 
-ASSERT_STATIC(offsetof(struct wire_produce_answer, error) == 0, "as outcome");
-ASSERT_STATIC(offsetof(struct wire_fetch_answer, error) == 0, "as outcome");
-ASSERT_STATIC(offsetof(struct wire_find_offset_answer, error) == 0, "as outcome");
-ASSERT_STATIC(offsetof(struct wire_metadata_answer, error) == 0, "as outcome");
-ASSERT_STATIC(offsetof(struct wire_producer_id_answer, error) == 0, "as outcome");
-ASSERT_STATIC(offsetof(struct wire_log_answer, error) == 0, "as outcome");
-ASSERT_STATIC(offsetof(struct wire_topic_answer, error) == 0, "as outcome");
-ASSERT_STATIC(offsetof(struct wire_node_status_answer, error) == 0, "as outcome");
+ASSERT_STATIC(offsetof(struct wire_produce_answer, error) == 0, "error must be the first field");
+ASSERT_STATIC(offsetof(struct wire_fetch_answer, error) == 0, "error must be the first field");
+ASSERT_STATIC(offsetof(struct wire_find_offset_answer, error) == 0,
+              "error must be the first field");
+ASSERT_STATIC(offsetof(struct wire_metadata_answer, error) == 0, "error must be the first field");
+ASSERT_STATIC(offsetof(struct wire_producer_id_answer, error) == 0,
+              "error must be the first field");
+ASSERT_STATIC(offsetof(struct wire_log_answer, error) == 0, "error must be the first field");
+ASSERT_STATIC(offsetof(struct wire_topic_answer, error) == 0, "error must be the first field");
+ASSERT_STATIC(offsetof(struct wire_node_status_answer, error) == 0,
+              "error must be the first field");
 
 static enum board_role role_of(const struct replica *replica)
 {
@@ -37,7 +39,6 @@ static enum board_role role_of(const struct replica *replica)
     return replica->number == QUORUM_NO_MEMBER ? BOARD_ROLE_LEARNER : BOARD_ROLE_FOLLOWER;
 }
 
-/* Return for how long @neighbour was not heard. */
 static uint64_t silence_ns(const struct station *station, const struct neighbour *neighbour)
 {
     ASSERT(station->now_ns > 0);
@@ -46,7 +47,6 @@ static uint64_t silence_ns(const struct station *station, const struct neighbour
     return station->now_ns > heard_ns ? station->now_ns - heard_ns : 0;
 }
 
-/* Fill the followers of @row from what their leader @resident knows. */
 static void followers_fill(const struct resident *resident, struct board_partition *row)
 {
     struct station *station = resident->station;
@@ -71,7 +71,7 @@ static void followers_fill(const struct resident *resident, struct board_partiti
     }
 }
 
-/* Split "<topic>-<partition>" into @row. */
+/* Parse "<topic>-<partition>" into @row. */
 static void name_fill(const char *name, struct board_partition *row)
 {
     const char *dash = strrchr(name, '-');
@@ -112,7 +112,6 @@ static void resident_show(const struct resident *resident, struct board_partitio
     }
 }
 
-/* Bring the numbers of the journal up to date. */
 static void journal_show(const struct station *station)
 {
     struct shard_counters counters;
@@ -161,7 +160,6 @@ void station_show(const struct station *station, struct board_slot *slot)
     }
 }
 
-/* Return the group of requests that @kind belongs to. */
 static enum board_request group_of(enum wire_kind kind)
 {
     ASSERT(!wire_is_peer(kind));
@@ -185,7 +183,7 @@ void station_count(struct station *station,
                    const struct request *request,
                    const struct wire_message *answer)
 {
-    /* Every answer begins with its error. */
+    /* The error code is the first field of every response. */
     enum pyr_err err = answer->as.outcome.error;
     struct board_answer count = {.is_failed = err != PYR_OK,
                                  .latency_ns = io_now_mono_ns(station->io) - request->since_ns};

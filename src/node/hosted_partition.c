@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/hosted_partition - the replicas that live at a station: found by log id, looked at when they have
- * news.
+ * The replicas hosted on a shard, indexed by log id.
  *
- * A resident is a log of the shard, the member that decides for it, and what waits: letters and
- * appends for room, answers for their commit, fetches for records. Whatever happens to one wakes
- * it; the station's step looks at those that are awake, and at no other.
+ * A hosted partition combines a log, its replica, and the requests parked on it: appends waiting
+ * for cache space or commit, and fetches waiting for records. Any event marks the partition active,
+ * and each step polls only the active partitions.
  */
 #include <string.h>
 
@@ -15,15 +14,15 @@
 #include "node/reassignment.h"
 #include "node/service/group_host.h"
 
-/* Return the chain of @id: ids are random, but for the last four bytes, which number the partitions
- * of a topic. */
+/* Return the hash bucket of @id. Ids are random except for the last four bytes, which hold the
+ * partition number. */
 static uint32_t chain_of(const struct log_id *id)
 {
     ASSERT(id);
 
     uint32_t random = get_be32(id->value);
     uint32_t number = get_be32(id->value + LOG_ID_BYTES - sizeof number);
-    return (random + number) % RESIDENT_CHAINS; /* Those of a topic: one in each. */
+    return (random + number) % RESIDENT_CHAINS; /* A topic's partitions get distinct buckets. */
 }
 
 struct resident *resident_find(const struct station *station, const struct log_id *id)
@@ -49,16 +48,15 @@ void resident_wake(struct resident *resident)
     }
 }
 
-/* -- Resting -- */
+/* -- Timer wheel -- */
 
-/* Return the slot of who rests until @due_ns, which is looked at when all of that is over. */
+/* Return the timer slot for @due_ns, rounded up so that it never fires early. */
 static uint64_t slot_of(uint64_t due_ns)
 {
     ASSERT(due_ns > 0);
     return (due_ns / STATION_LOOK_NS) + 1;
 }
 
-/* Take @resident out of its slot, if it is in one. */
 static void rest_end(struct resident *resident)
 {
     struct station *station = resident->station;
@@ -82,7 +80,7 @@ void resident_rest(struct resident *resident, uint64_t due_ns)
     ASSERT(resident->member);
 
     if (resident->rest_ns != 0 && resident->rest_ns <= due_ns) {
-        return; /* It is looked at then, and rests again. */
+        return; /* The earlier timer fires first, and the caller then sets this one again. */
     }
     rest_end(resident);
     struct resident **first = &station->rests[slot % RESIDENT_SLOTS];
@@ -97,8 +95,7 @@ void resident_rest(struct resident *resident, uint64_t due_ns)
     station->rests_ns = look_ns < station->rests_ns ? look_ns : station->rests_ns;
 }
 
-/* Wake those in @slot of @station who have rested long enough; others are there for a later turn.
- */
+/* Wake the expired partitions in @slot. The others belong to a later rotation of the wheel. */
 static void slot_wake(struct station *station, uint64_t slot)
 {
     struct resident *resident = station->rests[slot % RESIDENT_SLOTS];
@@ -131,7 +128,7 @@ void residents_wake(struct station *station)
     station->rests_ns = slot < next + RESIDENT_SLOTS ? slot * STATION_LOOK_NS : UINT64_MAX;
 }
 
-/* -- Residents -- */
+/* -- Hosted partitions -- */
 
 int32_t resident_write_quorum(const struct resident *resident)
 {
@@ -141,7 +138,6 @@ int32_t resident_write_quorum(const struct resident *resident)
     return set->halves[set->half_count - 1].write_quorum;
 }
 
-/* Count the election in which @resident stands now, or that it has won. */
 static void election_count(struct resident *resident)
 {
     struct board_numbers *numbers = resident->station->numbers;
@@ -155,7 +151,6 @@ static void election_count(struct resident *resident)
     resident->role = role;
 }
 
-/* Tell people if other replicas have given back what this disk had lost, or could not. */
 static void mends_tell(struct resident *resident)
 {
     const struct member_counts *counts = member_counts(resident->member);
@@ -166,20 +161,20 @@ static void mends_tell(struct resident *resident)
         resident->station->numbers->mends += counts->mends - resident->mends;
         resident->mends = counts->mends;
         station_tell(resident->station, "log_mended",
-                     "log '%s': a part of it was damaged on this disk, and another replica gave it "
-                     "back; replace the disk if that happens again",
+                     "log '%s': corrupt data on this disk was repaired from another replica; "
+                     "replace the disk if this happens again",
                      name);
     }
     if (counts->mends_vain > resident->mends_vain) {
         resident->mends_vain = counts->mends_vain;
         station_tell(resident->station, "log_damaged",
-                     "log '%s': a part of it is damaged on this disk, and no other replica that "
-                     "answers has it whole, or the disk does not keep it; it is asked for again",
+                     "log '%s': cannot repair corrupt data on this disk: no reachable replica has "
+                     "an intact copy, or the disk lost the rewrite; retrying",
                      name);
     }
 }
 
-/* Tell people when a replica begins and ceases to wait for what it may have lost from memory. */
+/* Log when a replica starts or finishes recovering unsynced writes. */
 static void suspect_tell(struct resident *resident)
 {
     bool is_suspect = replica_is_suspect(member_replica(resident->member));
@@ -188,14 +183,14 @@ static void suspect_tell(struct resident *resident)
 
     if (is_suspect && !resident->is_suspect) {
         station_tell(resident->station, "replica_suspect",
-                     "log '%s' acknowledged from memory and was not stopped in order: it does not "
-                     "vote until it has what the others have",
+                     "log '%s' may have lost acknowledged, unsynced writes in an unclean shutdown; "
+                     "it will not vote until it has caught up",
                      name);
     } else if (!is_suspect && resident->is_suspect) {
-        station_tell(
-            resident->station, "replica_cleared",
-            "log '%s' votes again: it has all that the others have kept from before the crash",
-            name);
+        station_tell(resident->station, "replica_cleared",
+                     "log '%s' votes again: it has recovered all pre-crash records that the other "
+                     "replicas have",
+                     name);
     }
     resident->is_suspect = is_suspect;
 }
@@ -208,7 +203,8 @@ static bool is_metadata(const struct resident *resident)
     return office && office->log == resident;
 }
 
-/* Let all stations know if @resident, which has failed, was the metadata and stopped (NOD-6). */
+/* Flag the node's metadata as stale if the failed @resident is a halted metadata replica
+ * (NOD-6). */
 static void adrift_note(const struct resident *resident)
 {
     const struct station *station = resident->station;
@@ -219,14 +215,14 @@ static void adrift_note(const struct resident *resident)
     }
 }
 
-/* As member_options.changed: its role, its promise, or what is committed. */
+/* Handle a change of role, epoch or high watermark (member_options.changed). */
 static void resident_changed(void *ctx)
 {
     struct pyr_error error;
     struct resident *resident = ctx;
     ASSERT(resident->station);
 
-    if (resident->member) { /* Else it is being opened. */
+    if (resident->member) { /* NULL while the replica is being opened. */
         if (!resident->has_failed && member_health(resident->member, &error) != PYR_OK) {
             resident->has_failed = true;
             station_tell(resident->station, "replica_failed", "%s", error.message);
@@ -240,7 +236,6 @@ static void resident_changed(void *ctx)
     }
 }
 
-/* Give the log of @resident the member that decides for it. */
 static enum pyr_err resident_join(struct resident *resident,
                                   struct member_options options,
                                   struct pyr_error *reterr)
@@ -251,7 +246,6 @@ static enum pyr_err resident_join(struct resident *resident,
     return member_open(resident->partition, &options, &resident->member, reterr);
 }
 
-/* Put @resident, which is open, where letters and requests find it. */
 static void resident_list(struct resident *resident)
 {
     ASSERT(resident->member);
@@ -304,7 +298,7 @@ enum pyr_err resident_open(struct station *station,
     };
     struct resident *resident = io_alloc(station->io, sizeof *resident, _Alignof(struct resident));
     if (!resident) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "open replica of '%s'", name);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening replica of '%s'", name);
     }
     resident->station = station;
     resident->id = options->id;
@@ -343,7 +337,6 @@ fail_free:
     return err;
 }
 
-/* Take @resident out of the list of those that are awake. */
 static void resident_sleep(struct resident *resident)
 {
     ASSERT(resident->station);
@@ -422,7 +415,7 @@ enum pyr_err resident_append(struct resident *resident,
     }
     return ret_answer->verdict == MEMBER_APPENDED
                ? PYR_OK
-               : err_set(reterr, PYR_ERR_BUSY, "something else came between");
+               : err_set(reterr, PYR_ERR_BUSY, "append conflicted with a concurrent write; retry");
 }
 
 struct node_id resident_leader(const struct resident *resident)
@@ -439,7 +432,7 @@ struct node_id resident_leader(const struct resident *resident)
     return replica_peer(replica, replica->leader)->node;
 }
 
-/* Tell station 0 who leads @resident's log, if that is news. False: it has no room for it. */
+/* Report a leader change to shard 0. Return false if the message could not be posted. */
 static bool leader_tell(struct resident *resident)
 {
     ASSERT(resident->member);

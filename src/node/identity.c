@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * node/identity - reading and writing the file of a node; its bytes are drawn in identity.h.
- */
 #include "node/identity.h"
 
 #include <errno.h>
@@ -22,7 +19,7 @@ static const uint8_t magic[4] = {'P', 'N', 'O', 'D'};
 enum {
     IDENTITY_VERSION = 1,
     STATE_POSITION = 6,
-    COMPANY_POSITION = 7, /* 1 only where the seats do not say so. */
+    COMPANY_POSITION = 7, /* Set only if the voter count does not already imply peers. */
     INCARNATION_POSITION = 8,
     CLUSTER_POSITION = 16,
     PROPOSER_POSITION = CLUSTER_POSITION + CLUSTER_ID_BYTES,
@@ -33,7 +30,7 @@ enum {
     FILE_BYTES_MAX = HEAD_BYTES + (CLUSTER_SEATS_MAX * SEAT_BYTES) + CRC_BYTES,
 };
 
-/* Decode @file, whose checksum holds; false if its fields contradict each other. */
+/* Decode @file, whose checksum was verified. Return false if its fields are inconsistent. */
 static bool identity_decode(struct bytes file, struct identity *ret_identity)
 {
     ASSERT(file.count >= HEAD_BYTES + CRC_BYTES);
@@ -84,7 +81,7 @@ static size_t identity_encode(const struct identity *identity, uint8_t *ret_file
     return body + CRC_BYTES;
 }
 
-/* Without the file a node is blank, unless it has been one of a cluster's. */
+/* A missing identity file is an error if the directory has a metadata log. */
 static enum pyr_err blank_check(const struct folder *folder, struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
@@ -93,9 +90,10 @@ static enum pyr_err blank_check(const struct folder *folder, struct pyr_error *r
 
     folder_path(folder, OFFICE_LOG_NAME, path);
     if (io_stat(folder->io, path, &stat) == 0) {
-        return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s/%s' is missing, which says who this node is: it has been in a cluster",
-                       folder->path, FILE_NAME);
+        return err_set(
+            reterr, PYR_ERR_CORRUPT,
+            "node identity file '%s/%s' is missing, but this directory has been part of a cluster",
+            folder->path, FILE_NAME);
     }
     return PYR_OK;
 }
@@ -128,11 +126,12 @@ enum pyr_err identity_load(const struct folder *folder,
                     get_le32(data + count - CRC_BYTES) ==
                         checksum_crc32c(0, (struct bytes){data, count - CRC_BYTES});
     if (is_whole && get_le16(data + 4) > IDENTITY_VERSION) {
-        return err_set(reterr, PYR_ERR_VERSION, "'%s' was written by a newer program", path);
+        return err_set(reterr, PYR_ERR_VERSION, "'%s' was written by a newer version of pyralog",
+                       path);
     }
     if (!is_whole || !identity_decode((struct bytes){data, count}, ret_identity)) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s' is damaged: restore it from a copy of this folder", path);
+                       "'%s' is corrupt: restore it from a backup of this data directory", path);
     }
     return PYR_OK;
 }
@@ -180,8 +179,8 @@ enum pyr_err identity_check(const struct identity *identity,
         bool is_storage = storage_id_equal(&seat->storage, &self->storage);
         if (is_storage && !node_id_equal(seat->node, self->node)) {
             return err_set(reterr, PYR_ERR_FOREIGN,
-                           "node.data_dir: this is the folder of node %" PRId32
-                           ", and node.node_id is %" PRId32 ": give each node its own folder",
+                           "node.data_dir: this directory belongs to node %" PRId32
+                           ", but node.node_id is %" PRId32 ": give each node its own directory",
                            seat->node.value, self->node.value);
         }
     }

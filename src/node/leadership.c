@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/leadership - who should lead: on request, before a stop, and in the long run.
+ * Leadership transfer. Only a leader can start one, so each shard handles its own logs.
  *
- *      LEADER_MOVE       the node that the request names
- *      a stop            who has most of the log
- *      every second      the preferred leader, if it is alive and level (metadata/leader_balance.h), of a
- *                        log that was led here for a while: what an operator moves stays so long
- *
- * Only who leads can give that away, so each station looks after its own logs.
+ * A LEADER_MOVE request transfers to the named node, and a shutdown to the most caught-up voter.
+ * Every second, logs are also returned to their preferred leader if it is alive and caught up
+ * (metadata/leader_balance.h). That happens only after LED_NS of leadership, so a manual transfer
+ * lasts at least that long.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,7 +20,6 @@ enum { ROWS_MAX = 256 };
 #define REST_NS   UINT64_C(200000000)
 #define LED_NS    UINT64_C(30000000000)
 
-/* Return whether @resident is led from here. */
 static bool is_led(const struct resident *resident)
 {
     int32_t epoch = 0;
@@ -31,7 +28,7 @@ static bool is_led(const struct resident *resident)
     return member_leads(resident->member, &epoch);
 }
 
-/* Return the number of the voter @node of @resident's log, or QUORUM_NO_MEMBER. */
+/* Return the index of the voter @node, or QUORUM_NO_MEMBER. */
 static int32_t voter_find(const struct resident *resident, struct node_id node)
 {
     const struct quorum_set *set = &member_replica(resident->member)->set;
@@ -55,10 +52,10 @@ void leader_move(struct resident *resident, struct request *request, struct node
     int32_t number = voter_find(resident, to);
     enum pyr_err err = PYR_OK;
     if (!is_led(resident)) {
-        err = err_set(&error, PYR_ERR_NOT_LEADER, "log '%s' is not led from here",
+        err = err_set(&error, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
                       resident->partition->name);
     } else if (number == QUORUM_NO_MEMBER) {
-        err = err_set(&error, PYR_ERR_INVALID, "node %d has no vote in log '%s'", to.value,
+        err = err_set(&error, PYR_ERR_INVALID, "node %d is not a voter of log '%s'", to.value,
                       resident->partition->name);
     }
     if (err != PYR_OK || number < 0) {
@@ -70,8 +67,8 @@ void leader_move(struct resident *resident, struct request *request, struct node
     request_answer(station, request, &(struct wire_message){.kind = WIRE_LEADER_MOVE_ANSWER});
 }
 
-/* Return whether voter @number of @resident's log has given its copy away, for all that is known
- * here: it is to hold none, and keeps silent though it is asked. */
+/* Return whether voter @number has probably deleted its replica: it is not in the target set and
+ * does not respond. */
 static bool has_left(const struct resident *resident, int32_t number)
 {
     const struct replica *replica = member_replica(resident->member);
@@ -84,7 +81,7 @@ static bool has_left(const struct resident *resident, int32_t number)
     return has;
 }
 
-/* Return a bit for each voter of @resident's log whose node answers with that disk. */
+/* Return a bit mask of the voters whose node is alive and still has the same disk. */
 static uint32_t voters_alive(const struct resident *resident)
 {
     const struct quorum_set *set = &member_replica(resident->member)->set;
@@ -155,7 +152,7 @@ void resident_hand_over(struct resident *resident)
     }
 }
 
-/* Fill @ret_row if another node should lead the log of @resident, which leads it. */
+/* Fill @ret_row and return true if this node leads the log but is not its preferred leader. */
 static bool row_of(struct resident *resident, struct balance_row *ret_row)
 {
     const struct replica *replica = member_replica(resident->member);

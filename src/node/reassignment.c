@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * node/reassignment - wishes, and what becomes of them; drawn in reassignment.h.
- */
 #include "node/reassignment.h"
 
 #include <inttypes.h>
@@ -11,14 +8,14 @@
 #include "node/peer/heartbeat.h"
 
 enum {
-    CHANGES_MAX = 16,   /* Logs that change at once, of those that a station leads. */
-    LEAVE_TIMEOUTS = 8, /* From one hand-over that came to nothing to the next. */
+    CHANGES_MAX = 16,   /* Concurrent reassignments per shard. */
+    LEAVE_TIMEOUTS = 8, /* Election timeouts between leadership transfer attempts. */
 };
 
 #define LOOK_NS    UINT64_C(50000000)
 #define ARRIVED_NS UINT64_C(1000000000)
 
-/* -- Wishes -- */
+/* -- Targets -- */
 
 static void wish_forget(struct resident *resident)
 {
@@ -54,7 +51,6 @@ void membership_leave(struct resident *resident)
     }
 }
 
-/* Return whether this node is among those who should vote in the log of @resident. */
 static bool is_wanted_here(const struct resident *resident)
 {
     bool is_wanted = false;
@@ -66,8 +62,8 @@ static bool is_wanted_here(const struct resident *resident)
     return is_wanted;
 }
 
-/* The log of @resident has the members that it should. Tell the controller, now and then, until the
- * move that brought them is settled. */
+/* Report the finished reassignment to the controller periodically, until the metadata records
+ * it. */
 static void wish_fulfilled(struct resident *resident)
 {
     struct station *station = resident->station;
@@ -77,7 +73,7 @@ static void wish_fulfilled(struct resident *resident)
     ASSERT(resident->has_wish);
 
     if (is_led && is_first) {
-        station_tell(station, "members_changed", "log '%s' has the replicas that it should",
+        station_tell(station, "members_changed", "log '%s' has reached its target replica set",
                      resident->partition->name);
     }
     if (resident->move == 0) {
@@ -103,8 +99,8 @@ static void wish_fulfilled(struct resident *resident)
     }
 }
 
-/* Let somebody lead the log of @resident who is to stay, if it is led from here and this node is to
- * go. Return whether that is under way. */
+/* If this node leads but is being removed, transfer leadership to a target replica. Return whether
+ * a transfer started. */
 static bool lead_leave(struct resident *resident)
 {
     struct station *station = resident->station;
@@ -133,8 +129,8 @@ static bool lead_leave(struct resident *resident)
     return true;
 }
 
-/* Lead the log of @resident on, if it is led here. Return whether that takes from others: it has
- * taken a step, or somebody is sent the log. */
+/* Advance the reassignment if this node leads. Return whether it counts toward CHANGES_MAX: it made
+ * progress or is catching up a learner. */
 static bool wish_go_on(struct resident *resident)
 {
     struct station *station = resident->station;
@@ -150,7 +146,7 @@ static bool wish_go_on(struct resident *resident)
         return true;
     }
     enum pyr_err err = member_change(resident->member, &resident->wanted, -1, &error);
-    if (err == PYR_ERR_INVALID) { /* It would be no better the next time. */
+    if (err == PYR_ERR_INVALID) { /* Retrying would not help. */
         wish_forget(resident);
         station_tell(station, "members_refused", "%s", error.message);
     }
@@ -169,7 +165,7 @@ void membership_step(struct station *station)
     struct resident *meta = station->office ? station->office->log : NULL;
     int32_t epoch = 0;
     if (meta && !member_leads(meta->member, &epoch) && !MUTANT(wish_outlives_lead)) {
-        membership_leave(meta); /* Only who leads keeps that wish up to date. */
+        membership_leave(meta); /* Only the leader keeps this target up to date. */
     }
     int changes = 0;
     for (struct resident *one = station->all; one; one = one->all_next) {
@@ -197,7 +193,7 @@ void membership_office(struct office *office)
     for (uint32_t seat = 0; seat < self->seat_count; seat++) {
         struct cluster_node node;
         if (!cluster_meta_node(office->meta, self->seats[seat].node, &node)) {
-            return; /* It has not been heard yet. */
+            return; /* The node has not registered yet. */
         }
         members[node.is_leaving ? --last : first++] = (struct quorum_member){node.id, node.storage};
     }
@@ -208,7 +204,7 @@ void membership_office(struct office *office)
     membership_want(office->log, &wanted, 0);
 }
 
-/* -- Arrivals -- */
+/* -- Completion reports -- */
 
 void office_arrived(struct office *office, const struct log_id *log, uint32_t move)
 {
@@ -219,7 +215,8 @@ void office_arrived(struct office *office, const struct log_id *log, uint32_t mo
         return;
     }
     if (member_leads(office->log->member, &epoch)) {
-        bool has_room = office->arrival_count < OFFICE_ARRIVALS_MAX; /* Else it is told again. */
+        /* If full, the leader will report again. */
+        bool has_room = office->arrival_count < OFFICE_ARRIVALS_MAX;
         if (has_room) {
             office->arrivals[office->arrival_count++] = (struct cluster_arrival){*log, move};
             office->chores_ns = 0;

@@ -1,45 +1,39 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/reassignment - who should hold a log, told to whoever leads it, until it is so.
+ * Moves a partition to the target replica set that the metadata assigns to it.
  *
- *      __meta: partition 5 of orders: nodes 1, 2, 3 on its new disk
- *          --> every node that holds it: HOLD, with that as a wish
- *          --> the one that leads it: member_change, again and again
+ * Every replica receives the target, so the reassignment survives leader changes. The leader calls
+ * member_change until the configuration matches. If the partition moved to other nodes, the leader
+ * then reports completion to the controller until the metadata records it
+ * (metadata/reassignment.h). A leader that is being removed transfers leadership first.
  *
- * All replicas get the wish, so it does not matter which of them leads next. A wish is forgotten
- * when the log has it, and replaced by a newer one. If it came with a move to other nodes, it stays
- * until the metadata say that the move is settled: meanwhile who leads tells the controller that
- * the log has arrived (metadata/reassignment.h). Who is to leave hands the lead over first. It is only told
- * once the node knows all that is decided (controller/metadata_manager.c): a node that starts folds old decisions first,
- * and must not lead a log back to members that it had last year. For safety none of this matters,
- * see partition/replica/replica.h.
+ * Targets are delivered only once the node's metadata is current (controller/metadata_manager.c),
+ * so that replaying old records cannot revert a partition to an old replica set. Safety does not
+ * depend on any of this; see partition/replica/replica.h.
  *
- * Few logs change at once, so that a node that comes with an empty disk is not sent everything at
- * the same time, while others wait for what is appended. Those that wait for a node that does not
- * answer are not counted, and the metadata log always goes on: from it a new disk's node learns
- * what it is to hold.
+ * Only a few partitions are reassigned at a time, so that a node with an empty disk does not starve
+ * live traffic. Partitions waiting for an unreachable node do not count toward the limit. Neither
+ * does the metadata log, from which a new node learns its assignments. The leader of the metadata
+ * log computes that log's target itself, from the configured nodes and their current disks.
  *
- * The metadata log is held by the nodes of the configuration, down to the disk that each has now:
- * its leader works that out by itself.
- *
- * Threads: the station's owner.
+ * Threads: the shard's thread only.
  */
 #ifndef NODE_REASSIGNMENT_H
 #define NODE_REASSIGNMENT_H
 
 #include "node/controller/metadata_manager.h"
 
-/** Have the log of @resident get the members @wanted, if it has others. @move: the number of the
- * move that brings them, if it is not settled; else 0. */
+/** Set the target replica set to @wanted. @move is the number of the unfinished reassignment, or
+ * 0. */
 void membership_want(struct resident *resident, const struct quorum_config *wanted, uint32_t move);
 
-/** Note that @resident is closed. */
+/** Cancel the pending reassignment of @resident, if any. */
 void membership_leave(struct resident *resident);
 
-/** Go on with logs that are led here and have a wish. */
+/** Advance the pending reassignments of the logs that this shard leads. */
 void membership_step(struct station *station);
 
-/** Look at what the metadata log should have, where it is led from here. */
+/** Update the target replica set of the metadata log, if this node leads it. */
 void membership_office(struct office *office);
 
 #endif /* NODE_REASSIGNMENT_H */

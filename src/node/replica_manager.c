@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * node/replica_manager - which replicas live at a station; the ways are drawn in replica_manager.h.
- */
 #include "node/replica_manager.h"
 
 #include <string.h>
@@ -11,14 +8,13 @@
 #include "partition/cleanup/trash.h"
 
 enum {
-    NOTES_PER_STEP = 8, /* Looked at. */
-    MAKINGS_MAX = 2,    /* Logs that are made at once: other jobs want the pool, too. */
+    NOTES_PER_STEP = 8,
+    MAKINGS_MAX = 2, /* Concurrent log creations; other jobs need the pool too. */
     END_TURNS_MAX = 100000,
-    STRAY_TURNS = 4, /* In one look of so many a log that is led is asked about. */
+    STRAY_TURNS = 4, /* A log with a leader is checked once in this many rounds. */
 };
 
-/* After so long in one step the rest of the notes waits: a log is read when it is opened, and beats
- * have to go out. */
+/* Time budget per step. Opening a log reads from disk and must not delay heartbeats. */
 #define NOTES_NS UINT64_C(5000000)
 
 #define RETRY_NS       UINT64_C(5000000000)
@@ -26,9 +22,10 @@ enum {
 #define STRAYS_NS      UINT64_C(10000000000)
 #define STRAYS_WAIT_NS UINT64_C(100000000)
 
-/* -- Notes -- */
+/* -- Starting and stopping replicas -- */
 
-/* Make way for the log of @note: no other one has its name, and if it was deleted it is back. */
+/* Delete any other log that has the name in @note, and restore the requested log from the trash if
+ * it is there. */
 static enum pyr_err name_clear(struct station *station,
                                const struct station_note *note,
                                struct pyr_error *reterr)
@@ -39,10 +36,11 @@ static enum pyr_err name_clear(struct station *station,
     if (partition && log_id_equal(&partition->id, &note->log)) {
         return PYR_OK;
     }
-    if (partition) { /* Of a topic that was deleted, which this node may not have heard. */
+    if (partition) { /* Left over from a deleted topic. */
         struct resident *resident = resident_find(station, &partition->id);
         if (resident && resident_close(resident) != PYR_OK) {
-            return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being read", note->name);
+            return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress",
+                           note->name);
         }
         enum pyr_err err = shard_partition_delete(station->shard, note->name, reterr);
         if (err != PYR_OK) {
@@ -53,7 +51,6 @@ static enum pyr_err name_clear(struct station *station,
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
 
-/* End the making of the log of @note, which is done. */
 static enum pyr_err making_end(struct station *station,
                                struct station_note *note,
                                struct pyr_error *reterr)
@@ -66,7 +63,7 @@ static enum pyr_err making_end(struct station *station,
     return shard_making_end(making, reterr);
 }
 
-/* See that the shard has the log of @note. PYR_ERR_BUSY: it is being made, or waits for that. */
+/* Ensure that the log exists. Returns PYR_ERR_BUSY while its creation is queued or running. */
 static enum pyr_err log_provide(struct station *station,
                                 struct station_note *note,
                                 struct pyr_error *reterr)
@@ -78,7 +75,7 @@ static enum pyr_err log_provide(struct station *station,
     }
     bool is_there = shard_partition_find(station->shard, note->name) != NULL;
     if (note->making || (!is_there && station->makings == MAKINGS_MAX)) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being made", note->name);
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being created", note->name);
     }
     enum pyr_err err = name_clear(station, note, reterr);
     if (err != PYR_OK || shard_partition_find(station->shard, note->name)) {
@@ -86,12 +83,11 @@ static enum pyr_err log_provide(struct station *station,
     }
     err = shard_making_begin(station->shard, note->name, &note->options, &note->making, reterr);
     station->makings += err == PYR_OK;
-    return err != PYR_OK
-               ? err
-               : err_set(reterr, PYR_ERR_BUSY, "log '%s' has begun to be made", note->name);
+    return err != PYR_OK ? err
+                         : err_set(reterr, PYR_ERR_BUSY, "started creating log '%s'", note->name);
 }
 
-/* End the stay of @partition, of the log of @note, which is over: a later one has begun. */
+/* Delete @partition, which belongs to an earlier assignment than @note. */
 static enum pyr_err stay_end(struct station *station,
                              const struct station_note *note,
                              const struct partition *partition,
@@ -104,7 +100,7 @@ static enum pyr_err stay_end(struct station *station,
 
     memcpy(name, partition->name, sizeof name);
     if (resident && resident_close(resident) != PYR_OK) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being read", name);
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", name);
     }
     enum pyr_err err = shard_partition_delete(station->shard, name, reterr);
     if (err == PYR_OK) {
@@ -113,8 +109,8 @@ static enum pyr_err stay_end(struct station *station,
     return err;
 }
 
-/* Return whether a former copy of the log @id is still being removed: what the journal says of it
- * would be taken for the new one's. */
+/* Return whether an earlier replica of log @id is still being removed. Its WAL entries would be
+ * mistaken for the new replica's. */
 static bool is_clearing(const struct station *station, const struct log_id *id)
 {
     const struct deleted *deleted = shard_deleted_first(station->shard);
@@ -126,8 +122,8 @@ static bool is_clearing(const struct station *station, const struct log_id *id)
     return deleted != NULL;
 }
 
-/* See that what lies here of the log of @note, if anything does, is of the stay that it is about.
- * False in *@ret_is_due: the note is overtaken, or came too early. */
+/* Remove any local replica from an earlier assignment. Sets *@ret_is_due to false if @note is
+ * outdated or premature. */
 static enum pyr_err stay_prepare(struct station *station,
                                  const struct station_note *note,
                                  bool *ret_is_due,
@@ -147,7 +143,8 @@ static enum pyr_err stay_prepare(struct station *station,
     }
     if (is_there && partition->stay < note->options.stay) {
         enum pyr_err err = stay_end(station, note, partition, reterr);
-        return err == PYR_OK ? err_set(reterr, PYR_ERR_BUSY, "log '%s' is removed", note->name)
+        return err == PYR_OK ? err_set(reterr, PYR_ERR_BUSY,
+                                       "removing the previous replica of log '%s'", note->name)
                              : err;
     }
     return is_clearing(station, &note->log)
@@ -170,7 +167,8 @@ static enum pyr_err note_hold(struct station *station,
     err = resident ? PYR_OK : log_provide(station, note, reterr);
     const struct partition *partition = shard_partition_find(station->shard, note->name);
     if (err == PYR_OK && !resident && partition->stay != note->options.stay) {
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s' is back from another stay", note->name);
+        err = err_set(reterr, PYR_ERR_BUSY, "log '%s' was restored from a different assignment",
+                      note->name);
     }
     if (resident) {
         partition_adjust(resident->partition, &note->options);
@@ -196,18 +194,19 @@ static enum pyr_err note_leave(struct station *station,
     const struct partition *partition = shard_partition_find(station->shard, note->name);
     bool is_there = partition && log_id_equal(&partition->id, &note->log);
     if (note->has_moved && is_there && partition->stay > note->options.stay) {
-        return PYR_OK; /* It came back since. */
+        return PYR_OK; /* The partition has been assigned here again since. */
     }
     struct resident *resident = resident_find(station, &note->log);
     if (resident && resident_close(resident) != PYR_OK) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being read", note->name);
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", note->name);
     }
     enum pyr_err err = PYR_OK;
     if (is_there) {
         err = shard_partition_delete(station->shard, note->name, reterr);
     }
     if (err == PYR_OK && is_there && note->has_moved) {
-        station_tell(station, "replica_left", "log '%s' is held by other nodes: its copy here goes",
+        station_tell(station, "replica_left",
+                     "log '%s' was reassigned to other nodes; deleting the local replica",
                      note->name);
     }
     if (err == PYR_OK && note->is_gone) {
@@ -217,8 +216,7 @@ static enum pyr_err note_leave(struct station *station,
     return err;
 }
 
-/* Return whether a note about the log of @note, or about another one of its name, waits before it,
- * from @first on. */
+/* Return whether an operation on the same log id or name is queued between @first and @note. */
 static bool note_is_behind(const struct station_note *first, const struct station_note *note)
 {
     ASSERT(first);
@@ -232,8 +230,8 @@ static bool note_is_behind(const struct station_note *first, const struct statio
     return false;
 }
 
-/* Carry out @note, if it is its turn. PYR_ERR_BUSY: it stays. So it does where the disk is full, or
- * cannot be read: a replica that is given up then would be missing until the next start. */
+/* Run @note unless an earlier operation blocks it. PYR_ERR_BUSY keeps it queued. Disk and memory
+ * errors are retried too, or the replica would be missing until the next restart. */
 static enum pyr_err note_try(struct station *station, struct station_note *note)
 {
     struct pyr_error error = {0};
@@ -255,7 +253,6 @@ static enum pyr_err note_try(struct station *station, struct station_note *note)
     return err;
 }
 
-/* Carry out the notes that can be. */
 static void notes_step(struct station *station)
 {
     ASSERT(!station->is_stopping);
@@ -281,9 +278,8 @@ static void notes_step(struct station *station)
     }
 }
 
-/* Return whether to ask about @partition in this look: if its topic may be gone for all that is
- * known here, and else when it is its turn. That goes by its id, since its place among the others
- * changes from look to look. */
+/* Return whether to check @partition in this round. Unhosted and leaderless logs are always
+ * checked. The others rotate by id, because their list position changes. */
 static bool is_stray(const struct station *station, const struct partition *partition)
 {
     ASSERT(partition->name[0] != 0);
@@ -294,7 +290,8 @@ static bool is_stray(const struct station *station, const struct partition *part
            (id[0] + id[LOG_ID_BYTES - 1] + station->stray_turn) % STRAY_TURNS == 0;
 }
 
-/* Ask station 0 whether the topic of the log @id, called @name, is gone. False: it has no room. */
+/* Ask shard 0 whether log @id still belongs here. Return false if the message could not be
+ * posted. */
 static bool stray_ask(struct station *station, const struct log_id *id, const char *name)
 {
     struct station_note *note = io_alloc(station->io, sizeof *note, _Alignof(struct station_note));
@@ -316,8 +313,7 @@ static bool stray_ask(struct station *station, const struct log_id *id, const ch
     return true;
 }
 
-/* Ask about logs whose topics may be gone, if it is time to: strays, and some of the others. Where
- * station 0 has no room, the next look goes on. */
+/* Run the periodic stray log check. If shard 0's mailbox fills up, resume from there shortly. */
 static void strays_step(struct station *station)
 {
     uint32_t index = 0;
@@ -389,7 +385,7 @@ void holding_stop(struct station *station)
     }
 }
 
-/* Return whether @resident is led from here and another could do so: it is worth waiting for. */
+/* Return whether this node still leads @resident and another voter could take over. */
 static bool is_handing_over(const struct resident *resident)
 {
     int32_t epoch = 0;
@@ -399,8 +395,8 @@ static bool is_handing_over(const struct resident *resident)
            member_replica(resident->member)->set.member_count > 1;
 }
 
-/* Close the replicas that others lead by now, or all, if they are not waited for any more. Return
- * whether some have to be closed in a later step, since they are being read. */
+/* Close the replicas that this node no longer leads, or all if @is_late. Return whether reads in
+ * progress kept any open. */
 static bool residents_close(struct station *station, bool is_late)
 {
     bool has_busy = false;
@@ -429,8 +425,7 @@ void holding_step(struct station *station)
     strays_step(station);
 }
 
-/* Wait until nothing of the log of @note is being made. What was made is found at the next start.
- */
+/* Wait for the log creation of @note to finish. The next startup finds the new log. */
 static void making_await(struct station *station, struct station_note *note)
 {
     ASSERT(station->shard);
@@ -440,7 +435,7 @@ static void making_await(struct station *station, struct station_note *note)
         (void)io_loop_dispatch(station->loop);
     }
     if (note->making) {
-        (void)making_end(station, note, NULL); /* The station ends: whatever it is, it is over. */
+        (void)making_end(station, note, NULL); /* Errors do not matter during shutdown. */
     }
 }
 

@@ -1,24 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/replica_manager - which replicas live at a station: opened and closed as station 0 tells.
+ * Opens, closes and deletes the replicas of a shard as instructed by shard 0.
  *
- *      HOLD   a log of that name but another id is deleted; a deleted one with this id restored;
- *             then it is opened; or first made, on the pool, since that waits for the disk, and
- *             beats have to go out meanwhile
- *      LEAVE  closed, and deleted: its folder is kept until the topic is gone by the metadata, and
- *             not by a clock of this node: as long as a topic can be restored its replicas must be
- *             there, however long nobody could decide
+ * NOTE_HOLD deletes any log with the same name but another id, restores a deleted log with this id,
+ * and opens it. A missing log is created on the thread pool, so that disk waits do not delay
+ * heartbeats.
  *
- * A node that was down while a topic was deleted, and until its grace was over, is told nothing of
- * it: the partitions have no facts any more. So each station asks station 0 now and then whether
- * the topics of its logs are gone: of deleted ones, and those that it does not hold or that nobody
- * leads, each time.
+ * NOTE_LEAVE closes the log and moves it to the trash. It stays there until the metadata says that
+ * the topic is purged, regardless of the local clock, so a restorable topic always has its
+ * replicas.
  *
- * What cannot be done yet, since the log is being read or its journal is busy, is tried again in
- * the next step, in the order of the notes for each log.
+ * A node that was down during a topic's whole grace period never sees the deletion. Each shard
+ * therefore periodically asks shard 0 whether its logs still exist. Deleted, unhosted and
+ * leaderless logs are checked every round.
  *
- * Stopping: what is led here is handed over first, and closed when another leads, or when that
- * takes too long.
+ * Operations that cannot run yet are retried in the next step, in order for each log. At shutdown,
+ * a replica that leads is closed once another node has taken over, or after a timeout.
  */
 #ifndef NODE_REPLICA_MANAGER_H
 #define NODE_REPLICA_MANAGER_H
@@ -26,13 +23,13 @@
 #include "node/internal.h"
 #include "node/shard_msg.h"
 
-/** Carry out notes that wait, some of them; close replicas while the station stops. */
+/** Run some queued operations or, during shutdown, close replicas. */
 void holding_step(struct station *station);
 
-/** Begin to hand over all that is led here. */
+/** Start transferring all leaderships of this shard. */
 void holding_stop(struct station *station);
 
-/** Close what is still open, whatever waits, and drop the notes. Blocks. */
+/** Close all remaining replicas and drop the queued operations. Blocks. */
 void holding_end(struct station *station);
 
 #endif /* NODE_REPLICA_MANAGER_H */

@@ -1,14 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/shard_msg - what the stations of one node tell each other.
+ * Messages between the shards of one node.
  *
- *      station 0 --- HOLD, LEAVE ---> the station that the log's name maps to
- *      any       --- LEADS ---------> station 0, for its catalogue
- *      any       --- STRAY ---------> station 0, which may answer LEAVE
- *      any       --- ARRIVED -------> station 0, which tells the controller
- *
- * Threads: written by one station, read by another after it came through a mailbox.
- * Memory: of io_alloc; the taker frees it.
+ * Shard 0 sends NOTE_HOLD and NOTE_LEAVE to the shard that a log's name hashes to. Any shard sends
+ * the other kinds to shard 0. Messages are allocated with io_alloc, passed through a mailbox, and
+ * freed by the receiver.
  */
 #ifndef NODE_SHARD_MSG_H
 #define NODE_SHARD_MSG_H
@@ -16,33 +12,33 @@
 #include "node/broker_shard.h"
 
 enum note_kind {
-    NOTE_HOLD,    /* Have a replica of this log. */
-    NOTE_LEAVE,   /* Have none: its topic was deleted, or it went to other nodes. */
-    NOTE_LEADS,   /* This is who leads it, as far as is known here. */
-    NOTE_STRAY,   /* It lies here: is its topic gone, or another node's? */
-    NOTE_ARRIVED, /* It has the members that it got in its last move. */
+    NOTE_HOLD,    /* Host a replica of this log. */
+    NOTE_LEAVE,   /* Delete the replica: its topic was deleted or it was reassigned. */
+    NOTE_LEADS,   /* Reports the log's current leader. */
+    NOTE_STRAY,   /* Asks whether a local log was deleted or reassigned. */
+    NOTE_ARRIVED, /* Reports that the log's reassignment is complete. */
 };
 
 struct station_note {
     enum note_kind kind;
-    struct station_note *next; /* While it waits. */
-    uint64_t retry_ns;         /* HOLD, LEAVE: there was no room for it: not again before. */
+    struct station_note *next; /* Queue link. */
+    uint64_t retry_ns;         /* Start, stop: earliest retry after a failure. */
     struct log_id log;
-    uint32_t from;                 /* STRAY: the station that asks, */
-    bool is_gone;                  /* LEAVE: and nobody will restore it. */
-    bool has_moved;                /* LEAVE: to other nodes; stays up to options.stay are over. */
-    uint32_t move;                 /* HOLD: the last one's number, if it is not settled; ARRIVED. */
-    char name[LOG_NAME_BYTES_MAX]; /* HOLD, LEAVE, STRAY. */
+    uint32_t from;  /* Stray check: the sending shard. */
+    bool is_gone;   /* Stop: the log can no longer be restored. */
+    bool has_moved; /* Stop: reassigned; applies to assignments up to the one in options. */
+    uint32_t move;  /* Number of the unfinished reassignment, if any. */
+    char name[LOG_NAME_BYTES_MAX]; /* Set for start, stop and stray check. */
 
-    /* HOLD. */
+    /* Used only when starting a replica. */
     struct partition_options options;
-    struct quorum_config config; /* The first one; the log may have a newer. */
-    struct quorum_config wanted; /* Who should hold it, */
-    bool has_wish;               /* if others did at first. */
-    bool is_current;             /* Not of the past: it may be made if it is not there. */
-    struct opening *making;      /* Its log, under way; else NULL. */
+    struct quorum_config config; /* Initial configuration; the log may hold a newer one. */
+    struct quorum_config wanted; /* Target replica set. */
+    bool has_wish;               /* The target differs from the initial configuration. */
+    bool is_current;             /* Based on current metadata, so a missing log may be created. */
+    struct opening *making;      /* Log creation in progress, or NULL. */
 
-    /* LEADS. */
+    /* Used only in leader reports. */
     int32_t epoch;
     struct node_id leader;
 };

@@ -1,23 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/delete - a log is deleted, and comes back.
+ * Deletes and restores logs. In both cases a durable directory rename is the commit point.
  *
- *      delete:   settle (all it may have in synced segments, nobody at its files)
- *                -> deleted.state -> rename, sync: this is the moment -> out of the shard
- *      restore:  deleted.state -> rename, sync: this is the moment -> opened as a start would
+ *   delete:   flush and sync -> write deleted.state -> rename -> remove from the shard
+ *   restore:  read deleted.state -> rename -> open the log as at startup
  *
- * A crash before the rename leaves a log with one file too many, which is passed over; a crash
- * after it leaves a deleted folder, and what checkpoint and journal say of the log id in its name
- * is passed over (trash.h). A crash after the rename of a restore leaves a folder that no
- * checkpoint names, with its state in it: partition/recovery/orphans.c takes it at its word. So the state stays in a
- * restored log's folder until a checkpoint has a row of it.
+ * A crash before a delete's rename leaves an extra file, which is ignored. After the rename,
+ * recovery ignores checkpoint and WAL entries for the log id in the directory name (trash.h). A
+ * crash after a restore's rename leaves a directory that no checkpoint lists, which orphans.c opens
+ * from its deleted.state. That file is therefore kept until a checkpoint includes the log.
  *
- * What a replicated log has not committed stands in no segment (PAR-9), and nobody may ever say
- * what becomes of it: it goes into deleted.state, since this replica's word that it has it may be
- * what others have committed it by.
+ * Uncommitted batches of a replicated log are in no segment (PAR-9). They are saved in
+ * deleted.state, because other replicas may have committed them based on this replica's
+ * acknowledgement.
  *
- * Who has the log open keeps the partition, which is out of the shard's list: its calls are
- * refused, and it is freed when it is let go.
+ * An open handle keeps the partition allocated: calls on it fail, and releasing it frees it.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -32,7 +29,7 @@
 
 /* -- Delete -- */
 
-/* Bring @partition nearer to rest. PYR_ERR_BUSY until it is there. */
+/* Start flushing @partition. Return PYR_ERR_BUSY until it is synced and has no I/O in flight. */
 static enum pyr_err delete_settle(struct partition *partition, struct pyr_error *reterr)
 {
     ASSERT(partition->is_deleting);
@@ -63,10 +60,12 @@ static enum pyr_err delete_settle(struct partition *partition, struct pyr_error 
         shard_sync_begin(shard);
         shard_checkpoint_request(shard);
     }
-    return is_busy ? err_set(reterr, PYR_ERR_BUSY, "log '%s' is at work", partition->name) : PYR_OK;
+    return is_busy ? err_set(reterr, PYR_ERR_BUSY, "log '%s' has I/O in progress; retry",
+                             partition->name)
+                   : PYR_OK;
 }
 
-/* Rename @from to @to, on stable storage. */
+/* Rename @from to @to durably. */
 static enum pyr_err rename_log(struct shard *shard,
                                const char *from,
                                const char *to,
@@ -87,15 +86,16 @@ static enum pyr_err rename_log(struct shard *shard,
     if (error == 0) {
         return PYR_OK;
     }
-    /* Nobody knows what is on the disk now: as with any sync that failed, nothing goes on. */
-    enum pyr_err err = err_set_errno(reterr, error, "sync folder '%s'", shard->folder->path);
+    /* The state on disk is now unknown, so the shard fails, as after any failed fsync. */
+    enum pyr_err err = err_set_errno(reterr, error, "sync directory '%s'", shard->folder->path);
     struct pyr_error reason = {.code = err};
-    (void)snprintf(reason.message, sizeof reason.message, "sync folder '%s'", shard->folder->path);
+    (void)snprintf(reason.message, sizeof reason.message, "sync directory '%s'",
+                   shard->folder->path);
     shard_fail(shard, &reason);
     return err;
 }
 
-/* Take @partition out of the shard. Whoever has it open keeps it. */
+/* Remove @partition from the shard. An open handle keeps it allocated. */
 static void delete_unlink(struct shard *shard, struct partition *partition)
 {
     ASSERT(!partition->is_dirty);
@@ -140,7 +140,7 @@ static enum pyr_err delete_now(struct partition *partition, struct pyr_error *re
     if (!deleted) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "delete log '%s'", partition->name);
     }
-    ASSERT(deleted->stay == 0); /* It is a new row. */
+    ASSERT(deleted->stay == 0); /* The entry is new. */
     deleted->stay = partition->stay;
     err = rename_log(shard, partition->name, name, reterr);
     if (err != PYR_OK) {
@@ -148,7 +148,7 @@ static enum pyr_err delete_now(struct partition *partition, struct pyr_error *re
         return err;
     }
     delete_unlink(shard, partition); /* DEL-1 */
-    shard_checkpoint_request(shard); /* DEL-2: so that journal and checkpoint forget it. */
+    shard_checkpoint_request(shard); /* DEL-2: drops the log from the WAL and the checkpoint. */
     return PYR_OK;
 }
 
@@ -161,8 +161,8 @@ enum pyr_err shard_partition_delete(struct shard *shard, const char *name, struc
     if (!partition) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no log '%s'", name);
     }
-    if (partition->member) { /* It may commit more at any moment. */
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s' has a replica at work", name);
+    if (partition->member) { /* A running replica may commit more at any moment. */
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' has a running replica; stop it first", name);
     }
     partition->is_deleting = true;
     enum pyr_err err = delete_settle(partition, reterr);
@@ -170,7 +170,7 @@ enum pyr_err shard_partition_delete(struct shard *shard, const char *name, struc
         err = delete_now(partition, reterr);
     }
     if (err != PYR_OK && err != PYR_ERR_BUSY) {
-        /* What was written into the folder of a log that stays goes with the next checkpoint. */
+        /* The log stays, so the next checkpoint removes its deleted.state. */
         partition->has_state_file = true;
         partition->is_deleting = false;
         err_wrap(reterr, "delete log '%s'", name);
@@ -180,7 +180,7 @@ enum pyr_err shard_partition_delete(struct shard *shard, const char *name, struc
 
 /* -- Restore -- */
 
-/* Find the deleted log @name; with @id, if that is given, else the only one. */
+/* Find the deleted log @name with @id. If @id is NULL, the name must be unambiguous. */
 static enum pyr_err restore_find(struct shard *shard,
                                  const char *name,
                                  const struct log_id *id,
@@ -199,19 +199,19 @@ static enum pyr_err restore_find(struct shard *shard,
     }
     if (count == 0 || found->is_clearing || found->is_expired) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no deleted log '%s'%s", name,
-                       count > 0 ? " any more: its grace is over" : "");
+                       count > 0 ? " any more: its grace period has expired" : "");
     }
     if (count > 1) {
         return err_set(reterr, PYR_ERR_CONDITION,
-                       "%u deleted logs were called '%s': say which by its log id", count, name);
+                       "%u deleted logs are named '%s': specify the log id", count, name);
     }
     *ret_deleted = found;
     return PYR_OK;
 }
 
-/* Return whether the cache takes what the log of @state had not committed; else see that it will.
- * Where nothing more can be written it becomes larger: to wait for a quorum might be to wait for a
- * replica that waits likewise. */
+/* Return whether the cache has space for the uncommitted batches in @state; if not, request a
+ * flush. If nothing can be flushed, the cache grows instead: waiting for a quorum could deadlock
+ * with a replica that is also waiting. */
 static bool restore_has_room(struct shard *shard, const struct log_state *state)
 {
     ASSERT(shard->cache.bytes_unwritten <= shard->cache.bytes);
@@ -225,7 +225,7 @@ static bool restore_has_room(struct shard *shard, const struct log_state *state)
     return false;
 }
 
-/* Give the folder of @deleted its name back, and open it as @state says. */
+/* Rename the directory of @deleted back and open the log from @state. */
 static enum pyr_err restore_now(struct shard *shard,
                                 const struct deleted *deleted,
                                 const struct log_state *state,
@@ -245,7 +245,7 @@ static enum pyr_err restore_now(struct shard *shard,
     err = opening_add(shard, state, &report, &partition, reterr);
     recovery_settle_cache(shard);
     if (err != PYR_OK) {
-        /* Left there, it would keep the next start from opening the store. */
+        /* Left in place, the directory would make the next startup fail. */
         enum pyr_err back = rename_log(shard, deleted->name, name, NULL);
         return back == PYR_OK ? err : back;
     }
@@ -274,10 +274,10 @@ enum pyr_err shard_partition_restore(struct shard *shard,
     struct io_stat stat;
     folder_path(shard->folder, name, path);
     if (logs_named(shard, name) || io_stat(shard->io, path, &stat) != ENOENT) {
-        return err_set(reterr, PYR_ERR_EXISTS, "the name of log '%s' has been taken again", name);
+        return err_set(reterr, PYR_ERR_EXISTS, "another log named '%s' already exists", name);
     }
     if (shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
-        return err_set(reterr, PYR_ERR_BUSY, "a checkpoint is being made");
+        return err_set(reterr, PYR_ERR_BUSY, "a checkpoint is in progress; retry");
     }
     char folder[DELETED_NAME_BYTES_MAX];
     struct bytes_mut body = {NULL, 0};
@@ -289,9 +289,10 @@ enum pyr_err shard_partition_restore(struct shard *shard,
         err = deleted_state_get(shard->io, path, &deleted->id, &body, &state, reterr);
     }
     if (err == PYR_OK) {
-        err = restore_has_room(shard, &state)
-                  ? restore_now(shard, deleted, &state, reterr)
-                  : err_set(reterr, PYR_ERR_BUSY, "the cache is full of what is to be written");
+        err =
+            restore_has_room(shard, &state)
+                ? restore_now(shard, deleted, &state, reterr)
+                : err_set(reterr, PYR_ERR_BUSY, "the write cache is full of unflushed data; retry");
     }
     io_free(shard->io, body.data);
     if (err != PYR_OK) {

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Opens a shard, runs its step function, and closes it.
- */
 #include "partition/lifecycle.h"
 
 #include <stdio.h>
@@ -33,7 +30,7 @@ static void shard_free(struct shard *shard)
         logs_remove(shard, partition);
         logs_close(shard, partition);
     }
-    io_timer_stop(shard->loop, &shard->flush_timer); /* A replay that ended badly began it. */
+    io_timer_stop(shard->loop, &shard->flush_timer); /* A failed replay may have started it. */
     wal_destroy(shard->wal);
     warm_end(&shard->warm);
     cache_deinit(&shard->cache);
@@ -134,7 +131,7 @@ enum pyr_err shard_open(struct io_loop *loop,
 
     struct shard_report report = {.was_clean = true};
     enum pyr_err err = PYR_OK;
-    /* Two MiB, of which few are ever touched. */
+    /* This is 2 MiB, but little of it is ever touched. */
     shard->pending = io_alloc_raw(io, SHARD_PENDING_MAX * sizeof *shard->pending,
                                   _Alignof(struct partition_pending));
     if (!shard->pending) {
@@ -189,21 +186,21 @@ void shard_step(struct shard *shard)
 
 /* -- Saving and closing -- */
 
-/* Let the loop turn until @is_over says so. Nobody else drives any more. */
+/* Run the event loop until @is_over returns true. No other caller may be running it. */
 static void shard_turn_until(struct shard *shard, bool (*is_over)(const struct shard *shard))
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
     shard_step(shard);
     while (!is_over(shard)) {
-        /* Bounded, because what is tried again by the clock starts nothing by itself. */
+        /* The wait is bounded because time-based retries do not wake the loop. */
         io_loop_wait(shard->loop, io_now_mono_ns(shard->io) + ROOM_RETRY_NS);
         (void)io_loop_dispatch(shard->loop);
         shard_step(shard);
     }
 }
 
-/* Everything appended is in synced segments and in a checkpoint, or never will be. */
+/* Return whether all appends are synced and checkpointed, or saving has failed. */
 static bool shard_is_saved(const struct shard *shard)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -241,7 +238,7 @@ enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr)
     }
     if (err == PYR_OK && shard->is_checkpoint_urged) {
         err = wal_checkpoint_result(shard->wal, reterr);
-        /* What kept it from being begun leaves no result. */
+        /* A checkpoint that could not start leaves no result. */
         err =
             err != PYR_OK ? err : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a checkpoint");
     }

@@ -16,14 +16,16 @@ struct deleted;
 struct opening;
 struct wal;
 
-/** Add what opening one more shard found, @report, to @sum; a zeroed @sum is not clean. */
+/** Add one shard's recovery @report to the total @sum. A zeroed @sum counts as an unclean
+ * shutdown. */
 void shard_report_add(struct shard_report *sum, const struct shard_report *report);
 
 /**
- * Open shard options->index of the folder: recover its logs and begin to take appends.
+ * Open shard options->index of the data directory, recover its logs, and start accepting appends.
+ * Blocks.
  *
- * Gives: shard_close. Blocks. PYR_ERR_CORRUPT if acknowledged bytes cannot be read: nothing was
- * changed.
+ * The caller must free it with shard_close(). Returns PYR_ERR_CORRUPT, having changed nothing, if
+ * acknowledged data is unreadable.
  */
 MUST_CHECK enum pyr_err shard_open(struct io_loop *loop,
                                    const struct shard_options *options,
@@ -36,10 +38,10 @@ MUST_CHECK enum pyr_err shard_open(struct io_loop *loop,
 void shard_close(struct shard *shard);
 
 /**
- * Return the log called @name, with @options from now on; make it if it is missing.
+ * Open the log @name with @options, creating it if it is missing. Blocks only when creating.
  *
- * It stays the shard's. PYR_ERR_LOCKED if it is held, PYR_ERR_INVALID for a bad name. Blocks when
- * it makes one.
+ * The shard owns the result. Returns PYR_ERR_LOCKED if the log is already open and PYR_ERR_INVALID
+ * for an invalid name.
  */
 MUST_CHECK enum pyr_err shard_partition_open(struct shard *shard,
                                              const char *name,
@@ -48,10 +50,11 @@ MUST_CHECK enum pyr_err shard_partition_open(struct shard *shard,
                                              struct pyr_error *reterr);
 
 /**
- * Begin to make the log called @name, which @shard does not have, on the pool: a shard that makes
- * thousands goes on meanwhile. Nobody else makes a log of that name until it is over.
+ * Start creating the new log @name on the thread pool, so that the shard keeps running while it
+ * creates thousands. No other call may create that name meanwhile.
  *
- * Gives: shard_making_end, before the shard is closed. Errors as shard_partition_open.
+ * The caller must call shard_making_end() before closing the shard. Errors are those of
+ * shard_partition_open().
  */
 MUST_CHECK enum pyr_err shard_making_begin(struct shard *shard,
                                            const char *name,
@@ -59,63 +62,60 @@ MUST_CHECK enum pyr_err shard_making_begin(struct shard *shard,
                                            struct opening **ret_making,
                                            struct pyr_error *reterr);
 
-/** Return whether @making is over: a dispatch of the shard's loop tells it. */
+/** Return whether @making has finished. The result changes only during a dispatch of the shard's
+ * event loop. */
 bool shard_making_is_done(const struct opening *making);
 
-/** Take the log of @making, which is done, into the shard, where shard_partition_open finds it, and
- * free @making. Errors as shard_partition_open. */
+/** Add the log of the finished @making to the shard, and free @making. Errors are those of
+ * shard_partition_open(). */
 MUST_CHECK enum pyr_err shard_making_end(struct opening *making, struct pyr_error *reterr);
 
-/** Return the log called @name, open or not; NULL: there is none. Borrows. */
+/** Return the log @name, open or not, or NULL if it does not exist. The shard owns the result. */
 const struct partition *shard_partition_find(struct shard *shard, const char *name);
 
-/** Let go of @partition; it can be opened again. */
+/** Release @partition so that it can be opened again. */
 void shard_partition_release(struct partition *partition);
 
 /**
- * Delete the log called @name: rename its folder, durably, and let go of it. Who has it open gets
- * PYR_ERR_NOT_FOUND from then on. Its bytes go after the grace time; see partition/cleanup/trash.h.
+ * Delete the log @name by durably renaming its directory. Open handles get PYR_ERR_NOT_FOUND from
+ * then on. The files are removed after a grace period (partition/cleanup/trash.h). Blocks.
  *
- * PYR_ERR_BUSY: turn the wheel and call again; until then the log takes no appends and no reads.
- * PYR_ERR_NOT_FOUND; after errors but BUSY nothing has changed.
- * Blocks.
+ * On PYR_ERR_BUSY, run the event loop and retry; the log rejects appends and reads meanwhile. After
+ * any other error, such as PYR_ERR_NOT_FOUND, nothing has changed.
  */
 MUST_CHECK enum pyr_err shard_partition_delete(struct shard *shard,
                                                const char *name,
                                                struct pyr_error *reterr);
 
 /**
- * Undo the deletion of the log that was called @name; of that with @id, or, if @id is NULL, of the
- * only one.
+ * Restore the deleted log with @name and @id. @id may be NULL if the name is unambiguous. Blocks.
  *
- * PYR_ERR_EXISTS: the name has been taken again. PYR_ERR_NOT_FOUND, PYR_ERR_CONDITION (there are
- * several), PYR_ERR_BUSY (turn the wheel and call again). Blocks.
+ * Returns PYR_ERR_EXISTS if the name has been reused, PYR_ERR_NOT_FOUND, PYR_ERR_CONDITION if
+ * several logs match, or PYR_ERR_BUSY (run the event loop and retry).
  */
 MUST_CHECK enum pyr_err shard_partition_restore(struct shard *shard,
                                                 const char *name,
                                                 const struct log_id *id,
                                                 struct pyr_error *reterr);
 
-/** Return the first of them, see partition/cleanup/trash.h; its `next` leads to the others. Borrows, until the next
- * step. NULL: there is none. */
+/** Return the head of the list of deleted logs (partition/cleanup/trash.h), or NULL. Valid until
+ * the next shard_step(). */
 const struct deleted *shard_deleted_first(const struct shard *shard);
 
-/** Let the folder of the deleted log with @id go without waiting for the end of its grace, if it is
- * of a stay (base/node_id.h) up to @stay. */
+/** End the grace period of the deleted log @id now, if its assignment epoch (base/node_id.h) is at
+ * most @stay. */
 void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t stay);
 
-/** Fold in what happened since the last call, and start what is due. After every io_loop_dispatch.
- */
+/** Process completed I/O and start any work that is due. Call after every io_loop_dispatch(). */
 void shard_step(struct shard *shard);
 
-/** Let @partition, which is open, go by the sizes, ages, retention and compaction of @options from
- * now on, and if it is a replica by their policy; the rest of them stays as it was opened. */
+/** Apply the segment, retention and compaction settings of @options to the open @partition, and the
+ * sync policy if it is replicated. Other options are unchanged. */
 void partition_adjust(struct partition *partition, const struct partition_options *options);
 
-/**
- * Open the journal of shard options->index in the set @journals; make it if it is missing and
- * @may_create says so. Gives: wal_destroy. Blocks. Errors as wal_open.
- */
+/** Open the WAL of shard options->index in WAL generation @journals, creating it if it is missing
+ * and @may_create is set. The caller must free it with wal_destroy(). Blocks. Errors are those of
+ * wal_open(). */
 MUST_CHECK enum pyr_err shard_journal_open(struct io_loop *loop,
                                            const struct shard_options *given,
                                            uint32_t journals,
@@ -124,10 +124,10 @@ MUST_CHECK enum pyr_err shard_journal_open(struct io_loop *loop,
                                            struct pyr_error *reterr);
 
 /**
- * Bring all that @shard has to synced segments and into a checkpoint. Blocks, and drives the loop.
+ * Flush and sync all logs of @shard, then take a checkpoint. Blocks while running the event loop.
  *
- * Nothing is appended meanwhile. On an error (PYR_ERR_DISK_FULL, PYR_ERR_FAILED, PYR_ERR_NO_MEMORY)
- * nothing is lost: it is in the journal still.
+ * The caller must not append meanwhile. On error (PYR_ERR_DISK_FULL, PYR_ERR_FAILED,
+ * PYR_ERR_NO_MEMORY) the data is still safe in the WAL.
  */
 MUST_CHECK enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr);
 

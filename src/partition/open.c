@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/open - creating, opening and releasing the logs of a shard.
+ * Creates, opens and releases the logs of a shard.
  *
- * A log is made durable in an order that a crash may cut anywhere (see partition/recovery/orphans.c): folder and
- * metadata first, then the journal's promise, which names the log and its epoch. Each opening of a
- * log raises its epoch, so that what is appended after a crash never shares (log id, epoch, offset)
- * with what was torn. The epochs of a replicated log are those that its replicas agree on.
+ * Creation is crash-safe at every step (see partition/recovery/orphans.c): the directory and
+ * metadata are written first, then a WAL entry with the log id and epoch. Each open of an
+ * unreplicated log increments its epoch, so a batch appended after a crash never has the same (log
+ * id, epoch, offset) as a torn one. A replicated log gets its epochs from leader elections.
  */
 #include <stdio.h>
 
@@ -15,7 +15,7 @@
 #include "partition/log/internal.h"
 #include "partition/recovery/load.h"
 
-/* Kafka's rule for topics, and "-<partition>" behind it. */
+/* A valid name is a Kafka topic name followed by "-<partition>". */
 static bool name_is_good(const char *name)
 {
     ASSERT(name);
@@ -43,7 +43,7 @@ static bool name_is_good(const char *name)
     return name[0] != '.';
 }
 
-/* Return a new log called @name, with @options, as a row that nothing is claimed of. */
+/* Return the checkpoint entry of a new, empty log. */
 static struct log_state log_state_of(struct shard *shard,
                                      const char *name,
                                      const struct partition_options *options)
@@ -63,7 +63,7 @@ static struct log_state log_state_of(struct shard *shard,
     return state;
 }
 
-/* Make the folder of the new log that @state describes. Any thread (PAR-7). */
+/* Create the directory of a new log. Safe on any thread (PAR-7). */
 static enum pyr_err log_make_folder(const struct shard *shard,
                                     const struct log_state *state,
                                     struct pyr_error *reterr)
@@ -78,19 +78,18 @@ static enum pyr_err log_make_folder(const struct shard *shard,
                                               .stay = state->stay};
     enum pyr_err err = segment_log_create(shard->io, path, &metadata, reterr);
     if (err != PYR_OK) {
-        err_wrap(reterr, "make log '%s'", state->name);
+        err_wrap(reterr, "create log '%s'", state->name);
         return err;
     }
     int error = io_sync_folder(shard->io, shard->folder->path);
     if (error != 0) {
-        return err_set_errno(reterr, error, "make log '%s': sync folder '%s'", state->name,
+        return err_set_errno(reterr, error, "create log '%s': sync directory '%s'", state->name,
                              shard->folder->path);
     }
     return PYR_OK;
 }
 
-/* Have the folder that was made for @name, and could not be opened, be none of a log's: it may be
- * tried again. */
+/* Remove the metadata file of a new log that failed to open, so that creation can be retried. */
 static void log_unmake(struct shard *shard, const char *name)
 {
     char folder[PATH_BYTES_MAX];
@@ -99,11 +98,10 @@ static void log_unmake(struct shard *shard, const char *name)
 
     folder_path(shard->folder, name, folder);
     if (segment_path_join(path, folder, SEGMENT_METADATA_FILE_NAME)) {
-        (void)!io_remove(shard->io, path); /* Else the next try says that it is there. */
+        (void)!io_remove(shard->io, path); /* On failure, the retry reports that the log exists. */
     }
 }
 
-/* Make the folder of a new log and add it to the shard. */
 static enum pyr_err log_make(struct shard *shard,
                              const char *name,
                              const struct partition_options *options,
@@ -126,14 +124,15 @@ static enum pyr_err log_make(struct shard *shard,
     return err;
 }
 
-/* As struct opening has it: on the pool. */
+/* Runs on the thread pool; see struct opening. */
 static bool making_look(struct opening *opening)
 {
     ASSERT(opening->err == PYR_OK);
     ASSERT(!opening->partition);
 
     opening->err = log_make_folder(opening->shard, &opening->state, &opening->error);
-    opening->ctx = opening->err == PYR_ERR_EXISTS ? NULL : opening; /* The folder is its own. */
+    /* Non-NULL means that this job created the directory. */
+    opening->ctx = opening->err == PYR_ERR_EXISTS ? NULL : opening;
     return opening->err == PYR_OK;
 }
 
@@ -151,11 +150,11 @@ enum pyr_err shard_making_begin(struct shard *shard,
         return err;
     }
     if (!name_is_good(name)) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s' is no log's name", name);
+        return err_set(reterr, PYR_ERR_INVALID, "invalid log name '%s'", name);
     }
     struct opening *making = io_alloc(shard->io, sizeof *making, _Alignof(struct opening));
     if (!making) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "make log '%s'", name);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "create log '%s'", name);
     }
     *making = (struct opening){.shard = shard,
                                .state = log_state_of(shard, name, options),
@@ -194,7 +193,7 @@ enum pyr_err shard_making_end(struct opening *making, struct pyr_error *reterr)
     return err;
 }
 
-/* Take the next epoch, and name it in the journal before anything is appended under it. */
+/* Increment the epoch and record it in the WAL before any append uses it. */
 static enum pyr_err log_begin_epoch(struct partition *partition, struct pyr_error *reterr)
 {
     ASSERT(partition);
@@ -224,7 +223,7 @@ static enum pyr_err log_begin_epoch(struct partition *partition, struct pyr_erro
     return PYR_OK;
 }
 
-/* Refuse to have @partition open as something that it is not. */
+/* Check that @options match the kind and identity of the existing log. */
 static enum pyr_err options_check(struct partition *partition,
                                   const struct partition_options *options,
                                   struct pyr_error *reterr)
@@ -232,29 +231,32 @@ static enum pyr_err options_check(struct partition *partition,
     ASSERT(partition);
     ASSERT(partition->offset_written <= partition->offset_end);
 
-    partition->is_replicated |= options->is_replicated && partition->entry_number == 0 &&
-                                partition->offset_end == 0; /* A crash left no more of it. */
+    /* A crash during creation left the log empty. */
+    partition->is_replicated |=
+        options->is_replicated && partition->entry_number == 0 && partition->offset_end == 0;
     if (partition->is_replicated != options->is_replicated) {
         return err_set(reterr, PYR_ERR_INVALID, "log '%s' %s", partition->name,
-                       partition->is_replicated ? "is a replica, and cannot be opened alone"
-                                                : "was made without replicas, and stays so");
+                       partition->is_replicated
+                           ? "is a replica and cannot be opened as an unreplicated log"
+                           : "was created unreplicated and cannot be opened as a replica");
     }
     if (!options->is_replicated) {
         return PYR_OK;
     }
     if (!log_id_equal(&partition->id, &options->id)) {
-        return err_set(reterr, PYR_ERR_FOREIGN, "the replica '%s' found here is of another log",
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "the local replica '%s' belongs to another log (log id mismatch)",
                        partition->name);
     }
-    if (options->policy == PARTITION_POLICY_OS) { /* Nobody would ask for a sync, ever. */
+    if (options->policy == PARTITION_POLICY_OS) { /* Nothing would ever request an fsync. */
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "log '%s': a replica commits what is on stable storage, which policy "
-                       "'os' never waits for",
+                       "log '%s': sync policy 'os' is not supported for replicated logs, which "
+                       "commit only after fsync",
                        partition->name);
     }
     if (!options->is_cached) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED, "log '%s': a replica has a write cache",
-                       partition->name);
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "log '%s': a replicated log requires the write cache", partition->name);
     }
     return PYR_OK;
 }
@@ -274,10 +276,10 @@ enum pyr_err shard_partition_open(struct shard *shard,
         return err;
     }
     if (!name_is_good(name)) {
-        return err_set(
-            reterr, PYR_ERR_INVALID,
-            "'%s' is no log's name: letters, digits, '.', '_' and '-', then '-' and a number",
-            name);
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid log name '%s': use letters, digits, '.', '_' and '-', followed by "
+                       "'-' and a number",
+                       name);
     }
     struct partition *partition = logs_named(shard, name);
     if (partition && partition->is_deleting) {
@@ -304,7 +306,7 @@ enum pyr_err shard_partition_open(struct shard *shard,
                           retention_limit(options->segment_age_ms), options->use_mmap);
     clock_begin(partition, shard->options.accepts_clock_step);
     partition->is_held = true;
-    shard_look_soon(shard); /* Its options may want something. */
+    shard_look_soon(shard); /* The new options may make maintenance due. */
     *ret_partition = partition;
     return PYR_OK;
 }
@@ -314,7 +316,7 @@ void partition_adjust(struct partition *partition, const struct partition_option
     ASSERT(partition->segments);
     ASSERT(partition->is_replicated == options->is_replicated);
 
-    if (partition->is_replicated) { /* Its copies are synced all the same, sooner or later. */
+    if (partition->is_replicated) { /* Every policy allowed here syncs eventually. */
         ASSERT(options->policy != PARTITION_POLICY_OS);
         partition->options.policy = options->policy;
         partition->options.interval_ns = options->interval_ns;

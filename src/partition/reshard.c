@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/reshard - the five steps of a change, each of which a crash may end.
- *
- * The set of journals has a number of its own, which is raised with each change and never used
- * again: a half-made set of an earlier try is never taken for this one's.
+ * Every attempt uses a WAL generation number that no directory has, so the partial output of an
+ * earlier attempt is never mistaken for the current one.
  */
 #include "partition/reshard.h"
 
@@ -17,7 +15,7 @@
 #include "partition/cleanup/hints.h"
 #include "partition/shard/internal.h"
 
-/* The rows of one journal to be made: a checkpoint's body. */
+/* The checkpoint body of one new WAL. */
 struct table {
     uint8_t *data;
     size_t bytes;
@@ -25,19 +23,18 @@ struct table {
     uint32_t rows;
 };
 
-/* A change under way. */
+/* A reshard in progress. */
 struct change {
     struct io *io;
     struct io_loop *loop;
-    struct shard_options options; /* Of each shard in its turn. */
-    struct table *tables;         /* One for each journal to be made. */
-    uint32_t shards;              /* How many there will be. */
-    uint32_t journals;            /* And their set's number. */
+    struct shard_options options; /* Reused for each shard. */
+    struct table *tables;         /* One per new WAL. */
+    uint32_t shards;              /* The new shard count. */
+    uint32_t journals;            /* The new WAL generation. */
 };
 
-/* -- Step 1: the rows -- */
+/* -- Step 1: collect the checkpoint entries -- */
 
-/* Make room for @bytes more in @table. */
 static bool table_grow(struct io *io, struct table *table, size_t bytes)
 {
     ASSERT(table->bytes <= table->room);
@@ -61,12 +58,13 @@ static bool table_grow(struct io *io, struct table *table, size_t bytes)
     return true;
 }
 
-/* Put the row of @partition into the table of the journal that it will have. */
+/* Add the checkpoint entry of @partition to the table of its new shard. */
 static enum pyr_err row_take(struct change *change,
                              const struct partition *partition,
                              struct pyr_error *reterr)
 {
-    ASSERT(partition->offset_synced == flush_end(partition)); /* Its journal is not needed. */
+    /* Its WAL entries are no longer needed. */
+    ASSERT(partition->offset_synced == flush_end(partition));
     ASSERT(change->shards > 0);
 
     struct log_state state;
@@ -79,7 +77,8 @@ static enum pyr_err row_take(struct change *change,
                        SHARD_PARTITIONS_MAX);
     }
     if (!table_grow(change->io, table, state_row_bytes(&state))) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the rows of all logs");
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory for the checkpoint entries of all logs");
     }
     table->bytes += checkpoint_row_put(partition, &state, table->data + table->bytes);
     ASSERT(table->bytes <= table->room);
@@ -87,7 +86,7 @@ static enum pyr_err row_take(struct change *change,
     return PYR_OK;
 }
 
-/* Recover shard @index under the old number, save it, and take its rows. */
+/* Recover and checkpoint the old shard @index, and collect its checkpoint entries. */
 static enum pyr_err shard_take(struct change *change,
                                uint32_t index,
                                struct shard_report *report,
@@ -105,7 +104,7 @@ static enum pyr_err shard_take(struct change *change,
     }
     ASSERT(shard);
     ASSERT(shard->pending_count == 0);
-    found.partitions = 0; /* They are opened again, and counted then. */
+    found.partitions = 0; /* Counted when they are reopened. */
     found.segments = 0;
     shard_report_add(report, &found);
     err = shard_save(shard, reterr);
@@ -115,7 +114,8 @@ static enum pyr_err shard_take(struct change *change,
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
     if (change->options.wal_file_bytes == 0) {
-        change->options.wal_file_bytes = usage.file_bytes; /* The new journals are as the first. */
+        /* The new WALs use the first shard's file size. */
+        change->options.wal_file_bytes = usage.file_bytes;
     }
     shard_close(shard);
     return err;
@@ -131,7 +131,8 @@ static enum pyr_err shards_take(struct change *change,
     for (uint32_t index = 0; index < change->shards; index++) {
         struct table *table = &change->tables[index];
         if (!table_grow(change->io, table, state_header_bytes())) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the rows of all logs");
+            return err_set(reterr, PYR_ERR_NO_MEMORY,
+                           "out of memory for the checkpoint entries of all logs");
         }
         table->bytes = state_header_bytes();
     }
@@ -144,9 +145,9 @@ static enum pyr_err shards_take(struct change *change,
     return PYR_OK;
 }
 
-/* -- Steps 2 and 5: sweeping -- */
+/* -- Steps 2 and 5: remove unused WALs -- */
 
-/* Read "<journals>.<shard>", the name of a journal's folder. */
+/* Parse a WAL directory name, "<generation>.<shard>". */
 static bool journal_name_parse(const char *name, uint32_t *ret_journals)
 {
     ASSERT(name);
@@ -172,7 +173,7 @@ static bool journal_name_parse(const char *name, uint32_t *ret_journals)
     return strcmp(name, text) == 0;
 }
 
-/* Return whether a journal is made of files with such names; see docs/reference/formats/wal.md. */
+/* Return whether @name is a file that belongs to a WAL; see docs/reference/formats/wal.md. */
 static bool is_journal_file(const char *name)
 {
     ASSERT(name);
@@ -194,7 +195,7 @@ static bool is_journal_file(const char *name)
     return false;
 }
 
-/* Remove the journal in the folder @name of wal/. What else lies there stays, and its folder. */
+/* Remove the WAL in wal/@name. Unknown files are kept, along with the directory. */
 static void journal_remove(struct folder *folder, const char *name)
 {
     ASSERT(folder->lock);
@@ -213,12 +214,12 @@ static void journal_remove(struct folder *folder, const char *name)
         if (is_journal_file(entries.rows[index].name)) {
             (void)snprintf(file, sizeof file, "%s/%s", path, entries.rows[index].name);
             int error = io_remove(folder->io, file);
-            (void)error; /* The next sweep finds it again. */
+            (void)error; /* The next cleanup retries. */
         }
     }
     io_entries_free(folder->io, &entries);
     int error = io_remove(folder->io, path);
-    (void)error; /* It is not empty: something else was put there. RSH-2 */
+    (void)error; /* The directory contains unknown files. RSH-2 */
 }
 
 void reshard_sweep(struct folder *folder)
@@ -246,11 +247,11 @@ void reshard_sweep(struct folder *folder)
     io_entries_free(folder->io, &entries);
     if (has_removed) {
         int error = io_sync_folder(folder->io, path);
-        (void)error; /* What comes back is swept again. */
+        (void)error; /* If a crash undoes the removal, the next startup repeats it. */
     }
 }
 
-/* Find a number for the new set that no folder of wal/ has. */
+/* Choose a generation number that no directory in wal/ uses. */
 static enum pyr_err journals_number(struct change *change, struct pyr_error *reterr)
 {
     const struct folder *folder = change->options.folder;
@@ -262,7 +263,7 @@ static enum pyr_err journals_number(struct change *change, struct pyr_error *ret
     struct io_entries entries;
     int error = io_list(change->io, path, &entries);
     if (error != 0) {
-        return err_set_errno(reterr, error, "list folder '%s'", path);
+        return err_set_errno(reterr, error, "list directory '%s'", path);
     }
     uint32_t last = folder->journals;
     for (size_t index = 0; index < entries.count; index++) {
@@ -273,15 +274,14 @@ static enum pyr_err journals_number(struct change *change, struct pyr_error *ret
     }
     io_entries_free(change->io, &entries);
     if (last == UINT32_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s' has used all numbers for journals", path);
+        return err_set(reterr, PYR_ERR_INVALID, "'%s' has run out of WAL generation numbers", path);
     }
     change->journals = last + 1;
     return PYR_OK;
 }
 
-/* -- Step 3: the journals -- */
+/* -- Step 3: create the new WALs -- */
 
-/* Let the loop turn until @is_over says so, or the journal fails. */
 static void turn_until(struct change *change, struct wal *wal, bool (*is_over)(const struct wal *))
 {
     ASSERT(wal);
@@ -293,7 +293,6 @@ static void turn_until(struct change *change, struct wal *wal, bool (*is_over)(c
     }
 }
 
-/* The checkpoint has ended, one way or the other. */
 static bool checkpoint_is_over(const struct wal *wal)
 {
     ASSERT(wal);
@@ -301,7 +300,7 @@ static bool checkpoint_is_over(const struct wal *wal)
     return !wal_checkpoint_is_running(wal) || wal_state(wal, NULL) != WAL_STATE_OPEN;
 }
 
-/* Start the empty @wal and give it a checkpoint with the rows of @table. */
+/* Start the empty @wal and write @table as its checkpoint. */
 static enum pyr_err journal_fill(struct change *change,
                                  struct wal *wal,
                                  const struct table *table,
@@ -314,7 +313,7 @@ static enum pyr_err journal_fill(struct change *change,
     const struct wal_replay_entry *entry = NULL;
     enum pyr_err err = wal_replay_next(wal, &entry, reterr);
     if (err == PYR_OK && entry) {
-        err = err_set(reterr, PYR_ERR_CORRUPT, "a new journal holds an entry");
+        err = err_set(reterr, PYR_ERR_CORRUPT, "a newly created WAL is not empty");
     }
     if (err == PYR_OK) {
         err = wal_start(wal, reterr);
@@ -337,7 +336,7 @@ static enum pyr_err journal_fill(struct change *change,
     return err;
 }
 
-/* Make journal @index of the new set. It is durable when this returns. */
+/* Durably create WAL @index of the new generation. */
 static enum pyr_err journal_make(struct change *change, uint32_t index, struct pyr_error *reterr)
 {
     ASSERT(index < change->shards);
@@ -358,7 +357,7 @@ static enum pyr_err journal_make(struct change *change, uint32_t index, struct p
     return err;
 }
 
-/* -- The change -- */
+/* -- Running the steps -- */
 
 static void tables_free(struct change *change)
 {
@@ -371,7 +370,7 @@ static void tables_free(struct change *change)
     change->tables = NULL;
 }
 
-/* Steps 1 and 2: all that comes before the new journals. */
+/* Steps 1 and 2. */
 static enum pyr_err change_prepare(struct change *change,
                                    struct shard_report *report,
                                    struct pyr_error *reterr)
@@ -381,8 +380,9 @@ static enum pyr_err change_prepare(struct change *change,
 
     change->tables =
         io_alloc(change->io, change->shards * sizeof *change->tables, _Alignof(struct table));
-    enum pyr_err err =
-        change->tables ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the rows");
+    enum pyr_err err = change->tables ? PYR_OK
+                                      : err_set(reterr, PYR_ERR_NO_MEMORY,
+                                                "out of memory for the checkpoint entries");
     if (err == PYR_OK) {
         err = shards_take(change, report, reterr);
     }
@@ -404,7 +404,7 @@ static enum pyr_err journals_make(struct change *change, struct pyr_error *reter
         err = journal_make(change, index, reterr);
     }
     if (err != PYR_OK) {
-        reshard_sweep(change->options.folder); /* What was made of the new set. */
+        reshard_sweep(change->options.folder); /* Remove the partial new generation. */
     }
     return err;
 }
@@ -435,7 +435,7 @@ enum pyr_err reshard_run(struct io_loop *loop,
     change.options.scrub_bytes_per_s = 0;
     enum pyr_err err = PYR_OK;
     bool is_stored = false;
-    if (!folder->is_new) { /* Else there are no journals yet, and no logs. */
+    if (!folder->is_new) { /* A new directory has no WALs or logs yet. */
         err = change_prepare(&change, report, reterr);
         if (err == PYR_OK && MUTANT(shards_stored_first)) {
             is_stored = true;
@@ -447,7 +447,7 @@ enum pyr_err reshard_run(struct io_loop *loop,
         tables_free(&change);
     }
     if (err == PYR_OK && !is_stored) {
-        /* Should this fail, nobody knows which number is on the disk: neither set is touched. */
+        /* If this fails, either count may be on disk, so both generations are kept. */
         err = folder_set_shards(folder, shards, change.journals, reterr); /* RSH-1 */
     }
     if (err != PYR_OK) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/dashboard - the page for people, dashboard.html, as the build put it into the program.
+ * The contents of dashboard.html, embedded at build time.
  */
 #ifndef SERVER_DASHBOARD_H
 #define SERVER_DASHBOARD_H

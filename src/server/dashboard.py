@@ -1,17 +1,17 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""dashboard.py PAGE OUTPUT [NAME HEADER] - make a C file of a page, so that the program needs no file beside it:
-NAME_page and NAME_bytes, as HEADER declares them."""
+"""Usage: dashboard.py PAGE OUTPUT [NAME HEADER]. Embed a page in a C file as NAME_page and NAME_bytes, which HEADER
+declares."""
 import sys
 from pathlib import Path
 
-BYTES_A_LINE = 20
+BYTES_PER_LINE = 20
 
 
 def main(page, output, name="dashboard", header="server/dashboard.h"):
     data = Path(page).read_bytes()
-    lines = [", ".join(str(byte) for byte in data[at:at + BYTES_A_LINE])
-             for at in range(0, len(data), BYTES_A_LINE)]
+    lines = [", ".join(str(byte) for byte in data[at:at + BYTES_PER_LINE])
+             for at in range(0, len(data), BYTES_PER_LINE)]
     Path(output).write_text(f'#include "{header}"\n\n'
                             f"const size_t {name}_bytes = {len(data)};\n"
                             f"const unsigned char {name}_page[] = {{\n" + ",\n".join(lines) + "};\n")

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * server/dev_cluster - the settings of each node, and their starting and stopping side by side.
- */
 #include "server/dev_cluster.h"
 
 #include <arpa/inet.h>
@@ -22,20 +19,20 @@
 #include "server/load_config.h"
 #include "server/server.h"
 
-/* What a node is told, besides the assignments of the caller. */
+/* Limits on generated settings and on all settings per node. */
 enum { OWN_MAX = 10, ASSIGNMENTS_MAX = 128 };
 
-/* Where to look for free ports: below those that the system gives to who asks for any. */
+/* Range searched for free ports, below the kernel's ephemeral range. */
 enum { PORT_ANY = 10000, PORT_LAST = 32000, PORT_TRIES = 100 };
 
-/* What a node has a port for; the place of that behind its first. */
+/* Offset of each port from a node's first port. */
 enum port_use {
     PORT_USE_CLIENTS,
     PORT_USE_PEERS,
     PORT_USE_PAGES,
 };
 
-ASSERT_STATIC(PORT_PEERS == PORT_CLIENTS + PORT_USE_PEERS, "as nodes on one machine have them");
+ASSERT_STATIC(PORT_PEERS == PORT_CLIENTS + PORT_USE_PEERS, "default ports are consecutive");
 ASSERT_STATIC(PORT_HTTP == PORT_CLIENTS + PORT_USE_PAGES, "likewise");
 
 #define OWN_BYTES_MAX (PATH_BYTES_MAX + 256)
@@ -45,7 +42,7 @@ struct ensemble_node {
     struct settings *settings;
     struct logger *logger;
     struct server *server;
-    pthread_t thread; /* While it starts or stops. */
+    pthread_t thread; /* Used while the node starts or stops. */
     bool is_stopped;
     enum pyr_err err;
     struct pyr_error error;
@@ -53,17 +50,17 @@ struct ensemble_node {
 
 struct ensemble {
     struct ensemble_options options;
-    struct io *io; /* The loggers'. */
+    struct io *io; /* Used by the loggers. */
     struct host host;
-    int64_t port;    /* The first node's first. */
-    int port_holder; /* Keeps other clusters from these ports; -1: nothing does. */
+    int64_t port;    /* First port of the first node. */
+    int port_holder; /* Socket that reserves the port range; -1 if none. */
     struct ensemble_node nodes[ENSEMBLE_NODES_MAX];
 };
 
 /* -- Ports -- */
 
-/* Return whether nobody listens at @port of this machine. Somebody may still be quicker than the
- * node that shall; then the start says so. */
+/* Return whether @port is free. Another process may still take it first, which makes the node's
+ * start fail. */
 static bool port_is_free(int64_t port)
 {
     const int yes = 1;
@@ -72,7 +69,7 @@ static bool port_is_free(int64_t port)
                                   .sin_addr = {htonl(INADDR_LOOPBACK)}};
     int handle = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     ASSERT(port > 0 && port <= UINT16_MAX);
-    /* As the nodes do it, who are not held up by connections of the last start. */
+    /* Use SO_REUSEADDR like the nodes, to ignore sockets in TIME_WAIT. */
     bool is_free =
         handle >= 0 && setsockopt(handle, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes) == 0 &&
         bind(handle, (const struct sockaddr *)(const void *)&address, sizeof address) == 0;
@@ -82,7 +79,6 @@ static bool port_is_free(int64_t port)
     return is_free;
 }
 
-/* Return the port of the node @index for @use. */
 static int64_t port_at(const struct ensemble *ensemble, int64_t index, enum port_use use)
 {
     ASSERT(ensemble->port > 0);
@@ -97,14 +93,14 @@ static void ports_let_go(struct ensemble *ensemble)
     }
 }
 
-/* Hold a name that stands for the ports from @port on, as long as the cluster runs: two clusters
- * that start at once would both find them free. Return -1 if another has it. */
+/* Reserve the range at @port with a named socket, so that two clusters starting at once do not both
+ * pick it. Return -1 if it is taken. */
 static int ports_hold(int64_t port)
 {
     struct sockaddr_un name = {.sun_family = AF_UNIX};
     int handle = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     ASSERT(port > 0);
-    /* The name begins with a zero: it is no file, and goes with its process. */
+    /* An abstract socket name has no file and disappears with the process. */
     (void)snprintf(name.sun_path + 1, sizeof name.sun_path - 1, "pyralog-ports-%" PRId64, port);
     if (handle >= 0 &&
         bind(handle, (const struct sockaddr *)(const void *)&name, sizeof name) != 0) {
@@ -114,7 +110,7 @@ static int ports_hold(int64_t port)
     return handle;
 }
 
-/* Take the ports from @port on. Return false if one of them is taken. */
+/* Reserve the ports starting at @port. Return false if one is in use. */
 static bool ports_take(struct ensemble *ensemble, int64_t port)
 {
     ASSERT(port > 0);
@@ -130,7 +126,6 @@ static bool ports_take(struct ensemble *ensemble, int64_t port)
     return are_free;
 }
 
-/* Choose the ports of all nodes. */
 static enum pyr_err ports_choose(struct ensemble *ensemble, struct pyr_error *reterr)
 {
     int64_t asked = ensemble->options.port;
@@ -139,7 +134,7 @@ static enum pyr_err ports_choose(struct ensemble *ensemble, struct pyr_error *re
         return ports_take(ensemble, asked)
                    ? PYR_OK
                    : err_set(reterr, PYR_ERR_BUSY,
-                             "some of the ports from %" PRId64 " on are in use", asked);
+                             "some of the ports starting at %" PRId64 " are in use", asked);
     }
     bool are_free = ports_take(ensemble, PORT_CLIENTS);
     struct prng prng = prng_of(io_random_seed(ensemble->io), 0);
@@ -152,14 +147,14 @@ static enum pyr_err ports_choose(struct ensemble *ensemble, struct pyr_error *re
 
 /* -- Settings -- */
 
-/* What the node @index is told. */
+/* The "key=value" settings of one node. */
 struct told {
     char own[OWN_MAX][OWN_BYTES_MAX];
     const char *all[ASSIGNMENTS_MAX];
     size_t count;
 };
 
-/* Add an assignment to @told, to be filled. */
+/* Add an empty setting for the caller to fill. */
 static struct text told_add(struct told *told)
 {
     ASSERT(told->count < OWN_MAX);
@@ -171,7 +166,7 @@ static struct text told_add(struct told *told)
 
 static void told_fill(const struct ensemble *ensemble, int64_t index, struct told *told)
 {
-    /* Small, since all of them share what one node would have. */
+    /* Use small limits, because the nodes share one machine. */
     static const char *const small[] = {"storage.shards=1", "storage.cache_config.max_size=64MiB",
                                         "storage.wal.files_max=8", "limits.network_bytes=96MiB"};
     const struct ensemble_options *options = &ensemble->options;
@@ -212,14 +207,14 @@ static void node_failed(void *ctx)
     node->ensemble->options.failed(node->ensemble->options.ctx);
 }
 
-/* Find out the settings of the node @index, and open its log. */
+/* Load the configuration of node @index and open its logger. */
 static enum pyr_err node_prepare(struct ensemble *ensemble, int64_t index, struct pyr_error *reterr)
 {
     struct ensemble_node *node = &ensemble->nodes[index];
     struct told *told = calloc(1, sizeof *told);
     ASSERT(!node->settings);
     if (!told) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the settings of a node");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the settings of a node");
     }
     told_fill(ensemble, index, told);
     enum pyr_err err = settings_load(
@@ -258,7 +253,7 @@ static void *node_stop(void *ctx)
     return NULL;
 }
 
-/* Let each node do @work, all at once: recoveries and hand-overs wait for the others' disks. */
+/* Run @work for all nodes in parallel, because they wait for each other. */
 static enum pyr_err nodes_do(struct ensemble *ensemble,
                              void *(*work)(void *),
                              struct pyr_error *reterr)
@@ -278,7 +273,7 @@ static enum pyr_err nodes_do(struct ensemble *ensemble,
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "start the thread of a node");
 }
 
-/* -- All of them -- */
+/* -- Cluster -- */
 
 static bool ensemble_undo(struct ensemble *ensemble)
 {
@@ -295,7 +290,7 @@ static bool ensemble_undo(struct ensemble *ensemble)
         node->logger = NULL;
     }
     if (!is_stopped) {
-        return false; /* Its threads may still look at the rest. */
+        return false; /* Running threads may still use the remaining state. */
     }
     for (int64_t index = 0; index < ensemble->options.nodes; index++) {
         settings_free(ensemble->nodes[index].settings);
@@ -312,13 +307,12 @@ bool ensemble_stop(struct ensemble *ensemble)
     return ensemble_undo(ensemble);
 }
 
-/* Do all steps of a start. */
 static enum pyr_err start_all(struct ensemble *ensemble, struct pyr_error *reterr)
 {
     const char *folder = ensemble->options.folder;
     ASSERT(folder);
     if (mkdir(folder, S_IRWXU) != 0 && errno != EEXIST) {
-        return err_set_errno(reterr, errno, "make the folder '%s'", folder);
+        return err_set_errno(reterr, errno, "create directory '%s'", folder);
     }
     enum pyr_err err = ports_choose(ensemble, reterr);
     for (int64_t index = 0; index < ensemble->options.nodes && err == PYR_OK; index++) {
@@ -343,7 +337,7 @@ enum pyr_err ensemble_start(const struct ensemble_options *options,
     ASSERT(options->nodes >= 1 && options->nodes <= ENSEMBLE_NODES_MAX);
     struct ensemble *ensemble = calloc(1, sizeof *ensemble);
     if (!ensemble) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the nodes");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the nodes");
     }
     ensemble->options = *options;
     ensemble->port_holder = -1;
@@ -360,7 +354,7 @@ enum pyr_err ensemble_start(const struct ensemble_options *options,
     }
     err = start_all(ensemble, reterr);
     if (err != PYR_OK) {
-        (void)ensemble_undo(ensemble); /* What is left ends with the process, which has failed. */
+        (void)ensemble_undo(ensemble); /* On failure the process exits anyway. */
         return err;
     }
     *ret_ensemble = ensemble;

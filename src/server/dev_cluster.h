@@ -1,53 +1,48 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/dev_cluster - a whole cluster in one process, for trying things out.
+ * A development cluster in one process, used by `pyralog dev`.
  *
- * Part of the path:  pyralog dev -> [ensemble] -> server, one a node
+ * Each node is a full server that talks to the others over loopback. Node N keeps its data in
+ * nodeN/ and logs to nodeN.log. The first node uses three consecutive ports (clients, peers, HTTP),
+ * and each further node's ports are ten higher.
  *
- *      <folder>/node1, node2, ...     the data of each node
- *      <folder>/node1.log, ...        what each has to say
- *
- * They are whole nodes, that speak with each other over the network of this machine and keep what
- * they promise; only the machine they would share if it failed. The first listens for clients,
- * peers and requests for its pages at three ports in a row, each other ones ten further.
- *
- * Threads: one that starts and stops.   Memory: as each node's plan says (server/memory_plan.h).
+ * Threads: start and stop from one thread.
  */
 #ifndef SERVER_DEV_CLUSTER_H
 #define SERVER_DEV_CLUSTER_H
 
 #include "base/err.h"
 
-/* More than tolerate two that fail help nobody to try things out. */
+/* Enough to tolerate two failures. */
 #define ENSEMBLE_NODES_MAX 5
 
 struct ensemble;
 
 struct ensemble_options {
-    const char *folder;             /* Made if it is missing. */
+    const char *folder;             /* Created if missing. */
     int64_t nodes;                  /* 1 to ENSEMBLE_NODES_MAX. */
-    int64_t port;                   /* The first; 0: PORT_CLIENTS, or where ports are free. */
-    const char *const *assignments; /* "key=value", for each node; they win. */
+    int64_t port;                   /* First port; 0 selects PORT_CLIENTS or any free range. */
+    const char *const *assignments; /* "key=value" overrides for all nodes. */
     size_t assignment_count;
-    void *ctx; /* The first argument of `failed`. */
-    /** A node cannot go on, and the process has to end. Any thread. */
+    void *ctx; /* Passed to `failed`. */
+    /** Called from any thread when a node has failed and the process must exit. */
     void (*failed)(void *ctx);
 };
 
-/** Start all nodes of @options, which is borrowed, and return once they listen. Errors: whatever
- * keeps one from starting, in a sentence. Gives: ensemble_stop. Blocks. */
+/** Start all nodes and block until they listen. The caller must stop them with ensemble_stop; the
+ * strings in @options must stay valid until then. */
 MUST_CHECK enum pyr_err ensemble_start(const struct ensemble_options *options,
                                        struct ensemble **ret_ensemble,
                                        struct pyr_error *reterr);
 
-/** Stop all nodes at once and free @ensemble. Return false if one was not done in time: then the
- * process has to end as it is. Blocks. */
+/** Stop all nodes in parallel and free @ensemble. Blocks. Return false if one did not stop in time;
+ * the process must then exit without cleanup. */
 MUST_CHECK bool ensemble_stop(struct ensemble *ensemble);
 
-/** Return where clients reach the node @index of @ensemble, from 0 on. */
+/** Return the client address of node @index (zero-based). */
 const char *ensemble_client_address(const struct ensemble *ensemble, int64_t index);
 
-/** Return where it shows its pages. */
+/** Return the HTTP address of node @index. */
 const char *ensemble_http_address(const struct ensemble *ensemble, int64_t index);
 
 #endif /* SERVER_DEV_CLUSTER_H */

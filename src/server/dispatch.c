@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * server/dispatch - greetings, the way of a frame to its shard, and what stations send.
- */
 #include "server/dispatch.h"
 
 #include <stdalign.h>
@@ -10,19 +7,17 @@
 #include "base/assert.h"
 #include "wire/messages.h"
 
-/* A greeting and its answer, and the rows of one that is read: it has none. */
+/* Buffer sizes for encoding and decoding a handshake. */
 enum { GREETING_BYTES = 2048, ROOM_BYTES = 256 };
 
-/* Bear that a frame was not sent: it is lost, as a network may lose it at any time. The transport
- * counts it. */
+/* Ignore a send error: the protocol tolerates lost frames, and the transport counts them. */
 static void bear(enum pyr_err err)
 {
     ASSERT(err != PYR_ERR_INVALID);
 }
 
-/* -- Greetings -- */
+/* -- Handshakes -- */
 
-/* Return why the node that says @hello is no peer, as an error; PYR_OK: it is one. */
 static enum pyr_err hello_judge(const struct network *network,
                                 const struct wire_message *hello,
                                 struct pyr_error *reterr)
@@ -32,22 +27,22 @@ static enum pyr_err hello_judge(const struct network *network,
     int32_t node = hello->sender.node.value;
     ASSERT(hello->kind == WIRE_HELLO);
     if (!bytes_equal(name, bytes_of_text(config->cluster_name))) {
-        return err_set(reterr, PYR_ERR_FOREIGN, "it is of the cluster '%.*s', not of '%s'",
+        return err_set(reterr, PYR_ERR_FOREIGN, "the peer belongs to cluster '%.*s', not '%s'",
                        (int)name.count, (const char *)name.data, config->cluster_name);
     }
     if (node == config->node_id) {
         return err_set(reterr, PYR_ERR_FOREIGN,
-                       "it says that it is node %d, and so am I: node.node_id is doubled", node);
+                       "both nodes have id %d: node.node_id must be unique", node);
     }
     for (size_t index = 0; index < config->cluster_nodes.count; index++) {
         if (config->cluster_nodes.nodes[index].id == node) {
             return PYR_OK;
         }
     }
-    return err_set(reterr, PYR_ERR_FOREIGN, "node %d is not among node.cluster_nodes", node);
+    return err_set(reterr, PYR_ERR_FOREIGN, "node %d is not listed in node.cluster_nodes", node);
 }
 
-/* Tell the node at the other end why it is refused. */
+/* Send the rejection reason to the peer. */
 static void hello_refuse(struct network *network,
                          struct connection_id connection,
                          const struct pyr_error *error)
@@ -71,7 +66,7 @@ static void hello_refuse(struct network *network,
     transport_buffer_release(frame);
 }
 
-/* Give each worker a copy of the greeting @frame. */
+/* Give each shard thread a copy of the handshake @frame. */
 static void hello_share(struct network *network, const struct transport_buffer *frame)
 {
     ASSERT(network->worker_count > 0);
@@ -101,7 +96,7 @@ static enum pyr_err on_greeting(void *ctx,
         return err;
     }
     if (hello.kind != WIRE_HELLO) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "it did not greet, but sent %s",
+        return err_set(reterr, PYR_ERR_CORRUPT, "expected a handshake, but received %s",
                        wire_kind_name(hello.kind));
     }
     struct pyr_error error;
@@ -115,7 +110,7 @@ static enum pyr_err on_greeting(void *ctx,
     return PYR_OK;
 }
 
-/* Log what another node said against us in @frame, an answer to our greeting. */
+/* Log the reason if the peer rejected this node's handshake. */
 static void hello_hear(struct network *network,
                        const struct transport_from *from,
                        const struct transport_buffer *frame)
@@ -151,7 +146,8 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
         return;
     }
     if (header.kind == WIRE_HELLO) {
-        if (from->kind == TRANSPORT_PEER_OUT) { /* Others have no greeting to answer. */
+        /* Only outgoing connections get a handshake response. */
+        if (from->kind == TRANSPORT_PEER_OUT) {
             hello_hear(network, from, frame);
         }
         transport_buffer_release(frame);
@@ -162,12 +158,12 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     if (!is_client) {
         worker_peer(worker, frame);
     } else if (!worker_client(worker, frame)) {
-        transport_close(network->transport, from->connection, "its shard has no room for requests");
+        transport_close(network->transport, from->connection, "the shard's request queue is full");
         transport_buffer_release(frame);
     }
 }
 
-/* -- News of connections -- */
+/* -- Connection events -- */
 
 static void on_open(void *ctx, const struct transport_from *from)
 {
@@ -190,8 +186,8 @@ static void on_closed(void *ctx, const struct transport_from *from, const char *
         LOG(network->logger, LOGGER_WARNING, "peer_lost", LOGGER_NUMBER("peer", from->node.value),
             LOGGER_WORDS("address", from->address), LOGGER_WORDS("reason", reason));
     } else if (from->kind == TRANSPORT_CLIENT) {
-        LOG(network->logger, LOGGER_DEBUG, "client_gone", LOGGER_WORDS("address", from->address),
-            LOGGER_WORDS("reason", reason));
+        LOG(network->logger, LOGGER_DEBUG, "client_disconnected",
+            LOGGER_WORDS("address", from->address), LOGGER_WORDS("reason", reason));
     }
 }
 
@@ -209,7 +205,7 @@ static void on_trouble(void *ctx, const struct transport_from *from, const char 
     }
 }
 
-/* -- What stations want -- */
+/* -- Host callbacks for shards -- */
 
 static bool room_take(void *ctx, size_t bytes, struct station_room *ret_room)
 {
@@ -229,7 +225,7 @@ static void room_drop(void *ctx, const struct station_room *room)
     transport_buffer_release(room->handle);
 }
 
-/* Return the buffer of @room, cut to what is used of it. */
+/* Return the transport buffer of @room, trimmed to the bytes used. */
 static struct transport_buffer *room_buffer(const struct station_room *room)
 {
     struct transport_buffer *buffer = room->handle;
@@ -314,7 +310,7 @@ struct station_world network_world(struct network *network)
 
 /* -- Opening and closing -- */
 
-/* The choices of network.carrier, in their order. */
+/* Must match the order of the configuration choices. */
 ASSERT_STATIC(TRANSPORT_CARRIER_AUTO == 0, "auto|nng|socket");
 ASSERT_STATIC(TRANSPORT_CARRIER_NNG == 1, "auto|nng|socket");
 ASSERT_STATIC(TRANSPORT_CARRIER_SOCKET == 2, "auto|nng|socket");
@@ -336,7 +332,6 @@ enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
     return transport_create(&options, &network->transport, reterr);
 }
 
-/* Connect to all nodes but this one. */
 static enum pyr_err peers_add(struct network *network, struct pyr_error *reterr)
 {
     const struct config_nodes *nodes = &network->config->cluster_nodes;
@@ -344,7 +339,7 @@ static enum pyr_err peers_add(struct network *network, struct pyr_error *reterr)
         transport_buffer_acquire(network->transport, GREETING_BYTES);
     enum pyr_err err = PYR_OK;
     if (!greeting) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a greeting");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the handshake");
     }
     size_t bytes =
         station_greeting(network->node, (struct bytes_mut){greeting->data, greeting->count});

@@ -1,20 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/dispatch - between the transport, which knows connections, and the workers, which know
- * logs.
+ * Routes frames between the transport and the shard threads.
  *
- * Part of the path:  transport -> [network: which shard?] -> worker -> station -> [network] ->
- * transport
+ * Only a frame's header is read here, to find its shard. Peer handshakes are validated here too: a
+ * node from another cluster, an unknown node, or one with this node's id is rejected with a reason.
  *
- * A frame says for which shard it is; the rest of it is read by that shard's thread. Greetings are
- * judged here, before a connection counts as a peer's: a node of another cluster, an unknown one or
- * one that claims to be us is refused, and told why.
+ * A client frame counts against the client's flow-control window until its response is sent, so
+ * mailboxes are rarely full. If one is, a client is disconnected rather than left waiting forever,
+ * and a peer frame is dropped like a lost packet.
  *
- * Back-pressure: a frame of a client keeps its place in the client's window until it is answered,
- * so that the mailboxes are nearly never full. A client whose frame finds no room is disconnected,
- * for it would wait for ever; a frame of a peer is dropped, as if the network had lost it.
- *
- * Threads: callbacks of the transport's threads; the world's calls of the workers'.
+ * Threads: transport callbacks run on transport threads, and the station_world callbacks on shard
+ * threads.
  */
 #ifndef SERVER_DISPATCH_H
 #define SERVER_DISPATCH_H
@@ -30,29 +26,29 @@ struct network {
     const char *client_address; /* Where to listen for clients. */
     const struct station_node *node;
     struct transport *transport;
-    struct worker *workers; /* As many as the folder has shards. */
+    struct worker *workers; /* One per shard. */
     uint32_t worker_count;
 };
 
-/** Create the transport of @network, whose other fields are set and which is kept. Nothing listens
- * yet. Gives: network_close. */
+/** Create the transport without listening yet. All other fields of @network must be set. The caller
+ * must free it with network_close. */
 MUST_CHECK enum pyr_err network_open(struct network *network, struct pyr_error *reterr);
 
-/** Listen, and connect to the other nodes. All workers run. The message names the key of an address
- * that is refused. */
+/** Start listening and connect to the peers. All shard threads must be running. An error names the
+ * configuration key of the bad address. */
 MUST_CHECK enum pyr_err network_start(struct network *network, struct pyr_error *reterr);
 
-/** Have what stations sent since the last call leave. At the end of each turn of a worker: so a row
- * of answers, or letters to one peer, are written at once. */
+/** Send the queued frames. Called after each event loop iteration, so that frames to the same
+ * connection are written together. */
 void network_flush(struct network *network);
 
-/** Close all connections. After it no frame comes. */
+/** Close all connections. No frame is delivered afterward. */
 void network_stop(struct network *network);
 
-/** Free what network_open made. Accepts a zeroed one. */
+/** Free the transport. A zeroed @network is allowed. */
 void network_close(struct network *network);
 
-/** Return what the stations want of the outside. Lasts as long as @network. */
+/** Return the host callbacks for the shards, valid as long as @network. */
 struct station_world network_world(struct network *network);
 
 #endif /* SERVER_DISPATCH_H */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * server/free_port - binding without listening.
- */
 #include "server/free_port.h"
 
 #include <errno.h>
@@ -14,7 +11,6 @@
 
 #include "base/assert.h"
 
-/* Return the port that @held is bound to. */
 static unsigned port_of(int held)
 {
     struct sockaddr_storage bound = {.ss_family = AF_UNSPEC};
@@ -28,7 +24,7 @@ static unsigned port_of(int held)
     return ntohs(bound.ss_family == AF_INET6 ? v6.sin6_port : v4.sin_port);
 }
 
-/* Bind a socket to a free port of @host. -1: errno says why not. */
+/* Bind a socket to a free port of @host. Return -1 and set errno on failure. */
 static int hold(const char *host)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/free_port - a free port, known before anybody listens there.
+ * Reserves a free port before listening on it.
  *
- * A node tells others where clients reach it before its listener for them opens. Told to listen at
- * port 0, it therefore holds a free one first: bound, not listening. SO_REUSEADDR on both sides
- * lets the listener have it, and the kernel gives it to nobody else meanwhile.
+ * A node advertises its client address before the listener opens. With port 0, it therefore first
+ * binds a socket without listening. SO_REUSEADDR lets the listener bind the same port, and the
+ * kernel assigns it to no other socket meanwhile.
  *
- * Threads: the main one.
+ * Threads: the main thread only.
  */
 #ifndef SERVER_FREE_PORT_H
 #define SERVER_FREE_PORT_H
@@ -15,17 +15,17 @@
 #include "base/limits.h"
 
 struct port {
-    char address[ADDRESS_BYTES_MAX + 1]; /* "host:port", where the port is not 0. */
-    int held;                            /* -1: nothing is. */
+    char address[ADDRESS_BYTES_MAX + 1]; /* "host:port", with the actual port. */
+    int held;                            /* The reserving socket, or -1. */
 };
 
-/** Make *@ret_port of @address, "host:port": with a free port that is held if it says 0. Gives:
- * port_release. PYR_ERR_IO and its like: there is none to have. */
+/** Fill *@ret_port from the "host:port" @address, reserving a free port if the port is 0. The
+ * caller must call port_release. */
 MUST_CHECK enum pyr_err port_hold(const char *address,
                                   struct port *ret_port,
                                   struct pyr_error *reterr);
 
-/** Let go of what @port holds: somebody listens there. Its address stays. */
+/** Close the reserving socket once the listener is open. The address stays valid. */
 void port_release(struct port *port);
 
 #endif /* SERVER_FREE_PORT_H */

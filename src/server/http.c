@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/http - libmicrohttpd around the pages.
- *
- * A page that does not fit its buffer is made again in one of twice the bytes. What pages hold in
- * all is bounded, since each lives until its reader has taken it: past the bound the answer is 503.
- * All of it runs on the library's one thread.
+ * A page that does not fit its buffer is rendered again into one twice as large. Each page lives
+ * until its client has read it, so their total size is limited; beyond the limit, the response is
+ * 503.
  */
 #include "server/http.h"
 
@@ -20,7 +18,7 @@
 
 enum { BACKLOG = 32, TIMEOUT_S = 10, PORT_BYTES = 16 };
 
-/* Nothing from elsewhere runs or is loaded in the dashboard. */
+/* Content Security Policy: the dashboard loads nothing external. */
 #define DASHBOARD_POLICY                                                                      \
     "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src " \
     "'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'"
@@ -29,18 +27,18 @@ struct http {
     struct http_options options;
     struct MHD_Daemon *daemon;
     struct pages_look look;
-    uint64_t page_bytes; /* Of pages that are not read yet. */
+    uint64_t page_bytes; /* Total size of the pages not yet sent. */
     char address[CONFIG_TEXT_BYTES_MAX];
 };
 
-/* A page on its way to its reader. */
+/* A rendered response body. */
 struct page {
     struct http *http;
     size_t room;
     char data[];
 };
 
-/* What is put into a page. */
+/* Renders a response body. */
 typedef void (*page_put)(struct http *http, const struct pages_facts *facts, struct text *text);
 
 /* -- Pages -- */
@@ -57,7 +55,6 @@ static void put_metrics(struct http *http, const struct pages_facts *facts, stru
     pages_put_metrics(&http->look, facts, text);
 }
 
-/* Free @ctx, a page that was read, or never will be. */
 static void page_free(void *ctx)
 {
     struct page *page = ctx;
@@ -66,7 +63,7 @@ static void page_free(void *ctx)
     free(page);
 }
 
-/* Make a page with @put; return its text, or one without data if it finds no room. */
+/* Render a page with @put. The returned text has no data if memory runs out. */
 static struct text page_make(struct http *http, page_put put, struct page **ret_page)
 {
     struct pages_facts facts = {.node = 0};
@@ -91,16 +88,16 @@ static struct text page_make(struct http *http, page_put put, struct page **ret_
     return (struct text){.data = NULL};
 }
 
-/* -- Answers -- */
+/* -- Responses -- */
 
-/* What stands in an answer besides its body. */
+/* Status code and headers of a response. */
 struct answer {
     unsigned int code;
     const char *kind;   /* Content-Type. */
-    const char *policy; /* NULL: none. */
+    const char *policy; /* Content-Security-Policy, or NULL. */
 };
 
-/* Send @response, which is let go of. */
+/* Send and release @response. */
 static enum MHD_Result answer_send(struct MHD_Connection *connection,
                                    struct MHD_Response *response,
                                    const struct answer *answer)
@@ -121,7 +118,7 @@ static enum MHD_Result answer_send(struct MHD_Connection *connection,
     return result;
 }
 
-/* Answer with @words and the end of a line. */
+/* Respond with one line of plain text. */
 static enum MHD_Result answer_words(struct MHD_Connection *connection,
                                     unsigned int code,
                                     const char *words)
@@ -145,7 +142,7 @@ static enum MHD_Result answer_page(struct http *http,
     struct text text = page_make(http, put, &page);
     if (!text.data) {
         return answer_words(connection, MHD_HTTP_SERVICE_UNAVAILABLE,
-                            "too much is being read, or too little memory is left");
+                            "too many concurrent requests, or out of memory");
     }
     ASSERT(page != NULL);
     struct MHD_Response *response = MHD_create_response_from_buffer_with_free_callback_cls(
@@ -167,7 +164,7 @@ static enum MHD_Result answer_dashboard(struct MHD_Connection *connection)
                                         .policy = DASHBOARD_POLICY});
 }
 
-/* Answer "ok", or 503 with @problem if it is not NULL. */
+/* Respond "ok", or 503 with @problem if it is not NULL. */
 static enum MHD_Result answer_probe(struct MHD_Connection *connection, const char *problem)
 {
     ASSERT(connection != NULL);
@@ -199,7 +196,7 @@ static enum MHD_Result answer_path(struct http *http,
         return answer_probe(connection, pages_unready(&http->look, &facts));
     }
     return answer_words(connection, MHD_HTTP_NOT_FOUND,
-                        "not here; try /, /status, /metrics, /health or /ready");
+                        "not found; try /, /status, /metrics, /health or /ready");
 }
 
 /* NOLINTNEXTLINE(readability-function-size): the parameters are libmicrohttpd's. */
@@ -214,18 +211,19 @@ static enum MHD_Result answer(void *ctx,
 {
     (void)version;
     (void)upload;
-    *upload_bytes = 0; /* Whatever was sent is of no interest. */
+    *upload_bytes = 0; /* Discard the request body. */
     (void)request;
     ASSERT(ctx != NULL);
     bool is_read =
         strcmp(method, MHD_HTTP_METHOD_GET) == 0 || strcmp(method, MHD_HTTP_METHOD_HEAD) == 0;
     return is_read ? answer_path(ctx, connection, path)
-                   : answer_words(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "only GET and HEAD");
+                   : answer_words(connection, MHD_HTTP_METHOD_NOT_ALLOWED,
+                                  "only GET and HEAD are allowed");
 }
 
 /* -- Listening -- */
 
-/* Take "host:port" or "[::1]:port" apart. Return false if it is neither. */
+/* Split "host:port" or "[::1]:port". Return false if it is malformed. */
 static bool address_split(const char *address, char *host, char *port)
 {
     const char *colon = strrchr(address, ':');
@@ -265,7 +263,7 @@ static int socket_listen(const struct addrinfo *at)
     return file;
 }
 
-/* Write where @file listens to @http. */
+/* Store the bound address of @file in @http. */
 static void address_keep(struct http *http, int file)
 {
     struct sockaddr_storage at = {.ss_family = AF_UNSPEC};
@@ -282,7 +280,7 @@ static void address_keep(struct http *http, int file)
     ASSERT(!text.is_cut);
 }
 
-/* Listen at the first of the addresses of @address that works. */
+/* Listen on the first usable address that @address resolves to. */
 static enum pyr_err http_listen(const char *address, int *ret_file, struct pyr_error *reterr)
 {
     char host[CONFIG_TEXT_BYTES_MAX];
@@ -291,7 +289,8 @@ static enum pyr_err http_listen(const char *address, int *ret_file, struct pyr_e
     struct addrinfo *found = NULL;
     ASSERT(address != NULL);
     if (!address_split(address, host, port)) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s' is no address: write host:port", address);
+        return err_set(reterr, PYR_ERR_INVALID, "invalid address '%s': expected host:port",
+                       address);
     }
     int problem = getaddrinfo(host, port, &hints, &found);
     if (problem != 0) {
@@ -326,7 +325,7 @@ enum pyr_err http_open(const struct http_options *options,
     struct http *http = io_alloc(options->io, sizeof *http, _Alignof(struct http));
     if (!http) {
         (void)close(file);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the status pages");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the HTTP server");
     }
     http->options = *options;
     address_keep(http, file);
@@ -338,7 +337,8 @@ enum pyr_err http_open(const struct http_options *options,
     if (!http->daemon) {
         (void)close(file);
         io_free(options->io, http);
-        return err_set(reterr, PYR_ERR_IO, "start the status pages at '%s'", options->address);
+        return err_set(reterr, PYR_ERR_IO, "cannot start the HTTP server at '%s'",
+                       options->address);
     }
     *ret_http = http;
     return PYR_OK;
@@ -355,7 +355,7 @@ void http_close(struct http *http)
     if (!http) {
         return;
     }
-    MHD_stop_daemon(http->daemon); /* It closes the socket, too. */
+    MHD_stop_daemon(http->daemon); /* Also closes the socket. */
     ASSERT(http->page_bytes == 0);
     io_free(http->options.io, http);
 }

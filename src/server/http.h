@@ -1,19 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/http - the node's pages: what people and monitors read, and nothing that changes anything.
+ * The node's read-only HTTP server.
  *
- *      /          the dashboard, which reads /status each second
- *      /status    everything the shards know, as JSON
- *      /metrics   the same for Prometheus
- *      /health    200 while the process is sound: restart it if not
- *      /ready     200 while it can serve, 503 and the reason otherwise: send it no clients
+ *      /          the dashboard, which polls /status
+ *      /status    node status as JSON
+ *      /metrics   Prometheus metrics
+ *      /health    liveness probe: 200 unless the process needs a restart
+ *      /ready     readiness probe: 200, or 503 with the reason
  *
- * libmicrohttpd serves them on a thread of its own. Connections are bounded in number, in memory
- * and in time, so that a scraper that forgets to read costs nothing but its place. Pages are made
- * of the board (stats/snapshot.h): no request reaches a shard.
+ * libmicrohttpd serves them on its own thread. Connections are limited in number, memory and time,
+ * so a stalled scraper is harmless. Responses are built from statistics snapshots
+ * (stats/snapshot.h) and never involve a shard.
  *
- * Threads: http_open and http_close one; the options' calls come from the server's own thread.
- * Memory: a page at a time, HTTP_PAGE_BYTES_MAX at most.
+ * Threads: open and close from one thread; the callbacks run on the HTTP thread.
  */
 #ifndef SERVER_HTTP_H
 #define SERVER_HTTP_H
@@ -25,25 +24,25 @@ struct http;
 
 struct http_options {
     struct io *io;
-    const char *address; /* "host:port"; port 0 takes a free one. Borrowed. */
+    const char *address; /* "host:port"; port 0 picks a free port. */
     struct board *board;
-    void *ctx; /* The first argument of the calls. */
-    /** Fill @ret_facts, zeros so far. What it points to lasts until the next call. */
+    void *ctx; /* Passed to the callbacks. */
+    /** Fill the zeroed @ret_facts. Its pointers must stay valid until the next call. */
     void (*facts)(void *ctx, struct pages_facts *ret_facts);
-    /** Return NULL while the process is sound, else a sentence. */
+    /** Return NULL if the process is healthy, or else the reason. */
     const char *(*health)(void *ctx);
 };
 
-/** Listen and serve. PYR_ERR_EXISTS if the port is in use, PYR_ERR_INVALID for an address that is
- * none. Gives: http_close. */
+/** Start serving. Fails with PYR_ERR_EXISTS if the port is in use, or PYR_ERR_INVALID for a bad
+ * address. The caller must call http_close. */
 MUST_CHECK enum pyr_err http_open(const struct http_options *options,
                                   struct http **ret_http,
                                   struct pyr_error *reterr);
 
-/** Return where @http listens, "127.0.0.1:9194". Lasts as long as @http. */
+/** Return the listening address, such as "127.0.0.1:9194". It is valid as long as @http. */
 const char *http_address(const struct http *http);
 
-/** Stop serving and close. NULL does nothing. */
+/** Stop serving and free @http, which may be NULL. */
 void http_close(struct http *http);
 
 #endif /* SERVER_HTTP_H */

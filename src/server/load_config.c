@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * server/load_config - reading the file, and the steps of config/ in their order.
- */
 #include "server/load_config.h"
 
 #include <errno.h>
@@ -13,10 +10,10 @@
 #include "config/read.h"
 #include "config/validate.h"
 
-/* What is needed only while a file is read. */
+/* Scratch memory for reading the file. */
 struct reading {
     struct config_scan scan;
-    uint8_t bytes[CONFIG_FILE_BYTES_MAX + 1]; /* One more than allowed: the reader refuses that. */
+    uint8_t bytes[CONFIG_FILE_BYTES_MAX + 1]; /* One extra byte detects an oversized file. */
 };
 
 static enum pyr_err file_take(struct settings *settings,
@@ -31,7 +28,7 @@ static enum pyr_err file_take(struct settings *settings,
     errno = 0;
     size_t count = fread(reading->bytes, 1, sizeof reading->bytes, file);
     int error = ferror(file) ? errno : 0;
-    (void)fclose(file); /* Nothing was written. */
+    (void)fclose(file); /* Read-only, so errors do not matter. */
     if (error != 0) {
         return err_set_errno(reterr, error, "read the configuration '%s'", settings->file_name);
     }
@@ -40,7 +37,6 @@ static enum pyr_err file_take(struct settings *settings,
                        reterr);
 }
 
-/* Take the file of @sources, if there is one. */
 static enum pyr_err file_load(const struct settings_sources *sources,
                               struct settings *settings,
                               struct pyr_error *reterr)
@@ -52,12 +48,12 @@ static enum pyr_err file_load(const struct settings_sources *sources,
     }
     text_put(&name, sources->file);
     if (name.is_cut || name.count == 0) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is no path of a configuration",
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "invalid configuration file path '%s'",
                        sources->file);
     }
     struct reading *reading = calloc(1, sizeof *reading);
     if (!reading) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the configuration");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory loading the configuration");
     }
     enum pyr_err err = file_take(settings, reading, reterr);
     free(reading);
@@ -71,7 +67,7 @@ enum pyr_err settings_load(const struct settings_sources *sources,
     ASSERT(sources->assignment_count == 0 || sources->assignments);
     struct settings *settings = calloc(1, sizeof *settings);
     if (!settings) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the configuration");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory loading the configuration");
     }
     settings->target = config_begin(&settings->loaded);
     enum pyr_err err = file_load(sources, settings, reterr);

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/load_config - the configuration that a node runs with, from all places that have a say.
- *
- * Part of the path:  file, environment, --set -> [settings] -> memory_plan, server
- *
- * Threads: one owner.   Memory: one block, from settings_load.
+ * Loads a node's configuration from the file, the environment and --set options.
  */
 #ifndef SERVER_LOAD_CONFIG_H
 #define SERVER_LOAD_CONFIG_H
@@ -12,15 +8,15 @@
 #include "config/errors.h"
 #include "config/keys.h"
 
-/* What has a say; later ones win. */
+/* Configuration sources; later ones take precedence. */
 struct settings_sources {
-    const char *file;               /* NULL: none. */
-    const char *const *environment; /* "NAME=value", NULL at the end. */
-    const char *const *assignments; /* "key=value", of --set. */
+    const char *file;               /* May be NULL. */
+    const char *const *environment; /* NULL-terminated array of "NAME=value". */
+    const char *const *assignments; /* "key=value" strings from --set. */
     size_t assignment_count;
 };
 
-/* A configuration that was loaded; the problems, if it is not sound. */
+/* A loaded configuration and its validation errors. */
 struct settings {
     struct config_loaded loaded;
     struct config_target target;
@@ -29,11 +25,10 @@ struct settings {
 };
 
 /**
- * Load the configuration of a node from @sources, which are borrowed.
+ * Load and validate the configuration from @sources. The caller must free it with settings_free.
  *
- * PYR_ERR_INVALID if it has problems, the first of which is in @reterr; then, too, *@ret_settings
- * is set, for the others. Otherwise, without it: PYR_ERR_IO and its like name the file. Gives:
- * settings_free.
+ * On PYR_ERR_INVALID, @reterr has the first validation error and *@ret_settings is still set, so
+ * that the caller can list the others. On other errors it is not set.
  */
 MUST_CHECK enum pyr_err settings_load(const struct settings_sources *sources,
                                       struct settings **ret_settings,

@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/logger - lines put together by who writes them, written out by a thread.
+ * A writer claims a buffer by setting its flag, and the logger thread releases it after writing.
+ * The search for a free buffer is round-robin and gives up after a few probes. The queue has a slot
+ * for every buffer, so a push never fails.
  *
- * A buffer is taken by setting its flag and freed by the thread once it is written; the search for
- * a free one begins behind the last that was taken, which is nearly always free, and is short,
- * since otherwise nearly all are in use. The ring has a place for each buffer, so that a push never
- * fails.
- *
- * To a pipe at most PIPE_BUF bytes go at once, after poll() said that there is room for them: such
- * a write cannot block, and so the thread can always be told to end.
+ * Writes are at most PIPE_BUF bytes and follow a successful poll(). They cannot block on a pipe, so
+ * the thread can always be stopped.
  */
 #include "server/logger.h"
 
@@ -38,17 +35,16 @@
 #define COUNT_BITS   32U
 #define COUNT_MASK   UINT64_C(0xffffffff)
 
-/* One line. */
 struct logger_line {
     _Atomic bool is_taken;
     uint32_t count;
     char data[LOGGER_LINE_BYTES_MAX];
 };
 
-/* What one event has written in the second that runs. */
+/* Rate limiter state of one event. */
 struct logger_event {
     _Atomic(const char *) name;
-    _Atomic uint64_t second; /* The second, and in the lower half how many lines. */
+    _Atomic uint64_t second; /* Current second in the upper half, line count in the lower. */
     _Atomic uint64_t suppressed;
 };
 
@@ -61,30 +57,30 @@ struct logger {
     struct logger_line *lines;
     struct ring ring;
     struct ring_cell cells[LOGGER_LINES_MAX];
-    _Atomic uint32_t next; /* The line at which to look for a free one first. */
+    _Atomic uint32_t next; /* Where the search for a free buffer starts. */
     struct logger_event events[LOGGER_EVENTS_MAX];
     _Atomic uint64_t lost;
-    _Atomic bool has_news; /* Suppressed or lost lines that the log does not know of yet. */
+    _Atomic bool has_news; /* Some lost or suppressed lines have not been reported yet. */
     _Atomic bool wants_reopen;
     _Atomic bool is_closing;
     sem_t wake;
     pthread_t thread;
 
-    /* The thread's own. */
+    /* Owned by the logger thread. */
     int sink;
-    uint64_t news_ns;    /* Since when it knows of missing lines that it has not told; 0: none. */
-    uint64_t give_up_ns; /* While closing: when to write no more. */
+    uint64_t news_ns;    /* When unreported drops were first seen; 0 if none. */
+    uint64_t give_up_ns; /* Deadline for flushing during close. */
     uint32_t gathered;
     uint32_t gathered_lines;
     char out[PIPE_BUF];
 };
 
-ASSERT_STATIC((LOGGER_LINES_MAX & (LOGGER_LINES_MAX - 1)) == 0, "a ring's places");
-ASSERT_STATIC(LOGGER_LINE_BYTES_MAX <= PIPE_BUF, "a line goes into a pipe as a whole");
+ASSERT_STATIC((LOGGER_LINES_MAX & (LOGGER_LINES_MAX - 1)) == 0, "must be a power of two");
+ASSERT_STATIC(LOGGER_LINE_BYTES_MAX <= PIPE_BUF, "a line must fit into one atomic pipe write");
 
-/* -- Putting a line together -- */
+/* -- Formatting -- */
 
-/* Put @time_ms of the wall clock, in UTC. */
+/* Write @time_ms as a UTC timestamp. */
 static void put_time(int64_t time_ms, struct text *text)
 {
     time_t seconds = (time_t)(time_ms / MS_PER_S);
@@ -97,7 +93,7 @@ static void put_time(int64_t time_ms, struct text *text)
     }
 }
 
-/* Return whether @words can stand in a line of text without quotes. */
+/* Return whether @words needs no quoting. */
 static bool is_plain(const char *words)
 {
     ASSERT(words != NULL);
@@ -124,7 +120,7 @@ static void put_value(const struct logger_field *field, bool is_json, struct tex
     }
 }
 
-/* Put @field with what stands before it; if it does not fit, leave @text as it was. */
+/* Append @field. If it does not fit, leave @text unchanged and return false. */
 static bool put_field(const struct logger_field *field, bool is_json, struct text *text)
 {
     struct text rest = text_of(text->data + text->count, text->bytes_room - text->count);
@@ -139,7 +135,6 @@ static bool put_field(const struct logger_field *field, bool is_json, struct tex
     return true;
 }
 
-/* Put the whole line with its end into @line. */
 static void line_write(const struct logger *logger,
                        enum logger_level level,
                        const char *event,
@@ -161,7 +156,7 @@ static void line_write(const struct logger *logger,
     text_format(&text, is_json ? ",\"event\":\"%s\"" : "%s", event);
     ASSERT(!text.is_cut);
     for (const struct logger_field *field = fields; field->kind != LOGGER_KIND_END; field++) {
-        (void)put_field(field, is_json, &text); /* One that is too long is left out. */
+        (void)put_field(field, is_json, &text); /* Fields that do not fit are omitted. */
     }
     memcpy(line->data + text.count, is_json ? end : end + 1, is_json ? 2 : 1);
     line->count = (uint32_t)text.count + (is_json ? 2 : 1);
@@ -169,14 +164,13 @@ static void line_write(const struct logger *logger,
 
 /* -- From any thread -- */
 
-/* Make the thread look. */
 static void wake(struct logger *logger)
 {
     int error = sem_post(&logger->wake);
     ASSERT(error == 0);
 }
 
-/* Return the row of @event; the last one is shared by all for which there is none. */
+/* Return the rate limiter of @event. Events that find no free slot share the last one. */
 static struct logger_event *event_of(struct logger *logger, const char *event)
 {
     uint32_t hash = 0;
@@ -194,7 +188,7 @@ static struct logger_event *event_of(struct logger *logger, const char *event)
     return &logger->events[LOGGER_EVENTS_MAX - 1];
 }
 
-/* Count a line of @event, and return whether it is one too many in this second. */
+/* Count a line of @event, and return whether it exceeds the rate limit. */
 static bool is_too_many(struct logger *logger, const char *event)
 {
     struct logger_event *row = event_of(logger, event);
@@ -213,7 +207,6 @@ static bool is_too_many(struct logger *logger, const char *event)
     return false;
 }
 
-/* Take a free line, or return NULL. */
 static struct logger_line *line_take(struct logger *logger)
 {
     for (uint32_t look = 0; look < LOOKS_MAX; look++) {
@@ -226,7 +219,7 @@ static struct logger_line *line_take(struct logger *logger)
     return NULL;
 }
 
-/* Say that there is something to tell; the thread is woken for the first of it. */
+/* Flag dropped lines, and wake the thread the first time. */
 static void tell_news(struct logger *logger)
 {
     if (!atomic_exchange(&logger->has_news, true)) {
@@ -255,7 +248,7 @@ void logger_write(struct logger *logger,
     line_write(logger, level, event, fields, line);
     bool must_wake = false;
     bool has_room = ring_push(&logger->ring, line, &must_wake);
-    ASSERT(has_room); /* There are no more lines than places. */
+    ASSERT(has_room); /* The queue has a slot for every buffer. */
     if (must_wake) {
         wake(logger);
     }
@@ -274,9 +267,9 @@ void logger_set_level(struct logger *logger, enum logger_level level)
     atomic_store(&logger->level, (int)level);
 }
 
-/* -- The thread -- */
+/* -- Logger thread -- */
 
-/* Return whether a sink that takes nothing is waited for no more: the log is being closed. */
+/* Return whether the flush deadline has passed during close. */
 static bool is_given_up(struct logger *logger)
 {
     if (!atomic_load(&logger->is_closing)) {
@@ -287,7 +280,7 @@ static bool is_given_up(struct logger *logger)
     return now_ns >= logger->give_up_ns;
 }
 
-/* Wait until the sink takes PIPE_BUF bytes. Return false if it will not, or not in time. */
+/* Wait until the sink is writable. Return false on error or timeout. */
 static bool sink_wait(struct logger *logger)
 {
     struct pollfd sink = {.fd = logger->sink, .events = POLLOUT};
@@ -300,7 +293,7 @@ static bool sink_wait(struct logger *logger)
     return (sink.revents & POLLOUT) != 0;
 }
 
-/* Write what was gathered. What the sink refuses is lost, which is told with the next line. */
+/* Write the buffered lines. Lines that fail are counted as lost. */
 static void out_flush(struct logger *logger)
 {
     ASSERT(logger->gathered <= sizeof logger->out);
@@ -330,7 +323,7 @@ static void out_add(struct logger *logger, const struct logger_line *line)
     logger->gathered_lines++;
 }
 
-/* Add a line of the logger's own. */
+/* Add a warning from the logger itself. */
 static void out_say(struct logger *logger,
                     const char *event,
                     const char *about,
@@ -347,7 +340,7 @@ static void out_say(struct logger *logger,
     out_add(logger, &line);
 }
 
-/* A second after lines were first missing, and at the end, say which (LOG-2). */
+/* Report dropped lines a second after the first drop, and at close (LOG-2). */
 static void news_write(struct logger *logger, bool is_last)
 {
     ASSERT(logger->sink >= 0);
@@ -363,7 +356,7 @@ static void news_write(struct logger *logger, bool is_last)
     atomic_store(&logger->has_news, false);
     uint64_t lost = atomic_exchange(&logger->lost, 0);
     if (lost > 0) {
-        out_say(logger, "lines_lost", "the log's sink was too slow, or refused them", lost);
+        out_say(logger, "lines_lost", "the log output was too slow or failed", lost);
     }
     for (size_t index = 0; index < LOGGER_EVENTS_MAX; index++) {
         struct logger_event *row = &logger->events[index];
@@ -375,7 +368,6 @@ static void news_write(struct logger *logger, bool is_last)
     }
 }
 
-/* Open the log's file; return the descriptor, or -1 with errno. */
 static int sink_open(const char *file)
 {
     ASSERT(file[0] != '\0');
@@ -394,11 +386,10 @@ static void sink_reopen(struct logger *logger)
         return;
     }
     ASSERT(logger->sink > STDERR_FILENO);
-    (void)close(logger->sink); /* All of it was written; an error would have nobody to go to. */
+    (void)close(logger->sink); /* There is nowhere to report an error. */
     logger->sink = sink;
 }
 
-/* Sleep until there is a line or something else to do. */
 static void sleep_until_woken(struct logger *logger)
 {
     ASSERT(logger->gathered == 0);
@@ -406,7 +397,7 @@ static void sleep_until_woken(struct logger *logger)
         return;
     }
     if (!atomic_load(&logger->has_news)) {
-        (void)sem_wait(&logger->wake); /* Woken too early it just looks again. */
+        (void)sem_wait(&logger->wake); /* Spurious wakeups are harmless. */
     } else {
         uint64_t until_ns = logger->news_ns + NS_PER_S;
         struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_S),
@@ -422,7 +413,7 @@ static void *logger_run(void *ctx)
     ASSERT(logger->sink >= 0);
 
     for (bool is_last = false; !is_last;) {
-        /* Read first: lines that came before the closing are then seen below. */
+        /* Read the flag first, so that all lines logged before the close are drained below. */
         is_last = atomic_load(&logger->is_closing);
         sink_reopen(logger);
         for (struct logger_line *line = ring_pop(&logger->ring); line;
@@ -444,12 +435,12 @@ static void *logger_run(void *ctx)
 
 /* -- Opening and closing -- */
 
-/* Free what was taken; the thread has ended or never began. */
+/* Free @logger. Its thread must not be running. */
 static void logger_free(struct logger *logger)
 {
     ASSERT(logger != NULL);
     if (logger->file[0] != '\0' && logger->sink >= 0) {
-        (void)close(logger->sink); /* As at a reopening. */
+        (void)close(logger->sink); /* There is nowhere to report an error. */
     }
     io_free(logger->io, logger->lines);
     io_free(logger->io, logger);
@@ -462,7 +453,7 @@ enum pyr_err logger_open(struct io *io,
 {
     struct logger *logger = io_alloc(io, sizeof *logger, alignof(struct logger));
     if (!logger) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the log's lines");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the log buffers");
     }
     logger->io = io;
     logger->format = options->format;
@@ -474,7 +465,7 @@ enum pyr_err logger_open(struct io *io,
         io_alloc(io, LOGGER_LINES_MAX * sizeof *logger->lines, alignof(struct logger_line));
     if (!logger->lines) {
         logger_free(logger);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the log's lines");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the log buffers");
     }
     if (options->file && options->file[0] != '\0') {
         struct text file = text_of(logger->file, sizeof logger->file);
@@ -492,7 +483,7 @@ enum pyr_err logger_open(struct io *io,
     error = kernel_thread_start(&logger->thread, "pyr-log", logger_run, logger);
     if (error != 0) {
         logger_free(logger);
-        return err_set_errno(reterr, error, "start the log's thread");
+        return err_set_errno(reterr, error, "start the logger thread");
     }
     *ret_logger = logger;
     return PYR_OK;

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * server/memory_plan - the pools, caches and windows, one a line.
- */
 #include "server/memory_plan.h"
 
 #include <inttypes.h>
@@ -9,11 +6,10 @@
 #include "base/assert.h"
 #include "stats/snapshot.h"
 
-/* Views of a board's slot, and the numbers that its shard counts into. */
+/* Three snapshots plus the live counters. */
 #define BOARD_COPIES 4U
 
-/* Code, stacks, tables of logs: what has no line of its own. Measured: an idle node's resident
- * memory without its journal's buffers. */
+/* Code, stacks and tables. Measured as an idle node's resident memory without its WAL buffers. */
 #define REST_BYTES ((uint64_t)(24 * MIB))
 
 static void pool_add(struct memory_plan *plan, const char *name, uint64_t bytes)
@@ -29,31 +25,30 @@ struct memory_plan memory_plan(const struct config *config, uint32_t shards)
     uint64_t each = shards;
     ASSERT(shards > 0);
 
-    /* Appends that are not in their segments yet, and the newest records, of all shards. */
+    /* Unflushed appends and recent records of all shards. */
     pool_add(&plan, "cache", (uint64_t)config->node.cache_max_size);
-    /* Flushes that gather and are in flight, and one that takes the largest batch. */
-    pool_add(&plan, "journals",
+    /* WAL flush buffers, plus one for the largest batch. */
+    pool_add(&plan, "wal",
              each * (WAL_GATHER_DEFAULT * (uint64_t)WAL_FLUSH_BYTES_TARGET_DEFAULT +
                      (uint64_t)BATCH_BYTES_MAX));
-    /* What goes to segments past the page cache. */
+    /* Direct I/O buffers. */
     pool_add(&plan, "segments",
              each * SEGMENT_DIRECT_BUFFERS_MAX * (uint64_t)SEGMENT_DIRECT_BUFFER_BYTES);
-    /* The keys of one compaction, and what it reads at once. */
+    /* One compaction's key map and read buffer. */
     pool_add(&plan, "compaction", each * (COMPACT_MAP_BYTES + (uint64_t)SEGMENT_READ_BYTES));
-    /* Frames that came and frames that go, of all connections. */
+    /* Incoming and outgoing frames of all connections. */
     pool_add(&plan, "network", (uint64_t)config->node.network_bytes_max);
-    /* Lines that wait to be written. */
+    /* Logger buffers. */
     pool_add(&plan, "log", (uint64_t)LOGGER_LINES_MAX * LOGGER_LINE_BYTES_MAX);
-    /* What the shards show of themselves. */
-    pool_add(&plan, "board", each * BOARD_COPIES * sizeof(struct board_numbers));
-    /* Requests to the status page and their answers. */
+    /* Statistics snapshots. */
+    pool_add(&plan, "stats", each * BOARD_COPIES * sizeof(struct board_numbers));
+    /* HTTP requests and responses. */
     pool_add(&plan, "http",
              (uint64_t)HTTP_CONNECTIONS_MAX * HTTP_CONNECTION_BYTES_MAX + HTTP_PAGES_BYTES_MAX);
-    pool_add(&plan, "rest", REST_BYTES);
+    pool_add(&plan, "other", REST_BYTES);
     return plan;
 }
 
-/* Put @bytes in MiB, or in KiB if it is less than one. */
 static void put_amount(uint64_t bytes, struct text *text)
 {
     bool is_large = bytes >= (uint64_t)MIB;
@@ -81,7 +76,7 @@ enum pyr_err memory_plan_check(const struct memory_plan *plan,
     }
     char room[PYR_ERROR_MESSAGE_MAX];
     struct text text = text_of(room, sizeof room);
-    text_put(&text, "the node may take ");
+    text_put(&text, "the node may use ");
     put_amount(plan->total, &text);
     text_put(&text, " of memory, above the ");
     put_amount(host->memory_bytes, &text);

@@ -1,18 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/memory_plan - what the node will take of memory at most, before it takes any.
+ * Computes a node's worst-case memory use by adding up the limits of all pools and caches.
  *
- * Part of the path:  configuration, host -> [memory_plan] -> refused at start, or shards
- *
- * Every pool, cache and window has a bound, and here they are added up. A node whose plan is above
- * what the machine gives would run well for weeks and then be killed under load; so it is refused
- * at start, with the sum. Most of it is taken only as it is needed: an idle node has little of it.
+ * A node whose total exceeds the available memory might run for weeks and then be killed under
+ * load, so it refuses to start instead. Most of the memory is allocated on demand; an idle node
+ * uses little.
  *
  * Invariants:
- *   PLN-1  The plan's total is the sum of its pools, and nothing starts with a total above the
- * bound.
- *
- * Threads: pure functions.   Memory: the caller's.
+ *   PLN-1  The total is the sum of the pools, and a node never starts with a total above the memory
+ *          limit.
  */
 #ifndef SERVER_MEMORY_PLAN_H
 #define SERVER_MEMORY_PLAN_H
@@ -21,7 +17,7 @@
 #include "config/keys.h"
 #include "server/resources.h"
 
-/* One pool, cache or window, or all of their kind. */
+/* One category of memory use. */
 struct memory_pool {
     const char *name; /* One word. */
     uint64_t bytes;
@@ -35,16 +31,16 @@ struct memory_plan {
     uint64_t total;
 };
 
-/** Return what a node with @config and @shards shards takes at most. */
+/** Return the worst-case memory use of a node with @config and @shards shards. */
 struct memory_plan memory_plan(const struct config *config, uint32_t shards);
 
-/** Return PYR_OK if @plan fits into @host, else PYR_ERR_NO_MEMORY with the sum, the bound, and the
- * key to lower. */
+/** Check that @plan fits @host. The PYR_ERR_NO_MEMORY message has the total, the limit and the
+ * setting to lower. */
 MUST_CHECK enum pyr_err memory_plan_check(const struct memory_plan *plan,
                                           const struct host *host,
                                           struct pyr_error *reterr);
 
-/** Put the pools of @plan, "cache 256 MiB + journals 25 MiB + ...". */
+/** Write the pools of @plan as "cache 256 MiB + wal 25 MiB + ...". */
 void memory_plan_put(const struct memory_plan *plan, struct text *text);
 
 #endif /* SERVER_MEMORY_PLAN_H */

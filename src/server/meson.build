@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The dashboard as bytes in the program.
+# Embed the dashboard in the binary.
 server_dashboard = custom_target('dashboard', input: ['dashboard.py', 'dashboard.html'], output: 'dashboard.c',
   command: [python, '@INPUT@', '@OUTPUT@'])
 server_deps = [base_dep, io_dep, stats_dep, config_dep, wire_dep, transport_dep, partition_dep, node_dep,
@@ -23,7 +23,7 @@ server_lib = static_library('server', files(
   dependencies: server_deps, gnu_symbol_visibility: 'hidden')
 server_dep = declare_dependency(link_with: server_lib, include_directories: includes,
   dependencies: server_deps)
-# Where systemd looks for the units of what was installed by hand, too.
+# systemd also searches this directory under /usr/local.
 configure_file(input: 'pyralog.service.in', output: 'pyralog.service',
   configuration: {'bindir': get_option('prefix') / get_option('bindir')},
   install: true, install_dir: get_option('prefix') / 'lib' / 'systemd' / 'system')

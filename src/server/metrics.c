@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/metrics - /metrics: tables of series, each written for all shards or partitions at once.
- *
- * Prometheus wants all lines of a metric together, so that the loops go by metric first. Names end
- * in the unit; a counter only rises while the node runs. Shards are labels, to be added up there.
+ * Renders /metrics. Prometheus requires all samples of a metric to be adjacent, so the outer loops
+ * iterate over metrics. Shards are exposed as labels.
  */
 #include <inttypes.h>
 
@@ -17,12 +15,12 @@ static const uint64_t bounds_ns[] = {
     25000000, 50000000, 100000000, 250000000, 500000000, 1000000000, 2500000000, 10000000000,
 };
 
-/* A count of each shard. */
+/* A per-shard metric. */
 struct shard_metric {
     const char *name;
     const char *type;
     const char *help;
-    size_t offset; /* Of the uint64_t in struct board_numbers. */
+    size_t offset; /* Offset of its value in struct board_numbers. */
 };
 
 #define JOURNAL(field) offsetof(struct board_numbers, journal.field)
@@ -31,47 +29,47 @@ struct shard_metric {
 #define NUMBER(field)  offsetof(struct board_numbers, field)
 
 static const struct shard_metric shard_metrics[] = {
-    {"wal_append_total", "counter", "Batches that became durable.", JOURNAL(append_count)},
-    {"wal_append_bytes_total", "counter", "Their bytes.", JOURNAL(append_bytes)},
-    {"wal_flush_total", "counter", "Writes of the journal, each with its sync.",
-     JOURNAL(flush_count)},
-    {"wal_flush_bytes_total", "counter", "Their bytes.", JOURNAL(flush_bytes)},
-    {"wal_segment_rotations_total", "counter", "Journal files begun.", JOURNAL(roll_count)},
-    {"wal_active_segment_bytes", "gauge", "Bytes of the journal file that is written.",
-     JOURNAL(active_bytes)},
+    {"wal_append_total", "counter", "Batches made durable in the WAL.", JOURNAL(append_count)},
+    {"wal_append_bytes_total", "counter", "Bytes of batches made durable in the WAL.",
+     JOURNAL(append_bytes)},
+    {"wal_flush_total", "counter", "WAL flushes (write and fsync).", JOURNAL(flush_count)},
+    {"wal_flush_bytes_total", "counter", "Bytes written by WAL flushes.", JOURNAL(flush_bytes)},
+    {"wal_segment_rotations_total", "counter", "WAL files started.", JOURNAL(roll_count)},
+    {"wal_active_segment_bytes", "gauge", "Size of the active WAL file.", JOURNAL(active_bytes)},
     {"pyralog_writes_total", "counter", "Produce requests that were acknowledged.",
      PRODUCE(done_count)},
-    {"pyralog_write_errors_total", "counter", "Produce requests that were refused.",
+    {"pyralog_write_errors_total", "counter", "Produce requests that failed.",
      PRODUCE(failed_count)},
     {"pyralog_written_records_total", "counter", "Records that were acknowledged.",
      PRODUCE(records)},
-    {"pyralog_written_bytes_total", "counter", "Their bytes.", PRODUCE(bytes)},
-    {"pyralog_reads_total", "counter", "Fetches that were answered.", FETCH(done_count)},
-    {"pyralog_read_bytes_total", "counter", "Their bytes.", FETCH(bytes)},
-    {"pyralog_elections_total", "counter", "Elections for which a replica stood.",
+    {"pyralog_written_bytes_total", "counter", "Bytes of acknowledged records.", PRODUCE(bytes)},
+    {"pyralog_reads_total", "counter", "Fetch requests served.", FETCH(done_count)},
+    {"pyralog_read_bytes_total", "counter", "Bytes returned by fetches.", FETCH(bytes)},
+    {"pyralog_elections_total", "counter", "Leader elections started by local replicas.",
      NUMBER(elections_begun)},
-    {"pyralog_elections_won_total", "counter", "Those that it won.", NUMBER(elections_won)},
+    {"pyralog_elections_won_total", "counter", "Leader elections won by local replicas.",
+     NUMBER(elections_won)},
     {"pyralog_mended_total", "counter",
-     "Damaged parts of logs that other replicas gave back; the disk errs.", NUMBER(mends)},
-    {"pyralog_quarantine_files", "gauge",
-     "What lies in the quarantine of the data folder: nothing explains it.", NUMBER(aside)},
-    {"pyralog_mailbox_letters_total", "counter", "Frames and notes that the shard took.",
-     NUMBER(letters_received)},
-    {"pyralog_mailbox_refused_total", "counter", "Those for which it had no room.",
-     NUMBER(letters_refused)},
-    {"pyralog_cache_bytes", "gauge", "Appends held in memory.", NUMBER(cache_bytes)},
+     "Corrupt log ranges repaired from other replicas; indicates a failing disk.", NUMBER(mends)},
+    {"pyralog_quarantine_files", "gauge", "Unexpected files in the data directory's quarantine.",
+     NUMBER(aside)},
+    {"pyralog_mailbox_letters_total", "counter",
+     "Frames and inter-shard messages received by the shard.", NUMBER(letters_received)},
+    {"pyralog_mailbox_refused_total", "counter",
+     "Messages rejected because the shard's mailbox was full.", NUMBER(letters_refused)},
+    {"pyralog_cache_bytes", "gauge", "Bytes in the write cache.", NUMBER(cache_bytes)},
 };
 
-/* A duration of each shard. */
+/* Per-shard histograms. */
 static const struct shard_metric shard_times[] = {
-    {"wal_append_duration_seconds", "histogram", "From an append to its durability.",
+    {"wal_append_duration_seconds", "histogram", "Time from an append until it is durable.",
      JOURNAL(append_ns)},
-    {"wal_fsync_duration_seconds", "histogram", "One write of the journal and its sync.",
+    {"wal_fsync_duration_seconds", "histogram", "Duration of one WAL write and fsync.",
      JOURNAL(flush_ns)},
-    {"pyralog_write_duration_seconds", "histogram", "From a produce request to its answer.",
+    {"pyralog_write_duration_seconds", "histogram", "Produce request latency.",
      PRODUCE(latency_ns)},
     {"pyralog_read_duration_seconds", "histogram",
-     "From a fetch to its answer, without the wait for new records.", FETCH(latency_ns)},
+     "Fetch request latency, excluding the wait for new records.", FETCH(latency_ns)},
 };
 
 /* -- Partitions -- */
@@ -82,7 +80,7 @@ static int64_t epoch_of(const struct board_partition *row)
     return row->epoch;
 }
 
-/* Return how many replicas have all that the leader has; on a follower 0. */
+/* Return the number of in-sync replicas, or 0 on a follower. */
 static int64_t level_count(const struct board_partition *row)
 {
     int64_t count = row->role == BOARD_ROLE_LEADER ? 1 : 0;
@@ -129,14 +127,15 @@ static const struct {
     const char *help;
     int64_t (*value)(const struct board_partition *row);
 } partition_metrics[] = {
-    {"epoch_number", "The epoch that the replica follows or leads.", epoch_of},
-    {"isr_count", "Replicas that have all the leader has, as the leader knows it.", level_count},
-    {"pyralog_partition_is_leader", "1 where this node leads.", is_leader},
-    {"pyralog_partition_start_offset", "The oldest record kept.", start_of},
-    {"pyralog_partition_commit_offset", "Readers see up to here.", commit_of},
-    {"pyralog_partition_end_offset", "Appended up to here.", end_of},
+    {"epoch_number", "Current leader epoch of the partition.", epoch_of},
+    {"isr_count", "In-sync replicas, including the leader; 0 on followers.", level_count},
+    {"pyralog_partition_is_leader", "1 if this node is the partition's leader.", is_leader},
+    {"pyralog_partition_start_offset", "Log start offset.", start_of},
+    {"pyralog_partition_commit_offset", "High watermark: consumers see records below this offset.",
+     commit_of},
+    {"pyralog_partition_end_offset", "Log end offset.", end_of},
     {"pyralog_partition_quarantine_files",
-     "Files in its quarantine: what an election has missed, or nothing explains.", aside_of},
+     "Quarantined files of the partition: truncated records or unexpected files.", aside_of},
 };
 
 /* -- Writing -- */
@@ -154,7 +153,6 @@ static void put_one(const char *name, const char *help, uint64_t value, struct t
     text_format(text, "%s %" PRIu64 "\n", name, value);
 }
 
-/* Put the buckets, the sum and the count of @times of the shard @shard. */
 static void put_times(const char *name,
                       size_t shard,
                       const struct histogram *times,
@@ -203,14 +201,13 @@ static void put_shards(const struct pages_look *look, struct text *text)
     }
 }
 
-/* Put the labels of @row. Names of topics have no letter that would need an escape. */
+/* Write the labels of @row. Topic names never need escaping. */
 static void put_labels(const struct board_partition *row, struct text *text)
 {
     ASSERT(row->topic[TOPIC_NAME_BYTES_MAX] == '\0');
     text_format(text, "{topic=\"%s\",partition=\"%" PRIu32 "\"", row->topic, row->number);
 }
 
-/* Put how long each follower of the partitions of @view has been behind. */
 static void put_lags(const struct board_view *view, struct text *text)
 {
     for (size_t index = 0; index < view->partition_count; index++) {
@@ -226,7 +223,6 @@ static void put_lags(const struct board_view *view, struct text *text)
     }
 }
 
-/* Put the metric number @index of the partitions of @view. */
 static void put_rows(const struct board_view *view, size_t index, struct text *text)
 {
     ASSERT(index < sizeof partition_metrics / sizeof *partition_metrics);
@@ -248,7 +244,7 @@ static void put_partitions(const struct pages_look *look, struct text *text)
         }
     }
     put_head("pyralog_replication_lag_seconds", "gauge",
-             "How long a follower has been behind, as its leader knows it.", text);
+             "How long a follower has been lagging, as seen by the leader.", text);
     for (size_t shard = 0; shard < look->count; shard++) {
         put_lags(look->views[shard], text);
     }
@@ -257,12 +253,12 @@ static void put_partitions(const struct pages_look *look, struct text *text)
 static void put_peers(const struct pages_facts *facts, struct text *text)
 {
     ASSERT(facts->peer_count <= CONFIG_NODES_MAX);
-    put_head("pyralog_peer_up", "gauge", "1 while the connection to the node stands.", text);
+    put_head("pyralog_peer_up", "gauge", "1 if the connection to the peer is up.", text);
     for (size_t index = 0; index < facts->peer_count; index++) {
         text_format(text, "pyralog_peer_up{node=\"%" PRIu32 "\"} %d\n", facts->peers[index].node,
                     facts->peers[index].is_up ? 1 : 0);
     }
-    put_head("pyralog_peer_sent_bytes_total", "counter", "Sent to the node.", text);
+    put_head("pyralog_peer_sent_bytes_total", "counter", "Bytes sent to the peer.", text);
     for (size_t index = 0; index < facts->peer_count; index++) {
         text_format(text, "pyralog_peer_sent_bytes_total{node=\"%" PRIu32 "\"} %" PRIu64 "\n",
                     facts->peers[index].node, facts->peers[index].bytes_sent);
@@ -274,16 +270,17 @@ void pages_put_metrics(const struct pages_look *look,
                        struct text *text)
 {
     ASSERT(facts->version != NULL);
-    put_head("pyralog_info", "gauge", "Who this is.", text);
+    put_head("pyralog_info", "gauge", "Node id, version and cluster name.", text);
     text_format(text, "pyralog_info{node=\"%" PRIu32 "\",version=\"%s\",cluster=", facts->node,
                 facts->version);
     text_put_json_string(text, bytes_of_text(facts->cluster));
     text_put(text, "} 1\n");
-    put_one("pyralog_ready", "1 while the node can serve.", pages_unready(look, facts) ? 0 : 1,
+    put_one("pyralog_ready", "1 if the node is ready to serve clients.",
+            pages_unready(look, facts) ? 0 : 1, text);
+    put_one("pyralog_uptime_seconds", "Time since the node started.", facts->uptime_ms / 1000,
             text);
-    put_one("pyralog_uptime_seconds", "Since the node was started.", facts->uptime_ms / 1000, text);
-    put_one("pyralog_resident_bytes", "Memory in use.", facts->memory_bytes, text);
-    put_one("pyralog_clients", "Clients that are connected.", facts->clients, text);
+    put_one("pyralog_resident_bytes", "Resident memory of the process.", facts->memory_bytes, text);
+    put_one("pyralog_clients", "Open client connections.", facts->clients, text);
     put_peers(facts, text);
     put_shards(look, text);
     put_partitions(look, text);

@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/resources - the bounds, read from the system's files and calls.
- *
- * /proc/self/cgroup names the group: "0::/a/b" under v2, "4:memory:/a/b" under v1. Every group on
- * the way up bounds those below it, so all are asked. In a container the path may be one that is
- * not visible there; then the root of what is mounted is the container's own group, and asked last.
+ * /proc/self/cgroup names the cgroup: "0::/a/b" under v2, "4:memory:/a/b" under v1. Ancestors limit
+ * their children, so all are checked. In a container that path may not be visible; the mount root
+ * is then the container's own cgroup and is checked last.
  */
 #include "server/resources.h"
 
@@ -19,15 +17,14 @@
 
 enum { SMALL_FILE_BYTES = 2048, NUMBER_BYTES = 32 };
 
-/* No bound. */
 #define UNBOUNDED UINT64_MAX
 
-/* One controller: how /proc/self/cgroup and the file system call it. */
+/* A cgroup controller. */
 struct controller {
-    const char *line;   /* What stands before the path. */
-    const char *folder; /* Where it is mounted. */
+    const char *line;   /* Prefix of the path in /proc/self/cgroup. */
+    const char *folder; /* Mount point. */
     const char *file;
-    const char *period_file; /* CPU time: what the quota is a share of; NULL: behind a blank. */
+    const char *period_file; /* File with the CPU period; NULL if it follows the quota. */
 };
 
 static const struct controller memory_v2 = {"0::", "/sys/fs/cgroup", "memory.max", NULL};
@@ -37,7 +34,6 @@ static const struct controller cpu_v2 = {"0::", "/sys/fs/cgroup", "cpu.max", NUL
 static const struct controller cpu_v1 = {":cpu,cpuacct:", "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us",
                                          "cpu.cfs_period_us"};
 
-/* Read the small file @path into @text as a whole. Return false if it cannot be read. */
 static bool file_read(const char *path, struct text *text)
 {
     int file = open(path, O_RDONLY | O_CLOEXEC);
@@ -45,14 +41,14 @@ static bool file_read(const char *path, struct text *text)
         return false;
     }
     ssize_t count = read(file, text->data, text->bytes_room - 1);
-    (void)close(file); /* Nothing was written. */
+    (void)close(file); /* Read-only, so errors do not matter. */
     text->count = count > 0 ? (size_t)count : 0;
     text->data[text->count] = '\0';
     ASSERT(text->count < text->bytes_room);
     return count > 0;
 }
 
-/* Read the number number @index of @line. Return false if there is none: "max", "-1". */
+/* Parse field @index of @line. Return false for "max" or "-1". */
 static bool number_at(const char *line, uint32_t index, uint64_t *ret_number)
 {
     for (; index > 0; index--) {
@@ -77,8 +73,7 @@ static uint64_t least_of(uint64_t left, uint64_t right)
     return left < right ? left : right;
 }
 
-/* Return the bound that the group at @folder sets itself: bytes of memory, or millionths of a core.
- */
+/* Return the cgroup's own limit, in bytes or millionths of a core. */
 static uint64_t group_bound(const struct controller *controller, const char *folder)
 {
     char path[PATH_BYTES_MAX];
@@ -107,7 +102,7 @@ static uint64_t group_bound(const struct controller *controller, const char *fol
     return bound * 1000000 / period;
 }
 
-/* Return the least bound of @controller for this process. */
+/* Return the lowest limit of @controller that applies to this process. */
 static uint64_t controller_bound(const struct controller *controller, const char *root)
 {
     char groups[SMALL_FILE_BYTES];
@@ -130,7 +125,7 @@ static uint64_t controller_bound(const struct controller *controller, const char
     size_t mounted_bytes = name.count;
     text_put_bytes(&name, (struct bytes){(const uint8_t *)group, strcspn(group, "\n")});
 
-    /* Upwards, the root of what is mounted included. */
+    /* Walk up to and including the mount root. */
     uint64_t least = UNBOUNDED;
     for (size_t end = name.count; end >= mounted_bytes; end--) {
         if (end == mounted_bytes || path[end] == '/' || path[end] == '\0') {
@@ -141,7 +136,6 @@ static uint64_t controller_bound(const struct controller *controller, const char
     return least;
 }
 
-/* Take @bytes of @source if no other bound is lower. */
 static void host_bound(struct host *host, uint64_t bytes, enum host_source source)
 {
     if (bytes < host->memory_bytes) {
@@ -197,7 +191,7 @@ uint64_t host_raise_files(void)
 const char *host_source_name(enum host_source source)
 {
     static const char *const names[] = {"the physical memory", "the control group's limit",
-                                        "the limit of the address space (ulimit -v)"};
+                                        "the address space limit (ulimit -v)"};
     ASSERT(source <= HOST_ADDRESS_SPACE);
     return names[source];
 }

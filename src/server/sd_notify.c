@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * server/sd_notify - one datagram to the service manager.
- */
 #include "server/sd_notify.h"
 
 #include <errno.h>
@@ -26,15 +23,16 @@ enum pyr_err notify_send(const char *address, const char *state, struct pyr_erro
         return PYR_OK;
     }
     if (count >= sizeof to.sun_path || (address[0] != '/' && address[0] != '@')) {
-        return err_set(reterr, PYR_ERR_INVALID, "NOTIFY_SOCKET: '%s' is no socket's name", address);
+        return err_set(reterr, PYR_ERR_INVALID, "NOTIFY_SOCKET: '%s' is not a valid socket address",
+                       address);
     }
     memcpy(to.sun_path, address, count);
     if (address[0] == '@') {
-        to.sun_path[0] = '\0'; /* A name without a file. */
+        to.sun_path[0] = '\0'; /* Abstract socket. */
     }
     int file = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (file < 0) {
-        return err_set_errno(reterr, errno, "tell the service manager");
+        return err_set_errno(reterr, errno, "notify the service manager");
     }
     socklen_t bytes = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + count);
     ssize_t sent = sendto(file, state, strlen(state), MSG_DONTWAIT | MSG_NOSIGNAL,
@@ -42,7 +40,7 @@ enum pyr_err notify_send(const char *address, const char *state, struct pyr_erro
     int error = sent < 0 ? errno : 0;
     (void)close(file);
     return error == 0 ? PYR_OK
-                      : err_set_errno(reterr, error, "tell the service manager at '%s'", address);
+                      : err_set_errno(reterr, error, "notify the service manager at '%s'", address);
 }
 
 uint64_t notify_watchdog_ms(const char *watchdog_usec)

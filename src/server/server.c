@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * server/server - starting in order, stopping in the other.
- */
 #include "server/server.h"
 
 #include <errno.h>
@@ -21,18 +18,18 @@
 #include "server/load_config.h"
 #include "server/memory_plan.h"
 
-/* How long a shard that is open may take to its first turn. */
+/* Time allowed for an opened shard to start running. */
 #define START_NS (60 * NS_PER_S)
 
-/* How long the parts of a stop may take: together less than the 10 s that are promised. */
+/* Timeouts of the shutdown phases; they add up to less than 10 s. */
 #define QUIET_NS (6 * NS_PER_S)
 #define HALT_NS  (1 * NS_PER_S)
 #define END_NS   (2 * NS_PER_S)
 
-/* A shard that does not turn for so long stands still: nothing that it does takes that long. */
+/* A shard whose event loop has not run for this long is considered stalled. */
 #define STILL_NS (30 * NS_PER_S)
 
-/* How far a start came: what is to be undone. */
+/* How far startup got, and so what must be undone. */
 enum progress {
     PROGRESS_NOTHING,
     PROGRESS_FOLDER,
@@ -44,7 +41,7 @@ enum progress {
 struct server {
     struct server_options options;
     struct io *io;
-    struct io_loop *loop; /* For the opening only. */
+    struct io_loop *loop; /* Used only during startup. */
     struct folder folder;
     struct identity identity;
     struct station_seat seats[CONFIG_NODES_MAX];
@@ -60,7 +57,7 @@ struct server {
     enum progress progress;
 };
 
-/* -- What the pages ask -- */
+/* -- HTTP callbacks -- */
 
 const char *server_health(const struct server *server)
 {
@@ -69,10 +66,10 @@ const char *server_health(const struct server *server)
     for (uint32_t index = 0; index < server->worker_count; index++) {
         const struct worker *worker = &server->workers[index];
         if (atomic_load(&worker->has_failed)) {
-            return "a shard has failed; the log says why";
+            return "a shard has failed; see the log for details";
         }
         if (atomic_load(&worker->turn_ns) + STILL_NS < now_ns) {
-            return "a shard stands still";
+            return "a shard is stalled";
         }
     }
     return NULL;
@@ -84,7 +81,6 @@ static const char *give_health(void *ctx)
     return server_health(ctx);
 }
 
-/* Return the memory that this process has in use. */
 static uint64_t resident_bytes(void)
 {
     uint64_t pages = 0;
@@ -95,15 +91,14 @@ static uint64_t resident_bytes(void)
     char line[64] = "";
     char *end = line;
     if (fgets(line, sizeof line, file)) {
-        (void)strtoull(line, &end, 10); /* All of the address space. */
+        (void)strtoull(line, &end, 10); /* Skip the virtual size. */
         pages = strtoull(end, NULL, 10);
     }
-    (void)fclose(file); /* Nothing was written. */
+    (void)fclose(file); /* Read-only, so errors do not matter. */
     ASSERT(end >= line);
     return pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-/* Fill the rows of the other nodes in @facts. */
 static void peers_fill(const struct server *server, struct pages_facts *facts)
 {
     const struct config_nodes *nodes = &server->options.config->node.cluster_nodes;
@@ -146,20 +141,19 @@ static void give_facts(void *ctx, struct pages_facts *ret_facts)
     peers_fill(server, ret_facts);
 }
 
-/* A worker's station has failed. */
 static void worker_failed(void *ctx, uint32_t index, const struct pyr_error *error)
 {
     struct server *server = ctx;
     ASSERT(index < server->worker_count);
     LOG(server->options.logger, LOGGER_ERROR, "shard_failed", LOGGER_NUMBER("shard", index),
         LOGGER_WORDS("reason", error->message),
-        LOGGER_WORDS("what_now", "the node ends at once; a restart recovers what is on disk"));
+        LOGGER_WORDS("action", "the node exits immediately; restart it to recover from disk"));
     server->options.failed(server->options.ctx);
 }
 
 /* -- Starting -- */
 
-/* Make the folders above the data folder @path. */
+/* Create the parent directories of @path. */
 static enum pyr_err folders_make(struct io *io, const char *path, struct pyr_error *reterr)
 {
     char part[PATH_BYTES_MAX];
@@ -169,13 +163,13 @@ static enum pyr_err folders_make(struct io *io, const char *path, struct pyr_err
         text_put_bytes(&text, (struct bytes){(const uint8_t *)path, (size_t)(slash - path)});
         int error = text.is_cut ? ENAMETOOLONG : io_make_folder(io, part);
         if (error != 0 && error != EEXIST) {
-            return err_set_errno(reterr, error, "node.data_dir: make the folder '%s'", part);
+            return err_set_errno(reterr, error, "node.data_dir: create directory '%s'", part);
         }
     }
     return PYR_OK;
 }
 
-/* Return what each shard is opened with, but for its index. */
+/* Return the options common to all shards. */
 static struct shard_options shard_options_of(struct server *server, uint32_t shards)
 {
     const struct config *config = server->options.config;
@@ -196,7 +190,7 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
     };
 }
 
-/* Return how many shards a new folder gets. */
+/* Return the shard count for a new data directory. */
 static uint32_t shards_wanted(const struct server *server)
 {
     int64_t configured = server->options.config->node.shards;
@@ -209,7 +203,7 @@ static uint32_t shards_wanted(const struct server *server)
     return usual < STORE_SHARDS_MAX ? usual : STORE_SHARDS_MAX;
 }
 
-/* Open the data folder, with as many shards as are wanted, and count this start. */
+/* Open the data directory, reshard it if needed, and increment the incarnation. */
 static enum pyr_err start_folder(struct server *server, struct pyr_error *reterr)
 {
     const struct config_node *config = &server->options.config->node;
@@ -220,7 +214,7 @@ static enum pyr_err start_folder(struct server *server, struct pyr_error *reterr
                                                   .shards = shards_wanted(server)};
     int error = io_loop_create(server->io, &loop_options, &server->loop);
     if (error != 0) {
-        return err_set_errno(reterr, error, "start a loop");
+        return err_set_errno(reterr, error, "create an event loop");
     }
     enum pyr_err err = folders_make(server->io, config->data_dir, reterr);
     if (err == PYR_OK) {
@@ -246,7 +240,7 @@ static enum pyr_err start_folder(struct server *server, struct pyr_error *reterr
     return err;
 }
 
-/* Print the memory plan, and refuse one that is too large. */
+/* Log the memory plan, and fail if it does not fit. */
 static enum pyr_err start_plan(const struct server *server, struct pyr_error *reterr)
 {
     struct memory_plan plan = memory_plan(server->options.config, server->folder.shards);
@@ -261,7 +255,7 @@ static enum pyr_err start_plan(const struct server *server, struct pyr_error *re
     return memory_plan_check(&plan, &server->options.host, reterr);
 }
 
-/* Fill what all stations are told of the node. */
+/* Fill the settings shared by all shards. */
 static void node_fill(struct server *server)
 {
     const struct config_node *config = &server->options.config->node;
@@ -295,7 +289,7 @@ static void node_fill(struct server *server)
                            .retention_bytes = (uint64_t)topic->retention_bytes},
     };
     memcpy(server->node.self.storage.value, server->folder.storage_id, STORAGE_ID_BYTES);
-    /* By rising number, as the stations want them. */
+    /* The shards expect the nodes sorted by id. */
     for (int64_t id = 1; id < EPOCH_NODES; id++) {
         size_t index = config_nodes_find(nodes, id);
         if (index < nodes->count) {
@@ -320,7 +314,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
     server->workers =
         io_alloc(server->io, shards * sizeof *server->workers, _Alignof(struct worker));
     if (!server->workers) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %" PRIu32 " shards", shards);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %" PRIu32 " shards", shards);
     }
     err = board_create(server->io, shards, &server->board, reterr);
     if (err != PYR_OK) {
@@ -340,7 +334,6 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
     return err;
 }
 
-/* Log what the recovery of all shards found. */
 static void recovery_tell(const struct server *server, uint64_t start_ns)
 {
     struct shard_report all = {.was_clean = true};
@@ -355,7 +348,7 @@ static void recovery_tell(const struct server *server, uint64_t start_ns)
         LOGGER_WORDS("backend", io_describe(server->io)));
 }
 
-/* Bring all workers to @state. Return false if one is not there within @span_ns. */
+/* Move all shard threads to @state. Return false if that takes longer than @span_ns. */
 static bool workers_bring(struct server *server, enum worker_state state, uint64_t span_ns)
 {
     uint64_t deadline_ns = io_now_mono_ns(server->io) + span_ns;
@@ -377,7 +370,7 @@ static void worker_turned(void *ctx)
     network_flush(&server->network);
 }
 
-/* Where there is one worker, it reads what clients send. */
+/* On a single-shard node, the shard thread reads the sockets itself. */
 static int worker_receive_begin(void *ctx)
 {
     struct server *server = ctx;
@@ -392,7 +385,7 @@ static bool worker_receive(void *ctx)
     return transport_turn(server->network.transport);
 }
 
-/* Start one worker after the other, so that the folder is changed by one at a time. */
+/* Start the shards one at a time, so that only one modifies the data directory. */
 static enum pyr_err start_workers(struct server *server, struct pyr_error *reterr)
 {
     uint64_t start_ns = io_now_mono_ns(server->io);
@@ -415,7 +408,7 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
         err = worker_start(&server->workers[index], &options, reterr);
         server->worker_count += err == PYR_OK ? 1 : 0;
     }
-    if (err == PYR_OK) { /* Before a station promises something that rests on its journal. */
+    if (err == PYR_OK) { /* Must precede any promise that relies on a shard's WAL. */
         err = folder_set_ready(&server->folder, reterr);
     }
     if (err != PYR_OK) {
@@ -424,7 +417,7 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
     ASSERT(server->worker_count == server->folder.shards);
     bool is_running = workers_bring(server, WORKER_RUNNING, START_NS);
     if (!is_running) {
-        return err_set(reterr, PYR_ERR_FAILED, "a shard did not begin to work; the log says why");
+        return err_set(reterr, PYR_ERR_FAILED, "a shard failed to start; see the log for details");
     }
     reshard_sweep(&server->folder);
     recovery_tell(server, start_ns);
@@ -451,14 +444,14 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
 
 /* -- Stopping -- */
 
-/* Bring the workers to their end, and the connections with them. */
+/* Stop the shard threads and close the connections. */
 static bool workers_stop(struct server *server)
 {
     ASSERT(server->network.transport != NULL);
     bool is_quiet = workers_bring(server, WORKER_QUIET, QUIET_NS);
     if (!is_quiet) {
         LOG(server->options.logger, LOGGER_WARNING, "stop_is_slow",
-            LOGGER_WORDS("text", "leaderships were not all handed over in time"));
+            LOGGER_WORDS("text", "timed out transferring leaderships"));
     }
     network_stop(&server->network);
     if (!workers_bring(server, WORKER_HALTED, HALT_NS) ||
@@ -471,7 +464,7 @@ static bool workers_stop(struct server *server)
     return true;
 }
 
-/* Undo what was started. Return false if it could not be done in time. */
+/* Tear down whatever was started. Return false on timeout. */
 static bool server_undo(struct server *server)
 {
     ASSERT(server->progress <= PROGRESS_HTTP);
@@ -493,7 +486,6 @@ static bool server_undo(struct server *server)
     return true;
 }
 
-/* Do all steps of a start. */
 static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
 {
     enum pyr_err err = start_folder(server, reterr);
@@ -525,7 +517,7 @@ enum pyr_err server_start(const struct server_options *options,
     const struct io_options io_options = {.backend = (enum io_backend)options->config->node.backend,
                                           .job_threads = SERVER_JOB_THREADS};
     ASSERT(options->failed);
-    kernel_turns_ask(true); /* Before any thread, so that those of nng have them too. */
+    kernel_turns_ask(true); /* Set before any thread starts, so that nng's threads inherit it. */
     enum pyr_err err = io_create(&io_options, &io, reterr);
     if (err != PYR_OK) {
         return err;
@@ -533,7 +525,7 @@ enum pyr_err server_start(const struct server_options *options,
     struct server *server = io_alloc(io, sizeof *server, _Alignof(struct server));
     if (!server) {
         io_destroy(io);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the node");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the node");
     }
     server->options = *options;
     server->client_port.held = -1;
@@ -541,13 +533,13 @@ enum pyr_err server_start(const struct server_options *options,
     server->start_ns = io_now_mono_ns(io);
     err = start_all(server, reterr);
     if (err != PYR_OK) {
-        (void)server_undo(server); /* What is left ends with the process, which has failed. */
+        (void)server_undo(server); /* On failure the process exits anyway. */
         return err;
     }
     LOG(options->logger, LOGGER_INFO, "node_started",
         LOGGER_WORDS("clients", server_client_address(server)),
         LOGGER_WORDS("peers", transport_address(server->network.transport, TRANSPORT_PEER_IN)),
-        LOGGER_WORDS("pages", server_http_address(server)));
+        LOGGER_WORDS("http", server_http_address(server)));
     *ret_server = server;
     return PYR_OK;
 }
@@ -558,10 +550,10 @@ bool server_stop(struct server *server)
     ASSERT(server->progress == PROGRESS_HTTP);
     atomic_store(&server->is_stopping, true);
     LOG(logger, LOGGER_INFO, "node_stops",
-        LOGGER_WORDS("text", "handing leaderships over; once more to stop at once"));
+        LOGGER_WORDS("text", "transferring leaderships; signal again to stop immediately"));
     bool is_stopped = server_undo(server);
     LOG(logger, is_stopped ? LOGGER_INFO : LOGGER_WARNING,
-        is_stopped ? "node_stopped" : "node_not_stopped", LOGGER_FLAG("in_order", is_stopped));
+        is_stopped ? "node_stopped" : "node_not_stopped", LOGGER_FLAG("clean", is_stopped));
     return is_stopped;
 }
 

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * server/shard_thread - the loop of one shard.
- */
 #include "server/shard_thread.h"
 
 #include <errno.h>
@@ -13,19 +10,18 @@
 #include "io/system.h"
 #include "partition/shard/shard.h"
 
-/* An idle worker looks up this often, so that others see that it lives and what it has. */
+/* An idle thread wakes this often to show that it is alive and to publish statistics. */
 #define NAP_NS UINT64_C(1000000000)
 
-/* While the journal is busy, requests gather for so long before a worker that reads them itself
- * looks: a flush or two of a fast disk, so that a slow one does not hold up those who only read. */
+/* While the WAL is busy, sockets are read only this often. It equals a flush or two of a fast disk,
+ * so that a slow disk does not delay fetches. */
 #define GATHER_NS UINT64_C(200000)
 
-/* -- The mail -- */
+/* -- Mailboxes -- */
 
-/* Return whether there is a station that takes mail. */
 static bool is_well(const struct worker *worker)
 {
-    ASSERT(worker->station != NULL); /* Nobody posts before it is open. */
+    ASSERT(worker->station != NULL); /* Nothing is posted before the shard is open. */
     return atomic_load(&worker->state) < WORKER_HALTED && !atomic_load(&worker->has_failed);
 }
 
@@ -36,7 +32,7 @@ static void release(struct worker *worker, void *handle)
     ASSERT(worker->letters > 0);
 }
 
-/* Take @letter, a frame, out of a mailbox. Return false if nobody wants it: it is released. */
+/* Convert a mailbox item to a frame. If the shard is not running, release it and return false. */
 static bool frame_take(struct worker *worker, void *letter, struct station_frame *ret_frame)
 {
     const struct transport_buffer *buffer = letter;
@@ -84,7 +80,7 @@ static void notes_receive(struct io_mailbox *mailbox, void *letter)
     station_take_note(worker->station, letter);
 }
 
-/* Post @letter, if the mailboxes are there. */
+/* Post @letter. Return false if the mailbox is closed or full. */
 static bool post(struct worker *worker, struct io_mailbox *mailbox, void *letter)
 {
     int state = atomic_load(&worker->state);
@@ -97,7 +93,7 @@ static bool post(struct worker *worker, struct io_mailbox *mailbox, void *letter
     return false;
 }
 
-/* Post @frame, for which a worker that reads itself makes room itself. */
+/* Post @frame. On the shard's own thread, drain a full mailbox and retry. */
 static bool post_frame(struct worker *worker,
                        struct io_mailbox *mailbox,
                        struct transport_buffer *frame)
@@ -130,9 +126,8 @@ bool worker_note(struct worker *worker, struct station_note *note)
     return post(worker, &worker->notes, note);
 }
 
-/* -- The thread -- */
+/* -- Shard thread -- */
 
-/* Say that @state is reached. */
 static void reach(struct worker *worker, enum worker_state state)
 {
     ASSERT(atomic_load(&worker->state) < (int)state);
@@ -141,7 +136,6 @@ static void reach(struct worker *worker, enum worker_state state)
     ASSERT(error == 0);
 }
 
-/* Show what the station has, if it is time. */
 static void show(struct worker *worker, uint64_t now_ns)
 {
     struct board_slot *slot = worker->options.slot;
@@ -157,7 +151,6 @@ static void show(struct worker *worker, uint64_t now_ns)
     board_publish(slot);
 }
 
-/* Read nothing from the network any more: others do, or it has ended. */
 static void lines_end(struct worker *worker)
 {
     ASSERT(worker->loop != NULL);
@@ -168,13 +161,13 @@ static void lines_end(struct worker *worker)
     }
 }
 
-/* Tell of @error, and do nothing any more but release what still comes. */
+/* Report the fatal @error, then only release incoming messages. Never returns. */
 static void fail(struct worker *worker, const struct pyr_error *error)
 {
     ASSERT(error->code != PYR_OK);
     atomic_store(&worker->has_failed, true);
     worker->options.failed(worker->options.ctx, worker->options.station.shard.index, error);
-    (void)sem_post(&worker->reached); /* Who waits for a state need not any more. */
+    (void)sem_post(&worker->reached); /* Unblock worker_await. */
     lines_end(worker);
     for (;;) {
         io_loop_wait(worker->loop, IO_TIME_NEVER);
@@ -182,22 +175,22 @@ static void fail(struct worker *worker, const struct pyr_error *error)
     }
 }
 
-/* Have this thread read what the network brings, if it is the only one to work it off: so no other
- * is woken first, and hands it over. */
+/* Take over socket reads on a single-shard node, which saves a thread handoff per request. */
 static void lines_begin(struct worker *worker)
 {
     ASSERT(worker->lines < 0);
-    if (io_loop_watch(worker->loop, -1) == 0) { /* Else there is nothing that could wait for it. */
+    /* Fails if the backend cannot watch a descriptor. */
+    if (io_loop_watch(worker->loop, -1) == 0) {
         worker->lines = worker->options.receive_begin(worker->options.ctx);
     }
 }
 
-/* Wait until there is something to do, at most until @deadline_ns; then read what has arrived. */
+/* Wait for work until @deadline_ns, then read the sockets. */
 static void lines_wait(struct worker *worker, uint64_t deadline_ns)
 {
     ASSERT(worker->lines >= 0);
-    /* While the journal takes nothing more, requests would only wake this thread one by one, and
-     * wait here: they are gathered where they are, but for those that are no appends not long. */
+    /* While the WAL cannot flush, each request would wake this thread only to wait. Let requests
+     * accumulate in the sockets, but only briefly, for the sake of reads. */
     bool is_watched = shard_can_flush(station_shard(worker->station));
     uint64_t gather_ns = io_now_mono_ns(worker->options.io) + GATHER_NS;
     int error = io_loop_watch(worker->loop, is_watched ? worker->lines : -1);
@@ -208,7 +201,6 @@ static void lines_wait(struct worker *worker, uint64_t deadline_ns)
     }
 }
 
-/* Wait for something to do, and do it. */
 static void turn(struct worker *worker)
 {
     struct io *io = worker->options.io;
@@ -221,7 +213,7 @@ static void turn(struct worker *worker)
     } else {
         io_loop_wait(worker->loop, deadline_ns);
     }
-    (void)io_loop_dispatch(worker->loop); /* How much it was does not matter. */
+    (void)io_loop_dispatch(worker->loop);
     station_step(worker->station);
     worker->options.turned(worker->options.ctx);
     if (station_health(worker->station, &error) != PYR_OK) {
@@ -233,7 +225,6 @@ static void turn(struct worker *worker)
     show(worker, now_ns);
 }
 
-/* Turn until another state is wanted. */
 static void turn_until(struct worker *worker, enum worker_state wanted)
 {
     ASSERT(worker->station != NULL);
@@ -242,7 +233,6 @@ static void turn_until(struct worker *worker, enum worker_state wanted)
     }
 }
 
-/* Do nothing until another state is wanted. */
 static void wait_until(struct worker *worker, enum worker_state wanted)
 {
     ASSERT(worker->loop != NULL);
@@ -271,7 +261,7 @@ static enum pyr_err worker_open(struct worker *worker, struct pyr_error *reterr)
             io_mailbox_init(&worker->notes, worker->loop, WORKER_NOTES_MAX, notes_receive, worker);
     }
     if (error != 0) {
-        return err_set_errno(reterr, error, "start the loop of shard %u",
+        return err_set_errno(reterr, error, "create the event loop of shard %u",
                              options->station.shard.index);
     }
     struct board_numbers *numbers = board_numbers(options->slot);
@@ -282,13 +272,12 @@ static enum pyr_err worker_open(struct worker *worker, struct pyr_error *reterr)
     return station_open(worker->loop, &options->station, &worker->station, &worker->report, reterr);
 }
 
-/* Undo worker_open, or the half of it that was done, but for the loop: worker_ask may still be
- * about to wake it. */
+/* Undo a complete or partial worker_open. Keep the event loop, which worker_ask may still wake. */
 static void worker_close(struct worker *worker)
 {
     ASSERT(atomic_load(&worker->state) != WORKER_RUNNING);
     while (worker->station && io_loop_dispatch(worker->loop) > 0) {
-        /* The rest of the mail is released. */
+        /* Release the remaining messages. */
     }
     station_close(worker->station);
     io_mailbox_deinit(&worker->notes);
@@ -296,11 +285,11 @@ static void worker_close(struct worker *worker)
     io_mailbox_deinit(&worker->peers);
 }
 
-/* Turn the station until it is halted. */
+/* Run the shard until it is halted. */
 static void work(struct worker *worker)
 {
     ASSERT(worker->station != NULL);
-    lines_begin(worker); /* Before anybody can connect. */
+    lines_begin(worker); /* Must precede the first connection. */
     reach(worker, WORKER_RUNNING);
     turn_until(worker, WORKER_QUIET);
     station_stop(worker->station);
@@ -326,7 +315,7 @@ static void *worker_run(void *ctx)
     wait_until(worker, WORKER_RUNNING);
     if (atomic_load(&worker->wanted) == WORKER_RUNNING) {
         work(worker);
-    } else { /* The start was given up: it is closed as it is. */
+    } else { /* Startup was aborted. */
         reach(worker, WORKER_QUIET);
         wait_until(worker, WORKER_HALTED);
     }
@@ -337,7 +326,7 @@ static void *worker_run(void *ctx)
     return NULL;
 }
 
-/* -- From outside -- */
+/* -- Control -- */
 
 enum pyr_err worker_start(struct worker *worker,
                           const struct worker_options *options,

@@ -1,31 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/shard_thread - the thread of one shard: its loop, its mailboxes, and the station that it turns.
+ * The thread that runs one shard: its event loop and its mailboxes for peer frames, client frames
+ * and inter-shard messages.
  *
- * Part of the path:  transport -> [worker: mailboxes -> loop] -> station (src/node)
+ * The server moves all threads through these states in lockstep, so that no message is posted to a
+ * mailbox that is gone:
  *
- *      any thread:   worker_peer, worker_client, worker_note --> three mailboxes
- *      its thread:   wait -> dispatch (completions, timers, mail) -> station_step -> board
+ *      OPEN      recovery has finished; nothing has been promised yet
+ *      RUNNING   the shard is serving
+ *      QUIET     leaderships are transferred and responses are sent
+ *      HALTED    the shard no longer runs or posts messages
+ *      ENDED     the shard is closed and its mail is released
  *
- * A worker is asked for one state after the other and says when it has reached it:
+ * On a single-shard node, this thread also reads the sockets.
  *
- *      START --> OPEN --> RUNNING --> QUIET --> HALTED --> ENDED
- *                 |          |          |          |         the station is closed, the mail
- * released |          |          |          no station steps any more: none posts a note | |
- * leaderships are handed over, answers are out |          the station steps the station is open, or
- * has failed to; nothing is promised to anybody yet
- *
- * The worker of a node that has no other also does what the network's thread did: its wait ends
- * when there is something to read, and it reads before it dispatches.
- *
- * All workers reach a state before any is asked for the next: so no note is posted to a mailbox
- * that is gone. A station that is not well (a sync has failed) is turned no more, and not closed:
- * what it would still write could be taken for whole. `failed` is told, and the process has to end.
+ * After an fsync failure the shard is neither run nor closed, because further writes could make
+ * damaged data look valid. `failed` is called, and the process must exit.
  *
  * Invariants:
- *   WRK-1  What was posted is taken by the station or released, once.
+ *   WRK-1  Every posted message is either handled or released, exactly once.
  *
- * Threads: posting any; the rest the one that starts and stops.   Memory: the mailboxes.
+ * Threads: post from any thread; call the rest from the server's thread.
  */
 #ifndef SERVER_SHARD_THREAD_H
 #define SERVER_SHARD_THREAD_H
@@ -52,71 +47,67 @@ struct worker_options {
     struct io *io;
     struct station_options station;
     struct board_slot *slot;
-    void *ctx; /* The first argument of what follows. */
-    /** A turn is over: what it had to send can leave together. Called by the worker's thread. */
+    void *ctx; /* Passed to the callbacks, which run on the shard thread. */
+    /** Called after each event loop iteration, to flush outgoing frames. */
     void (*turned)(void *ctx);
-    /** Take over what the network's thread does: from now on `receive` is called whenever the
-     * descriptor that is returned can be read. -1: it goes on. Called by the worker's thread. */
+    /** Take over socket reads. Return a descriptor whose readiness triggers `receive`, or -1 to
+     * leave them to the transport. */
     int (*receive_begin)(void *ctx);
-    /** Post what has arrived. False: others do that again. Called by the worker's thread. */
+    /** Read and post incoming frames. Return false if the transport has taken the reads back. */
     bool (*receive)(void *ctx);
-    /** The station cannot go on, for @error. Called by the worker's thread, once. */
+    /** Called once after a fatal @error. */
     void (*failed)(void *ctx, uint32_t index, const struct pyr_error *error);
 };
 
 struct worker {
     struct worker_options options;
     pthread_t thread;
-    sem_t reached; /* Posted for each state that is reached. */
+    sem_t reached; /* Posted on each state change. */
     _Atomic int wanted;
     _Atomic int state;
     _Atomic bool has_failed;
-    _Atomic uint64_t turn_ns; /* When it last turned. */
-    _Atomic uint64_t refused; /* Letters that found no room. */
+    _Atomic uint64_t turn_ns; /* Time of the last event loop iteration. */
+    _Atomic uint64_t refused; /* Messages rejected by a full mailbox. */
 
-    /* The thread's own, but that others post to the mailboxes. */
+    /* Owned by the shard thread; other threads only post to the mailboxes. */
     struct io_loop *loop;
     struct io_mailbox peers;
     struct io_mailbox clients;
     struct io_mailbox notes;
     struct station *station;
     uint64_t letters;
-    int lines; /* Can be read when the network has something for this thread; or -1. */
+    int lines; /* Descriptor that signals network input, or -1. */
 
-    /* What opening found; valid once OPEN was reached. */
+    /* Result of opening the shard; valid once OPEN is reached. */
     enum pyr_err err;
     struct pyr_error error;
     struct shard_report report;
 };
 
-/**
- * Start the thread of @worker and wait until its station is open. Keeps @worker until worker_join.
- *
- * Errors as station_open; there is no thread then. Blocks for the recovery.
- */
+/** Start the thread and block until its shard has recovered. @worker must stay valid until
+ * worker_join. Fails like station_open, leaving no thread. */
 MUST_CHECK enum pyr_err worker_start(struct worker *worker,
                                      const struct worker_options *options,
                                      struct pyr_error *reterr);
 
-/** Ask @worker for @state, the one after its own. */
+/** Request the next @state. */
 void worker_ask(struct worker *worker, enum worker_state state);
 
-/** Wait until what was asked for is reached, at most until @deadline_ns. Return whether it is; it
- * never will be once `failed` was told. */
+/** Wait until the requested state is reached. Return false at @deadline_ns or if the shard has
+ * failed. */
 bool worker_await(struct worker *worker, uint64_t deadline_ns);
 
-/** Wait for the thread, which has reached its end, and release what is left. */
+/** Join the ended thread and free its resources. */
 void worker_join(struct worker *worker);
 
-/** Give @frame, which came from a peer, to the station; release it if there is no room. Any thread.
- */
+/** Post a peer @frame, or release it if the mailbox is full. Thread-safe. */
 void worker_peer(struct worker *worker, struct transport_buffer *frame);
 
-/** Give @frame, which came from a client, whose connection is its tag. Return false, with the frame
- * still the caller's, if there is no room. Any thread. */
+/** Post a client @frame, tagged with its connection. If the mailbox is full, return false; the
+ * caller keeps the frame. Thread-safe. */
 MUST_CHECK bool worker_client(struct worker *worker, struct transport_buffer *frame);
 
-/** Give @note to the station, likewise. Any thread. */
+/** Post @note. If the mailbox is full, return false; the caller keeps it. Thread-safe. */
 MUST_CHECK bool worker_note(struct worker *worker, struct station_note *note);
 
 #endif /* SERVER_SHARD_THREAD_H */

@@ -1,17 +1,19 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""test/chaos/chaos.py - real processes under load and faults, and a proof that nothing was lost.
+"""Chaos test: runs real nodes under load and faults, then checks that no data was lost.
 
-    chaos.py                                   one chapter of a minute
-    chaos.py --seconds 7200 --resume FILE      go on where FILE ends, until two hours are in it
-    chaos.py --kills 1000 --faults kill,kill_again --resume FILE --results kills.md
-    chaos.py --seed 4711                       the chapter of that seed
+    chaos.py                               run one round of a minute
+    chaos.py --seconds 7200 --resume FILE  continue the run in FILE until it totals two hours
+    chaos.py --kills 1000 --faults kill,kill_again --resume FILE
+    chaos.py --seed 4711                   repeat the round with that seed
 
-A chapter is a new cluster with settings, load and faults drawn from its seed. Producers and consumers
-(harness/clients.py) write down what they see while faults (faults.py) come and go. Then all is healed, every
-partition has to take records again, each node has to show the whole log, and all have to stop well;
-checker.py judges the histories and the files that are left. What a failed chapter leaves is kept in
-build/torture/SEED/; the moments of a kill do not repeat exactly, so a seed finds a bug again often, not always.
+Each round starts a new cluster whose settings, load and faults are derived from a seed. Producers and consumers
+(harness/clients.py) record their operations while faults.py injects faults. At the end all faults are healed, and
+every partition must accept writes, every replica must serve the whole log, and every node must shut down cleanly.
+checker.py then checks the histories and the data files.
+
+The files of a failed round are kept in build/chaos/SEED/. Timing is not deterministic, so a seed reproduces a bug
+often but not always.
 """
 import argparse
 import collections
@@ -37,11 +39,10 @@ CHAPTER_SECONDS = 60
 RECOVERY_SECONDS_MAX = 60
 CHECK_SECONDS_MAX = 900
 MIB = 1 << 20
-# What is damaged and read by nobody is to be found before the chapter ends.
+# Scrub fast enough to find corruption in unread data before the round ends.
 SCRUB = {"storage.scrub.bytes_per_s": 64 * MIB, "storage.scrub.interval_ms": 2000}
 KEEP_MS = 8000
-ORDER_SECONDS = 8  # So long an operator waits for a partition before it asks why.
-# Topics that let records go: who writes them, what they are like, and what the checker is told.
+ORDER_SECONDS = 8  # Wait this long for a partition before running `pyralog why`.
 FORGETFUL = {
     "news": (clients.Producer, {"retention_ms": KEEP_MS, "segment_bytes": 32 << 10}, {"keep_ms": KEEP_MS}),
     "states": (clients.Keeper, {"is_compacted": True, "segment_bytes": 32 << 10}, {"is_compacted": True}),
@@ -50,7 +51,7 @@ FORGETFUL = {
 
 
 class Chapter:
-    """One cluster's life."""
+    """One cluster, from its start to the final check."""
 
     def __init__(self, seed, options):
         self.seed, self.options, self.draw = seed, options, random.Random(seed)
@@ -63,7 +64,7 @@ class Chapter:
         self.producers, self.consumers, self.cluster, self.notes, self.disks = [], [], None, None, None
 
     def build(self):
-        """Make the cluster and its topic, and start the clients."""
+        """Create the cluster and its topics, and start the clients."""
         nodes = self.options.nodes or self.draw.choice((3, 3, 4, 5))
         settings = {"storage.segment_config.max_size": self.draw.choice((MIB // 16, MIB, 8 * MIB)),
                     "storage.wal.file_bytes": self.draw.choice((MIB, 16 * MIB)), **SCRUB, **self.options.settings}
@@ -89,7 +90,7 @@ class Chapter:
             client.start()
 
     def load(self, topic, number, kind):
-        """Have two producers of @kind and two consumers for a partition."""
+        """Add two producers of class @kind and two consumers for a partition."""
         self.producers += [
             self.client(kind, "steady", topic, number, window=1),
             self.client(kind, "busy", topic, number, window=self.draw.randrange(2, 9), bytes_max=3000)]
@@ -105,7 +106,7 @@ class Chapter:
             print(f"  {time.strftime('%H:%M:%S')} {text}", flush=True)
 
     def cycle(self):
-        """Begin one fault or more, wait, and heal; mostly until all partitions take records again."""
+        """Inject one or more faults, wait, and heal them. Usually also wait for recovery."""
         kills = 0
         for fault in faults.drawn(self):
             victims = fault(self)
@@ -125,7 +126,7 @@ class Chapter:
             self.recover()
 
     def recover(self):
-        """Wait until each producer was told of a record that it made after the faults."""
+        """Wait until every producer has a write acknowledged that it started after the faults."""
         begun = time.monotonic()
         healed_ns = time.monotonic_ns()
 
@@ -143,7 +144,7 @@ class Chapter:
         self.recoveries.append(time.monotonic() - begun)
 
     def obey(self):
-        """Give an empty folder to who cannot start with a damaged one, as it says."""
+        """Wipe and restart each node that refuses to start because its data is corrupt."""
         for node in self.cluster.nodes.values():
             if self.disks.obey(node):
                 self.counts["emptied"] += 1
@@ -151,7 +152,7 @@ class Chapter:
                 node.launch()
 
     def order(self, healed):
-        """Tell copies that wait for a lost disk that it is gone, if all else was @healed a while ago."""
+        """Force a reconfiguration if replicas still wait for a lost disk long after time @healed."""
         if reassigner.HASTY in self.topics and time.monotonic() > max(healed, self.ordered) + ORDER_SECONDS:
             self.ordered = time.monotonic()
             if node := self.disks.bury(reassigner.HASTY):
@@ -168,7 +169,7 @@ class Chapter:
                 raise harness.Trouble(client.problem)
 
     def finish(self):
-        """Read everything everywhere, stop all nodes, and let the checker judge."""
+        """Read every replica to its end, stop all nodes, and run the checker."""
         faults.heal(self.cluster)
         harness.wait_for("all nodes are ready", self.serves)
         self.recover()
@@ -189,7 +190,7 @@ class Chapter:
         self.check()
 
     def read_all(self, log, level, node, end):
-        """Read a partition to its end, and at least to @end; return the end."""
+        """Read a partition to its end, and at least to offset @end. Return the end offset."""
         reader = self.client(clients.FinalReader, f"final-{level}-{node or 'any'}", *log, level=level, node=node, end=end)
         reader.start()
         reader.join()
@@ -199,7 +200,7 @@ class Chapter:
         return reader.end
 
     def holders(self, log):
-        """Return the nodes that should have a partition."""
+        """Return the nodes that should host a partition."""
         return self.places.get("{}-{}".format(*log)) or list(self.cluster.nodes)
 
     def check(self):
@@ -218,7 +219,7 @@ class Chapter:
             raise harness.Trouble(done.stdout.strip())
 
     def run(self, is_over):
-        """Live through faults until @is_over says so; return the chapter's row, with what went wrong."""
+        """Inject faults until @is_over returns true. Return the round's results, including any failure."""
         shutil.rmtree(self.folder, ignore_errors=True)
         self.folder.mkdir(parents=True)
         begun, problem = time.monotonic(), ""
@@ -246,7 +247,7 @@ class Chapter:
 
 
 class Story:
-    """All chapters of a run, kept in a file so that it can be interrupted."""
+    """The results of all rounds, saved in a file so that an interrupted run can be resumed."""
 
     def __init__(self, path):
         self.path, self.chapters = path, []

@@ -1,17 +1,17 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""test/chaos/checker.py - prove over a history that the cluster kept what it promised.
+"""Check recorded client histories against the cluster's consistency guarantees.
 
-    checker.py HISTORY... [--replicas LOG FOLDER...]...
+    checker.py HISTORY... [--replicas LOG DIR...]...
 
-HISTORY are files as harness/history.py describes them, FOLDER the same log's folder on each node, read by
-harness/segments.py. Shares no code with the server. Each proof is one function of PROOFS and takes time
-proportional to the history (or a sort of it); a million operations take about half a minute.
+HISTORY files have the format described in harness/history.py. Each DIR is the partition's directory on one node,
+read by harness/segments.py. The checker shares no code with the server. Each function in CHECKS takes linear or n
+log n time; a million operations take about half a minute.
 
-What clients were told and what they read is gathered into one table a log, offset to value: an offset
-with two values is the worst there is. An operation without an answer may be in the log or not, but
-only as a whole and, with a producer id, only once. The same holds of one that a log answered from memory,
-if a quorum of nodes fell before a reader saw the log reach that far.
+Acknowledgements and reads are merged into one table per log that maps offsets to values. The most serious
+violation is an offset with two values. An append that got no response may or may not be in the log, but only as a
+whole and, if it has a producer id, only once. The same applies to an append acknowledged before fsync, if a
+quorum of nodes crashed before a reader saw it committed.
 """
 import argparse
 import gc
@@ -25,14 +25,14 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
 import history  # noqa: E402
 import segments  # noqa: E402
 
-SHOWN_MAX = 5  # Violations of one kind that are told in full.
+SHOWN_MAX = 5  # Maximum number of violations printed per check.
 NS_PER_MS = 1000000
-CLOCKS_NS = 500 * NS_PER_MS  # Nodes remove by the time of day, histories have the time since the machine's start.
-STRICT = ("leader", "quorum")  # Levels of reading that are linearizable.
+CLOCKS_NS = 500 * NS_PER_MS  # Tolerance: retention uses the wall clock, but histories use the monotonic clock.
+STRICT = ("leader", "quorum")  # Read levels that are linearizable.
 
 
 class Append:
-    """What one client asked one log to keep, and what came of it."""
+    """One produce request and its outcome."""
 
     __slots__ = ("name", "begun", "ended", "outcome", "records", "keys", "producer", "sequence", "offset",
                  "epoch", "is_short", "quorum")
@@ -51,16 +51,16 @@ class Append:
             self.offset, self.epoch = row["offset"], row.get("epoch")
             if acks == "all":
                 self.is_short = row.get("durable", self.quorum) < self.quorum
-            else:  # The leader had it, which promises nothing.
+            else:  # An acknowledgement by the leader alone guarantees nothing.
                 self.outcome = "unknown"
 
     def has_place(self):
-        """Return whether it was acknowledged with its offset; a late retry may hear only that it is there."""
+        """Return whether the append was acknowledged with an offset. A late retry may get none."""
         return self.outcome == "ok" and self.offset >= 0
 
 
 class Read:
-    """One answer to a reader."""
+    """One fetch response."""
 
     __slots__ = ("name", "by", "begun", "ended", "is_strict", "is_gone", "first", "next", "visible", "count")
 
@@ -73,26 +73,26 @@ class Read:
 
 
 class Log:
-    """All that is known of one log."""
+    """Everything the histories and data files say about one log."""
 
     def __init__(self, name):
         self.name = name
         self.appends, self.reads = [], []
-        self.values = {}   # Offset to the hash that was first told for it.
-        self.seen_at = {}  # Offset to the end of the earliest read that had it.
-        self.finals = {}   # Reader to the (read, offsets) of its final reads.
-        self.gone = []     # (time, start, name) of whoever was told that the log begins there.
-        self.start = 0     # The furthest of these.
+        self.values = {}   # Maps an offset to the first value hash reported for it.
+        self.seen_at = {}  # Maps an offset to the completion time of the earliest read that returned it.
+        self.finals = {}   # Maps a reader to the (read, offsets) pairs of its final reads.
+        self.gone = []     # (time, log start offset, operation) for each read below the log start.
+        self.start = 0     # The highest log start offset reported.
         self.keep_ms, self.is_compacted = None, False
-        self.falls = None  # (time, node) of a log that may answer from memory.
-        self.exposed = 0   # Answers from memory that promise nothing any more.
+        self.falls = None  # (time, node) of each crash, if the log acknowledges before fsync.
+        self.exposed = 0   # Number of unsynced acknowledgements that a crash of a quorum may have lost.
         self.conflicts = []
         self.differences = []
-        self.epochs = {}   # Offset to epoch, from the files.
+        self.epochs = {}   # Maps an offset to its epoch in the data files.
         self.places = self.owners = self.order = None
 
     def value(self, offset, found, who):
-        """Learn from @who that @offset holds the value @found."""
+        """Record that, according to @who, @offset holds the value @found."""
         known = self.values.setdefault(offset, found)
         if known != found:
             self.conflicts.append((offset, f"{who} has {found}, others had {known}"))
@@ -103,7 +103,7 @@ class Log:
                 self.value(append.offset + delta, found, append.name)
 
     def appends_end(self):
-        """Learn what producers were told, but for answers from memory that a quorum may have forgotten."""
+        """Record acknowledged appends, except unsynced ones that a crashed quorum may have lost."""
         shown = sorted((read.ended, read.visible) for read in self.reads)
         for append in self.appends:
             if append.is_short and self.falls is not None:
@@ -127,14 +127,14 @@ class Log:
             self.finals.setdefault(begin["by"], []).append((read, {row[0] for row in row["records"]}))
 
     def gone_end(self, begin, row, name):
-        """Learn that a reader was told where the log begins, and goes on there."""
+        """Record that a read was below the log start offset, and that the reader skipped ahead."""
         self.gone.append((row["at"], row["start"], name))
         self.start = max(self.start, row["start"])
         if begin.get("final"):
             self.finals.setdefault(begin["by"], []).append((Read(name, begin, row), set()))
 
     def files(self, replicas):
-        """Learn what the files of a log's replicas hold: {node: batches}."""
+        """Record the contents of the replicas' data files, given as {node: batches}."""
         self.differences += segments.disagreements(replicas)
         known = set()
         for node, batches in replicas.items():
@@ -147,7 +147,7 @@ class Log:
                     self.epochs[offset] = batch.epoch
 
     def index(self):
-        """Make the tables that several proofs use."""
+        """Build the lookup tables that the checks share."""
         self.order = sorted(self.values)
         self.owners = {found: append for append in self.appends for found in append.records}
         self.places = {}
@@ -156,8 +156,8 @@ class Log:
 
 
 def load(paths):
-    """Return {name: Log} of the histories in the files @paths."""
-    gc.disable()  # Millions of small objects without a cycle: looking for one takes half of the time.
+    """Load the history files @paths and return {name: Log}."""
+    gc.disable()  # There are millions of objects and no cycles; garbage collection would double the time.
     logs = {}
     for path in paths:
         pending = {}
@@ -187,11 +187,11 @@ def load(paths):
     return logs
 
 
-# The proofs: each yields (offset or None, sentence) for what must not be.
+# Each check yields (offset or None, message) for every violation.
 
 
 def two_values(log):
-    """An offset has one value, over all reads, acknowledgements, replicas and time."""
+    """An offset has the same value in all reads, acknowledgements and replicas."""
     yield from log.conflicts
 
 
@@ -202,14 +202,14 @@ def replicas_differ(log):
 
 
 def phantom(log):
-    """What is read was once produced."""
+    """Every record in the log was sent by a producer."""
     for offset in log.order:
         if log.values[offset] not in log.owners:
             yield offset, f"the value {log.values[offset]} was never produced"
 
 
 def from_the_future(log):
-    """Nothing is read before somebody began to produce it."""
+    """No record is read before its produce request started."""
     for offset, at in log.seen_at.items():
         owner = log.owners.get(log.values[offset])
         if owner and at < owner.begun:
@@ -217,7 +217,7 @@ def from_the_future(log):
 
 
 def refused_but_there(log):
-    """What was refused for certain is not in the log."""
+    """An append that was definitely rejected is not in the log."""
     for offset in log.order:
         owner = log.owners.get(log.values[offset])
         if owner and owner.outcome == "fail":
@@ -225,7 +225,7 @@ def refused_but_there(log):
 
 
 def duplicate(log):
-    """What has a producer id is there once; but a compacted log carries what counts to its end."""
+    """A record with a producer id appears only once, unless compaction copied it forward."""
     for offset in () if log.is_compacted else log.order:
         found = log.values[offset]
         if log.places[found] != offset and found in log.owners and log.owners[found].producer:
@@ -233,7 +233,7 @@ def duplicate(log):
 
 
 def torn(log):
-    """A batch is in the log as a whole, its records one behind the other, until it is compacted."""
+    """A batch is in the log completely and contiguously, unless the log is compacted."""
     for append in () if log.is_compacted else log.appends:
         if len(append.records) == 1:
             continue
@@ -245,7 +245,7 @@ def torn(log):
 
 
 def unfinished(log):
-    """Final readers begin at 0 and go on without a gap up to what they saw as the end."""
+    """Each final reader reads from offset 0 to the log end without a gap."""
     if not log.finals and any(append.outcome == "ok" for append in log.appends):
         yield None, "nobody read the log to its end after the faults, so nothing is proven"
     for by, parts in log.finals.items():
@@ -259,12 +259,12 @@ def unfinished(log):
 
 
 def begin_of(parts):
-    """Return where the log begins, as far as a final reader was told."""
+    """Return the log start offset that a final reader was given."""
     return max((read.next for read, _ in parts if read.is_gone), default=0)
 
 
 def may_be_gone(log, append):
-    """Return whether @append, which nobody has seen, may have been removed on purpose."""
+    """Return whether retention or compaction may have removed @append before any reader saw it."""
     if log.is_compacted:
         return True  # See newest_of_key.
     last = max((at for at, _, _ in log.gone), default=0)
@@ -272,7 +272,7 @@ def may_be_gone(log, append):
 
 
 def gone_too_early(log):
-    """Only what is older than the log keeps its records is removed, or what a compacted log has elsewhere."""
+    """Records are removed only after their retention time, or by compaction."""
     at, known = 0, log.order if not log.is_compacted else ()
     for told, start, name in sorted(log.gone):
         if log.keep_ms is None and not log.is_compacted:
@@ -286,14 +286,14 @@ def gone_too_early(log):
 
 
 def newest_of_key(log):
-    """Whoever reads a log with keys to its end has the newest record of each, and none that was deleted."""
-    writes = {}  # Key to its records, in the order of their one writer.
+    """A full read of a keyed log returns the newest record of each key, and no deleted key."""
+    writes = {}  # Maps a key to its records in write order. Each key has a single writer.
     for append in sorted(log.appends, key=lambda append: append.begun):
         for key, found in zip(append.keys, append.records):
             writes.setdefault(key, []).append((found, append))
     ranks = {found: (key, rank) for key, rows in writes.items() for rank, (found, _) in enumerate(rows)}
     for by, parts in log.finals.items() if writes else ():
-        newest = {}  # Key to the place of its newest record among its writes.
+        newest = {}  # Maps a key to the index in writes[key] of the last record read.
         there, start = set().union(*(offsets for _, offsets in parts)), begin_of(parts)
         for offset in sorted(offset for offset in there if offset >= start):
             key, rank = ranks.get(log.values[offset], (None, None))
@@ -310,7 +310,7 @@ def newest_of_key(log):
 
 
 def lost(log):
-    """All that was acknowledged, read or stored in a segment is there for each final reader."""
+    """Every final reader gets every record that was acknowledged, read or found in a segment."""
     for append in log.appends:
         if append.outcome == "ok" and append.records[0] not in log.places and not may_be_gone(log, append):
             yield None, f"a record of {append.name} (ok) is nowhere"
@@ -324,7 +324,7 @@ def lost(log):
 
 
 def producer_order(log):
-    """The batches of a producer stand in the order of their sequences, without a gap."""
+    """A producer's batches appear in sequence order, without gaps."""
     producers = {}
     for append in () if log.is_compacted else log.appends:
         if append.producer and append.sequence is not None:
@@ -339,13 +339,13 @@ def producer_order(log):
                 continue
             if before and place < before[0]:
                 yield place, f"{append.name}, sequence {append.sequence}, stands before {before[1].name}"
-            if missing and (before[0] if before else 0) >= log.start:  # Else it may be gone, unseen.
+            if missing and (before[0] if before else 0) >= log.start:  # Otherwise retention may have removed it.
                 yield place, f"{append.name} is there, {missing.name} of {producer} before it is not"
             before, missing = (place, append), None
 
 
 def bounds(log, reads):
-    """Yield (time, end) in order of time: from then on the log was known to reach that end."""
+    """Return (time, end, name) sorted by time: from that time on, the log is known to reach end."""
     known = [(append.ended, append.offset + len(append.records), append.name)
              for append in log.appends if append.has_place()]
     known += [(read.ended, read.visible, read.name) for read in reads]
@@ -354,7 +354,7 @@ def bounds(log, reads):
 
 
 def behind(known, asked):
-    """For each (time, end, name) of @asked that is below what was known before that time, yield both."""
+    """Yield each (time, end, name) in @asked whose end is below one known earlier, with that entry."""
     at, most = 0, (0, 0, "")
     for begun, end, name in sorted(asked):
         while at < len(known) and known[at][0] < begun:
@@ -365,7 +365,7 @@ def behind(known, asked):
 
 
 def real_time(log):
-    """What is produced after an acknowledgement, or after a read, stands behind it."""
+    """An append that starts after an acknowledgement or a read completed gets a higher offset."""
     asked = [(append.begun, log.places[append.records[0]], append.name)
              for append in log.appends if append.records[0] in log.places]
     for end, name, most in behind(bounds(log, log.reads), asked):
@@ -373,14 +373,14 @@ def real_time(log):
 
 
 def stale_read(log):
-    """A read at level leader or quorum knows all that was acknowledged or so read before it began."""
+    """A leader or quorum read sees everything acknowledged, or read that way, before it started."""
     strict = [read for read in log.reads if read.is_strict]
     for end, name, most in behind(bounds(log, strict), [(read.begun, read.visible, read.name) for read in strict]):
         yield end, f"{name} saw the log end here after {most[2]} had shown it up to {most[1]}"
 
 
 def session_went_back(log):
-    """What one reader sees does not become less."""
+    """The log end that one reader sees never decreases."""
     last = {}
     for read in sorted(log.reads, key=lambda read: read.begun):
         before = last.get(read.by)
@@ -390,7 +390,7 @@ def session_went_back(log):
 
 
 def skipped(log):
-    """A reader is given every record between where it asked and where it goes on."""
+    """A read returns every record between the requested offset and the next offset."""
     for read in log.reads:
         count = bisect_left(log.order, read.next) - bisect_left(log.order, read.first)
         if count != read.count:
@@ -398,14 +398,14 @@ def skipped(log):
 
 
 def too_few_copies(log):
-    """An acknowledgement tells of as many durable copies as the quorum wants."""
+    """An acknowledgement reports at least as many durable replicas as the write quorum."""
     for append in log.appends:
         if append.is_short:
             yield append.offset, f"{append.name} was acknowledged with fewer than {append.quorum}"
 
 
 def other_epoch(log):
-    """A receipt names the epoch that the batch has in the files."""
+    """A receipt reports the epoch that the batch has in the data files."""
     for append in log.appends:
         found = log.epochs.get(append.offset, append.epoch) if append.has_place() else append.epoch
         if found != append.epoch:
@@ -418,7 +418,7 @@ PROOFS = (two_values, replicas_differ, lost, gone_too_early, newest_of_key, unfi
 
 
 def violations(logs):
-    """Return {(proof's name, log's name): [(offset, sentence), ...]} of what must not be."""
+    """Run all checks and return {(check name, log name): [(offset, message), ...]}."""
     found = {}
     for log in logs.values():
         log.index()
@@ -430,7 +430,7 @@ def violations(logs):
 
 
 def report(logs, found):
-    """Return the lines that tell a person what was checked and what is wrong."""
+    """Return the lines of a report that lists the violations and summarizes the history."""
     lines = []
     for (name, log), rows in found.items():
         for offset, text in rows[:SHOWN_MAX]:

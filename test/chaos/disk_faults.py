@@ -1,18 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
-"""test/chaos/disk_faults.py - what disks do to their nodes under torture, and what operators make of it.
+"""Disk faults for the chaos test, and the operator actions that they require.
 
-W copies are on stable storage before a record is acknowledged, and torture's topics have W of 2 at least.
-So a cluster bears that one disk loses what it had, and then the next, once the others have made it good:
+A record is acknowledged once W replicas have synced it, and the test's topics have W >= 2. The cluster therefore
+tolerates data loss on one disk at a time, if it is repaired before the next loss.
 
-    DSK-1  A disk is touched only after the cluster has said that any node may be taken away (`pyralog
-           cluster check`), and when all that was damaged before is whole again.
-    DSK-2  No record lies in damaged files of two nodes.
-    DSK-3  While a disk comes back that has forgotten something, all other nodes are there and reach it:
-           only who had counted on it knows (docs/internals/replication.md, "What cannot be detected").
+  DSK-1  A disk fault is injected only after `pyralog cluster check` succeeds and all earlier corruption has been
+         repaired.
+  DSK-2  No record is in corrupted files on two nodes at once.
+  DSK-3  While a node restarts on a rolled-back disk, all other nodes are up and can reach it, because only a peer
+         that received its acknowledgements can detect the rollback.
 
-         whole -- lost, damaged, put back --> in doubt -- is_whole(), and files without damage --> whole
-
-Files are judged by harness/segments.py, which has nothing in common with the server.
+Files are verified with harness/segments.py, which shares no code with the server.
 """
 import json
 import re
@@ -24,28 +22,28 @@ import segments
 
 COMMAND_SECONDS = 3
 SETTLE_SECONDS_MAX = 120
-OLDER_SECONDS = 3  # A copy that is younger has hardly anything to forget.
+OLDER_SECONDS = 3  # Restoring a more recent backup would lose almost nothing.
 BLOCK_BYTES = 4096
 CORRUPT_STATUS = 3
 ADVICE = re.compile(r"--without=(\d+)")
-WANTS_EMPTY = "start this node with an empty one"
+WANTS_EMPTY = "start this node with an empty directory"
 
 
 def pyralog(cluster, *words):
-    """Run a command of pyralog as an operator does; return (status, what it printed)."""
+    """Run a pyralog command and return (exit status, output)."""
     done = cluster.type(*words, f"--timeout={COMMAND_SECONDS}s")
     return done.returncode, done.stdout + done.stderr
 
 
 def files_of(folder):
-    """Return [(first, end, path)] of the segments in @folder, in order; the newest has no end."""
+    """Return [(first, end, path)] for the segments in @directory, in order. The last end is infinite."""
     paths = sorted(path for path in folder.glob("*.log") if path.stem.isdigit())
     firsts = [int(path.stem) for path in paths]
     return list(zip(firsts, firsts[1:] + [float("inf")], paths))
 
 
 class Damage:
-    """A stretch of a log that one node has lost: [first, end), which held batches up to @filled."""
+    """A corrupted offset range [first, end) on one node. It held batches up to offset @filled."""
 
     def __init__(self, folder, first, end, path):
         self.folder, self.first, self.end = folder, first, end
@@ -56,7 +54,7 @@ class Damage:
         return self.first < end and first < self.end
 
     def is_mended(self):
-        """Return whether the files have the stretch again, or the log begins behind it by now."""
+        """Return whether the range has been repaired, or is now below the log start offset."""
         try:
             rows = files_of(self.folder)
             position = max(self.first, rows[0][0]) if rows else self.filled
@@ -65,29 +63,29 @@ class Damage:
                     batches = segments.batches_of(path, {}, end == float("inf"))
                     position = batches[-1].end if batches and batches[0].base <= position else position
             return position >= self.filled
-        except (OSError, segments.Damaged):  # Files come and go under a node that runs.
+        except (OSError, segments.Damaged):  # A running node creates and deletes files concurrently.
             return False
 
 
 class Disks:
-    """The disks of a cluster, and which of them is in doubt."""
+    """Injects disk faults into a cluster and tracks which ones are not yet repaired."""
 
     def __init__(self, cluster):
         self.cluster, self.damages, self.older = cluster, [], {}
-        self.founders = set(cluster.nodes)  # Whose folders are those that the cluster was formed with.
-        self.has_lost = False  # Else nobody may need an order.
+        self.founders = set(cluster.nodes)  # Nodes that still have their original data directory.
+        self.has_lost = False  # A forced reconfiguration is allowed only after a disk was lost.
 
     def is_whole(self):
-        """Return whether all copies are there, as far as the cluster knows."""
+        """Return whether the cluster reports all replicas as healthy."""
         return pyralog(self.cluster, "cluster", "check")[0] == 0
 
     def may_be_touched(self):
-        """DSK-1."""
+        """Return whether another disk fault may be injected (DSK-1)."""
         self.damages = [damage for damage in self.damages if not damage.is_mended()]
         return not self.damages and self.is_whole()
 
     def settle(self):
-        """Wait until no disk is in doubt."""
+        """Wait until all disk faults are repaired."""
         try:
             harness.wait_for("no disk is in doubt", self.may_be_touched, SETTLE_SECONDS_MAX)
         except harness.Trouble as trouble:
@@ -96,7 +94,7 @@ class Disks:
             raise harness.Trouble(f"{trouble}; damaged: {left or 'nothing'}; {why}") from None
 
     def lose(self, number):
-        """Take all that node @number has; a copy of it is worth nothing from then on."""
+        """Kill node @number, delete its data directory, and discard its backup."""
         self.cluster.nodes[number].kill()
         shutil.rmtree(self.cluster.nodes[number].data)
         self.older.pop(number, None)
@@ -104,13 +102,13 @@ class Disks:
         self.has_lost = True
 
     def bury(self, topic):
-        """Give the order that `why` advises for @topic while all nodes run; return whom it named, if it was taken."""
+        """Run the forced election that `why` suggests for @topic. Return the excluded node, or None."""
         advice = ADVICE.search(pyralog(self.cluster, "why", "--json", topic)[1]) if self.has_lost else None
         said = advice and pyralog(self.cluster, "cluster", "elect", advice[0], "--accept-loss", topic)[1]
-        return advice[1] if said and "goes on" in said else None
+        return advice[1] if said and "continues without" in said else None
 
     def damage(self, draw, number, log, kinds=None):
-        """Damage a file of @log at node @number, which is down; return what was done, or nothing (DSK-2)."""
+        """Corrupt a segment of @log on stopped node @number. Return a description, or [] (DSK-2)."""
         folder = self.cluster.nodes[number].data / log
         rows = [row for row in files_of(folder) if segments.batches_of(row[2], {}, is_last=True)
                 and not any(damage.overlaps(*row[:2]) for damage in self.damages if damage.folder.name == log)]
@@ -118,13 +116,13 @@ class Disks:
             return []
         first, end, path = draw.choice(rows)
         self.damages.append(Damage(folder, first, end, path))
-        is_oldest = path == files_of(folder)[0][2]  # Were it gone, nobody could tell it from one that retention took.
+        is_oldest = path == files_of(folder)[0][2]  # Deleting the oldest segment would look like retention.
         kind = draw.choice(IN_PLACE if is_oldest else kinds or KINDS)
         kind(draw, path)
         return [f"node {number} {log}/{path.name} {kind.__doc__}"]
 
     def obey(self, node):
-        """Give @node an empty folder if its file was damaged, it has ended, and says that it wants one."""
+        """Wipe @node if it exited because of injected corruption and asks for an empty directory."""
         is_damaged = any(node.data in damage.folder.parents for damage in self.damages)
         if is_damaged and node.process and node.process.poll() == CORRUPT_STATUS and WANTS_EMPTY in node.said():
             self.lose(node.number)
@@ -132,18 +130,18 @@ class Disks:
         return False
 
     def keep_copy(self, number):
-        """Put a copy of the folder of node @number aside, which is down."""
+        """Back up the data directory of node @number, which must be stopped."""
         older = self.cluster.nodes[number].folder / "older"
         shutil.rmtree(older, ignore_errors=True)
         shutil.copytree(self.cluster.nodes[number].data, older)
         self.older[number] = time.monotonic()
 
     def copies(self):
-        """Return the nodes of which an older folder can be put back."""
+        """Return the nodes that have a backup old enough to restore."""
         return [number for number, at in self.older.items() if time.monotonic() - at > OLDER_SECONDS]
 
     def put_back(self, number):
-        """Have node @number start with its older folder; return whether it found out (DSK-3)."""
+        """Restart node @number from its backup. Return whether it detected the rollback (DSK-3)."""
         node = self.cluster.nodes[number]
         node.kill()
         shutil.rmtree(node.data)
@@ -160,7 +158,7 @@ class Disks:
                                 SETTLE_SECONDS_MAX) == "forgotten"
 
     def exchange(self, one, other):
-        """Start two founders with each other's folder, see that both refuse it, and put that right."""
+        """Swap the data directories of two nodes, check that both refuse to start, and swap back."""
         nodes = [self.cluster.nodes[one], self.cluster.nodes[other]]
         for is_right in (False, True):
             for node in nodes:
@@ -179,7 +177,7 @@ class Disks:
 
 
 def bits(draw, path):
-    """some bits flipped"""
+    """bits flipped"""
     data = bytearray(path.read_bytes())
     for _ in range(draw.randrange(1, 4)):
         data[draw.randrange(written(data))] ^= 1 << draw.randrange(8)
@@ -187,7 +185,7 @@ def bits(draw, path):
 
 
 def zeros(draw, path):
-    """a block of zeros"""
+    """block zeroed"""
     data = bytearray(path.read_bytes())
     at = draw.randrange(written(data)) // BLOCK_BYTES * BLOCK_BYTES
     data[at:at + BLOCK_BYTES] = bytes(len(data[at:at + BLOCK_BYTES]))
@@ -195,18 +193,18 @@ def zeros(draw, path):
 
 
 def cut(draw, path):
-    """cut short"""
+    """truncated"""
     data = path.read_bytes()
     path.write_bytes(data[:draw.randrange(written(data))])
 
 
 def gone(_, path):
-    """gone"""
+    """deleted"""
     path.unlink()
 
 
 def written(data):
-    """Return how many bytes there are before the space that is reserved."""
+    """Return the number of bytes before the preallocated space."""
     return max(len(data.rstrip(b"\0")), 1)
 
 

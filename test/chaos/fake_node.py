@@ -1,15 +1,16 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""test/chaos/fake_node.py - a node that is no Pyralog, so that clients, faults and checkers can be tested themselves.
+"""A fake server with optional bugs, used to test the clients, faults and checker themselves.
 
     fake_node.py serve --config FILE
 
-One node, alone, that keeps each log in one file and speaks the part of the native protocol that
-harness/clients.py uses. It loses some answers, and is correct under kill -9 unless TOY_MISTAKE names how it is wrong:
+This single node stores each log in one file and implements the part of the native protocol that
+harness/clients.py uses. It drops some responses. It is correct under kill -9 unless FAKE_NODE_BUG selects one of
+these bugs:
 
-    forget       acknowledges what is not with the kernel yet, and loses it when it is killed
-    repeat       knows no producers' sequences, so that a retry is appended again
-    lag          leaves the newest batch out of what readers see, now and then
+    forget   acknowledges writes that are still in a user-space buffer, and loses them when killed
+    repeat   ignores producer sequence numbers, so a retry is appended twice
+    lag      sometimes hides the newest batch from readers
 """
 import http.server
 import json
@@ -29,7 +30,7 @@ import wire  # noqa: E402
 MISTAKE = os.environ.get("TOY_MISTAKE", "")
 EPOCH = 1025
 FORGET_BYTES = 1 << 16
-LOST_SHARE = 0.01  # Of the answers to producers: their connection ends instead.
+LOST_SHARE = 0.01  # Fraction of produce requests for which the connection is closed without a response.
 
 
 class Log:
@@ -53,7 +54,7 @@ class Log:
             self.seen[producer] = batch.base
 
     def append(self, payload):
-        """Append one batch, or find that it is there; return its offset."""
+        """Append one batch unless it is a duplicate, and return its offset."""
         producer = struct.unpack_from(">qhi", payload, 43)
         with self.lock:
             if producer in self.seen:
@@ -92,7 +93,7 @@ class Store:
             self.logs.setdefault(name.encode().ljust(16, b"\0")[:16], Log(self.folder / name))
 
     def answer(self, kind, asked, payload):
-        """Return the kind, the fields and the payload of the answer."""
+        """Return the type, fields and payload of the response."""
         fields, batches = {}, b""
         if kind == "CLIENT_HELLO":
             fields = {"version": 1, "node": 1}

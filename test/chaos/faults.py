@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""test/chaos/faults.py - what befalls a cluster under torture.
+"""The faults that the chaos test injects.
 
-Each fault is a function that begins something and leaves it so; `heal` ends all of it, whatever was
-begun, and so faults can be laid over one another. Who is hit and how is drawn from the seed.
+Each fault is a function that starts the fault and leaves it active, so faults can overlap. `heal` ends all of
+them. The affected nodes and the parameters are chosen at random from the round's seed.
 """
 import time
 
@@ -13,11 +13,11 @@ import wire
 
 STATES = ("stall", "swallow", "cut")
 SMALL_DISK_BYTES = 160 << 20
-QUORUM_NODES = 3  # With fewer a lost disk is lost data.
+QUORUM_NODES = 3  # With fewer nodes, losing a disk loses data.
 
 
 def leader_of(torture):
-    """Return the node that leads one of the partitions, as far as some node knows; else any."""
+    """Return the leader of a random partition, or a random node if no leader is known."""
     cluster, draw = torture.cluster, torture.draw
     for number in draw.sample(list(cluster.nodes), len(cluster.nodes)):
         try:
@@ -31,7 +31,7 @@ def leader_of(torture):
 
 
 def some(torture):
-    """Return a few nodes: mostly the leader or one other, sometimes any set, sometimes all."""
+    """Choose nodes: usually the leader or one random node, sometimes a subset, sometimes all."""
     nodes, chance = list(torture.cluster.nodes), torture.draw.random()
     if chance < 0.4:
         return [leader_of(torture)]
@@ -41,20 +41,20 @@ def some(torture):
 
 
 def pair(torture):
-    """Return two nodes, the first of them often a leader."""
+    """Choose two nodes. The first is often a leader."""
     one = leader_of(torture) if torture.draw.random() < 0.5 else torture.draw.choice(list(torture.cluster.nodes))
     return one, torture.draw.choice([node for node in torture.cluster.nodes if node != one])
 
 
 def kill(torture):
-    """kill -9 of some nodes at one moment"""
+    """Kill some nodes simultaneously with SIGKILL."""
     victims = [number for number in some(torture) if torture.cluster.nodes[number].is_running()]
     torture.cluster.kill(*victims)
     return victims
 
 
 def kill_again(torture):
-    """kill -9 of a node, and again while it starts"""
+    """Kill a node, restart it, and kill it again during startup."""
     node = torture.cluster.nodes[some(torture)[0]]
     node.kill()
     node.launch()
@@ -64,14 +64,14 @@ def kill_again(torture):
 
 
 def pause(torture):
-    """some nodes stand still (SIGSTOP)"""
+    """Pause some nodes with SIGSTOP."""
     victims = [number for number in some(torture) if torture.cluster.nodes[number].is_running()]
     torture.cluster.pause(*victims)
     return victims
 
 
 def restart(torture):
-    """a node is stopped as an operator does it"""
+    """Shut a node down cleanly."""
     node = torture.cluster.nodes[some(torture)[0]]
     if node.is_running():
         node.signal(harness.signal.SIGCONT)
@@ -80,14 +80,14 @@ def restart(torture):
 
 
 def isolate(torture):
-    """a node is cut off from all others, both ways"""
+    """Disconnect a node from all others in both directions."""
     victim, state = pair(torture)[0], torture.draw.choice(STATES)
     torture.cluster.network.between([victim], torture.cluster.nodes, state)
     return [victim, state]
 
 
 def deafen(torture):
-    """nothing of what the others send reaches a node"""
+    """Block all traffic from other nodes to one node."""
     victim, state = pair(torture)[0], torture.draw.choice(STATES[:2])
     for other in torture.cluster.nodes:
         if other != victim:
@@ -96,7 +96,7 @@ def deafen(torture):
 
 
 def silence(torture):
-    """nothing of what a node sends reaches the others"""
+    """Block all traffic from one node to the others."""
     victim, state = pair(torture)[0], torture.draw.choice(STATES[:2])
     for other in torture.cluster.nodes:
         if other != victim:
@@ -105,7 +105,7 @@ def silence(torture):
 
 
 def part(torture):
-    """two nodes do not reach each other, while others reach both"""
+    """Disconnect two nodes from each other only."""
     one, other = pair(torture)
     state = torture.draw.choice(STATES)
     torture.cluster.network.between([one], [other], state)
@@ -113,7 +113,7 @@ def part(torture):
 
 
 def flap(torture):
-    """the links of a node come and go"""
+    """Repeatedly disconnect and reconnect a node."""
     victim, state = pair(torture)[0], torture.draw.choice(STATES)
     for _ in range(torture.draw.randrange(3, 12)):
         torture.cluster.network.between([victim], torture.cluster.nodes, state)
@@ -124,21 +124,21 @@ def flap(torture):
 
 
 def slow(torture):
-    """all links take a while"""
+    """Add latency to all links."""
     delay_ms = torture.draw.randrange(1, 150)
     torture.cluster.network.between(torture.cluster.nodes, torture.cluster.nodes, "open", delay_ms)
     return [f"{delay_ms} ms"]
 
 
 def full(torture):
-    """the disk of a node is full"""
+    """Fill a node's disk."""
     victim = torture.draw.choice(list(torture.cluster.disks))
     torture.cluster.disks[victim].fill()
     return [victim]
 
 
 def crawl(torture):
-    """the disk of a node is slow: its writes take up to a second"""
+    """Stall a node's disk writes for up to a second at a time."""
     victim, seconds = torture.draw.choice(list(torture.cluster.disks)), torture.draw.choice((0.05, 0.3, 1))
     for _ in range(torture.draw.randrange(2, 7)):
         torture.cluster.disks[victim].stall(seconds)
@@ -146,21 +146,21 @@ def crawl(torture):
 
 
 def lose(torture):
-    """a node has lost its disk, and comes back with an empty folder"""
+    """Delete a node's data directory."""
     victim = some(torture)[0]
     torture.disks.lose(victim)
     return [victim]
 
 
 def damage(torture):
-    """a file of a log is damaged while its node is down"""
+    """Kill a node and corrupt one of its segments."""
     victim = torture.cluster.nodes[some(torture)[0]]
     victim.kill()
     return torture.disks.damage(torture.draw, victim.number, torture.draw.choice(logs_of(victim)))
 
 
 def helix(torture):
-    """a log is damaged at all nodes at once, at each elsewhere"""
+    """Corrupt one log on all nodes at once, at different offsets on each."""
     nodes = list(torture.cluster.nodes.values())
     log = torture.draw.choice(logs_of(torture.draw.choice(nodes)))
     torture.cluster.kill(*(node.number for node in nodes if node.is_running()))
@@ -169,17 +169,17 @@ def helix(torture):
 
 
 def copy(torture):
-    """a node is killed, and somebody copies its folder"""
+    """Kill a node and back up its data directory."""
     victim = torture.cluster.nodes[some(torture)[0]]
     victim.kill()
-    if not victim.data.exists():  # Its disk was lost a moment ago.
+    if not victim.data.exists():  # Another fault has just deleted it.
         return []
     torture.disks.keep_copy(victim.number)
     return [victim.number]
 
 
 def put_back(torture):
-    """a node comes back with an older copy of its folder"""
+    """Restart a node from an old backup of its data directory."""
     victims = torture.disks.copies()
     if not victims:
         return []
@@ -191,7 +191,7 @@ def put_back(torture):
 
 
 def exchange(torture):
-    """two nodes have each other's folder, refuse it, and get their own back"""
+    """Swap the data directories of two nodes, check that both refuse to start, and swap back."""
     founders = sorted(torture.disks.founders)
     if len(founders) < 2:
         return []
@@ -201,49 +201,49 @@ def exchange(torture):
 
 
 def logs_of(node):
-    """Return the names of the logs that a node has."""
+    """Return the names of the partitions that a node hosts."""
     return sorted(path.parent.name for path in node.data.glob("*/partition.metadata")
                   if not path.parent.name.endswith("-deleted"))
 
 
 def move(torture):
-    """an operator gives a partition to other nodes"""
+    """Reassign a partition to other nodes."""
     return reassigner.move(torture.cluster, torture.draw, torture.topics)
 
 
 def resize(torture):
-    """a topic gets another number of copies, and other quorums"""
+    """Change a topic's replication factor and quorums."""
     return reassigner.resize(torture.cluster, torture.draw, torture.topics)
 
 
 def leave(torture):
-    """a node is to hold nothing any more"""
+    """Decommission a node."""
     return reassigner.leave(torture.cluster, torture.draw)
 
 
 def stay(torture):
-    """all nodes may hold something again"""
+    """Recommission all nodes."""
     return reassigner.leave(torture.cluster, torture.draw, is_back=True)
 
 
 KILLS = (kill, kill_again)
 LINKS = (isolate, deafen, silence, part, flap, slow)
-DISKS = (lose, damage, helix)  # Only if no disk is in doubt: disk_faults.py, DSK-1.
+DISKS = (lose, damage, helix)  # Allowed only after earlier disk faults are repaired (DSK-1).
 MEMBERS = (move, resize, leave, stay)
-ALONE = (put_back, exchange)  # Likewise, and nothing else happens meanwhile: DSK-3.
+ALONE = (put_back, exchange)  # These also must not overlap with any other fault (DSK-3).
 WEIGHTS = {kill: 8, kill_again: 2, pause: 3, restart: 2, isolate: 2, deafen: 1, silence: 1, part: 2, flap: 1, slow: 1,
            full: 4, crawl: 4,
            lose: 1, damage: 2, helix: 1, copy: 1, put_back: 1, exchange: 0.3, move: 3, resize: 1, leave: 1, stay: 1}
 
 
 def possible(torture):
-    """Return {fault: weight} of those that this cluster can have now, or of those named."""
+    """Return {fault: weight} for the enabled faults that can be injected now."""
     cluster, names = torture.cluster, torture.options.faults
     found = {fault: weight for fault, weight in WEIGHTS.items()
              if (not names or fault.__name__ in names) and (fault not in LINKS or cluster.network)
              and (fault not in (full, crawl) or cluster.disks) and (fault is not put_back or torture.disks.copies())
              and (fault not in (*DISKS, *ALONE, copy) or len(cluster.nodes) >= QUORUM_NODES)
-             and (fault not in (*ALONE, copy) or not cluster.disks)  # Folders are not moved between file systems.
+             and (fault not in (*ALONE, copy) or not cluster.disks)  # Directories cannot be renamed across file systems.
              and (fault not in MEMBERS or len(cluster.nodes) > reassigner.SPREAD)}
     if any(fault in DISKS + ALONE for fault in found) and not torture.disks.may_be_touched():
         found = {fault: weight for fault, weight in found.items() if fault not in DISKS + ALONE}
@@ -251,16 +251,16 @@ def possible(torture):
 
 
 def drawn(torture):
-    """Return the faults that come next: one of ALONE, or some of which one at most touches a disk."""
+    """Choose the next faults: one from ALONE, or several with at most one disk fault."""
     weights = possible(torture)
     chosen = torture.draw.choices(list(weights), list(weights.values()), k=torture.draw.choice((1, 1, 2, 3)))
     alone = [fault for fault in chosen if fault in ALONE]
-    touching = [fault for fault in chosen if fault in DISKS]  # First: to damage a file takes room, too.
+    touching = [fault for fault in chosen if fault in DISKS]  # These go first, because corrupting a file needs free space.
     return alone[:1] or touching[:1] + [fault for fault in chosen if fault not in DISKS]
 
 
 def heal(cluster):
-    """End all faults; nodes that do not run are launched."""
+    """End all faults and restart the nodes that are down."""
     if cluster.network:
         cluster.network.heal()
     for disk in cluster.disks.values():

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""test/chaos/reassigner.py - an operator who gives partitions to other nodes, whatever else goes on.
+"""Simulates an operator who reassigns partitions while other faults are active.
 
-Each deed asks any node, goes on to the controller that it names, and is given up soon: a cluster without a
-leader takes none, and who was not answered does not know what came of it. What was decided is carried out by
-the cluster itself, under all that befalls it meanwhile; `settle` waits for that.
+Each request goes to a random node, follows redirects to the controller, and is abandoned after a few tries, in
+which case its outcome is unknown. The cluster carries out accepted changes in the background; `settle` waits for
+them to finish.
 
-Every topic has quorums that bear the loss of one node and of one disk: 2 <= W <= N - 1, and E = N - W + 1 <= N - 1.
+Every topic's quorums tolerate the loss of one node and one disk. With N replicas, write quorum W and election
+quorum E: 2 <= W <= N - 1, and E = N - W + 1 <= N - 1.
 """
 import os
 import time
@@ -18,12 +19,12 @@ TRIES = 4
 TIMEOUT_MS = 2000
 PAUSE_S = 0.1
 SETTLE_SECONDS_MAX = 180
-SPREAD = 3  # Copies of a topic, at first.
-HASTY = "clicks"  # The topic that answers from memory, or does for a while.
+SPREAD = 3  # Initial replication factor.
+HASTY = "clicks"  # The topic that acknowledges before fsync, at least part of the time.
 
 
 def ask(cluster, draw, kind, **fields):
-    """Ask the controller for a change; return whether it was decided."""
+    """Send a change request to the controller. Return whether it was accepted."""
     node = draw.choice(list(cluster.nodes))
     for _ in range(TRIES):
         try:
@@ -41,7 +42,7 @@ def ask(cluster, draw, kind, **fields):
 
 
 def topics(cluster, draw, names):
-    """Return the answer that has the topics @names, of some node; None if none answers."""
+    """Return the METADATA response for the topics @names from any node, or None if none responds."""
     for node in draw.sample(list(cluster.nodes), len(cluster.nodes)):
         try:
             with cluster.connect(node, 1) as client:
@@ -52,7 +53,7 @@ def topics(cluster, draw, names):
 
 
 def move(cluster, draw, names):
-    """Let other nodes hold a partition of one of the topics @names, some of them new; return who."""
+    """Move a random partition of the topics @names to random nodes. Return a description."""
     found = topics(cluster, draw, names)
     rows = [(topic["name"], row) for topic in (found or {}).get("topics", ()) for row in topic["partitions"]]
     if not rows:
@@ -65,7 +66,7 @@ def move(cluster, draw, names):
 
 
 def resize(cluster, draw, names):
-    """Let a topic have another number of copies, other quorums, and perhaps another policy; return them."""
+    """Change a topic's replication factor, quorums and perhaps sync policy. Return a description."""
     found = topics(cluster, draw, names)
     if not found or not found["topics"]:
         return []
@@ -81,7 +82,7 @@ def resize(cluster, draw, names):
 
 
 def leave(cluster, draw, is_back=False):
-    """Let a node hold nothing any more, or take that back of all; return who."""
+    """Decommission a random node or, with @is_back, recommission all. Return the affected nodes."""
     if is_back:
         return [node for node in cluster.nodes if ask(cluster, draw, "NODE_LEAVE", node=node, is_back=True)]
     node = draw.choice(list(cluster.nodes))
@@ -89,7 +90,7 @@ def leave(cluster, draw, is_back=False):
 
 
 def settle(cluster, draw, names):
-    """Let all nodes stay, and wait until all partitions are where they should be; return {log: nodes}."""
+    """Recommission all nodes and wait for all reassignments to finish. Return {log: nodes}."""
     harness.wait_for("all nodes may stay", lambda: len(leave(cluster, draw, is_back=True)) == len(cluster.nodes),
                      SETTLE_SECONDS_MAX)
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Load, faults and checkers together find a node that forgets, repeats or lags, and pass one that does not."""
+"""Tests that the chaos test detects each bug of fake_node.py and passes a correct node."""
 import os
 import subprocess
 import sys
@@ -10,12 +10,12 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 SECONDS_MAX = 300
 KILLS = 4
-TRIES_MAX = 8  # Where the disk is slow, little happens between two kills.
+TRIES_MAX = 8  # On a slow disk, too little may be written between two kills to expose a bug.
 MISTAKES = ("", "forget", "repeat", "lag")
 
 
 class Toy(unittest.TestCase):
-    """Torture of fake_node.py, a node of one file; all its mistakes at the same time."""
+    """Runs the chaos test against fake_node.py once per bug, in parallel."""
 
     @classmethod
     def setUpClass(cls):
@@ -49,19 +49,19 @@ class Toy(unittest.TestCase):
         self.assertIn(f"{proof}: orders-", said)
 
     def test_sound(self):
-        """torture: a node that keeps what it acknowledged passes"""
+        """chaos: a correct node passes"""
         said, _ = self.runs[""].communicate(timeout=SECONDS_MAX)
         self.assertEqual(self.runs[""].returncode, 0, said)
         self.assertRegex(said, r"1 chapters, \d+ s, \d+ kill cycles, \d+ acknowledged: no violation")
 
     def test_forget(self):
-        """torture: a node that loses what it acknowledged is found"""
+        """chaos: detects a node that loses acknowledged writes"""
         self.assert_found("forget", "two_values")
 
     def test_repeat(self):
-        """torture: a node that appends a retried batch again is found"""
+        """chaos: detects a node that appends a retried batch twice"""
         self.assert_found("repeat", "duplicate")
 
     def test_lag(self):
-        """torture: a leader that shows its readers an old end is found"""
+        """chaos: detects a leader that serves stale reads"""
         self.assert_found("lag", "stale_read")

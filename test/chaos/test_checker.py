@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The checker is only worth as much as the bad histories that it has been seen to reject."""
+"""Tests that checker.py accepts valid histories and rejects each kind of invalid one."""
 import contextlib
 import io
 import struct
@@ -17,7 +17,7 @@ EPOCH = 1025
 
 
 class Story(unittest.TestCase):
-    """Histories in a few lines: each step happens after the one before."""
+    """Helpers that build a history. Each step happens after the previous one."""
 
     def setUp(self):
         holder = tempfile.TemporaryDirectory(prefix="pyralog-checker-")
@@ -32,19 +32,19 @@ class Story(unittest.TestCase):
         return self.now
 
     def begin(self, values, sequence=None, **fields):
-        """Begin to produce @values, one a letter; with a producer id if there is a sequence."""
+        """Start producing one record per character of @values. @sequence implies a producer id."""
         if sequence is not None:
             fields.update(producer=PRODUCER, producer_epoch=0, sequence=sequence)
         records = [history.hash_of(value.encode()) for value in values]
         return self.recorder.begin("produce", LOG, records=records, quorum=2, **fields)
 
     def append(self, values, offset, sequence=None, **fields):
-        """Produce @values and be told that they are at @offset."""
+        """Produce @values and record an acknowledgement at @offset."""
         number = self.begin(values, sequence, acks=fields.pop("acks", "all"))
         self.recorder.end(number, "ok", offset=offset, **{"epoch": EPOCH, "copies": 2, "durable": 2, **fields})
 
     def read(self, values, first=0, by="c", visible=None, number=None, **fields):
-        """Read @values, one a letter; a blank is an offset without a record."""
+        """Read one record per character of @values. A space is an offset without a record."""
         self.recorder.by = by
         number = number or self.ask(first, **fields)
         rows = [[first + at, history.hash_of(value.encode())]
@@ -56,13 +56,13 @@ class Story(unittest.TestCase):
         return self.recorder.begin("read", LOG, level=level, **{"from": first}, **fields)
 
     def write(self, name, key, offset):
-        """Write a record that is called @name, of @key; a blank deletes that."""
+        """Write the value @name for @key. A space writes a tombstone."""
         found = history.name_of(key.encode(), None if name == " " else name.encode())
         number = self.recorder.begin("produce", LOG, records=[found], keys=[key], quorum=2)
         self.recorder.end(number, "ok", offset=offset, epoch=EPOCH, copies=2, durable=2)
 
     def gone(self, start, visible, **fields):
-        """Ask for the log's begin, and be told that it is at @start."""
+        """Read from offset 0 and get the response that the log starts at @start."""
         self.recorder.by = "final"
         number = self.ask(0, **fields)
         self.recorder.end(number, "gone", start=start, visible=visible)
@@ -74,7 +74,7 @@ class Story(unittest.TestCase):
         self.read(values, by="final", final=True, **fields)
 
     def found(self):
-        """Return the names of the proofs that fail, in order."""
+        """Return the sorted names of the checks that fail."""
         self.recorder.flush()
         return sorted({name for name, _ in checker.violations(checker.load([self.folder / "history"]))})
 
@@ -89,7 +89,7 @@ class GoodHistories(Story):
         self.assertEqual(self.found(), [])
 
     def test_unknown(self):
-        """checker: an append without an answer may be there or not, also as the last of a producer"""
+        """checker: an append without a response may be present or absent, even a producer's last"""
         self.recorder.end(self.begin("a", 0), "unknown", error="timeout")
         self.append("b", 1, 1)
         self.recorder.end(self.begin("c", 2), "unknown", error="timeout")
@@ -98,7 +98,7 @@ class GoodHistories(Story):
         self.assertEqual(self.found(), [])
 
     def test_late(self):
-        """checker: an append that nobody answered may come into the log long after it began"""
+        """checker: an append without a response may enter the log much later"""
         self.recorder.end(self.begin("a"), "unknown", error="timeout")
         self.append("b", 0)
         self.append("c", 1)
@@ -106,21 +106,21 @@ class GoodHistories(Story):
         self.assertEqual(self.found(), [])
 
     def test_without_place(self):
-        """checker: a record that is said to be in the log, not where, may be anywhere"""
+        """checker: a record acknowledged without an offset may be at any offset"""
         self.append("a", 0)
         self.append("b", -1, 0)
         self.final("ab")
         self.assertEqual(self.found(), [])
 
     def test_refused(self):
-        """checker: what was refused is missing, and control batches leave no record"""
+        """checker: rejected appends are absent, and control batches leave gaps in the offsets"""
         self.recorder.end(self.begin("a", 0), "fail", error="full")
         self.append("b", 3, 1)
         self.final("   b")
         self.assertEqual(self.found(), [])
 
     def test_at_the_same_time(self):
-        """checker: operations that overlap may come in any order"""
+        """checker: concurrent operations may take effect in any order"""
         one, two, reading = self.begin("a"), self.begin("b"), self.ask()
         self.recorder.end(one, "ok", offset=1, epoch=EPOCH)
         self.recorder.end(two, "ok", offset=0, epoch=EPOCH)
@@ -129,14 +129,14 @@ class GoodHistories(Story):
         self.assertEqual(self.found(), [])
 
     def test_leader_only(self):
-        """checker: what only the leader acknowledged may be lost, and its offset used anew"""
+        """checker: a write with acks=leader may be lost and its offset reused"""
         self.append("a", 0, acks="leader", durable=0)
         self.append("b", 0)
         self.final("b")
         self.assertEqual(self.found(), [])
 
     def test_local_reads(self):
-        """checker: a replica may lag behind, if its readers never go back"""
+        """checker: a replica may lag as long as each reader's view is monotonic"""
         self.append("a", 0)
         self.append("b", 1)
         self.read("a", by="slow", level="local")
@@ -145,7 +145,7 @@ class GoodHistories(Story):
         self.assertEqual(self.found(), [])
 
     def test_cut_line(self):
-        """checker: a client that was killed leaves half a line, which is nothing"""
+        """checker: ignores the partial last line left by a killed client"""
         self.append("a", 0)
         self.final("a")
         self.recorder.file.write('{"at":99,"op":')
@@ -153,13 +153,13 @@ class GoodHistories(Story):
 
 
 class Forgetful(Story):
-    """Logs that lose their begin, by age or since newer records of the same keys are there."""
+    """Logs whose start offset advances through retention or compaction."""
 
     def test_old(self):
-        """checker: what is older than a log keeps its records may be gone, also what nobody has seen"""
+        """checker: records past their retention time may be deleted, even if never read"""
         self.recorder.about(LOG, keep_ms=5000)
         self.append("a", 0, 0)
-        self.begin("b", 1)  # At offset 1, perhaps.
+        self.begin("b", 1)  # Possibly at offset 1.
         self.append("c", -1, 2)
         self.append("d", 3, 3)
         self.wait_ms(6000)
@@ -169,7 +169,7 @@ class Forgetful(Story):
         self.assertEqual(self.found(), [])
 
     def test_young(self):
-        """checker: a record that is gone before its time is found"""
+        """checker: detects a record deleted before its retention time"""
         self.recorder.about(LOG, keep_ms=5000)
         self.append("a", 0)
         self.wait_ms(4000)
@@ -181,7 +181,7 @@ class Forgetful(Story):
         self.assertEqual(self.found(), ["gone_too_early"])
 
     def test_young_unseen(self):
-        """checker: a record that is said to be in the log, not where, and is gone before its time is found"""
+        """checker: detects early deletion of a record acknowledged without an offset"""
         self.recorder.about(LOG, keep_ms=5000)
         self.append("a", 0)
         self.wait_ms(6000)
@@ -192,7 +192,7 @@ class Forgetful(Story):
         self.assertEqual(self.found(), ["lost"])
 
     def test_keeps_all(self):
-        """checker: a log that keeps everything and begins later is found"""
+        """checker: detects deletion from a log with unlimited retention"""
         self.append("ab", 0)
         self.wait_ms(1000000)
         self.gone(1, visible=2, final=True)
@@ -200,7 +200,7 @@ class Forgetful(Story):
         self.assertEqual(self.found(), ["gone_too_early"])
 
     def test_lost_behind_the_start(self):
-        """checker: what is missing behind the begin of a log is lost, whatever its age"""
+        """checker: a record missing above the log start offset is lost, regardless of its age"""
         self.recorder.about(LOG, keep_ms=5)
         self.append("abc", 0)
         self.wait_ms(1000)
@@ -209,7 +209,7 @@ class Forgetful(Story):
         self.assertEqual(self.found(), ["lost", "skipped"])
 
     def test_carried(self):
-        """checker: a compacted log has the newest of each key, wherever, and nothing of those deleted"""
+        """checker: a compacted log has the newest record of each key at any offset, and no deleted key"""
         self.recorder.about(LOG, is_compacted=True)
         for offset, (name, key) in enumerate(("ax", "by", "cx", "dz", " y")):
             self.write(name, key, offset)
@@ -218,7 +218,7 @@ class Forgetful(Story):
         self.assertEqual(self.found(), [])
 
     def test_missing_key(self):
-        """checker: a key that compaction has lost is found"""
+        """checker: detects a key lost by compaction"""
         self.recorder.about(LOG, is_compacted=True)
         self.write("a", "x", 0)
         self.write("b", "y", 1)
@@ -227,7 +227,7 @@ class Forgetful(Story):
         self.assertEqual(self.found(), ["newest_of_key"])
 
     def test_older_value(self):
-        """checker: a key whose older record was carried behind the newer one is found"""
+        """checker: detects an old value that compaction copied past a newer one"""
         self.recorder.about(LOG, is_compacted=True)
         self.write("a", "x", 0)
         self.write("b", "x", 1)
@@ -235,7 +235,7 @@ class Forgetful(Story):
         self.assertEqual(self.found(), ["newest_of_key"])
 
     def test_back_from_the_dead(self):
-        """checker: a deleted key that comes back is found"""
+        """checker: detects a deleted key that reappears"""
         self.recorder.about(LOG, is_compacted=True)
         self.write("a", "x", 0)
         self.write(" ", "x", 1)
@@ -246,40 +246,40 @@ class Forgetful(Story):
 
 class BadHistories(Story):
     def test_lost(self):
-        """checker: an acknowledged record that is gone at the end is found"""
+        """checker: detects an acknowledged record missing from the end of the log"""
         self.append("a", 0)
         self.append("b", 1)
         self.final("a")
         self.assertEqual(self.found(), ["lost", "stale_read"])
 
     def test_lost_in_the_middle(self):
-        """checker: a hole where a record was acknowledged is found"""
+        """checker: detects an acknowledged record missing from the middle of the log"""
         self.append("abc", 0)
         self.final("a c")
         self.assertEqual(self.found(), ["lost", "skipped"])
 
     def test_lost_without_place(self):
-        """checker: a record that is said to be in the log, not where, and is not, is found"""
+        """checker: detects the loss of a record acknowledged without an offset"""
         self.append("a", -1, 0)
         self.final("")
         self.assertEqual(self.found(), ["lost"])
 
     def test_seen_and_lost(self):
-        """checker: a record that was read once and is gone is found, though nobody acknowledged it"""
+        """checker: detects the loss of a record that was read but never acknowledged"""
         self.begin("a")
         self.read("a", level="local")
         self.final(" ", visible=1)
         self.assertEqual(self.found(), ["lost", "skipped"])
 
     def test_two_values(self):
-        """checker: an offset that is acknowledged to two producers is found"""
+        """checker: detects an offset acknowledged to two producers"""
         self.append("a", 0)
         self.append("b", 0)
         self.final("a")
         self.assertIn("two_values", self.found())
 
     def test_two_reads(self):
-        """checker: two readers that see different values at an offset are found"""
+        """checker: detects two readers that see different values at one offset"""
         one, two = self.begin("a"), self.begin("b")
         self.read("a", level="local")
         self.read("b", level="local", by="other")
@@ -289,37 +289,37 @@ class BadHistories(Story):
         self.assertEqual(self.found(), ["two_values"])
 
     def test_duplicate(self):
-        """checker: a retried batch that got a second place is found"""
+        """checker: detects a retried batch that was appended twice"""
         self.append("a", 0, 0)
         self.final("aa")
         self.assertEqual(self.found(), ["duplicate"])
 
     def test_phantom(self):
-        """checker: a record that nobody produced is found"""
+        """checker: detects a record that was never produced"""
         self.append("a", 0)
         self.final("ax")
         self.assertEqual(self.found(), ["phantom"])
 
     def test_refused_but_there(self):
-        """checker: a record whose producer was told that it failed is found"""
+        """checker: detects a rejected record in the log"""
         self.recorder.end(self.begin("a"), "fail", error="")
         self.final("a")
         self.assertEqual(self.found(), ["refused_but_there"])
 
     def test_torn(self):
-        """checker: a batch of which only a part is there is found"""
+        """checker: detects a partial batch"""
         self.begin("abc")
         self.final("ab")
         self.assertEqual(self.found(), ["torn"])
 
     def test_torn_front(self):
-        """checker: a batch without its first record is found"""
+        """checker: detects a batch without its first record"""
         self.begin("abc")
         self.final(" bc")
         self.assertEqual(self.found(), ["torn"])
 
     def test_producer_order(self):
-        """checker: two batches of one producer that changed places are found"""
+        """checker: detects reordered batches of one producer"""
         one, two = self.begin("a", 0), self.begin("b", 1)
         self.recorder.end(one, "ok", offset=1, epoch=EPOCH)
         self.recorder.end(two, "ok", offset=0, epoch=EPOCH)
@@ -327,35 +327,35 @@ class BadHistories(Story):
         self.assertEqual(self.found(), ["producer_order"])
 
     def test_producer_gap(self):
-        """checker: a batch that is there without the one before it is found"""
+        """checker: detects a gap in a producer's sequence"""
         self.recorder.end(self.begin("a", 0), "unknown", error="timeout")
         self.append("b", 0, 1)
         self.final("b")
         self.assertEqual(self.found(), ["producer_order"])
 
     def test_real_time(self):
-        """checker: a record that stands before one acknowledged earlier is found"""
+        """checker: detects a record with a lower offset than one acknowledged earlier"""
         self.append("a", 1)
         self.append("b", 0)
         self.final("ba")
         self.assertEqual(self.found(), ["real_time"])
 
     def test_behind_a_read(self):
-        """checker: a record that comes in below an end that a reader saw is found"""
+        """checker: detects a record inserted below a log end that a reader saw"""
         self.read("  ", level="local")
         self.append("a", 1)
         self.final(" a")
         self.assertEqual(self.found(), ["real_time", "skipped"])
 
     def test_stale_read(self):
-        """checker: a leader's answer without what was acknowledged before is found"""
+        """checker: detects a leader read that misses an acknowledged record"""
         self.append("a", 0)
         self.read("", by="other")
         self.final("a")
         self.assertEqual(self.found(), ["stale_read"])
 
     def test_stale_after_read(self):
-        """checker: a quorum read that knows less than an earlier one of somebody else is found"""
+        """checker: detects a quorum read that sees less than another client's earlier one"""
         self.begin("a")
         self.read("a", by="one", level="quorum")
         self.read("", by="two", level="quorum")
@@ -363,7 +363,7 @@ class BadHistories(Story):
         self.assertEqual(self.found(), ["stale_read"])
 
     def test_session(self):
-        """checker: a reader whose log becomes shorter is found"""
+        """checker: detects a reader whose log end decreases"""
         self.append("ab", 0)
         self.read("ab", level="local")
         self.read("a", level="local")
@@ -371,27 +371,27 @@ class BadHistories(Story):
         self.assertEqual(self.found(), ["session_went_back"])
 
     def test_skipped(self):
-        """checker: a reader that was not given a record is found"""
+        """checker: detects a read that skips a record"""
         self.append("abc", 0)
         self.read("a c")
         self.final("abc")
         self.assertEqual(self.found(), ["skipped"])
 
     def test_future(self):
-        """checker: a record that was read before it was produced is found"""
+        """checker: detects a record that was read before it was produced"""
         self.read("a", level="local")
         self.append("a", 0)
         self.final("a")
         self.assertEqual(self.found(), ["from_the_future", "real_time"])
 
     def test_copies(self):
-        """checker: an acknowledgement that rests on too few disks is found"""
+        """checker: detects an acknowledgement with too few durable replicas"""
         self.append("a", 0, durable=1)
         self.final("a")
         self.assertEqual(self.found(), ["too_few_copies"])
 
     def forget(self, nodes, is_read=False):
-        """Be answered from memory, let @nodes fall, and find another record in that place."""
+        """Acknowledge a write before fsync, crash @nodes, and write another record at its offset."""
         self.append("a", 0, durable=0)
         if is_read:
             self.read("", visible=1, by="other", level="local")
@@ -401,24 +401,24 @@ class BadHistories(Story):
         return self.found()
 
     def test_memory_of_all(self):
-        """checker: an answer from memory may be lost with a quorum"""
+        """checker: an unsynced acknowledged write may be lost if a quorum crashes"""
         self.assertEqual(self.forget([1, 2]), [])
 
     def test_memory_of_one(self):
-        """checker: an answer from memory that is lost with one node, however often it fell, is found"""
+        """checker: detects an unsynced acknowledged write lost after crashes of only one node"""
         self.assertIn("two_values", self.forget([1, 1]))
 
     def test_memory_committed(self):
-        """checker: an answer from memory that is lost after it was committed is found"""
+        """checker: detects an unsynced acknowledged write lost after it was committed"""
         self.assertIn("two_values", self.forget([1, 2], is_read=True))
 
     def test_no_end(self):
-        """checker: a history that nobody read to its end proves nothing, and says so"""
+        """checker: rejects a history without a final read"""
         self.append("a", 0)
         self.assertEqual(self.found(), ["unfinished"])
 
     def test_final_gap(self):
-        """checker: a final reader that began late or stopped early is found"""
+        """checker: detects a final reader that started late or stopped early"""
         self.append("abc", 0)
         self.final("a", visible=3)
         self.final("c", first=2)
@@ -436,7 +436,7 @@ def varint(number):
 
 
 def batch_of(base, values, epoch=EPOCH, attributes=0):
-    """Return the bytes of a batch, written by docs/reference/formats/batch.md."""
+    """Encode a batch as specified in docs/reference/formats/batch.md."""
     records = b""
     for delta, value in enumerate(values):
         body = b"\0" + varint(0) + varint(delta) + varint(-1) + varint(len(value)) + value + varint(0)
@@ -446,7 +446,7 @@ def batch_of(base, values, epoch=EPOCH, attributes=0):
 
 
 class Files(Story):
-    """Folders of three replicas, of which one is damaged."""
+    """Three replica directories, one of which each test modifies."""
 
     def setUp(self):
         super().setUp()
@@ -471,14 +471,14 @@ class Files(Story):
             self.replicas()
 
     def test_same(self):
-        """segments: equal replicas agree, and so do a shorter one and one with space reserved"""
+        """segments: replicas agree even if one is shorter or has preallocated space"""
         self.write("2", {3: []})
         self.write("3", {3: [self.batches[2], bytes(4096)]})
         self.assertEqual(self.differences(), [])
         self.assertEqual([batch.end for batch in self.replicas()["3"]], [2, 3, 4])
 
     def test_checksum(self):
-        """segments: the checksum is CRC32C, of short data and of long"""
+        """segments: CRC32C is correct for short and long inputs"""
         self.assertEqual(segments.crc32c(b"123456789"), 0xE3069283)
         data = bytes(number * 7 & 255 for number in range(100000))
         crc = 0xFFFFFFFF
@@ -487,52 +487,52 @@ class Files(Story):
         self.assertEqual(segments.crc32c(data), crc ^ 0xFFFFFFFF)
 
     def test_other_bytes(self):
-        """segments: a replica with another record at an offset is found"""
+        """segments: detects a replica with a different record at an offset"""
         self.write("2", {3: [batch_of(3, [b"x"], EPOCH + 1024)]})
         self.assertRegex(self.differences()[0], "offset 3: 1 has .*; 2 has .* other bytes")
 
     def test_other_epoch(self):
-        """segments: a replica with the same record of another leader is found"""
+        """segments: detects a replica with the same record from a different epoch"""
         self.write("3", {3: [batch_of(3, [b"d"], EPOCH + 2048)]})
         self.assertRegex(self.differences()[0], "offset 3: .* epoch 3073")
 
     def test_flipped_bit(self):
-        """segments: a bit that flipped in the middle is damage"""
+        """segments: detects a flipped bit"""
         data = bytearray(self.batches[0])
         data[-2] ^= 1
         self.write("1", {0: [bytes(data), self.batches[1]]})
         self.assert_damaged("checksum does not match")
 
     def test_hole(self):
-        """segments: a batch that is missing in the middle is damage"""
+        """segments: detects a missing batch"""
         self.write("1", {0: [self.batches[0]]})
         self.assert_damaged("begins at|offset 3 where 2 is next")
 
     def test_missing_file(self):
-        """segments: a replica that lost its first file lacks nothing in between, one in the middle does"""
+        """segments: detects a missing segment in the middle of the log"""
         self.write("1", {4: [batch_of(4, [b"e"], EPOCH + 1024)]})
         (self.folder / "1" / f"{3:020}.log").unlink()
         self.assert_damaged("offset 4 where 3 is next")
 
     def test_epoch_back(self):
-        """segments: a batch of an earlier leader behind a later one is damage"""
+        """segments: detects a decreasing epoch"""
         self.write("1", {3: [self.batches[2], batch_of(4, [b"e"])]})
         self.assert_damaged("epoch 1025 behind 2049")
 
     def test_moved_file(self):
-        """segments: a file under another file's name is damage"""
+        """segments: detects a file name that does not match the first offset"""
         self.write("1", {3: [batch_of(4, [b"d"])]})
         self.assert_damaged("begins at 4")
 
     def test_torn_tail(self):
-        """segments: half a batch at the end of the newest file is what a kill leaves, elsewhere damage"""
+        """segments: a partial batch is allowed only at the end of the last segment"""
         self.write("1", {3: [self.batches[2], batch_of(4, [b"e"])[:-1]]})
         self.assertEqual(self.differences(), [])
         self.write("1", {0: [self.batches[0], self.batches[1][:-1]]})
         self.assert_damaged("position")
 
     def test_files_against_clients(self):
-        """checker: files that hold something else than what was acknowledged are found"""
+        """checker: detects data files that differ from the acknowledged records"""
         self.append("ab", 0)
         self.append("x", 2)
         self.append("d", 3)
@@ -546,7 +546,7 @@ class Files(Story):
 
 class Program(Story):
     def test_tells(self):
-        """checker: the program names what is wrong, and where, and ends with 1"""
+        """checker: prints each violation with its offset and exits with status 1"""
         self.append("a", 0)
         self.append("b", 1)
         self.final("a", visible=2)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Which disks torture may touch, and when one that it has damaged is whole again."""
+"""Tests how disk_faults.py chooses files to corrupt and detects that they were repaired."""
 import random
 import tempfile
 import types
@@ -13,7 +13,7 @@ LOG = "orders-0"
 
 
 class Damages(unittest.TestCase):
-    """Three nodes with the same log: two files, the newer of which begins at 3."""
+    """Three nodes with the same log of two segments. The second starts at offset 3."""
 
     def setUp(self):
         holder = tempfile.TemporaryDirectory(prefix="pyralog-faults-")
@@ -32,14 +32,14 @@ class Damages(unittest.TestCase):
         return self.nodes[number].data / LOG / f"{first:020}.log"
 
     def test_never_the_same(self):
-        """faults: no record lies in damaged files of two nodes"""
+        """faults: never corrupts the same record on two nodes"""
         done = [self.disks.damage(self.draw, number, LOG) for number in self.nodes]
         self.assertEqual([bool(texts) for texts in done], [True, True, False])
         one, other = self.disks.damages
         self.assertFalse(one.overlaps(other.first, other.end))
 
     def test_mended(self):
-        """faults: whatever befell a file, its disk is in doubt until the file is as it was"""
+        """faults: each kind of corruption counts as unrepaired until the file is restored"""
         for kind in disk_faults.KINDS:
             with self.subTest(kind=kind.__name__):
                 damage = disk_faults.Damage(self.nodes[1].data / LOG, 3, float("inf"), self.path(1, 3))
@@ -49,7 +49,7 @@ class Damages(unittest.TestCase):
                 self.assertTrue(damage.is_mended())
 
     def test_begins_later(self):
-        """faults: what the log has let go meanwhile needs no mending"""
+        """faults: corruption below the log start offset needs no repair"""
         damage = disk_faults.Damage(self.nodes[1].data / LOG, 0, 3, self.path(1, 0))
         disk_faults.zeros(self.draw, self.path(1, 0))
         self.assertFalse(damage.is_mended())

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The programs, started as a user starts them.
+# End-to-end tests of the executables.
 program_lib = static_library('program', 'program.c', include_directories: [includes, include_directories('..')],
   dependencies: dep_cmocka)
 test('commands', executable('test_commands', 'test_commands.c', 'test_compare.c', 'test_config.c', 'test_load.c',

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/program - fork, exec, and two temporary files for what it prints.
+ * Runs a program with fork and exec, capturing its output in temporary files.
  */
 #include "program.h"
 
@@ -14,10 +14,9 @@
 
 #include "lib/case.h"
 
-/* Replace this process by the program. */
 static void program_become(const char *const *words)
 {
-    (void)signal(SIGHUP, SIG_DFL); /* Also where the suite was started to outlive a hang-up. */
+    (void)signal(SIGHUP, SIG_DFL); /* In case the suite runs under nohup. */
     const char *folder = getenv("PYRALOG_PROGRAMS");
     char path[4096];
     (void)snprintf(path, sizeof path, "%s/%s", folder ? folder : ".", words[0]);
@@ -42,7 +41,7 @@ int program_end(pid_t child)
     return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
 }
 
-/* Read what stands in @file into @text, which it must fit. */
+/* Read @file into @text and close it. */
 static void text_take(FILE *file, char *text)
 {
     rewind(file);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/program - running the real programs and looking at what they said.
+ * Helpers that run the real executables and capture their output.
  */
 #ifndef CLI_PROGRAM_H
 #define CLI_PROGRAM_H
@@ -11,18 +11,19 @@
 /* Enough for a help text or a report. */
 enum { PROGRAM_TEXT_BYTES = 1 << 17 };
 
-/* What a program did. */
+/* The result of a finished program. */
 struct program {
     int status; /* Exit status, or 128 plus the signal that ended it. */
     char out[PROGRAM_TEXT_BYTES];
     char err[PROGRAM_TEXT_BYTES];
 };
 
-/** Run @words (words[0] is the name of a program) to its end. Fails the test if it cannot be
- * started. Gives: free. */
+/** Run the command line @words to completion. Fails the test if it cannot start. The caller must
+ * free the result. */
 struct program *program_run(const char *const *words);
 
-/** Start @words with its stdout on a pipe whose end is *@ret_fd. Gives: program_end. */
+/** Start @words with its stdout on a pipe, whose read end is stored in *@ret_fd. The caller must
+ * call program_end. */
 pid_t program_start(const char *const *words, int *ret_fd);
 
 /** Wait for @child and return its status as in struct program. */

@@ -1,16 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The commands that speak with a cluster, as a user types them, against one real node. What they do
- * while nodes fall is told by cluster/test_failover.py.
+ * Runs the cluster commands against one real node. Their behavior
+ * during node failures is tested in cluster/test_failover.py.
  *
- * Covers cli/common/connect.c, cli/cluster/snapshot.c, cli/cluster/status.c,
- * cli/data/topic.c, cli/data/topic_trim.c, cli/data/topic_list.c, cli/common/topic_print.c, cli/data/produce.c,
- * cli/data/produce_input.c, cli/data/produce_receipt.c, cli/common/interrupt.c, cli/data/consume.c, cli/data/consume_group.c,
- * cli/data/consume_print.c, cli/data/group.c, load/target_cluster.c and load/target_embedded.c; and with cluster/test_diagnostics.py
- * cli/cluster/why.c, cli/cluster/diagnosis.c, cli/cluster/diagnosis_nodes.c, cli/cluster/rates.c, cli/cluster/check.c,
- * cli/cluster/reassignments.c, cli/cluster/force_elect.c, cli/cluster/transfer.c, cli/cluster/rebalance.c,
- * cli/cluster/remove.c, cli/cluster/top.c, cli/cluster/top_render.c
- * and cli/common/terminal.c.
+ * Covers cli/common/connect.c, cli/cluster/snapshot.c, cli/cluster/status.c, cli/data/topic.c,
+ * cli/data/topic_trim.c, cli/data/topic_list.c, cli/common/topic_print.c, cli/data/produce.c,
+ * cli/data/produce_input.c, cli/data/produce_receipt.c, cli/common/interrupt.c, cli/data/consume.c,
+ * cli/data/consume_group.c, cli/data/consume_print.c, cli/data/group.c, load/target_cluster.c and
+ * load/target_embedded.c; and with cluster/test_diagnostics.py cli/cluster/why.c,
+ * cli/cluster/diagnosis.c, cli/cluster/diagnosis_nodes.c, cli/cluster/rates.c, cli/cluster/check.c,
+ * cli/cluster/reassignments.c, cli/cluster/force_elect.c, cli/cluster/transfer.c,
+ * cli/cluster/rebalance.c, cli/cluster/remove.c, cli/cluster/top.c, cli/cluster/top_render.c and
+ * cli/common/terminal.c.
  */
 #include <signal.h>
 #include <stdio.h>
@@ -32,7 +33,7 @@ static void check_failed(struct program *program, int status, const char *messag
     free(program);
 }
 
-/* Nobody listens at port 1: whoever types a wrong address must not wait for --timeout. */
+/* A wrong address fails quickly, without waiting for --timeout. */
 TEST(reach, says_that_nobody_listens)
 {
     check_failed(PROGRAM("pyralog", "topic", "list", "--server=127.0.0.1:1", "--timeout=1h"), 1,
@@ -52,7 +53,7 @@ TEST(connect, uses_the_client_port_by_default)
     free(program);
 }
 
-/* What is typed wrong is told before anything else, with the status of wrong usage. */
+/* A malformed address is a usage error. */
 TEST(reach, refuses_what_is_no_address)
 {
     check_failed(PROGRAM("pyralog", "cluster", "status", "--server=no where"), 2,
@@ -67,7 +68,7 @@ TEST(reach, refuses_what_is_no_address)
                  "pyralog: consume: TOPIC is missing: pyralog consume TOPIC\n");
 }
 
-/* -- With one -- */
+/* -- With one node -- */
 
 /* A running node. */
 struct home {
@@ -76,7 +77,7 @@ struct home {
     char server[64]; /* --server=... */
 };
 
-/* Start a node in the folder of the test, on free ports. */
+/* Start a node on free ports in the test's directory. */
 static struct home home_open(void)
 {
     static const char started[] = "node_started clients=";
@@ -118,7 +119,7 @@ static void home_close(struct home *home)
     (void)close(home->log);
 }
 
-/* Let the programs started from now on read @text. */
+/* Make @text the standard input of programs started from now on. */
 static void feed(const char *text)
 {
     FILE *file = tmpfile();
@@ -130,7 +131,7 @@ static void feed(const char *text)
     (void)fclose(file);
 }
 
-/* Check that @program did its work, and printed @part among the rest. */
+/* Check that @program succeeded and that its output contains @part. */
 static void check_prints(struct program *program, const char *part)
 {
     CHECK_TEXT(program->err, "");
@@ -141,7 +142,7 @@ static void check_prints(struct program *program, const char *part)
     free(program);
 }
 
-/* Check that @program did its work, and printed @text and nothing else. */
+/* Check that @program succeeded and printed exactly @text. */
 static void check_out(struct program *program, const char *text)
 {
     CHECK_TEXT(program->err, "");
@@ -150,7 +151,6 @@ static void check_out(struct program *program, const char *text)
     free(program);
 }
 
-/* The life of a topic, as the first page of the manual tells it. */
 TEST(topic, lives_and_comes_back)
 {
     struct home home = home_open();
@@ -158,24 +158,23 @@ TEST(topic, lives_and_comes_back)
 
     check_prints(PROGRAM("pyralog", "topic", "list", server), "no topics");
     check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=3", "orders", server),
-                 "replicas    1; an append is acknowledged when 1 of them is on stable storage");
+                 "replicas      1\n  write quorum  1 on stable storage");
     check_failed(PROGRAM("pyralog", "topic", "create", "orders", server), 1,
                  "pyralog: topic create: topic 'orders' already exists\n");
     check_failed(PROGRAM("pyralog", "topic", "create", "--replicas=2", "more", server), 2,
                  "pyralog: topic create: topic 'more': 2 replicas need as many nodes, but the "
                  "cluster has only 1\n");
     check_prints(PROGRAM("pyralog", "topic", "alter", "--segment-size=8MiB", "orders", server),
-                 "files       of 8.0 MiB");
+                 "segment size  8.0 MiB");
     check_prints(PROGRAM("pyralog", "topic", "alter", "--retention=2h", "--retention-size=1GiB",
                          "orders", server),
-                 "records     go after 2 h, and above 1.0 GiB a partition, the oldest files first");
+                 "retention     2 h or 1.0 GiB per partition\n");
     check_prints(PROGRAM("pyralog", "topic", "alter", "--compact", "orders", server),
-                 "or once there is a newer one of their key");
+                 "per partition, compacted\n");
     check_prints(PROGRAM("pyralog", "topic", "alter", "--keep-all", "orders", server),
-                 "records     stay\n");
-    check_failed(
-        PROGRAM("pyralog", "topic", "alter", "orders", server), 2,
-        "pyralog: topic alter: what shall be changed? pyralog topic alter --help lists it\n");
+                 "retention     unlimited\n");
+    check_failed(PROGRAM("pyralog", "topic", "alter", "orders", server), 2,
+                 "pyralog: topic alter: no setting to change; see pyralog topic alter --help\n");
     check_failed(PROGRAM("pyralog", "group", "reset", "billing", server), 2,
                  "pyralog: group reset: TOPIC is missing: pyralog group reset GROUP TOPIC\n");
     check_prints(PROGRAM("pyralog", "topic", "list", server), "\norders ");
@@ -183,7 +182,7 @@ TEST(topic, lives_and_comes_back)
                          "--json", "orders", server),
                  "\"sync_interval_ms\":20");
     check_prints(PROGRAM("pyralog", "topic", "alter", "--partitions=4", "orders", server),
-                 "partitions  4");
+                 "partitions    4");
     check_failed(
         PROGRAM("pyralog", "topic", "alter", "--partitions=3", "orders", server), 1,
         "pyralog: topic alter: topic 'orders': it has 4 partitions, and the partition count "
@@ -192,8 +191,7 @@ TEST(topic, lives_and_comes_back)
 
     check_out(PROGRAM("pyralog", "topic", "delete", "orders", server), "deleted topic 'orders'\n");
     check_failed(PROGRAM("pyralog", "topic", "describe", "orders", server), 1,
-                 "pyralog: topic describe: there is no topic 'orders'; pyralog topic list names "
-                 "all\n");
+                 "pyralog: topic describe: topic 'orders' not found; see pyralog topic list\n");
     check_out(PROGRAM("pyralog", "topic", "restore", "orders", server),
               "restored topic 'orders'\n");
     check_prints(PROGRAM("pyralog", "topic", "describe", "orders", server), "topic orders\n");
@@ -201,7 +199,7 @@ TEST(topic, lives_and_comes_back)
     home_close(&home);
 }
 
-/* A topic of keys keeps the newest record of each. Logs are looked at once a second. */
+/* Compaction runs about once a second, so the test polls. */
 TEST(topic, keeps_the_newest_of_each_key)
 {
     struct home home = home_open();
@@ -212,7 +210,7 @@ TEST(topic, keeps_the_newest_of_each_key)
             (size_t)snprintf(text + used, sizeof text - used, "%c=%d\n", "ab"[number % 2], number);
     }
     check_prints(PROGRAM("pyralog", "topic", "create", "--compact", "states", home.server),
-                 "records     stay until there is a newer one of their key");
+                 "retention     compacted (latest record per key)");
     feed(text);
     check_prints(PROGRAM("pyralog", "produce", "--key-delimiter==", "states", home.server),
                  "states-0: 600 records");
@@ -230,12 +228,11 @@ TEST(topic, keeps_the_newest_of_each_key)
     home_close(&home);
 }
 
-/* What goes in as lines comes out as lines, and each side says where it is. */
 TEST(records, go_in_and_come_out)
 {
     struct home home = home_open();
     const char *server = home.server;
-    check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "partitions  1");
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "partitions    1");
 
     feed("one\ntwo\n\nlast");
     check_prints(PROGRAM("pyralog", "produce", "orders", server), "orders-0: 4 records, offsets ");
@@ -253,14 +250,14 @@ TEST(records, go_in_and_come_out)
     check_prints(PROGRAM("pyralog", "consume", "--from=1h", "--json", "orders", server),
                  "\"key\":\"k\",\"value\":\"v=w\"}\n");
     check_failed(PROGRAM("pyralog", "consume", "--partition=1", "orders", server), 2,
-                 "pyralog: consume: --partition: topic 'orders' has the partitions 0 to 0\n");
+                 "pyralog: consume: --partition: topic 'orders' has partitions 0 to 0\n");
     check_failed(PROGRAM("pyralog", "produce", "nothing", server), 1,
-                 "pyralog: produce: there is no topic 'nothing'; pyralog topic list names all\n");
+                 "pyralog: produce: topic 'nothing' not found; see pyralog topic list\n");
 
     home_close(&home);
 }
 
-/* Old records go when somebody says so, and whoever reads from there is told. */
+/* A consumer that starts in the trimmed range gets a warning. */
 TEST(records, are_deleted_for_good)
 {
     struct home home = home_open();
@@ -270,26 +267,25 @@ TEST(records, are_deleted_for_good)
     check_prints(PROGRAM("pyralog", "produce", "-p1", "orders", server), "offsets 1 to 3;");
 
     check_failed(PROGRAM("pyralog", "topic", "trim", "--before=2", "orders", server), 2,
-                 "pyralog: topic trim: --before: an offset is one of a partition: name that, such "
-                 "as orders-0\n");
+                 "pyralog: topic trim: --before: a numeric offset requires a single partition, "
+                 "such as orders-0\n");
     check_failed(PROGRAM("pyralog", "topic", "trim", "--before=9", "orders-1", server), 1,
                  "pyralog: topic trim: log 'orders-1': offset 9 is past the committed end 4\n");
     check_out(PROGRAM("pyralog", "topic", "trim", "--before=3", "orders-1", server),
-              "orders-1: begins at offset 3\n");
+              "orders-1: now starts at offset 3\n");
     check_out(PROGRAM("pyralog", "topic", "trim", "--before=24h", "--json", "orders", server),
               "{\"log\":\"orders-0\",\"start\":0}\n{\"log\":\"orders-1\",\"start\":3}\n");
 
     struct program *consume = PROGRAM("pyralog", "consume", "--from=1", "-p1", "orders", server);
     CHECK_TEXT(consume->out, "c\n");
-    CHECK_TEXT(consume->err,
-               "pyralog: consume: orders-1: the records 1 to 2 are gone: the log begins behind "
-               "them\n");
+    CHECK_TEXT(
+        consume->err,
+        "pyralog: consume: orders-1: offsets 1 to 2 were deleted before they could be read\n");
     free(consume);
     home_close(&home);
 }
 
-/* What people had with kcat they have here: formats, headers, files, the last few, some partitions.
- */
+/* Formats, headers, input files, --last and partition lists. */
 TEST(records, are_printed_as_one_likes)
 {
     struct home home = home_open();
@@ -321,57 +317,56 @@ TEST(records, are_printed_as_one_likes)
         PROGRAM("pyralog", "consume", "--count=1", "--json", "more", server),
         "\"headers\":[{\"key\":\"from\",\"value\":\"here\"},{\"key\":\"x\",\"value\":\"\"}]}\n");
     check_failed(PROGRAM("pyralog", "consume", "-f", "%s%", "more", server), 2,
-                 "pyralog: consume: --format: '%' is unknown; there are %s %k %t %p %o %T %h %S %K "
-                 "%% and \\n \\t \\r \\\\ \\0 \\xNN\n");
+                 "pyralog: consume: --format: unknown directive '%'; use %s %k %t %p %o %T %h %S %K "
+                 "%% or \\n \\t \\r \\\\ \\0 \\xNN\n");
     home_close(&home);
 }
 
-/* A group reads each record once, whoever of it runs. */
+/* Each run resumes from the group's committed offset. */
 TEST(records, are_read_once_by_a_group)
 {
     struct home home = home_open();
     const char *server = home.server;
-    check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "partitions  1");
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "partitions    1");
     feed("one\ntwo\n");
     check_prints(PROGRAM("pyralog", "produce", "orders", server), "2 records");
 
     check_out(PROGRAM("pyralog", "group", "list", server),
-              "no groups; pyralog consume --group=NAME makes one\n");
+              "no groups; create one with pyralog consume --group=NAME\n");
     check_out(PROGRAM("pyralog", "consume", "--group=billing", "-c1", "orders", server), "one\n");
     check_out(PROGRAM("pyralog", "consume", "--group=billing", "orders", server), "two\n");
     check_out(PROGRAM("pyralog", "consume", "--group=billing", "orders", server), "");
     check_prints(PROGRAM("pyralog", "group", "list", server), "\nbilling ");
     check_prints(PROGRAM("pyralog", "group", "describe", "--json", "billing", server),
-                 "\"partitions\":[{\"log\":\"orders-0\",\"offset\":3,\"end\":3,\"behind\":0,"
+                 "\"partitions\":[{\"log\":\"orders-0\",\"offset\":3,\"end\":3,\"lag\":0,"
                  "\"member\":\"\"}]}\n");
     check_out(PROGRAM("pyralog", "group", "reset", "--to=2", "billing", "orders", server),
-              "orders-0: from offset 2 on\n");
+              "orders-0: reset to offset 2\n");
     check_out(PROGRAM("pyralog", "consume", "--group=billing", "orders", server), "two\n");
     check_out(PROGRAM("pyralog", "group", "delete", "billing", server),
               "deleted group 'billing'\n");
-    check_failed(
-        PROGRAM("pyralog", "group", "describe", "billing", server), 1,
-        "pyralog: group describe: there is no group 'billing'; pyralog group list names all\n");
+    check_failed(PROGRAM("pyralog", "group", "describe", "billing", server), 1,
+                 "pyralog: group describe: group 'billing' not found; see pyralog group list\n");
     check_out(PROGRAM("pyralog", "consume", "--group=other", "--from=end", "orders", server), "");
-    check_out(PROGRAM("pyralog", "consume", "--group=other", "orders", server), ""); /* As begun. */
+    /* The start position was committed. */
+    check_out(PROGRAM("pyralog", "consume", "--group=other", "orders", server), "");
     check_failed(PROGRAM("pyralog", "consume", "--group=x", "-p1", "orders", server), 2,
-                 "pyralog: consume: --group: the group says which partitions are read, and from "
-                 "where on\n");
+                 "pyralog: consume: --group cannot be combined with --partition or --last\n");
     home_close(&home);
 }
 
-/* Records of one key stay in order, wherever they are; those without are spread. */
 TEST(records, go_where_their_key_belongs)
 {
     struct home home = home_open();
     const char *server = home.server;
     check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=8", "keys", server),
-                 "partitions  8");
+                 "partitions    8");
 
     feed("21:a\nfoobar:b\n21:c\n");
     check_prints(PROGRAM("pyralog", "produce", "--key-delimiter=:", "keys", server), "2 records");
 
-    /* As Kafka's clients have it: murmur2 of "21" is -973932308, of "foobar" -790332482. */
+    /* Same partitioning as Kafka's clients: murmur2 of "21" is -973932308, of "foobar"
+     * -790332482. */
     check_out(PROGRAM("pyralog", "consume", "--partition=4", "keys", server), "a\nc\n");
     check_out(PROGRAM("pyralog", "consume", "--partition=6", "keys", server), "b\n");
     check_prints(
@@ -383,19 +378,19 @@ TEST(records, go_where_their_key_belongs)
     home_close(&home);
 }
 
-/* Who looks after a single node must not be told that it can go. */
+/* The only node of a cluster is never reported as safe to stop. */
 TEST(care, of_one_node)
 {
     struct home home = home_open();
     const char *server = home.server;
-    check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "partitions  1");
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "partitions    1");
 
-    /* The node listens at port 0, and tells clients the one it got. */
+    /* The node is configured with port 0 and advertises the port that it was given. */
     check_prints(PROGRAM("pyralog", "cluster", "status", server), strchr(server, '=') + 1);
-    check_prints(PROGRAM("pyralog", "why", "orders-0", server), "orders-0 is well: node 1 has led");
+    check_prints(PROGRAM("pyralog", "why", "orders-0", server),
+                 "orders-0 is healthy: node 1 has led");
     check_failed(PROGRAM("pyralog", "why", "nothing", server), 1,
-                 "pyralog: why: there is no topic or partition 'nothing'; pyralog topic list names "
-                 "all topics\n");
+                 "pyralog: why: topic or partition 'nothing' not found; see pyralog topic list\n");
     struct program *check = PROGRAM("pyralog", "cluster", "check", "--json", "1", server);
     CHECK_TEXT(check->out, "{\"nodes\":[{\"node\":1,\"is_up\":true,\"is_safe\":false,"
                            "\"partitions\":1,\"without_leader\":2,\"without_appends\":0,"
@@ -403,25 +398,26 @@ TEST(care, of_one_node)
     CHECK_INT(check->status, 4);
     free(check);
     check_failed(PROGRAM("pyralog", "cluster", "check", "2", server), 1,
-                 "pyralog: cluster check: the cluster has no node 2; pyralog cluster status names "
-                 "all\n");
+                 "pyralog: cluster check: the cluster has no node 2; pyralog cluster status lists "
+                 "the nodes\n");
     check_failed(PROGRAM("pyralog", "cluster", "check", "one", server), 2,
                  "pyralog: cluster check: NODE: 'one' is not a whole number\n");
     check_failed(PROGRAM("pyralog", "cluster", "transfer", server), 2,
-                 "pyralog: cluster transfer: what shall be led elsewhere? name a topic, a "
-                 "partition, or --from=NODE\n");
+                 "pyralog: cluster transfer: nothing to transfer: name a topic, a partition, or "
+                 "--from=NODE\n");
     struct program *transfer = PROGRAM("pyralog", "cluster", "transfer", "--from=1", server);
-    CHECK_TEXT(transfer->out, "orders-0: still led by node 1: no other copy of it is up\n");
+    CHECK_TEXT(transfer->out, "orders-0: leader is still node 1: no other replica is available\n");
     CHECK_INT(transfer->status, 1);
     free(transfer);
-    check_failed(PROGRAM("pyralog", "cluster", "elect", server), 2,
-                 "pyralog: cluster elect: which nodes are gone for ever? --without=NODE,NODE\n");
+    check_failed(
+        PROGRAM("pyralog", "cluster", "elect", server), 2,
+        "pyralog: cluster elect: missing --without=NODE,NODE: name the permanently lost nodes\n");
     struct program *elect = PROGRAM("pyralog", "cluster", "elect", "--without=2,3", server);
-    CHECK(strstr(elect->err, "Nothing was done. To go on, add --accept-loss.\n"));
+    CHECK(strstr(elect->err, "Nothing was done. To proceed, add --accept-loss.\n"));
     CHECK_INT(elect->status, 1);
     free(elect);
     check_prints(PROGRAM("pyralog", "cluster", "elect", "--without=2,3", "--accept-loss", server),
-                 "nothing to do: each has a leader");
+                 "nothing to do: every partition has a leader");
     check_failed(PROGRAM("pyralog", "cluster", "remove", "1", server), 1,
                  "pyralog: cluster remove: node 1 cannot be decommissioned: "
                  "0 nodes would remain, but topic "
@@ -429,12 +425,12 @@ TEST(care, of_one_node)
     check_failed(PROGRAM("pyralog", "cluster", "remove", "one", server), 2,
                  "pyralog: cluster remove: NODE: 'one' is not a whole number\n");
     check_prints(PROGRAM("pyralog", "cluster", "rebalance", server),
-                 "nothing to do: all nodes hold and lead equally much");
+                 "nothing to do: the cluster is balanced");
 
     home_close(&home);
 }
 
-/* Who sends too much at once hears which line it was, and the lines before it are there. */
+/* The error names the oversized line, and earlier lines are appended. */
 TEST(records, have_a_largest_size)
 {
     enum { BYTES = 17 << 20 };
@@ -446,7 +442,7 @@ TEST(records, have_a_largest_size)
     text[BYTES] = '\0';
     feed(text);
     free(text);
-    check_prints(PROGRAM("pyralog", "topic", "create", "orders", home.server), "partitions  1");
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", home.server), "partitions    1");
 
     struct program *produce = PROGRAM("pyralog", "produce", "orders", home.server);
     CHECK_TEXT(
@@ -458,7 +454,7 @@ TEST(records, have_a_largest_size)
     home_close(&home);
 }
 
-/* Memory that is full of what was written long ago is as it should be: nobody waits for it. */
+/* A cache full of already flushed data is normal and must not be reported. */
 TEST(care, is_not_needed_after_much_was_written)
 {
     enum { BYTES = 4 << 20, LINE_BYTES = 1024 };
@@ -472,15 +468,15 @@ TEST(care, is_not_needed_after_much_was_written)
     text[BYTES] = '\0';
     feed(text);
     free(text);
-    check_prints(PROGRAM("pyralog", "topic", "create", "orders", home.server), "partitions  1");
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", home.server), "partitions    1");
     check_prints(PROGRAM("pyralog", "produce", "orders", home.server), "4,096 records");
 
-    check_prints(PROGRAM("pyralog", "why", home.server), "All is well");
+    check_prints(PROGRAM("pyralog", "why", home.server), "The cluster is healthy");
     home_close(&home);
 }
 
-/* A load proves that the cluster kept what it acknowledged; from the same lines anybody can prove
- * it again. */
+/* pyralog-load verifies the acknowledged records, both directly and later from its acknowledgement
+ * file. */
 TEST(load, is_kept_by_a_cluster)
 {
     struct home home = home_open();
@@ -496,14 +492,13 @@ TEST(load, is_kept_by_a_cluster)
                  "100 acknowledged: none missing");
     check_prints(PROGRAM("pyralog-load", cluster, "--mode=read", "--json"), "\"records\":1");
     check_failed(PROGRAM("pyralog-load", cluster, "--sync=batch", "--count=1"), 2,
-                 "pyralog-load: --sync: the policy of topic 'load' is always: leave it out, "
-                 "or take another --topic\n");
+                 "pyralog-load: --sync: topic 'load' already has the policy always; remove --sync "
+                 "or use another --topic\n");
     check_failed(PROGRAM("pyralog-load", cluster, "--sync=os"), 2,
-                 "pyralog-load: --sync: replicas sync for their readers in any case: a topic has "
-                 "always or batch:TIME\n");
+                 "pyralog-load: --sync: a topic in a cluster supports only always or batch:TIME\n");
     check_failed(PROGRAM("pyralog-load", cluster, "--mmap"), 2,
-                 "pyralog-load: --cluster: its nodes know how they keep files: leave --embedded, "
-                 "--demo, --backend and what concerns files out\n");
+                 "pyralog-load: --cluster cannot be combined with --embedded, --demo or storage "
+                 "options such as --backend; those are set in the nodes' configuration\n");
 
     home_close(&home);
 }

@@ -32,7 +32,7 @@ static off_t first_segment_bytes(void)
     return status.st_size;
 }
 
-/* Wait until the first segment has less than the @bytes that it had before it was compacted. */
+/* Wait until compaction has shrunk the first segment below @bytes. */
 static void wait_compacted(off_t bytes)
 {
     for (int waits = 0; waits < WAITS_MAX && first_segment_bytes() == bytes; waits++) {
@@ -41,8 +41,8 @@ static void wait_compacted(off_t bytes)
     CHECK(first_segment_bytes() < bytes);
 }
 
-/* Append RECORDS records of few keys, each of which begins with @word, to the log in @folder, whose
- * segments are small. */
+/* Append RECORDS records with few distinct keys to a log with small segments. Each value starts
+ * with @word. */
 static void log_fill(const char *folder, const char *word, bool is_compacted)
 {
     struct pyr_store_options store;
@@ -74,7 +74,7 @@ static void log_fill(const char *folder, const char *word, bool is_compacted)
     pyr_log_close(log);
 }
 
-/* Make the store "one" and its copy "two" in the folder of the test. */
+/* Create the store "one" and a copy, "two", in the test's directory. */
 static void stores_make(void)
 {
     CHECK_INT(chdir(case_folder()), 0);
@@ -82,7 +82,7 @@ static void stores_make(void)
     CHECK_INT(system("cp -r one two"), 0);
 }
 
-/* Compare both; the exit status must be @status, and @part printed among the rest. */
+/* Compare the two stores; expect exit status @status and @part in the output. */
 static void check_compared(int status, const char *part)
 {
     struct program *program = PROGRAM("pyralog", "log", "verify", "one", "two");
@@ -94,7 +94,7 @@ static void check_compared(int status, const char *part)
     free(program);
 }
 
-/* One that ends earlier and one that has forgotten what was replaced still agree. */
+/* Replicas still agree if one is shorter or compacted. */
 TEST(log_compare, passes_what_was_compacted)
 {
     stores_make();
@@ -113,7 +113,7 @@ TEST(log_compare, passes_what_was_compacted)
     free(program);
 }
 
-/* Two owners that both went on from one copy: the first offset that has two values is named. */
+/* The first offset at which the logs diverge is reported. */
 TEST(log_compare, finds_where_ways_part)
 {
     stores_make();
@@ -124,7 +124,6 @@ TEST(log_compare, finds_where_ways_part)
     check_compared(3, "DIFFERENT  log-0: at offset 400 the first has offsets 400 to ");
 }
 
-/* A flipped bit is told with file and position, whoever has it. */
 TEST(log_compare, names_a_flipped_bit)
 {
     stores_make();
@@ -138,12 +137,11 @@ TEST(log_compare, names_a_flipped_bit)
     check_compared(3, "'two/log-0/00000000000000000000.log' at position 0: offsets 0 to ");
 }
 
-/* A log that was deleted and made anew has nothing to agree on with the old one. */
 TEST(log_compare, tells_two_logs_of_one_name_apart)
 {
     CHECK_INT(chdir(case_folder()), 0);
     log_fill("one", "first", false);
     log_fill("two", "first", false);
 
-    check_compared(3, "log-0: they are two logs of one name");
+    check_compared(3, "log-0: the log IDs differ");
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog config as a user runs it: cli/config.c, cli/common/config_args.c.
+ * End-to-end tests of `pyralog config`. Covers cli/config.c and cli/common/config_args.c.
  */
 #include <stdio.h>
 #include <unistd.h>
@@ -29,7 +29,6 @@ static void check_has(const char *text, const char *part)
     }
 }
 
-/* Each file that is shipped starts a node: its first user has no patience. */
 TEST(config_check, finds_every_shipped_file_sound)
 {
     for (size_t index = 0; index < sizeof shipped_names / sizeof *shipped_names; index++) {
@@ -38,7 +37,7 @@ TEST(config_check, finds_every_shipped_file_sound)
             PROGRAM("pyralog", "config", "check", shipped(shipped_names[index], path));
         CHECK_TEXT(program->err, "");
         CHECK_INT(program->status, 0);
-        check_has(program->out, "sound: node ");
+        check_has(program->out, "configuration is valid: node ");
         free(program);
     }
 }
@@ -62,7 +61,7 @@ TEST(example_configs, describe_their_sync_policy)
     }
 }
 
-/* One line for each mistake, with its place and what is right; and the status of wrong usage. */
+/* Each error gets one line with its location and the allowed values. */
 TEST(config_check, tells_every_mistake)
 {
     char path[4096];
@@ -117,7 +116,6 @@ TEST(config_check, omits_errors_that_follow_from_another)
                         (const char *[]){"node.node_id: found \"two\"", NULL});
 }
 
-/* Who wonders why a node does what it does looks here. */
 TEST(config_print, tells_where_each_value_comes_from)
 {
     char path[4096];
@@ -130,7 +128,7 @@ TEST(config_print, tells_where_each_value_comes_from)
     free(program);
 }
 
-/* Editors want the schema of this very program. */
+/* configs/schema.json must match the program's output. */
 TEST(config_schema, is_the_one_that_is_shipped)
 {
     char path[4096];

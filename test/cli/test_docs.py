@@ -1,16 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the pages tell people to type does what the pages say.
+"""Runs the commands in the documentation and checks their output.
 
-A page's fenced blocks of the kind `console` are run in their order, in an empty folder:
+The `console` blocks of a page run in order in an empty directory. A line that starts with "$ " is a command that
+must succeed, and the following lines are its expected output. "…" matches any text, or any number of lines if it
+is alone on its line.
 
-    $ pyralog topic create orders           a command, which must succeed
-    topic orders                            what it prints; "…" stands for anything, alone in a line
-      partitions  …                         for any lines
+`pyralog dev` keeps running until the end of the page. It uses free ports, which are mapped to the ports shown on
+the page.
 
-`$ pyralog dev` is started and goes on until the page ends; the others then speak with it. Where its
-usual ports are taken, it has others, and the page's numbers stand for them.
-
-docs/guides/operations.md has no such story: there each command that is named anywhere is run once, in the order of the page.
+For docs/guides/operations.md, every command mentioned is run once, in page order.
 """
 import contextlib
 import os
@@ -26,12 +24,12 @@ NAMED = re.compile(r"`(pyralog [^`]+)`|^    (pyralog [^#\n]+)|until (pyralog [^;
 JSON = re.compile(r"^```json\n(.*?)^```$", re.S | re.M)
 BLOCK = re.compile(r"^```console\n(.*?)^```$", re.S | re.M)
 SECONDS_MAX = 120
-FIRST_PORT = 9192  # As the pages have it.
-PORTS = 40         # Of a cluster for trying out, with four nodes.
+FIRST_PORT = 9192  # The port shown in the documentation.
+PORTS = 40         # Enough for a four-node development cluster.
 
 
 def steps(page):
-    """Return the commands of @page, each with the lines that it is to print."""
+    """Return the commands of @page, each with its expected output lines."""
     found = []
     for block in BLOCK.findall(page):
         for line in block.splitlines():
@@ -43,18 +41,18 @@ def steps(page):
 
 
 def narrow(text):
-    """Return @text without what only aligns it."""
+    """Collapse runs of spaces in @text."""
     return re.sub(" +", " ", text)
 
 
 def pattern(lines):
-    """Return what matches an output that @lines stand for."""
+    """Return a regular expression for the expected output @lines."""
     parts = [r"(?:.*\n)*?" if line == "…" else re.escape(narrow(line)).replace("…", ".*") + r"\n" for line in lines]
     return re.compile("".join(parts))
 
 
 def free_ports():
-    """Return PORTS ports in a row, which no other test takes while they are kept."""
+    """Reserve PORTS consecutive ports."""
     while True:
         first = harness.Port()
         with contextlib.suppress(OSError):
@@ -62,10 +60,10 @@ def free_ports():
 
 
 class Page:
-    """A reader who types what the page says."""
+    """Runs the commands of one page."""
 
-    def __init__(self, folder):
-        self.folder, self.dev = folder, None
+    def __init__(self, directory):
+        self.directory, self.dev = directory, None
         self.ports = free_ports()
         self.port = self.ports[0].number
         self.environment = {**os.environ, "PYRALOG_SERVER": f"{harness.HOST}:{self.port}",
@@ -80,7 +78,7 @@ class Page:
             self.dev.stdout.close()
 
     def printed(self, text):
-        """Return @text with the ports of the page."""
+        """Replace the actual ports in @text with the documented ones."""
         for number in range(PORTS):
             text = text.replace(f"{harness.HOST}:{self.port + number}", f"{harness.HOST}:{FIRST_PORT + number}")
         return re.sub(r"  export PYRALOG_SERVER=.*\n", "", text)
@@ -89,64 +87,64 @@ class Page:
         """Run @command and return its status and what it printed."""
         command = command.replace(f"{harness.HOST}:{FIRST_PORT}", f"{harness.HOST}:{self.port}")
         if not command.startswith("pyralog dev"):
-            done = subprocess.run(["bash", "-o", "pipefail", "-c", command], cwd=self.folder, env=self.environment, text=True,
+            done = subprocess.run(["bash", "-o", "pipefail", "-c", command], cwd=self.directory, env=self.environment, text=True,
                                   stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                                   timeout=SECONDS_MAX, check=False)
             return done.returncode, self.printed(done.stdout)
-        self.dev = subprocess.Popen([*command.split(), f"--port={self.port}"], cwd=self.folder, env=self.environment,
+        self.dev = subprocess.Popen([*command.split(), f"--port={self.port}"], cwd=self.directory, env=self.environment,
                                     text=True, stdout=subprocess.PIPE)
-        said = ""
-        while "Ctrl-C" not in said and (line := self.dev.stdout.readline()):
-            said += line
-        return 0 if said else 1, self.printed(said)
+        output = ""
+        while "Ctrl-C" not in output and (line := self.dev.stdout.readline()):
+            output += line
+        return 0 if output else 1, self.printed(output)
 
 
 class Docs(unittest.TestCase):
-    """Each page as its reader."""
+    """One test per page."""
 
     def follow(self, name):
-        """Type what the page @name says, and see it do what the page says."""
+        """Run the commands of the page @name and check their output."""
         text = (harness.ROOT / name).read_text()
         self.assertTrue(steps(text), f"{name} has no command")
-        with tempfile.TemporaryDirectory() as folder, contextlib.closing(Page(Path(folder))) as page:
+        with tempfile.TemporaryDirectory() as directory, contextlib.closing(Page(Path(directory))) as page:
             for command, expected in steps(text):
-                status, said = page.type(command)
-                self.assertEqual(status, 0, f"{name}: $ {command}\n{said}")
-                self.assertTrue(pattern(expected).fullmatch(narrow(said)), f"{name}: $ {command}\n{said}")
+                status, output = page.type(command)
+                self.assertEqual(status, 0, f"{name}: $ {command}\n{output}")
+                self.assertTrue(pattern(expected).fullmatch(narrow(output)), f"{name}: $ {command}\n{output}")
 
     def test_getting_started(self):
-        """docs: who gets started gets what the page says"""
+        """docs: the getting started guide matches the actual output"""
         self.follow("docs/guides/getting-started.md")
 
     def test_concepts(self):
-        """docs: the concepts are as the page says"""
+        """docs: the concepts guide matches the actual output"""
         self.follow("docs/guides/concepts.md")
 
     def test_operations(self):
-        """docs: each command of the page for operators does its work, and the configuration is one"""
+        """docs: every command in the operations guide succeeds, and its configuration is valid"""
         text = (harness.ROOT / "docs" / "guides" / "operations.md").read_text()
         named = ["".join(found).strip().replace("TOPIC", "orders").replace("FILE", "node.json") for found in NAMED.findall(text)]
         named = [command for command in dict.fromkeys(named) if not re.search("dev|DIR", command)]
         self.assertGreater(len(named), 12)
-        with tempfile.TemporaryDirectory() as folder, contextlib.closing(Page(Path(folder))) as page:
-            Path(folder, "node.json").write_text(JSON.search(text).group(1))
+        with tempfile.TemporaryDirectory() as directory, contextlib.closing(Page(Path(directory))) as page:
+            Path(directory, "node.json").write_text(JSON.search(text).group(1))
             for command in ("pyralog dev --nodes=4", "pyralog topic create --partitions=4 orders",
                             "pyralog topic create states", "until pyralog why; do sleep 0.2; done", *named):
-                status, said = page.type(command)
-                self.assertEqual(status, 0, f"$ {command}\n{said}")
+                status, output = page.type(command)
+                self.assertEqual(status, 0, f"$ {command}\n{output}")
 
     def test_first_steps(self):
-        """docs: the commands of the README and of the page on tables do their work"""
+        """docs: the commands in the README and the tables guide succeed"""
         text = (harness.ROOT / "README.md").read_text() + (harness.ROOT / "docs" / "guides" / "tables.md").read_text()
         named = re.findall(r"^    ((?:echo .*)?pyralog.*)$", text, re.M) + re.findall(r"`(pyralog-sim -[^`]*)`", text)
         self.assertGreater(len(named), 5)
-        with tempfile.TemporaryDirectory() as folder, contextlib.closing(Page(Path(folder))) as page:
+        with tempfile.TemporaryDirectory() as directory, contextlib.closing(Page(Path(directory))) as page:
             for command in ("pyralog dev", *named):
-                status, said = page.type(command)
-                self.assertEqual(status, 0, f"$ {command}\n{said}")
+                status, output = page.type(command)
+                self.assertEqual(status, 0, f"$ {command}\n{output}")
 
     def test_a_wrong_page(self):
-        """docs: what a page says wrongly is found"""
+        """docs: mismatched output is detected"""
         lines = ["topic orders", "…", "  copies …"]
         self.assertTrue(pattern(lines).fullmatch("topic orders\n a\n b\n copies 3; x\n"))
         self.assertFalse(pattern(lines).fullmatch("topic orders\n a\n"))

@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The writer is killed with -9 again and again, at random moments, on a real disk. What it
- * acknowledged arrived here, in another process, through a pipe; after each kill a third process
- * opens the folder and proves that all of it is there. The folder is kept over all rounds, so that
- * crashes pile up: recovery of what a recovery left. Small files make it roll, recycle and
- * checkpoint all the time.
+ * Kills a writer with SIGKILL at random moments, on a real disk. Its acknowledgements reach this
+ * process through a pipe, and after each kill another process verifies that every acknowledged
+ * record is present. The directory is reused across rounds, so recovery also runs on the results of
+ * earlier recoveries. Small files force frequent segment rolls, WAL recycling and checkpoints.
  *
- * PYRALOG_TEST_SEED repeats a run's moments, and PYRALOG_TEST_PERCENT scales the rounds: 1000 for a
- * long run. A kill leaves what the kernel has, so that this is about the order of operations; power
- * cuts are tested on the simulated disk.
+ * PYRALOG_TEST_SEED repeats the timing of a run, and PYRALOG_TEST_PERCENT scales the number of
+ * rounds. A kill preserves the page cache, so this tests the order of operations; power loss is
+ * tested on the simulated disk.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -26,10 +25,10 @@
 /* Rounds of a default run. */
 enum { ROUNDS = 12 };
 
-/* The moment of the kill, after the first acknowledgement. */
+/* Maximum delay between the first acknowledgement and the kill. */
 enum { KILL_MS_MAX = 300 };
 
-/* Kills in a change of the number of shards, and how late. */
+/* Number of kills during resharding, and their maximum delay. */
 enum { CHANGES = 12, CHANGE_KILL_MS_MAX = 200 };
 
 static uint64_t now_ms(void)
@@ -39,8 +38,8 @@ static uint64_t now_ms(void)
     return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
-/* Copy what the child acknowledges from @fd to @acks until its end; kill it @kill_ms after the
- * first line. Returns the bytes copied. */
+/* Copy the child's acknowledgements from @fd to @acks until end of file, killing it @kill_ms after
+ * the first one. Returns the bytes copied. */
 static size_t acks_copy(int fd, int acks, pid_t child, uint64_t kill_ms)
 {
     uint64_t kill_at = UINT64_MAX;
@@ -73,7 +72,7 @@ static size_t acks_copy(int fd, int acks, pid_t child, uint64_t kill_ms)
     }
 }
 
-/* The ways of appending that the rounds go through. */
+/* Workloads that the rounds choose from. */
 static const char *const ways[][4] = {
     {"--threads=8", "--sync=always", "--size=100B", "--batch=1"},
     {"--threads=2", "--sync=always", "--size=900B", "--async=64"},
@@ -81,7 +80,7 @@ static const char *const ways[][4] = {
     {"--threads=4", "--sync=always", "--size=4KiB", "--batch=5"},
 };
 
-/* Cut the last, unfinished line off, so that the next round's lines begin on their own. */
+/* Remove an incomplete last line, so that the next round starts on a new line. */
 static void acks_trim(int acks)
 {
     off_t end = lseek(acks, 0, SEEK_END);
@@ -142,8 +141,8 @@ static void kill_rounds(const char *backend, uint64_t rounds, uint64_t seed)
     (void)close(acks);
 }
 
-/* Let a process change the number of shards to @shards and verify, and kill it @kill_ms after its
- * start; then let another one verify with whatever number there is. */
+/* Start resharding to @shards and kill the process after @kill_ms, then verify the data with
+ * another process. */
 static void kill_in_change(const char *acks, const char *shards, uint64_t kill_ms)
 {
     const char *const words[] = {"pyralog-load",
@@ -180,19 +179,17 @@ static uint64_t seed_take(void)
     return seed;
 }
 
-/* The promise of the product, on this host's default backend. */
+/* On this host's default I/O backend. */
 TEST(kill, loses_nothing_that_was_acknowledged)
 {
     kill_rounds("--backend=auto", case_scale(ROUNDS), seed_take());
 }
 
-/* And on the backend that works everywhere. */
 TEST(kill, loses_nothing_with_posix)
 {
     kill_rounds("--backend=posix", case_scale(ROUNDS / 2), seed_take());
 }
 
-/* Whenever a process dies while it changes the number of shards, the next one finds everything. */
 TEST(kill, in_a_change_of_the_number_of_shards_loses_nothing)
 {
     static const char *const numbers[] = {"--shards=3", "--shards=2", "--shards=1"};

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog-load as a user runs it: load/main.c, load/run.c, load/workers.c, load/writer.c,
- * load/reader.c, load/progress.c, load/verify.c, load/report.c, load/json.c,
- * load/report_files.c, load/kv_workload.c, load/preset.c and load/crash_demo.c. Its results as other
- * programs read them: cluster/test_load.py.
+ * End-to-end tests of pyralog-load. Its machine-readable output is tested in cluster/test_load.py.
+ *
+ * Covers load/main.c, load/run.c, load/workers.c, load/writer.c, load/reader.c, load/progress.c,
+ * load/verify.c, load/report.c, load/json.c, load/report_files.c, load/kv_workload.c, load/preset.c
+ * and load/crash_demo.c.
  */
 #include <fcntl.h>
 #include <signal.h>
@@ -14,12 +15,12 @@
 #include "lib/case.h"
 #include "program.h"
 
-/* Small journal files: the default ones take a while to be filled. */
+/* Small WAL files, because preallocating the default ones is slow. */
 #define SMALL "--wal-file-bytes=1MiB"
 
 /* -- Helpers -- */
 
-/* Work in a fresh folder, and return it. */
+/* Change to a fresh directory and return its path. */
 static const char *enter(void)
 {
     const char *folder = case_folder();
@@ -34,7 +35,7 @@ static void temporary_restore(char *kept)
     free(kept);
 }
 
-/* The program must have ended with @status and, unless it is "", complained with @message. */
+/* Check the exit @status, and that stderr contains @message (or is empty, for ""). */
 static void check_end(struct program *program, int status, const char *message)
 {
     if (program->status != status) {
@@ -58,7 +59,6 @@ static void check_contains(const char *text, const char *part)
 
 /* -- Loading -- */
 
-/* The main use: append, and prove that all is there; then read it. */
 TEST(load, appends_verifies_and_reads)
 {
     const char *store = "--embedded=store";
@@ -66,8 +66,8 @@ TEST(load, appends_verifies_and_reads)
 
     struct program *program = PROGRAM("pyralog-load", store, SMALL, "--count=3000", "--threads=4",
                                       "--batch=3", "--verify");
-    check_contains(program->out, "append: 4 threads, records of 100 B, 3 an append");
-    check_contains(program->out, "  answered   when it is on stable storage\n");
+    check_contains(program->out, "append: 4 threads, records of 100 B, 3 per append");
+    check_contains(program->out, "  acked      when it is on stable storage\n");
     check_contains(program->out, "(3,000 records in ");
     check_contains(program->out, "3,000 acknowledged: none missing, repeated, out of order");
     check_end(program, 0, "");
@@ -82,7 +82,7 @@ TEST(load, appends_verifies_and_reads)
     check_end(program, 0, "");
 }
 
-/* A table is filled once, and takes each mix of work. */
+/* The table is populated once and reused for each workload mix. */
 TEST(load, loads_tables)
 {
     (void)enter();
@@ -104,8 +104,7 @@ TEST(load, loads_tables)
     check_end(program, 0, "");
 }
 
-/* Each preset that comes with the sources is read and has its effect; a key that there is none of
- * is named. */
+/* Every shipped preset loads, and an unknown key is reported. */
 TEST(load, takes_presets)
 {
     static const char *const names[] = {"cache",       "analytics",    "mixed",
@@ -129,10 +128,9 @@ TEST(load, takes_presets)
     CHECK(file && fputs("{\"table\": {\"is_fast\": true}}", file) >= 0 && fclose(file) == 0);
     struct program *program =
         PROGRAM("pyralog-load", "--embedded=store", "--table=a", "--preset=odd.json");
-    check_contains(program->err, "no preset has 'table.is_fast'");
+    check_contains(program->err, "unknown key 'table.is_fast'");
 }
 
-/* Every policy and way of appending keeps what it acknowledges while nothing is killed. */
 TEST(load, verifies_under_every_policy)
 {
     (void)enter();
@@ -154,7 +152,6 @@ TEST(load, verifies_under_every_policy)
     }
 }
 
-/* The rate is a promise of the load, and latency counts from the intended start. */
 TEST(load, keeps_the_rate_and_leaves_the_warm_up_out)
 {
     (void)enter();
@@ -170,7 +167,6 @@ TEST(load, keeps_the_rate_and_leaves_the_warm_up_out)
     check_end(program, 0, "");
 }
 
-/* Ctrl-C in a long load: the report is what the user wants to see. */
 TEST(load, reports_what_it_has_when_interrupted)
 {
     (void)enter();
@@ -181,7 +177,7 @@ TEST(load, reports_what_it_has_when_interrupted)
                                  "--ack-file",   "/dev/stdout",      NULL};
     pid_t child = program_start(words, &fd);
 
-    ssize_t bytes = read(fd, text, sizeof text); /* It is at work. */
+    ssize_t bytes = read(fd, text, sizeof text); /* The load has started. */
     CHECK(bytes > 0);
     CHECK_INT(kill(child, SIGINT), 0);
     do {
@@ -196,7 +192,7 @@ TEST(load, reports_what_it_has_when_interrupted)
 
 /* -- Verifying against a file -- */
 
-/* What one process acknowledged is proved by another; a second run goes on in the same folder. */
+/* A separate process verifies the acknowledgements of several runs in one directory. */
 TEST(verify_against, passes_over_several_runs)
 {
     const char *store = "--embedded=store";
@@ -212,7 +208,7 @@ TEST(verify_against, passes_over_several_runs)
     check_contains(program->out, "600 acknowledged: none missing, repeated, out of order");
     check_end(program, 0, "");
 
-    /* An acknowledgement of a record that is not there must be found out. */
+    /* An acknowledged record that does not exist must be detected. */
     FILE *file = fopen(acks, "a");
     CHECK(file != NULL);
     CHECK(fprintf(file, "4000000000 0 0 1 600\n") > 0);
@@ -224,22 +220,22 @@ TEST(verify_against, passes_over_several_runs)
 
 /* -- Bad input -- */
 
-/* Everything that was typed is checked before a file is touched. */
+/* Arguments are validated before any file is touched. */
 TEST(load_usage, refuses_bad_words_with_one_line)
 {
     (void)enter();
     check_end(PROGRAM("pyralog-load"), 2,
-              "pyralog-load: --embedded=DIR or --cluster=ADDRESS is missing (or --demo); "
-              "pyralog-load --help explains\n");
+              "pyralog-load: no target given: use --cluster=ADDRESS, --embedded=DIR or --demo (see "
+              "pyralog-load --help)\n");
     check_end(PROGRAM("pyralog-load", "--embeded=x"), 2, "did you mean '--embedded'?\n");
     check_end(PROGRAM("pyralog-load", "--embedded=x", "--size=1GiB"), 2, "--size: '1GiB'");
     check_end(PROGRAM("pyralog-load", "--embedded=x", "--mode=raed"), 2, "--mode: 'raed'");
     check_end(PROGRAM("pyralog-load", "--embedded=x", "extra"), 2, "unexpected argument 'extra'\n");
-    check_end(PROGRAM("pyralog-load", "--demo", "--count=5"), 2, "--demo appends and verifies");
+    check_end(PROGRAM("pyralog-load", "--demo", "--count=5"), 2, "--demo cannot be combined");
     CHECK(access("x", F_OK) != 0);
 }
 
-/* Odd folders: each a clear refusal that names the path. */
+/* Each error names the path. */
 TEST(load_folder, refuses_what_is_no_store)
 {
     const char *file = "file";
@@ -265,7 +261,6 @@ TEST(load_folder, refuses_what_is_no_store)
     CHECK(access("foreign/lock", F_OK) != 0);
 }
 
-/* A folder that is in use is refused with who has it. */
 TEST(load_folder, names_the_holder_of_the_lock)
 {
     (void)enter();
@@ -285,7 +280,6 @@ TEST(load_folder, names_the_holder_of_the_lock)
     (void)close(fd);
 }
 
-/* Results that never arrive must not end in success. */
 TEST(load_output, fails_when_stdout_is_full)
 {
     pid_t child = fork();
@@ -304,7 +298,7 @@ TEST(load_output, fails_when_stdout_is_full)
 
 /* -- Demonstration -- */
 
-/* tools/run.sh shows this to a new user; it must prove what it says and leave nothing behind. */
+/* tools/run.sh runs this demonstration for new users. */
 TEST(demo, kills_recovers_verifies_and_cleans_up)
 {
     const char *folder = enter();
@@ -315,8 +309,8 @@ TEST(demo, kills_recovers_verifies_and_cleans_up)
     struct program *program =
         PROGRAM("pyralog-load", "--demo", SMALL, "--duration=1s", "--threads=4");
 
-    check_contains(program->out, "was killed at work");
-    check_contains(program->out, "the last stop was a crash");
+    check_contains(program->out, "was killed while appending");
+    check_contains(program->out, "the last shutdown was a crash");
     check_contains(program->out, "none missing, repeated, out of order or changed");
     check_contains(program->out, "Passed: no acknowledged record was lost.");
     check_end(program, 0, "");
@@ -325,7 +319,7 @@ TEST(demo, kills_recovers_verifies_and_cleans_up)
     temporary_restore(kept);
 }
 
-/* Ctrl-C: no process and no folder stays. */
+/* No process or directory is left behind. */
 TEST(demo, cleans_up_when_interrupted)
 {
     static const int signals[] = {SIGINT, SIGTERM, SIGHUP};

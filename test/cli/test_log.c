@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog as a user runs it: cli/pyralog.c, cli/commands.c, cli/complete.c,
- * cli/complete_zsh.c, cli/log/datadir.c, cli/log/stat.c, cli/log/dump.c, cli/log/dump_batch.c,
- * cli/log/verify.c, cli/log/repair.c and cli/common/json.c.
+ * End-to-end tests of command lookup, help, completion and the `pyralog log` commands.
  *
- * Also covers cli/common/completion.c.
+ * Covers cli/pyralog.c, cli/commands.c, cli/complete.c, cli/complete_zsh.c, cli/log/datadir.c,
+ * cli/log/stat.c, cli/log/dump.c, cli/log/dump_batch.c, cli/log/verify.c, cli/log/repair.c,
+ * cli/common/json.c and cli/common/completion.c.
  */
 #include <fcntl.h>
 #include <signal.h>
@@ -17,10 +17,10 @@
 #include "lib/case.h"
 #include "program.h"
 
-/* Small journal files: the default ones take a while to be filled. */
+/* Small WAL files, because preallocating the default ones is slow. */
 #define SMALL "--wal-file-bytes=1MiB"
 
-/* Where the first journal file's flushes of a new store begin: behind its two header blocks. */
+/* Position of the first flush in a new WAL file, after two header blocks. */
 enum { JOURNAL_FLUSHES = 8192 };
 
 /* -- Helpers -- */
@@ -46,7 +46,7 @@ static void check_contains(const char *text, const char *part)
     }
 }
 
-/* Make a store of two logs with 600 records each, in several segments, in a folder of its own. */
+/* Create a store with two logs of 600 records each, in several segments. */
 static void store_make(void)
 {
     CHECK_INT(chdir(case_folder()), 0);
@@ -75,7 +75,7 @@ static void store_kill(const char *const *words, size_t lines_min)
     (void)close(fd);
 }
 
-/* Make a store whose writer was killed, so that its journal has much to bring back. */
+/* Create a store whose writer was killed, leaving WAL entries to replay. */
 static void store_make_killed(void)
 {
     const char *const words[] = {"pyralog-load", "--embedded=store", SMALL, "--duration=1h",
@@ -95,17 +95,16 @@ static void byte_flip(const char *path, off_t position)
     CHECK_INT(close(fd), 0);
 }
 
-/* -- The frame -- */
+/* -- Command lookup -- */
 
-/* The nearest known word helps more than a page of help. */
 TEST(pyralog, names_the_nearest_command)
 {
     check_end(PROGRAM("pyralog", "lgo"), 2,
               "pyralog: unknown command 'lgo', did you mean 'log'?\n");
     check_end(PROGRAM("pyralog", "log", "dmup"), 2,
               "pyralog: unknown command 'log dmup', did you mean 'log dump'?\n");
-    check_end(PROGRAM("pyralog", "log", "frobnicate"), 2, "pyralog log --help lists them\n");
-    check_end(PROGRAM("pyralog", "log"), 2, "pyralog log --help lists it\n");
+    check_end(PROGRAM("pyralog", "log", "frobnicate"), 2, "; see pyralog log --help\n");
+    check_end(PROGRAM("pyralog", "log"), 2, "missing subcommand; see pyralog log --help\n");
     check_end(PROGRAM("pyralog", "log", "stat"), 2,
               "pyralog: log stat: DIR is missing: pyralog log stat DIR\n");
     check_end(PROGRAM("pyralog", "log", "dump", "--limit=0", "x"), 2,
@@ -113,7 +112,6 @@ TEST(pyralog, names_the_nearest_command)
     check_end(PROGRAM("pyralog"), 2, "Commands:");
 }
 
-/* A bug report begins with the version. */
 TEST(pyralog, tells_its_version)
 {
     struct program *program = PROGRAM("pyralog", "--version");
@@ -126,7 +124,7 @@ TEST(pyralog, tells_its_version)
     check_end(program, 0, "");
 }
 
-/* Odd folders: each a clear refusal that names the path, and nothing is created. */
+/* Each error names the path, and nothing is created. */
 TEST(pyralog_folder, refuses_what_is_no_store)
 {
     static const char *const verbs[] = {"stat", "dump", "verify", "repair"};
@@ -159,7 +157,6 @@ TEST(pyralog_folder, refuses_what_is_no_store)
     CHECK(access("none", F_OK) != 0);
 }
 
-/* What is in use must not be looked at half-way through a write. */
 TEST(pyralog_folder, names_the_holder_of_the_lock)
 {
     CHECK_INT(chdir(case_folder()), 0);
@@ -179,15 +176,14 @@ TEST(pyralog_folder, names_the_holder_of_the_lock)
     (void)close(fd);
 }
 
-/* -- stat, dump, verify of a whole store -- */
+/* -- stat, dump and verify on an intact store -- */
 
-/* What was appended is what is shown. */
 TEST(log_stat, shows_logs_and_journal)
 {
     store_make();
 
     struct program *program = PROGRAM("pyralog", "log", "stat", "store");
-    check_contains(program->out, "shards      1\njournal 0\n");
+    check_contains(program->out, "shards      1\nWAL 0\n");
     check_contains(program->out, "last stop   clean");
     check_contains(program->out, "load-0                                0            600");
     check_end(program, 0, "");
@@ -200,8 +196,7 @@ TEST(log_stat, shows_logs_and_journal)
     check_end(program, 0, "");
 }
 
-/* A deleted log is restored by the name that it had, and the longest names are cut in the folder's:
- * the one to give is shown. */
+/* Restoring needs the original name, but long names are truncated in the directory name. */
 TEST(log_stat, shows_what_a_deleted_log_was_called)
 {
     char topic[248];
@@ -227,7 +222,6 @@ TEST(log_stat, shows_what_a_deleted_log_was_called)
     check_end(program, 0, "");
 }
 
-/* Of a store with several journals, all of them are shown, and whose each log is. */
 TEST(log_stat, shows_every_journal_after_the_number_was_changed)
 {
     store_make();
@@ -236,8 +230,8 @@ TEST(log_stat, shows_every_journal_after_the_number_was_changed)
               0, "");
 
     struct program *program = PROGRAM("pyralog", "log", "stat", "store");
-    check_contains(program->out, "shards      3\njournal 0\n");
-    check_contains(program->out, "journal 2\n");
+    check_contains(program->out, "shards      3\nWAL 0\n");
+    check_contains(program->out, "WAL 2\n");
     check_contains(program->out, "load-0                                0          1,200");
     check_end(program, 0, "");
     program = PROGRAM("pyralog", "log", "stat", "--json", "store");
@@ -249,16 +243,16 @@ TEST(log_stat, shows_every_journal_after_the_number_was_changed)
     free(program);
 }
 
-/* After a kill the records are in the journal; a stat that forgot them would frighten. */
+/* After a kill, records that are only in the WAL must be counted. */
 TEST(log_stat, counts_what_the_journal_brings_back)
 {
     store_make_killed();
 
     struct program *program = PROGRAM("pyralog", "log", "stat", "store");
-    check_contains(program->out, "last stop   a crash, or a kill");
+    check_contains(program->out, "last stop   unclean");
     check_end(program, 0, "");
     program = PROGRAM("pyralog", "log", "stat", "--json", "store");
-    CHECK(!strstr(program->out, "\"journal_records\":0"));
+    CHECK(!strstr(program->out, "\"wal_records\":0"));
     check_end(program, 0, "");
     program = PROGRAM("pyralog", "log", "dump", "--wal", "store");
     check_contains(program->out, "append          load-0");
@@ -270,7 +264,6 @@ TEST(log_stat, counts_what_the_journal_brings_back)
     check_end(program, 0, "");
 }
 
-/* The limits and the start are what one looks at a large log with. */
 TEST(log_dump, shows_batches_and_records)
 {
     store_make();
@@ -294,16 +287,16 @@ TEST(log_dump, shows_batches_and_records)
     check_end(program, 0, "");
 
     check_end(PROGRAM("pyralog", "log", "dump", "--log=orders-0", "store"), 1,
-              "pyralog: log dump: --log: 'orders-0' is no log of this store");
+              "pyralog: log dump: --log: log 'orders-0' not found");
 }
 
-/* Whole stores pass, clean or killed, and looking changes nothing: OFF-1. */
+/* OFF-1. An intact store passes after a clean shutdown and after a kill. */
 TEST(log_verify, passes_a_whole_store)
 {
     store_make_killed();
     struct program *program = PROGRAM("pyralog", "log", "verify", "store");
     check_contains(program->out, "  SEGMENTS      BATCHES ");
-    check_contains(program->out, "all is whole");
+    check_contains(program->out, "no damage found");
     check_end(program, 0, "");
 
     store_make();
@@ -314,7 +307,6 @@ TEST(log_verify, passes_a_whole_store)
     check_end(program, 0, "");
 }
 
-/* Segments that were full when their writer was killed, and not synced yet, are no damage. */
 TEST(log_verify, passes_full_segments_that_were_not_synced)
 {
     const char *const words[] = {"pyralog-load",  "--embedded=store",     SMALL,
@@ -323,13 +315,13 @@ TEST(log_verify, passes_full_segments_that_were_not_synced)
     store_kill(words, 200);
 
     struct program *program = PROGRAM("pyralog", "log", "verify", "store");
-    check_contains(program->out, "all is whole");
+    check_contains(program->out, "no damage found");
     check_end(program, 0, "");
 }
 
 /* -- Damage -- */
 
-/* A damaged batch is named with file and position by every tool that meets it. */
+/* Every tool that reads the damaged batch reports its file and position. */
 TEST(log_verify, names_file_and_position_of_damage)
 {
     store_make();
@@ -348,7 +340,7 @@ TEST(log_verify, names_file_and_position_of_damage)
               "00000000000000000000.log' at position 0");
 }
 
-/* Check that verify finds @finding in the store, and that a start refuses it with @status. */
+/* Check that verify reports @finding, and that opening the store fails with @status. */
 static void check_refused(const char *finding, int status, const char *message)
 {
     struct program *program = PROGRAM("pyralog", "log", "verify", "store");
@@ -358,7 +350,6 @@ static void check_refused(const char *finding, int status, const char *message)
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--mode=read"), status, message);
 }
 
-/* What a start refuses, verify finds, such as that a log's first segment is gone. */
 TEST(log_verify, misses_the_first_segment)
 {
     store_make();
@@ -367,7 +358,6 @@ TEST(log_verify, misses_the_first_segment)
                   "'store/load-0' begins at offset ");
 }
 
-/* So it does if the log's folder is none any more, or gone. */
 TEST(log_verify, misses_a_log)
 {
     store_make();
@@ -377,7 +367,7 @@ TEST(log_verify, misses_a_log)
     check_refused("load-0: 'store/load-0' is no log's folder", 3, "has no partition.metadata");
 }
 
-/* Two folders with their names exchanged hold nothing that is damaged in itself. */
+/* Each directory is intact by itself; only the names are swapped. */
 TEST(log_verify, tells_two_logs_apart)
 {
     store_make();
@@ -389,7 +379,6 @@ TEST(log_verify, tells_two_logs_apart)
                   1, "belongs to another log");
 }
 
-/* Nor do two journals; without them nothing else can be said. */
 TEST(log_verify, tells_two_journals_apart)
 {
     CHECK_INT(chdir(case_folder()), 0);
@@ -405,7 +394,6 @@ TEST(log_verify, tells_two_journals_apart)
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--mode=read"), 1, message);
 }
 
-/* A journal may lack what it needs besides its flushes: that a repair mends. */
 TEST(log_repair, makes_a_lost_run_anew)
 {
     store_make();
@@ -418,7 +406,7 @@ TEST(log_repair, makes_a_lost_run_anew)
     check_end(PROGRAM("pyralog", "log", "verify", "store"), 0, "");
 }
 
-/* A journal that is gone is damage, and not a journal to be made. */
+/* A missing WAL is corruption; it must not be recreated silently. */
 TEST(log_verify, misses_a_journal)
 {
     store_make();
@@ -431,7 +419,6 @@ TEST(log_verify, misses_a_journal)
               "the WAL directory 'store/wal/1.0' is missing");
 }
 
-/* What cannot be read is not called whole. */
 TEST(log_verify, does_not_pass_what_it_cannot_read)
 {
     store_make();
@@ -439,14 +426,14 @@ TEST(log_verify, does_not_pass_what_it_cannot_read)
     CHECK_INT(mkdir("store/load-1/partition.metadata", 0700), 0);
 
     struct program *program = PROGRAM("pyralog", "log", "verify", "store");
-    check_contains(program->out, "whole as far as it was read");
+    check_contains(program->out, "check incomplete, no damage so far");
     check_end(program, 1, "store/load-1/partition.metadata'");
     program = PROGRAM("pyralog", "log", "verify", "--json", "store");
     check_contains(program->out, "\"passed\":false");
     check_end(program, 1, "store/load-1/partition.metadata'");
 }
 
-/* The marker is what says that a folder is a store. */
+/* The marker file identifies a directory as a store. */
 TEST(pyralog_folder, names_a_damaged_marker)
 {
     store_make();
@@ -457,7 +444,7 @@ TEST(pyralog_folder, names_a_damaged_marker)
               "store/pyralog.store'");
 }
 
-/* FIX-1: what would be lost is said first, exactly; only then may it be done. */
+/* FIX-1: repair reports the loss, and writes only with --yes. */
 TEST(log_repair, says_what_is_lost_and_cuts_only_when_told)
 {
     store_make_killed();
@@ -482,16 +469,16 @@ TEST(log_repair, says_what_is_lost_and_cuts_only_when_told)
     check_end(program, 3, "00000000.wal' at position ");
 
     program = PROGRAM("pyralog", "log", "repair", "--dry-run", "store");
-    check_contains(program->out, "load-0: it will end at offset ");
-    check_contains(program->out, "can still be read behind the damage");
-    check_contains(program->out, "1 entries cannot be read at all");
+    check_contains(program->out, "load-0: will end at offset ");
+    check_contains(program->out, "still readable after the damage");
+    check_contains(program->out, "unreadable entries: 1\n");
     check_contains(program->out, "Nothing was changed.");
     check_end(program, 3, "");
     check_end(PROGRAM("pyralog", "log", "repair", "--dry-run", "--yes", "store"), 2, "not both");
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--count=1"), 3, "pyralog log repair");
 
     program = PROGRAM("pyralog", "log", "repair", "--yes", "store");
-    check_contains(program->out, "Repaired: a start will accept the journals.");
+    check_contains(program->out, "Repaired: the data directory can be opened again.");
     check_end(program, 0, "");
     program = PROGRAM("pyralog", "log", "repair", "store");
     check_contains(program->out, "Nothing to repair");
@@ -500,9 +487,10 @@ TEST(log_repair, says_what_is_lost_and_cuts_only_when_told)
     check_end(PROGRAM("pyralog", "log", "verify", "store"), 0, "");
 }
 
-/* -- Texts that are kept -- */
+/* -- Golden files -- */
 
-/* Read the file at @path below the project's root; NULL if there is none. Gives: free. */
+/* Read @path, relative to the project root; NULL if it does not exist. The caller must free the
+ * result. */
 static char *root_read(const char *path, char *full, size_t full_bytes)
 {
     const char *root = getenv("PYRALOG_SOURCE");
@@ -519,7 +507,7 @@ static char *root_read(const char *path, char *full, size_t full_bytes)
     return text;
 }
 
-/* The output of @program must be the text kept at @path; PYRALOG_RECORD=1 keeps it anew. */
+/* Compare the output of @program with the golden file @path. PYRALOG_RECORD=1 rewrites the file. */
 static void check_kept(struct program *program, const char *path)
 {
     char full[4096];
@@ -539,7 +527,7 @@ static void check_kept(struct program *program, const char *path)
     free(program);
 }
 
-/* Check the help of the command @words, "pyralog log dump", against the text that is kept. */
+/* Compare the help of the command @words with its golden file. */
 static void check_help(const char *words)
 {
     char typed[64];
@@ -559,7 +547,6 @@ static void check_help(const char *words)
     check_kept(program_run(arguments), path);
 }
 
-/* A help text is an interface: it changes on purpose only. */
 TEST(help, is_the_text_that_was_reviewed)
 {
     static const char *const commands[] = {
@@ -615,7 +602,6 @@ static void check_options(const char *script, const char *page)
     }
 }
 
-/* An option that no manual page knows does not exist for its reader. */
 TEST(manual, names_every_option)
 {
     static const char *const pages[][3] = {

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog serve as an operator runs it: it starts, tells where it is, obeys signals, comes back
- * after a kill, says what is wrong, and is one of several.
+ * End-to-end tests of `pyralog serve` and `pyralog dev`: startup, signals, crash recovery, error
+ * messages and cluster formation.
  *
- * Covers cli/serve.c, cli/dev.c, cli/common/interrupt.c, server/server.c, server/shard_thread.c, server/dispatch.c,
- * server/dev_cluster.c and node/collect_stats.c.
+ * Covers cli/serve.c, cli/dev.c, cli/common/interrupt.c, server/server.c, server/shard_thread.c,
+ * server/dispatch.c, server/dev_cluster.c and node/collect_stats.c.
  */
 #include <arpa/inet.h>
 #include <poll.h>
@@ -19,7 +19,7 @@
 
 enum { LOG_BYTES = 1 << 20, WAIT_MS_MAX = 30000 };
 
-/* A node in the folder of the test, with free ports, that logs to its stdout. */
+/* Start a node on free ports in the test's directory, logging to stdout. */
 static pid_t node_start(int *ret_log)
 {
     static const char *const words[] = {"pyralog",
@@ -35,7 +35,7 @@ static pid_t node_start(int *ret_log)
     return program_start(words, ret_log);
 }
 
-/* Read the log until it has @part; return where it is in @text, which has what was read so far. */
+/* Append the log to @text until it contains @part, and return a pointer to the match. */
 static const char *log_until(int log, char *text, const char *part)
 {
     size_t count = strlen(text);
@@ -54,7 +54,7 @@ static const char *log_until(int log, char *text, const char *part)
     return strstr(text, part);
 }
 
-/* The promise to an operator: it says where it listens, and SIGTERM ends it in order. */
+/* The node logs its addresses, reloads on SIGHUP and shuts down cleanly on SIGTERM. */
 TEST(serve, starts_and_stops)
 {
     int log = -1;
@@ -77,7 +77,7 @@ TEST(serve, starts_and_stops)
     free(text);
 }
 
-/* kill -9 is how machines fail; the next start recovers, and says that the last one had no end. */
+/* The next start recovers and logs the unclean shutdown. */
 TEST(serve, comes_back_after_a_kill)
 {
     int log = -1;
@@ -93,7 +93,7 @@ TEST(serve, comes_back_after_a_kill)
     node = node_start(&log);
     (void)log_until(log, text, "node_started");
     CHECK(strstr(text, "was_stopped=false") != NULL);
-    CHECK(strstr(text, "cluster_formed") == NULL); /* Once in its life. */
+    CHECK(strstr(text, "cluster_formed") == NULL); /* A cluster forms only once. */
     CHECK_INT(kill(node, SIGINT), 0);
 
     CHECK_INT(program_end(node), 0);
@@ -101,7 +101,7 @@ TEST(serve, comes_back_after_a_kill)
     free(text);
 }
 
-/* Run a node that cannot start, with @assignment; it must say @message and end with @status. */
+/* Start a node with @assignment; it must fail with @message and @status. */
 static void check_refused(const char *assignment, const char *message, int status)
 {
     struct program *program = PROGRAM(
@@ -115,7 +115,6 @@ static void check_refused(const char *assignment, const char *message, int statu
     free(program);
 }
 
-/* Whoever starts a node for the first time reads these, and should not need a manual. */
 TEST(serve, says_why_it_does_not_start)
 {
     CHECK_INT(chdir(case_folder()), 0);
@@ -132,7 +131,6 @@ TEST(serve, says_why_it_does_not_start)
     check_refused("--set=node.data_dir=strange", "strange", 1);
 }
 
-/* Whoever finds half of a folder at night is told what may be done about it. */
 TEST(serve, says_what_to_do_about_a_damaged_folder)
 {
     int log = -1;
@@ -145,13 +143,13 @@ TEST(serve, says_what_to_do_about_a_damaged_folder)
     CHECK_INT(rename("data/one/__meta-0", "elsewhere"), 0);
 
     check_refused("--set=node.data_dir=data/one", "log '__meta-0'", 3);
-    check_refused("--set=node.data_dir=data/one", "there is no other copy", 3);
+    check_refused("--set=node.data_dir=data/one", "there is no other replica", 3);
 
     (void)close(log);
     free(text);
 }
 
-/* Two nodes on one folder would tear it apart; the second names the first. */
+/* The error names the process that holds the lock. */
 TEST(serve, refuses_a_folder_that_is_in_use)
 {
     int log = -1;
@@ -170,18 +168,18 @@ TEST(serve, refuses_a_folder_that_is_in_use)
     free(text);
 }
 
-/* -- Several -- */
+/* -- Several nodes -- */
 
 enum { NODES = 3, PORTS = 3 * NODES, PAGE_BYTES = 65536 };
 
 struct nodes {
-    int ports[PORTS]; /* Of peers, clients and pages. */
+    int ports[PORTS]; /* Peer, client and HTTP ports. */
     pid_t nodes[NODES];
     int logs[NODES];
     char *texts[NODES];
 };
 
-/* Open a socket at @port of this machine, or a free one; return it. */
+/* Return a loopback socket that is bound (@is_listener) or connected to @port. */
 static int socket_open(int port, bool is_listener)
 {
     struct sockaddr_in address = {
@@ -197,8 +195,7 @@ static int socket_open(int port, bool is_listener)
     return handle;
 }
 
-/* Whoever reaches a port can send anything: it costs him his connection, and nobody else anything.
- */
+/* Garbage on a port closes that connection and does not affect the node. */
 TEST(serve, takes_no_harm_from_strangers)
 {
     static const char *const ports[] = {"clients=127.0.0.1:", "peers=127.0.0.1:"};
@@ -227,7 +224,7 @@ TEST(serve, takes_no_harm_from_strangers)
     free(text);
 }
 
-/* Find ports that nobody uses. */
+/* Find unused ports. */
 static void ports_choose(int *ports)
 {
     int handles[PORTS];
@@ -243,7 +240,7 @@ static void ports_choose(int *ports)
     }
 }
 
-/* Start the node with @index, and a log that begins anew. */
+/* Start the node with @index and clear its captured log. */
 static void nodes_start(struct nodes *nodes, int index)
 {
     char settings[5][256];
@@ -272,7 +269,7 @@ static void nodes_start(struct nodes *nodes, int index)
     nodes->texts[index][0] = '\0';
 }
 
-/* Ask the node with @index for its page of states until it has @part. */
+/* Poll /status on the node with @index until it contains @part. */
 static void status_await(const struct nodes *nodes, int index, const char *part)
 {
     static const char request[] = "GET /status HTTP/1.0\r\n\r\n";
@@ -294,7 +291,7 @@ static void status_await(const struct nodes *nodes, int index, const char *part)
     free(page);
 }
 
-/* The smallest cluster: it forms by itself, loses a node, and takes it back. */
+/* The cluster forms, loses a node, and readmits it. */
 TEST(serve, forms_a_cluster_of_three)
 {
     struct nodes nodes;
@@ -330,14 +327,13 @@ TEST(serve, forms_a_cluster_of_three)
     }
 }
 
-/* The first thing that anybody types: it must need nothing, and leave nothing but its folder. */
 TEST(dev, runs_a_cluster_with_nothing_configured)
 {
     static const char *const words[] = {"pyralog", "dev", NULL};
     char *text = calloc(1, LOG_BYTES);
     int out = -1;
     CHECK_INT(chdir(case_folder()), 0);
-    for (int start = 0; start < 2; start++) { /* The second finds the data of the first. */
+    for (int start = 0; start < 2; start++) { /* The second run reuses the data of the first. */
         text[0] = '\0';
         pid_t dev = program_start(words, &out);
         (void)log_until(out, text, "Ctrl-C stops; the data stays.\n");
@@ -351,7 +347,7 @@ TEST(dev, runs_a_cluster_with_nothing_configured)
     free(text);
 }
 
-/* Two that start at once would both find the usual ports free, and one of them fail. */
+/* Concurrent instances must not race for the default ports. */
 TEST(dev, shares_the_machine_with_others_that_start)
 {
     static const char *const folders[] = {"--dir=a", "--dir=b", "--dir=c"};

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * pyralog-sim as a user runs it: test/sim/runner/main.c, test/sim/runner/single_seed.c, test/sim/runner/sweep.c, test/sim/runner/workers.c,
- * test/sim/runner/report.c and what they stand on.
+ * End-to-end tests of pyralog-sim.
+ *
+ * Covers test/sim/runner/main.c, test/sim/runner/single_seed.c, test/sim/runner/sweep.c,
+ * test/sim/runner/workers.c and test/sim/runner/report.c.
  */
 #include <fcntl.h>
 #include <signal.h>
@@ -11,11 +13,11 @@
 #include "lib/case.h"
 #include "program.h"
 
-/* Little work for a seed: a few batches, no faults wanted. */
-#define LIGHT "--acknowledged-wanted=50", "--faults-wanted=2", "--trouble-max=2s"
+/* A short run: few batches and few faults. */
+#define LIGHT "--acknowledged-wanted=50", "--faults-wanted=2", "--fault-phase-max=2s"
 
-/* A network slower than every timeout: nobody is ever elected, which is a violation. */
-#define HOPELESS "--link-min=20s", "--link-max=20s", "--trouble-max=1s"
+/* A network slower than every timeout: no leader is ever elected, which is a violation. */
+#define HOPELESS "--link-min=20s", "--link-max=20s", "--fault-phase-max=1s"
 
 enum { WORDS_MAX = 128 };
 
@@ -56,7 +58,7 @@ static void check_last(const char *text, const char *line)
     CHECK_TEXT(last, line);
 }
 
-/* Return what @text has between @begin and the end of that line. */
+/* Return the rest of the line that follows @begin in @text. */
 static const char *value_after(const char *text, const char *begin, char *room, size_t room_bytes)
 {
     const char *at = strstr(text, begin);
@@ -74,7 +76,7 @@ static void file_write(const char *path, const char *text)
     CHECK_INT(fclose(file), 0);
 }
 
-/* Read the file at @path; NULL if there is none. Gives: free. */
+/* Read the file at @path; NULL if it does not exist. The caller must free the result. */
 static char *file_read(const char *path)
 {
     FILE *file = fopen(path, "r");
@@ -88,29 +90,28 @@ static char *file_read(const char *path)
     return text;
 }
 
-/* -- What was typed -- */
+/* -- Arguments -- */
 
-/* A slip of the finger must not become a run of something else. */
 TEST(sim, refuses_what_makes_no_sense)
 {
     check_end(PROGRAM("pyralog-sim"), 2, "--seed=N or --seeds=A-B is missing");
-    check_end(PROGRAM("pyralog-sim", "--seed=1", "--seeds=1-2"), 2, "give one of them");
+    check_end(PROGRAM("pyralog-sim", "--seed=1", "--seeds=1-2"), 2, "are mutually exclusive");
     check_end(PROGRAM("pyralog-sim", "--sed=1"), 2,
               "pyralog-sim: unknown option '--sed', did you mean '--seed'?\n");
-    check_end(PROGRAM("pyralog-sim", "--seeds=5-2"), 2, "'5-2' ends before it begins");
+    check_end(PROGRAM("pyralog-sim", "--seeds=5-2"), 2, "'5-2' ends before it starts");
     check_end(PROGRAM("pyralog-sim", "--seeds=5"), 2, "write A-B, such as 1-2000");
     check_end(PROGRAM("pyralog-sim", "--seeds=1-x"), 2, "--seeds: 'x' is not");
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--nodes=8"), 2, "--nodes: '8' is above 7");
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--nodes=3", "--write-quorum", "4"), 2,
-              "--write-quorum is above --nodes");
+              "--write-quorum must not exceed --nodes");
     check_end(
         PROGRAM("pyralog-sim", "--seed=1", "--nodes=3", "--write-quorum=1", "--read-quorum=1"), 2,
         "raise one, or set");
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--link-min=1s", "--link-max=1ms"), 2,
-              "--link-min is above --link-max");
+              "--link-min must not exceed --link-max");
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--timeout=10"), 2, "'10' has no unit");
-    check_end(PROGRAM("pyralog-sim", "--seed=1", "--resume=x"), 2, "leave --jobs, --resume");
-    check_end(PROGRAM("pyralog-sim", "--seeds=1-2", "--history"), 2, "are for one --seed");
+    check_end(PROGRAM("pyralog-sim", "--seed=1", "--resume=x"), 2, "omit --jobs, --resume");
+    check_end(PROGRAM("pyralog-sim", "--seeds=1-2", "--history"), 2, "require --seed");
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--weight-crash=-1"), 2, "--weight-crash: '-1'");
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--config=/nowhere"), 1,
               "--config: open '/nowhere'");
@@ -138,7 +139,7 @@ static struct program *command_run(char *text)
     return program_run(words);
 }
 
-/* A command that is printed with a violation is all that another person needs. */
+/* The printed command alone must reproduce the run. */
 TEST(sim_one, prints_a_command_that_repeats_the_run)
 {
     char hash[64];
@@ -162,7 +163,7 @@ TEST(sim_one, prints_a_command_that_repeats_the_run)
     free(text);
 }
 
-/* The history says what happened to which replica; a run that fails shows it unasked. */
+/* A failing run prints its history even without --history. */
 TEST(sim_one, tells_the_history)
 {
     struct program *program = PROGRAM("pyralog-sim", "--seed=3", LIGHT, "--nodes=3", "--history");
@@ -172,29 +173,27 @@ TEST(sim_one, tells_the_history)
     CHECK(strstr(program->out, " sent: ") == NULL);
     check_end(program, 0, "");
 
-    program = PROGRAM("pyralog-sim", "--seed=3", LIGHT, "--history", "--letters");
+    program = PROGRAM("pyralog-sim", "--seed=3", LIGHT, "--history", "--messages");
     check_contains(program->out, " sent: ");
     check_end(program, 0, "");
 
     program = PROGRAM("pyralog-sim", "--seed=3", HOPELESS);
     check_contains(program->out, "node 1 is up");
-    check_contains(program->out, "\nseed 3: the core does not come to agree\n");
+    check_contains(program->out, "\nseed 3: the core does not converge\n");
     check_last(program->out, "1 of 1 seed violated: 3");
     check_end(program, 1, "");
 }
 
-/* A run that never ends must not end the sweep's usefulness. */
 TEST(sim_one, gives_up_a_seed_that_takes_too_long)
 {
-    struct program *program = PROGRAM("pyralog-sim", "--seeds=1-1", "--patience=300ms",
-                                      "--acknowledged-wanted=1000000", "--trouble-max=1000h");
+    struct program *program = PROGRAM("pyralog-sim", "--seeds=1-1", "--seed-timeout=300ms",
+                                      "--acknowledged-wanted=1000000", "--fault-phase-max=1000h");
 
-    check_contains(program->out, "seed 1: it took longer than --patience\n");
+    check_contains(program->out, "seed 1: the run exceeded --seed-timeout\n");
     check_last(program->out, "1 of 1 seed violated: 1");
     check_end(program, 1, "");
 }
 
-/* The quorums of a user's own configuration are those that are tried. */
 TEST(sim_one, takes_quorums_from_a_configuration)
 {
     CHECK_INT(chdir(case_folder()), 0);
@@ -215,7 +214,7 @@ TEST(sim_one, takes_quorums_from_a_configuration)
 
 /* -- Sweeps -- */
 
-/* The last line is what a script reads. */
+/* Scripts parse the last line. */
 TEST(sim_sweep, ends_with_its_verdict)
 {
     CHECK_INT(chdir(case_folder()), 0);
@@ -229,27 +228,26 @@ TEST(sim_sweep, ends_with_its_verdict)
     char *page = file_read("page.md");
     check_contains(page, "| verdict | **6 seeds, 0 counted, no violation** |\n");
     check_contains(page, "| command | `pyralog-sim --seeds=98-103 --acknowledged-wanted=50 "
-                         "--faults-wanted=2 --trouble-max=2s` |\n");
+                         "--faults-wanted=2 --fault-phase-max=2s` |\n");
     check_contains(page, "| seeds done | 98-103 |\n");
-    check_contains(page, "## Events of a seed\n");
+    check_contains(page, "## Events per seed\n");
     free(page);
 }
 
-/* One bad seed of many is named, told, and changes the exit status. */
 TEST(sim_sweep, names_the_seeds_that_violate)
 {
     struct program *program = PROGRAM("pyralog-sim", "--seeds=3-5", HOPELESS);
 
-    check_contains(program->out, "seed 4: the core does not come to agree\n");
+    check_contains(program->out, "seed 4: the core does not converge\n");
     check_contains(program->out, "\npyralog-sim --seed=3 --nodes=");
     check_contains(program->out, "node 1 is up");
     check_last(program->out, "3 of 3 seeds violated: 3, 4, 5");
     check_end(program, 1, "");
 }
 
-/* -- Going on -- */
+/* -- Resuming -- */
 
-/* Return how many seeds the file @path says are done, 0 if there is none yet. */
+/* Return the number of completed seeds in the resume file @path, or 0 if it does not exist. */
 static long done_of(const char *path)
 {
     char *text = file_read(path);
@@ -266,8 +264,7 @@ static long done_of(const char *path)
     return done;
 }
 
-/* Start a long sweep that keeps what it does, end it by @number after a few seeds; return its exit
- * status. */
+/* Start a long sweep with --resume, send it the signal @number, and return its exit status. */
 static int sweep_end_by(int number)
 {
     const char *const words[] = {"pyralog-sim",   "--seeds=1-1000000", LIGHT,
@@ -275,7 +272,7 @@ static int sweep_end_by(int number)
     int fd = -1;
     pid_t child = program_start(words, &fd);
     char text[256];
-    CHECK(read(fd, text, sizeof text) > 0); /* It has begun. */
+    CHECK(read(fd, text, sizeof text) > 0); /* The sweep has started. */
     if (number == SIGKILL) {
         while (done_of("kept") == 0) {
             CHECK(usleep(20000) == 0);
@@ -288,7 +285,6 @@ static int sweep_end_by(int number)
     return program_end(child);
 }
 
-/* What a sweep of hours has done must not be lost with it. */
 TEST(sim_resume, goes_on_after_a_kill)
 {
     CHECK_INT(chdir(case_folder()), 0);
@@ -300,11 +296,11 @@ TEST(sim_resume, goes_on_after_a_kill)
     long interrupted = done_of("kept");
     CHECK(interrupted >= killed);
 
-    /* The same seeds once in parts, once in one go: the same sums. */
+    /* A resumed sweep gives the same totals as an uninterrupted one. */
     CHECK_INT(unlink("kept"), 0);
     check_end(PROGRAM("pyralog-sim", "--seeds=1-3", LIGHT, "--resume=kept"), 0, "");
     struct program *program = PROGRAM("pyralog-sim", "--seeds=1-9", LIGHT, "--resume=kept");
-    check_contains(program->out, "\n3 of them are done already\n");
+    check_contains(program->out, "\n3 seeds were already completed\n");
     check_last(program->out, "9 seeds, 0 counted, no violation");
     check_end(program, 0, "");
     check_end(PROGRAM("pyralog-sim", "--seeds=1-9", LIGHT, "--resume=once"), 0, "");
@@ -316,7 +312,6 @@ TEST(sim_resume, goes_on_after_a_kill)
     free(once);
 }
 
-/* A Ctrl-C is not a failure of the program: it says how far it came. */
 TEST(sim_resume, says_that_it_was_interrupted)
 {
     CHECK_INT(chdir(case_folder()), 0);
@@ -340,21 +335,21 @@ TEST(sim_resume, says_that_it_was_interrupted)
     check_contains(text, " of 1000000 seeds, ");
 }
 
-/* Seeds of other builds, or with other options, prove nothing together with these. */
+/* Results from different builds or options must not be combined. */
 TEST(sim_resume, refuses_what_does_not_belong_together)
 {
     CHECK_INT(chdir(case_folder()), 0);
     check_end(PROGRAM("pyralog-sim", "--seeds=4-5", LIGHT, "--resume=kept"), 0, "");
 
     check_end(PROGRAM("pyralog-sim", "--seeds=4-5", "--resume=kept"), 2,
-              "is of another set of options");
+              "was written with a different set of options");
     check_end(PROGRAM("pyralog-sim", "--seeds=5-9", LIGHT, "--resume=kept"), 2,
-              "holds seeds outside of --seeds=5-9");
+              "contains seeds outside --seeds=5-9");
     file_write("other", "pyralog-sim resume 1\nbuild 0.0.0 0123456789ab\noptions\nend\n");
     check_end(PROGRAM("pyralog-sim", "--seeds=4-5", "--resume=other"), 2,
-              "is of another build ('0.0.0 0123456789ab', this is '0.");
+              "was written with a different build ('0.0.0 0123456789ab', this is '0.");
     file_write("none", "hello\n");
     check_end(PROGRAM("pyralog-sim", "--seeds=4-5", "--resume=none"), 2,
-              "'none', line 1: this is not what pyralog-sim wrote");
+              "'none', line 1: not a valid resume file");
     check_end(PROGRAM("pyralog-sim", "--seeds=4-5", "--resume=no/folder"), 1, "create");
 }

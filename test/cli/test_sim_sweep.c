@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Whole clusters, many of them: a sweep of pyralog-sim, as a user would start it.
+ * Runs pyralog-sim over many seeds.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -8,9 +8,9 @@
 #include "lib/case.h"
 #include "program.h"
 
-enum { SEEDS = 2200 }; /* At least 2,000 of which count. */
+enum { SEEDS = 2200 }; /* At least 2,000 of these inject enough faults to count. */
 
-/* What is promised is kept whatever breaks; each seed breaks something else. */
+/* Each seed injects different faults. */
 TEST(seeds, keep_what_was_promised)
 {
     char seeds[64];

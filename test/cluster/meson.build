@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Clusters of real nodes.
+# Tests that run clusters of real nodes.
 test('client_api', executable('test_client_api', 'test_client_api.c', 'test_consumer_groups.c',
   dependencies: [server_dep, client_dep, case_dep]), env: in_memory, protocol: 'tap', suite: ['cluster', 'threads'],
   timeout: 300, priority: 1)

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What a real node does so that a follower that catches up is not felt: the page cache, and turns on the processors.
+"""Tests two measures that keep a lagging follower's catch-up from slowing down clients: bypassing the page cache,
+and short scheduler time slices.
 
-How much that helps is measured by bench/failover.py.
+bench/failover.py measures their effect.
 """
 import os
 import re
@@ -13,12 +14,12 @@ import harness
 
 SECONDS_MAX = 120
 MIB = 1 << 20
-BEHIND_MIB, FAR_MIB, AHEAD_MIB = 64, 16, 8  # FEED_FAR_BYTES; and what the kernel may have read for those who are near.
+BEHIND_MIB, FAR_MIB, AHEAD_MIB = 64, 16, 8  # FAR_MIB is FEED_FAR_BYTES. AHEAD_MIB allows for kernel read-ahead.
 SHORT_NS = 1000000
 
 
 def cached(path, bytes_count):
-    """Return the share of the first @bytes_count bytes of @path that the page cache has, by samples."""
+    """Estimate the fraction of the first @bytes_count bytes of @path that is in the page cache."""
     positions, found = range(MIB, bytes_count, MIB), 0
     with open(path, "rb", buffering=0) as file:
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
@@ -27,20 +28,20 @@ def cached(path, bytes_count):
                 found += os.preadv(file.fileno(), [bytearray(1)], position, os.RWF_NOWAIT)
             except BlockingIOError:
                 pass
-            except OSError:  # A file system that does not say, as those in memory.
+            except OSError:  # Some file systems, such as tmpfs, do not support RWF_NOWAIT.
                 found += 1
     return found / len(positions)
 
 
 def forget(path):
-    """Have the page cache give up @path."""
+    """Evict @path from the page cache."""
     with open(path, "rb") as file:
         os.fsync(file.fileno())
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def turn_of(thread):
-    """Return the name of the @thread in /proc, and its turn in nanoseconds; no name and 0 if it has ended, or the kernel does not say."""
+    """Return the name and time slice (ns) of the /proc entry @thread, or ("", 0) if unavailable."""
     try:
         return (thread / "comm").read_text().strip(), int(re.search(r"se\.slice +: +(\d+)", (thread / "sched").read_text())[1])
     except (OSError, TypeError):
@@ -48,7 +49,7 @@ def turn_of(thread):
 
 
 class Behind(unittest.TestCase):
-    """Three nodes."""
+    """Tests on a three-node cluster."""
 
     def setUp(self):
         self.cluster = harness.Cluster(3, with_proxy=False)
@@ -56,13 +57,13 @@ class Behind(unittest.TestCase):
         self.cluster.start()
 
     def test_page_cache(self):
-        """behind: what a follower far behind is fed does not pass through the page cache"""
+        """catch-up: reads for a follower that lags far behind bypass the page cache"""
         self.assertEqual(self.cluster.type("topic", "create", "orders").returncode, 0)
         self.cluster.stop(3)
         subprocess.run([harness.program().with_name("pyralog-load"), f"--cluster={self.cluster.nodes[1].client}", "--topic=orders",
                         f"--count={BEHIND_MIB << 10}", "--size=1KiB", "--batch=40", "--async=8"],
                        stdout=subprocess.DEVNULL, check=True, timeout=SECONDS_MAX)
-        self.cluster.stop(1, 2)  # So that their write caches have nothing of it.
+        self.cluster.stop(1, 2)  # Restarting them empties their write caches.
         segments = [min(self.cluster.nodes[number].data.glob("orders-0/*.log")) for number in (1, 2)]
         far_bytes = (BEHIND_MIB - FAR_MIB - AHEAD_MIB) * MIB
         self.cluster.launch(1, 2)
@@ -79,7 +80,7 @@ class Behind(unittest.TestCase):
         self.assertLess(max(cached(path, far_bytes) for path in segments), 0.5)
 
     def test_turns(self):
-        """behind: those who answer have short turns on a processor, and jobs have not"""
+        """catch-up: request threads have short time slices, and background threads do not"""
         release = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
         if release < (6, 12) or os.sched_getscheduler(0) != os.SCHED_OTHER or turn_of(Path("/proc/self"))[1] <= SHORT_NS:
             self.skipTest("this kernel grants no shorter turns, or does not show them")

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What programs do with each other through a cluster, of three nodes in this process: they share
- * work in a group, and append on conditions.
+ * Tests the client API against an in-process cluster: consumer groups, reassignment, producer
+ * options and conditional appends.
  *
  * Covers client/consumer/consumer_group.c, client/consumer/poll.c, client/admin/groups.c and
  * client/admin/replicas.c.
@@ -19,7 +19,7 @@
 
 enum { PARTITIONS = 4, RECORDS = 200, POLLS_MAX = 3000, POLL_MS = 50, SESSION_MS = 3000 };
 
-/* Together more than arrives on one connection and is not worked off. */
+/* In total, more unprocessed data than one connection can buffer. */
 enum { LARGE_PARTITIONS = 48, LARGE_EACH = 6, LARGE_BYTES = 1 << 19, LARGE_FETCH_BYTES = 2 << 20 };
 
 /* -- Fixture -- */
@@ -29,16 +29,16 @@ struct site {
     struct pyr_client *client;
     struct pyr_producer *producer;
     int appended;
-    bool is_manual;        /* Only commits keep what is read. */
-    int64_t begin;         /* Of groups that have kept nothing. */
-    int seen[2 * RECORDS]; /* How often each record was read. */
+    bool is_manual;        /* Disables automatic offset commits. */
+    int64_t begin;         /* Start position for a group without committed offsets. */
+    int seen[2 * RECORDS]; /* Number of times each record was read. */
 };
 
-/* A consumer, and what it was told. */
+/* A consumer and the state updated by its rebalance callbacks. */
 struct reader {
     struct pyr_consumer *consumer;
-    int given; /* Partitions that it has. */
-    int turns; /* How often it gave them back. */
+    int given; /* Number of assigned partitions. */
+    int turns; /* Number of times its partitions were revoked. */
 };
 
 static void failed(void *ctx)
@@ -77,7 +77,7 @@ static void place_close(struct site *place)
     CHECK(ensemble_stop(place->ensemble));
 }
 
-/* Append RECORDS numbers, over all partitions. */
+/* Append RECORDS numbered records, spread over all partitions. */
 static void append(struct site *place)
 {
     for (int count = 0; count < RECORDS; count++, place->appended++) {
@@ -127,7 +127,7 @@ static void reader_open(struct reader *reader, struct site *place)
     CHECK_INT(pyr_consumer_join(reader->consumer, "billing", &options, &error), PYR_OK);
 }
 
-/* Poll once, and count what was read. */
+/* Poll once and count the records returned. */
 static void reader_poll(struct reader *reader, struct site *place)
 {
     struct pyr_batch batch;
@@ -144,7 +144,7 @@ static void reader_poll(struct reader *reader, struct site *place)
     }
 }
 
-/* Return whether all that was appended was read. */
+/* Return whether every appended record has been read. */
 static bool is_read(const struct site *place)
 {
     bool is_read = true;
@@ -156,8 +156,8 @@ static bool is_read(const struct site *place)
 
 /* -- Tests -- */
 
-/* Two programs share the work; when one ends the other reads on where it was. Nothing is left out,
- * and nothing read twice while all leave in an orderly way. */
+/* When one of two members leaves cleanly, the other resumes at its offsets. No record is skipped or
+ * read twice. */
 TEST(group, members_share_and_hand_over)
 {
     struct site place;
@@ -192,7 +192,7 @@ TEST(group, members_share_and_hand_over)
     place_close(&place);
 }
 
-/* What was committed is not read again by who comes later, and what was not is. */
+/* A later member reads only the records after the committed offsets. */
 TEST(group, goes_on_where_it_committed)
 {
     struct site place;
@@ -226,8 +226,8 @@ TEST(group, goes_on_where_it_committed)
     place_close(&place);
 }
 
-/* A commit that was started while another was under way is kept when the consumer leaves, also if
- * nobody commits again. */
+/* A commit queued behind another one must complete when the consumer closes, even without a further
+ * commit. */
 TEST(group, keeps_what_was_started_last)
 {
     struct site place;
@@ -243,7 +243,8 @@ TEST(group, keeps_what_was_started_last)
         bool is_first =
             !is_begun && place.seen[0] + place.seen[1] + place.seen[2] + place.seen[3] > 0;
         if (is_first) {
-            (void)usleep(500000); /* The rest arrives, and is read faster than a commit is kept. */
+            /* Let the remaining records arrive, so that reading them is faster than a commit. */
+            (void)usleep(500000);
             is_begun = true;
         }
     }
@@ -262,8 +263,8 @@ TEST(group, keeps_what_was_started_last)
     place_close(&place);
 }
 
-/* A group may begin at the end of its topics. What its first member read and did not commit before
- * it fell must be read by the next one, which must not begin at what is the end by then. */
+/* A group starts at the log end, and its first member exits without committing. The next member
+ * must start at that same offset, not at the current log end. */
 TEST(group, begins_at_one_end_only)
 {
     struct site place;
@@ -280,7 +281,7 @@ TEST(group, begins_at_one_end_only)
         CHECK_INT(batch.record_count, 0);
         ends += batch.is_partition_end;
     }
-    memset(place.seen, 1, sizeof(int) * RECORDS); /* They were before the end. */
+    memset(place.seen, 1, sizeof(int) * RECORDS); /* These records precede the start position. */
 
     append(&place);
     for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
@@ -298,8 +299,8 @@ TEST(group, begins_at_one_end_only)
     place_close(&place);
 }
 
-/* What is worked off is kept in the background. If the cluster refuses that for good the program
- * has to hear of it: it would read for days, and begin anew after its next start. */
+/* Poll must report a permanent failure of automatic commits. Otherwise the application could read
+ * for days and then reprocess everything after a restart. */
 TEST(group, tells_what_it_cannot_keep)
 {
     struct site place;
@@ -316,7 +317,7 @@ TEST(group, tells_what_it_cannot_keep)
     struct source *source = &reader.consumer->sources[0];
     const struct client_share *share = source->share;
     struct client_share wrong = *share;
-    wrong.number = UINT32_MAX; /* No partition has such a number. */
+    wrong.number = UINT32_MAX; /* An invalid partition number. */
     source->share = &wrong;
     append(&place);
     enum pyr_err err = PYR_OK;
@@ -334,8 +335,7 @@ TEST(group, tells_what_it_cannot_keep)
     place_close(&place);
 }
 
-/* Check that the group "billing" has @lag records of each partition left; -1: it has kept nothing.
- */
+/* Check that group "billing" has @lag on each partition. -1 means no committed offset. */
 static void check_group(struct site *place, bool has_member, int64_t lag)
 {
     struct pyr_group *group = NULL;
@@ -355,8 +355,8 @@ static void check_group(struct site *place, bool has_member, int64_t lag)
     pyr_group_free(group);
 }
 
-/* Who looks after programs sees how far they are without taking part. Where a group goes on can be
- * changed while nobody is in it, and only then: its members would commit over it. */
+/* An admin client can read a group's lag without joining. It can reset offsets only while the group
+ * is empty, because members would overwrite them. */
 TEST(group, is_seen_and_moved_from_outside)
 {
     enum { EACH = RECORDS / PARTITIONS };
@@ -415,7 +415,8 @@ TEST(group, is_seen_and_moved_from_outside)
     CHECK_INT(pyr_topic_create(place.client, "bills", NULL, &error), PYR_OK);
     CHECK_INT(pyr_group_reset(place.client, "audit", "bills", PYR_PARTITION_ALL, 0, &error),
               PYR_OK);
-    for (size_t topics = 2; topics > 0; topics--) { /* First both, by their names. */
+    /* The first pass sees both topics, sorted by name. */
+    for (size_t topics = 2; topics > 0; topics--) {
         CHECK_INT(pyr_group_read(place.client, "audit", &group, &error), PYR_OK);
         CHECK_INT(group->partition_count, topics);
         CHECK_TEXT(group->partitions[0].topic, topics == 2 ? "bills" : "orders");
@@ -428,7 +429,7 @@ TEST(group, is_seen_and_moved_from_outside)
     place_close(&place);
 }
 
-/* Ask about partition 0 of "few" until it is settled, led, and level at these nodes. */
+/* Wait until partition 0 of topic "few" has a leader and in-sync replicas on these two nodes. */
 static void await_copies(struct site *place, int32_t first, int32_t second)
 {
     bool is_so = false;
@@ -445,8 +446,7 @@ static void await_copies(struct site *place, int32_t first, int32_t second)
     CHECK(is_so);
 }
 
-/* A program that knows its machines can say where a partition is to be, and see when it is there;
- * nothing of it is lost on the way. */
+/* A client can reassign a partition and see when the move completes. No record is lost. */
 TEST(copies, go_where_they_are_sent)
 {
     static struct site place;
@@ -479,7 +479,7 @@ TEST(copies, go_where_they_are_sent)
     await_copies(&place, comes, stays);
     CHECK_INT(pyr_producer_append(producer, 0, &record, &receipt, &error), PYR_OK);
     CHECK_INT(receipt.copies_memory, 2);
-    for (int turn = 0; turn < 2; turn++) { /* Both lead, whoever did. */
+    for (int turn = 0; turn < 2; turn++) { /* Make each replica the leader once. */
         int32_t next = turn == 0 ? comes : stays;
         CHECK_INT(pyr_leader_move(place.client, "few", 0, next, &error), PYR_OK);
         CHECK_INT(pyr_copies_read(place.client, "few", 0, &copies, &error), PYR_OK);
@@ -493,8 +493,7 @@ TEST(copies, go_where_they_are_sent)
     place_close(&place);
 }
 
-/* A topic gets more partitions while it is in use: open producers write to them, and a group shares
- * them out. */
+/* When partitions are added to a topic, open producers write to them and groups assign them. */
 TEST(producer, follows_a_topic_that_grows)
 {
     enum { MORE = PARTITIONS + 2 };
@@ -534,8 +533,7 @@ TEST(producer, follows_a_topic_that_grows)
     place_close(&place);
 }
 
-/* A program deletes what it does not need any more, and who reads there is told which records that
- * were. */
+/* A consumer positioned on deleted records is notified of the gap. */
 TEST(consumer, is_told_of_what_was_deleted)
 {
     static struct site place;
@@ -563,8 +561,8 @@ TEST(consumer, is_told_of_what_was_deleted)
     place_close(&place);
 }
 
-/* What a consumer has fetched ahead leaves room for answers: a program that appends what it makes
- * of a record, before it polls again, is not held up by what it has not read yet. */
+/* Prefetched records must not use up the receive buffer: an application that appends between two
+ * polls still needs to receive the produce response. */
 TEST(consumer, leaves_room_for_answers)
 {
     struct site place;
@@ -576,7 +574,7 @@ TEST(consumer, leaves_room_for_answers)
     void *value = calloc(1, LARGE_BYTES);
     const struct pyr_record record = {.value = value, .value_bytes = LARGE_BYTES};
     CHECK(value != NULL);
-    place_open(&place, 1); /* One connection brings all of it. */
+    place_open(&place, 1); /* With one node, all traffic uses one connection. */
     pyr_topic_options_init(&topic);
     topic.partitions = LARGE_PARTITIONS;
     CHECK_INT(pyr_topic_create(place.client, "large", &topic, NULL), PYR_OK);
@@ -593,7 +591,7 @@ TEST(consumer, leaves_room_for_answers)
     for (int count = 0; count < LARGE_PARTITIONS; count++) {
         CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, NULL), PYR_OK);
     }
-    (void)usleep(1000000); /* The rest arrives. */
+    (void)usleep(1000000); /* Let the remaining fetch responses arrive. */
     for (int number = 0; number < PARTITIONS; number++) {
         const struct pyr_record small = {.value = "a", .value_bytes = 1};
         CHECK_INT(pyr_producer_append(place.producer, number, &small, NULL, NULL), PYR_OK);
@@ -605,8 +603,8 @@ TEST(consumer, leaves_room_for_answers)
     free(value);
 }
 
-/* A refusal is an answer like any other: the next append of the same producer, and those that were
- * started beside it, are not held up, however many records were refused together. */
+/* A failed conditional append of several records must not block concurrent or later appends of the
+ * same producer. */
 TEST(condition, refusal_leaves_the_producer_as_it_was)
 {
     struct site place;
@@ -626,11 +624,12 @@ TEST(condition, refusal_leaves_the_producer_as_it_was)
         CHECK_INT(receipt.offset_end - receipt.offset, 3);
     }
 
-    CHECK_INT(pyr_producer_flush(place.producer, NULL), PYR_OK); /* Refusals were told. */
+    /* The failures were already reported, so flush succeeds. */
+    CHECK_INT(pyr_producer_flush(place.producer, NULL), PYR_OK);
     place_close(&place);
 }
 
-/* A writer that was replaced must not write, and its successor's token holds after it, too. */
+/* After a new writer fences the partition, the old one can neither write nor fence it back. */
 TEST(condition, old_token_is_refused)
 {
     struct site place;
@@ -657,7 +656,7 @@ TEST(condition, old_token_is_refused)
     place_close(&place);
 }
 
-/* Append one record for each of the @count @receipts with a producer of @options. */
+/* Append @count records using a producer with @options, and fill in @receipts. */
 static void append_with(struct site *place,
                         const struct pyr_producer_options *options,
                         struct pyr_receipt *receipts,
@@ -684,7 +683,7 @@ static uint32_t last_partition(void *ctx, const struct pyr_record *record, uint3
     return count - 1;
 }
 
-/* Records of one key stay together, unless the program wants them elsewhere. */
+/* Records with the same key go to one partition, unless another partitioner is selected. */
 TEST(producer, chooses_partitions_as_it_is_told)
 {
     struct site place;
@@ -709,8 +708,8 @@ TEST(producer, chooses_partitions_as_it_is_told)
     place_close(&place);
 }
 
-/* A receipt claims no more than its producer has waited for; the records are read at each level,
- * from their time on. */
+/* A receipt reports only the replicas that its acks setting waited for. The records can then be
+ * read by timestamp at every read level. */
 TEST(producer, waits_for_what_its_acks_say)
 {
     struct site place;

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Each key of the configuration changes what real nodes do.
+"""Tests that every configuration key changes the behavior of real nodes.
 
-A key has a value and a probe. The probe does something with nodes and returns a question: that must come true where
-the key has the value, and must not, in as much time, where it has not.
+Each key has a test value and a probe. The probe sets up the cluster and returns a predicate. The predicate must
+become true with the value set, and must stay false for the same length of time without it.
 """
 import concurrent.futures
 import contextlib
@@ -29,7 +29,7 @@ PROBES = {}
 
 
 def key(name, value, nodes=1, beside=None):
-    """Note a probe for the key @name; both sides have so many @nodes, and the settings @beside."""
+    """Register a probe for key @name. Both runs use @nodes nodes and the extra settings @beside."""
     def note(probe):
         PROBES[name] = (value, nodes, beside or {}, probe)
         return probe
@@ -44,12 +44,12 @@ def typed(cluster, *words, lines=""):
 
 
 def append(cluster, kib=1, times=1):
-    """Append records of one key; return the last receipt."""
+    """Append records with the same key and return the last receipt."""
     return [typed(cluster, "produce", "--key=k", "t", lines=("x" * KIB + "\n") * kib) for _ in range(times)][-1]
 
 
 def begin(cluster, kib=1, times=1):
-    """Start the nodes with a topic "t" that has something; return the first of them."""
+    """Start the cluster, create topic "t", append to it, and return node 1."""
     cluster.start()
     typed(cluster, "topic", "create", "t")
     append(cluster, kib, times)
@@ -148,7 +148,7 @@ for refused, to in (("storage.segment_config.use_mmap", True), ("storage.segment
 
 @key("storage.wal.files_max", 64)
 def has_more_files(cluster):
-    """More than BASE allows, and the two in reserve. It appends again and again: a checkpoint may free files before the next is made."""
+    """Expect more files than BASE allows plus two preallocated. Keep appending, since checkpoints free files."""
     node = begin(cluster)
     most = BASE["storage.wal.files_max"] + 2
     return lambda: append(cluster, 8 * KIB) and any(len(list(shard.glob("*.wal"))) > most for shard in node.data.glob("wal/*"))
@@ -190,7 +190,7 @@ def believes_a_year(cluster):
 def mends_unread(cluster):
     folder = begin(cluster, 10, 5).data / "t-0"
     harness.wait_for("segments", lambda: len(list(folder.glob("*.log"))) >= 4)
-    cluster.stop(1)  # Only what is synced is looked over.
+    cluster.stop(1)  # The scrubber checks only synced data.
     cluster.launch(1)
     cluster.wait_ready(1)
     harness.wait_for("it has read its log", lambda: cluster.type("cluster", "check").returncode == 0)
@@ -256,7 +256,7 @@ def answers_from_memory(cluster):
 @key("topics.defaults.sync_interval_ms", 20, beside={"topics.defaults.sync": "batch", "topics.defaults.sync_interval_ms": 1})
 def gathers(cluster):
     def seconds(client):
-        """Return how long it takes until an append can be read."""
+        """Return the time until an appended record becomes readable."""
         begun = time.monotonic()
         receipt, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), log=log, acks=clients.ACKS_ALL, token=-1, expected_end=-1, timeout_ms=10000)
         client.ask("FETCH", log=log, offset=receipt["offset"], bytes_max=KIB, level=clients.LEVELS["leader"])
@@ -285,7 +285,7 @@ def rolls(cluster):
 
 
 def seconds_until(probe, nodes, settings, seconds_max):
-    """Return when the question of @probe came true; None if it did not in time."""
+    """Return the seconds until the predicate of @probe became true, or None on timeout."""
     with harness.Cluster(nodes, {**BASE, **settings}, with_proxy=False) as cluster:
         question, begun = probe(cluster), time.monotonic()
         while not question():
@@ -304,7 +304,7 @@ def fault_of(name):
 
 
 class Keys(unittest.TestCase):
-    """Some at a time, since most of it is waiting."""
+    """Runs several probes in parallel, since they mostly wait."""
 
     @classmethod
     def setUpClass(cls):
@@ -312,7 +312,7 @@ class Keys(unittest.TestCase):
             cls.faults = {name: pool.submit(fault_of, name) for name in PROBES}
 
     def test_all_are_there(self):
-        """keys: each has a probe"""
+        """keys: every key has a probe"""
         table = (harness.ROOT / "src" / "config" / "keys.def").read_text()
         self.assertEqual(set(re.findall(r'^CONFIG_KEY\([^"]*"([^"]*)"', table, re.M)), set(PROBES))
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What commands report for a wrong address, an unformed cluster, and a partition without a leader."""
+"""Tests command output for a wrong address, an unformed cluster, and a partition without a leader."""
 import json
 import subprocess
 import unittest

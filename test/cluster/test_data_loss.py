@@ -29,7 +29,7 @@ class Loss(unittest.TestCase):
 
     def elect_without(self, nodes):
         """Give the order until it is taken: at first the others may not be missed yet."""
-        harness.wait_for("the order is taken", lambda: "orders-0: node 1 goes on" in self.cluster.type(
+        harness.wait_for("the order is taken", lambda: "orders-0: node 1 continues" in self.cluster.type(
             "cluster", "elect", f"--without={nodes}", "--accept-loss").stdout, SECONDS_MAX)
 
     def create_hasty(self):
@@ -49,7 +49,7 @@ class Loss(unittest.TestCase):
         self.cluster.launch(*({1, 2, 3} - {gone}))
 
         harness.wait_for("why says what is waited for",
-                         lambda: "acknowledged from memory" in self.cluster.type("why", "--json", "orders").stdout, SECONDS_MAX)
+                         lambda: "acknowledging unsynced writes" in self.cluster.type("why", "--json", "orders").stdout, SECONDS_MAX)
         self.assertIn("replica_suspect", self.cluster.nodes[1].said())
         self.elect_without(gone)
         self.succeed("produce", "orders", lines="b\n")
@@ -84,21 +84,21 @@ class Loss(unittest.TestCase):
         """loss: copies that wait for a disk that was replaced say so, though its node runs"""
         self.create_hasty()
         self.empty(3)
-        self.wait_why("acknowledged from memory", "Node 3 runs without the copy", "cluster elect --without=3")
+        self.wait_why("acknowledging unsynced writes", "Node 3 is up but has lost its replica", "cluster elect --without=3")
         self.order_until_whole("3")
 
     def test_two_disks(self):
         """loss: with two disks of three gone, an order makes the whole cluster again of what the third has"""
         self.succeed("topic", "create", "orders")
         self.empty(1, 2)  # Those that are asked first know nothing.
-        self.wait_why("only node 3 is there", "Node 1 runs without the copy", "cluster elect")
+        self.wait_why("only node 3 is available", "Node 1 is up but has lost its replica", "cluster elect")
         refused = self.cluster.type("cluster", "elect", "--without=2,3", "--accept-loss")
         self.assertEqual(refused.returncode, 1)
-        self.assertIn("node 3 is not gone", refused.stderr)
+        self.assertIn("node 3 is not lost", refused.stderr)
 
         said = self.succeed("cluster", "elect", "--without=1,2", "--accept-loss")
 
-        self.assertIn("__meta-0: node 3 goes on", said)
+        self.assertIn("__meta-0: node 3 continues", said)
         self.order_until_whole("1,2")
         self.cluster.kill(3)
         self.succeed("topic", "create", "more")

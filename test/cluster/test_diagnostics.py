@@ -113,7 +113,7 @@ class Care(unittest.TestCase):
         shell.type("one\n")
         shell.wait_for("record", lambda: self.records() == 1)
         shell.type("tw\x03")
-        shell.wait_for("receipt", lambda: re.search(r": 1 record, offset.*behind line 1 of", shell.output, re.S))
+        shell.wait_for("receipt", lambda: re.search(r": 1 record, offset.*after line 1 of", shell.output, re.S))
         self.assertEqual(self.records(), 1)
 
     def records(self):
@@ -130,17 +130,17 @@ class Care(unittest.TestCase):
         kinds, text = self.findings("orders")
         self.assertIn("node_silent", kinds)
         self.assertIn("Node 1 (", text)
-        self.assertIn("its process does not run", text)
+        self.assertIn("its process is not running", text)
         self.run_one("cluster", "check", "1")
         self.assertFalse(self.run_one("cluster", "check", "2", status=WRONG)["nodes"][0]["is_safe"])
 
         self.cluster.pause(2)
         harness.wait_for("a partition without a leader", lambda: "no_leader" in self.findings("orders-0")[0])
         kinds, text = self.findings()
-        self.assertIn("only node 3 is there", text)
+        self.assertIn("only node 3 is available", text)
         self.assertIn("Bring one of nodes 1 and 2 back", text)
         moves = self.run_one("cluster", "transfer", "--to=3", "orders-0", status=1)["moves"]
-        self.assertEqual(moves[0]["error"], "nobody leads it; see `pyralog why orders-0`")
+        self.assertEqual(moves[0]["error"], "the partition has no leader; see `pyralog why orders-0`")
 
         process = subprocess.run([harness.program(), "consume", "--timeout=3s", f"--server={self.cluster.nodes[3].client}",
                                   "orders"], capture_output=True, text=True, check=False, timeout=SECONDS_MAX)
@@ -157,7 +157,7 @@ class Care(unittest.TestCase):
         preload.give(self.cluster.nodes[3], preload.CLOCK)
         self.cluster.launch(3)
         self.cluster.wait_ready(3)
-        self.assertIn("The clock of node 3 is 365 days ahead of those of the others.", self.findings()[1])
+        self.assertIn("The clock of node 3 is 365 days ahead of the other nodes.", self.findings()[1])
         self.run_one("cluster", "transfer", "--to=3", "orders-0")
         subprocess.run([harness.program(), "produce", "-p0", self.server, "orders"], input="x\n", text=True, check=True,
                        capture_output=True, timeout=SECONDS_MAX)
@@ -168,7 +168,7 @@ class Care(unittest.TestCase):
         self.wait_well()
         self.cluster.network.between([1], [2], "cut")
         harness.wait_for("nodes that do not hear each other", lambda: "node_unheard" in self.findings()[0])
-        self.assertEqual(self.findings()[1].count("Nodes 1 and 2 do not hear each other"), 1)
+        self.assertEqual(self.findings()[1].count("Nodes 1 and 2 cannot reach each other"), 1)
         self.cluster.network.heal()
         self.wait_well()
 
@@ -188,7 +188,7 @@ class Care(unittest.TestCase):
         kinds, text = self.findings("late")
 
         self.assertEqual(kinds, {"copy_missing"})
-        self.assertIn("Node 3 has no copy of late-0, and should have.", text)
+        self.assertIn("Node 3 is missing its replica of late-0.", text)
         shown = subprocess.run([harness.program(), "cluster", "status", self.server], capture_output=True, text=True,
                                check=False, timeout=SECONDS_MAX).stdout
         self.assertIn("  node 2: 1 file in quarantine/\n  node 2: 1 file in orders-1/quarantine/\n", shown)
@@ -209,8 +209,8 @@ class Care(unittest.TestCase):
         for words in (["cluster", "status"], ["why", "lone"]):
             shown = subprocess.run([harness.program(), *words, self.server], capture_output=True, text=True, check=False,
                                    timeout=SECONDS_MAX).stdout
-            self.assertRegex(shown, rf"on their way to other nodes:\n  lone-0: from node {home} to node \d, "
-                                    "which has nothing of it yet\n")
+            self.assertRegex(shown, rf"reassignments in progress:\n  lone-0: from node {home} to node \d, "
+                                    "which has no data yet\n")
 
     def test_json(self):
         """care: several may change a topic at once; every field that programs get is on the page for them"""
@@ -240,7 +240,7 @@ class Care(unittest.TestCase):
             self.assertLessEqual(max(len(line) for line in screen.lines()), 80)
 
             screen.resize(7, 40)
-            screen.wait_for("small frame", lambda: "\x1b[7;1Hq ends" in screen.output)
+            screen.wait_for("small frame", lambda: "\x1b[7;1Hpress q to quit" in screen.output)
             self.assertEqual(len(screen.lines()), 6)
             self.assertEqual(max(len(line) for line in screen.lines()), 40)
 

@@ -62,7 +62,7 @@ class Results(Load):
         kept = json.loads((self.folder / "all.json").read_text())
         self.assertEqual((kept["program"], kept["format"], kept["interrupted"]), ("pyralog-load", 1, False))
         self.assertEqual(kept["options"]["mode"], "mixed")
-        self.assertEqual(kept["answered"], "when it is on stable storage")
+        self.assertEqual(kept["acknowledged"], "when it is on stable storage")
         self.assertTrue(kept["verify"]["passed"])
         for role in ("append", "read"):
             tally = kept[role]
@@ -107,8 +107,8 @@ class Results(Load):
         (self.folder / "other.json").write_text("{}")
         begin = ["--embedded=store", "--duration=1h"]
         self.end(self.start(*begin, "--report=none/x.json"), 1, "pyralog-load: --report: create 'none/x.json': No such .*")
-        self.end(self.start(*begin, "--report=x.txt"), 2, "pyralog-load: --report: 'x.txt' ends in none of .*")
-        self.end(self.start(*begin, "--baseline=other.json"), 2, "pyralog-load: --baseline: 'other.json' is no result .*")
+        self.end(self.start(*begin, "--report=x.txt"), 2, "pyralog-load: --report: 'x.txt' must end in .*")
+        self.end(self.start(*begin, "--baseline=other.json"), 2, "pyralog-load: --baseline: 'other.json' is not a pyralog-load result .*")
         self.end(self.start("--compare", "other.json"), 2, "pyralog-load: --compare takes two results: .*")
         self.end(self.start(*begin, "--fail-over=10%"), 2, "pyralog-load: --fail-over needs .*")
         self.assertFalse((self.folder / "store").exists())
@@ -164,9 +164,9 @@ class Trouble(Load):
         begin = time.monotonic()
         process.send_signal(signal.SIGINT)
         output = self.end(process, 1)
-        self.assertIn("interrupted; 32 appends had no answer yet; nothing was verified", output)
+        self.assertIn("interrupted; 32 appends were not acknowledged; nothing was verified", output)
         self.assertIn("  throughput ", output)
         self.assertLess(time.monotonic() - begin, 60)  # It does not wait for --timeout.
 
         self.end(self.start(self.address, "--timeout=500ms"), 1,
-                 "pyralog-load: .*no leader answered for 500 ms: pyralog cluster status and the logs of the nodes say why")
+                 "pyralog-load: .*no leader responded within 500 ms; check pyralog cluster status and the nodes' logs")

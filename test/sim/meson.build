@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The simulator's implementation of the seam, for every test that wants a virtual disk and clock.
+# The simulated I/O backend, for tests that need a virtual disk and clock.
 sim_lib = static_library('sim',
   'io/file_content.c',
   'io/crash.c',

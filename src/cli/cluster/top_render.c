@@ -177,7 +177,7 @@ static void put_nodes(const struct top *top, struct sheet *sheet)
             continue;
         }
         put_line(sheet, "%4" PRId32 " %-5s %5" PRIu32 " %10s %9s %9s %8s %8s %9s %4" PRIu64 "%%",
-                 node->row->node.value, node->is_stopping ? "drain" : "up", node->leads,
+                 node->row->node.value, node->is_stopping ? "stop" : "up", node->leads,
                  show_count(pace.records).text, show_bytes(pace.bytes_in).text,
                  show_bytes(pace.bytes_out).text, show_time_taken(pace.append_ns).text,
                  show_time_taken(pace.append_most_ns).text,

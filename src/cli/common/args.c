@@ -57,7 +57,7 @@ const char *args_nearest(const char *word, const char *const *names, size_t name
         return NULL;
     }
     const char *best = NULL;
-    /* Allow edits in a third of the letters, but at most three. */
+    /* Allow edits in a third of the characters, but at most three. */
     size_t steps_max = (word_count + 2) / 3;
     size_t best_distance = (steps_max > 3 ? 3 : steps_max) + 1;
     for (size_t index = 0; index < name_count; index++) {
@@ -123,11 +123,11 @@ size_t args_unescape(const char *text, uint8_t *ret_byte)
         *ret_byte = (uint8_t)strtoul((const char[]){text[2], text[3], '\0'}, NULL, 16);
         return 4;
     }
-    const char *letter = strchr(letters, text[1]);
-    if (!letter) {
+    const char *match = strchr(letters, text[1]);
+    if (!match) {
         return 0;
     }
-    *ret_byte = bytes[letter - letters];
+    *ret_byte = bytes[match - letters];
     return 2;
 }
 

@@ -1,10 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * client/admin/groups - lists of groups, and their end.
- *
- * The answers that a list consists of are kept until all are there; then names and rows are copied
- * into one piece of memory.
- */
 #include "client/admin/groups.h"
 
 #include <inttypes.h>
@@ -17,7 +11,7 @@
 #include "client/consumer/protocol.h"
 #include "client/result_arena.h"
 
-/* Return what @answer, if one came, says of its group. */
+/* Return the group status code in @answer, or DONE if it has none. */
 static enum wire_verdict verdict_of(const struct wire_message *answer)
 {
     uint8_t verdict = WIRE_VERDICT_DONE;
@@ -30,8 +24,8 @@ static enum wire_verdict verdict_of(const struct wire_message *answer)
     return (enum wire_verdict)verdict;
 }
 
-/* Find who keeps the group @name. Gives: client_topic_close for ret_home->topic.
- * PYR_ERR_NOT_FOUND: the cluster has no groups yet. */
+/* Find the coordinator of group @name. The caller must close ret_home->topic. PYR_ERR_NOT_FOUND:
+ * the cluster has no groups yet. */
 static enum pyr_err group_home_find(struct client *client,
                                     const char *name,
                                     struct client_group_home *ret_home,
@@ -43,11 +37,10 @@ static enum pyr_err group_home_find(struct client *client,
 }
 
 /*
- * Ask who keeps the group @name, at @home, for @message. Release @ret_call afterwards, whatever is
- * returned.
+ * Send @message to the coordinator of group @name. The caller must release @ret_call, even after an
+ * error.
  *
- * PYR_ERR_NOT_FOUND: there is no such group. PYR_ERR_CONDITION: it has members. Else as a call that
- * ends.
+ * PYR_ERR_NOT_FOUND: the group does not exist. PYR_ERR_CONDITION: the group has members.
  */
 static enum pyr_err group_home_ask(struct client *client,
                                    const struct client_group_home *home,
@@ -73,13 +66,13 @@ static enum pyr_err group_home_ask(struct client *client,
 
 /* -- List -- */
 
-/* An answer of a coordinator. */
+/* One page of a coordinator's group list. */
 struct page {
     struct client_call call;
     struct page *next;
 };
 
-/* Ask for the groups of @partition behind @after, and put the answer before *@pages. */
+/* Fetch the groups of @partition that sort after @after, and prepend the page to *@pages. */
 static enum pyr_err page_ask(struct client *client,
                              struct client_partition *partition,
                              struct bytes after,
@@ -88,7 +81,7 @@ static enum pyr_err page_ask(struct client *client,
 {
     struct page *page = calloc(1, sizeof *page);
     if (!page) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a list of groups");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group list");
     }
     ASSERT(partition);
     struct wire_message message = {
@@ -101,7 +94,6 @@ static enum pyr_err page_ask(struct client *client,
     return client_ask(client, &page->call, &message, NULL, reterr);
 }
 
-/* Ask for all groups of @partition. */
 static enum pyr_err partition_ask(struct client *client,
                                   struct client_partition *partition,
                                   struct page **pages,
@@ -132,7 +124,7 @@ static int entries_compare(const void *left, const void *right)
     return strcmp(one->name, other->name);
 }
 
-/* Return what @pages say as one piece; NULL: there is no memory. */
+/* Copy @pages into one sorted result. Return NULL if out of memory. */
 static struct pyr_groups *groups_of(const struct page *pages)
 {
     size_t bytes = sizeof(struct pyr_groups);
@@ -178,10 +170,11 @@ enum pyr_err client_groups_read(struct client *client,
     for (uint32_t number = 0; number < count && err == PYR_OK; number++) {
         err = partition_ask(client, client_topic_partition(client, topic, number), &pages, reterr);
     }
-    bool is_first = err == PYR_ERR_NOT_FOUND && !topic; /* Nobody had a group yet. */
+    bool is_first = err == PYR_ERR_NOT_FOUND && !topic; /* No group was ever created. */
     if (err == PYR_OK || is_first) {
         struct pyr_groups *groups = groups_of(pages);
-        err = groups ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for so many groups");
+        err = groups ? PYR_OK
+                     : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group list");
         if (groups) {
             *ret_groups = groups;
         }
@@ -223,7 +216,7 @@ enum pyr_err client_group_reset(struct client *client,
     struct wire_group_offset *rows = calloc(places->count, sizeof *rows);
     ASSERT(places->count > 0);
     if (!rows) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for so many partitions");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
     }
     for (uint32_t index = 0; index < places->count; index++) {
         uint32_t number = places->first + index;
@@ -248,7 +241,7 @@ enum pyr_err client_group_reset(struct client *client,
     return err;
 }
 
-/* Have @group go on at @place in @partition of @topic, or in all. */
+/* Reset @group to @place in @partition of @topic, or in all its partitions. */
 static enum pyr_err topic_reset(struct client *client,
                                 const char *group,
                                 struct client_topic *topic,
@@ -262,12 +255,12 @@ static enum pyr_err topic_reset(struct client *client,
                                          .first = is_all ? 0 : (uint32_t)partition,
                                          .count = is_all ? count : 1};
     if (places.first >= count) {
-        return err_set(reterr, PYR_ERR_INVALID, "topic '%s' has the partitions 0 to %" PRIu32,
+        return err_set(reterr, PYR_ERR_INVALID, "topic '%s' has partitions 0 to %" PRIu32,
                        client_topic_name(topic), count - 1);
     }
     int64_t *offsets = calloc(places.count, sizeof *offsets);
     if (!offsets) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for so many partitions");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
     }
     ASSERT(places.count > 0);
     enum pyr_err err = PYR_OK;
@@ -286,7 +279,6 @@ static enum pyr_err topic_reset(struct client *client,
     return err;
 }
 
-/* Do as pyr_group_reset, to @place. */
 static enum pyr_err group_reset(struct pyr_client *client,
                                 const char *group,
                                 const char *name,
@@ -317,7 +309,7 @@ enum pyr_err pyr_group_reset(struct pyr_client *client,
 
     return offset >= PYR_READ_FIRST
                ? group_reset(client, group, topic, partition, &place, reterr)
-               : err_set(reterr, PYR_ERR_INVALID, "there is no offset %" PRId64, offset);
+               : err_set(reterr, PYR_ERR_INVALID, "invalid offset %" PRId64, offset);
 }
 
 enum pyr_err pyr_group_reset_time(struct pyr_client *client,
@@ -366,14 +358,10 @@ enum pyr_err pyr_group_delete(struct pyr_client *client,
 /* -- Describing one group -- */
 
 /*
- *      coordinator    members, what each was given     by the names of topics
- *      coordinator    what the group has committed     by the ids of topics
- *      controller     names and ids                              |
- *                                                                v
- *                     rows, sorted, those of one partition made one --> their leaders: the ends
- *
- * What only one of the first two knows has a row, too: a partition that nobody reads any more, and
- * one of which nothing was committed yet. Topics that were deleted have none.
+ * A description joins three responses: the members' assignments (by topic name), the committed
+ * offsets (by topic ID), and the metadata that maps names to IDs. Each partition that is assigned
+ * or has a committed offset gets one row, unless its topic was deleted. The partition leaders then
+ * supply the end offsets.
  */
 
 /* A partition of the group. */
@@ -381,10 +369,10 @@ struct row {
     const struct wire_topic *topic;
     uint32_t number;
     int64_t offset;                         /* -1: not committed. */
-    const struct wire_group_member *member; /* NULL: nobody reads it. */
+    const struct wire_group_member *member; /* NULL: unassigned. */
 };
 
-/* What the answers say. */
+/* The three responses, and the rows built from them. */
 struct findings {
     const struct wire_group_describe_answer *group;
     const struct wire_offsets_answer *offsets;
@@ -395,15 +383,14 @@ struct findings {
 
 /* -- Rows -- */
 
-/* Return whether what members were given can be read: other kinds of groups share out what they
- * like. */
+/* Return whether the group uses the consumer protocol. Other assignments are opaque. */
 static bool are_consumers(const struct wire_group_describe_answer *group)
 {
     ASSERT(group->error == PYR_OK);
     return bytes_equal(group->type, bytes_of_text("consumer"));
 }
 
-/* Return how many rows @findings may need. */
+/* Return an upper bound on the number of rows. */
 static size_t rows_max(const struct findings *findings)
 {
     const struct wire_group_describe_answer *group = findings->group;
@@ -430,8 +417,7 @@ static void row_add(struct findings *findings, const struct wire_topic *topic, s
     }
 }
 
-/* Return the topic of @cluster whose id is @id, or NULL. It may be @last: rows of one topic stand
- * together. */
+/* Return the topic with @id, or NULL. Try @last first, because rows are grouped by topic. */
 static const struct wire_topic *topic_by_id(const struct wire_metadata_answer *cluster,
                                             const struct wire_uuid *id,
                                             const struct wire_topic *last)
@@ -449,7 +435,7 @@ static const struct wire_topic *topic_by_id(const struct wire_metadata_answer *c
     return NULL;
 }
 
-/* Return the one called @name, likewise. */
+/* Return the topic called @name, or NULL. Try @last first. */
 static const struct wire_topic *topic_by_name(const struct wire_metadata_answer *cluster,
                                               struct bytes name,
                                               const struct wire_topic *last)
@@ -467,7 +453,6 @@ static const struct wire_topic *topic_by_name(const struct wire_metadata_answer 
     return NULL;
 }
 
-/* Add what was committed. */
 static void committed_add(struct findings *findings)
 {
     const struct wire_topic *topic = NULL;
@@ -479,7 +464,6 @@ static void committed_add(struct findings *findings)
     }
 }
 
-/* Add what @member was given. */
 static void given_add(struct findings *findings, const struct wire_group_member *member)
 {
     const struct wire_topic *topic = NULL;
@@ -494,7 +478,7 @@ static void given_add(struct findings *findings, const struct wire_group_member 
     }
 }
 
-/* By topics' names, then by numbers. */
+/* Order by topic name, then partition number. */
 static int rows_compare(const void *left, const void *right)
 {
     const struct row *one = left;
@@ -510,7 +494,7 @@ static int rows_compare(const void *left, const void *right)
     return order != 0 ? order : (one->number > other->number) - (one->number < other->number);
 }
 
-/* Make one row of all that are about the same partition. */
+/* Sort the rows and merge those of the same partition. */
 static void rows_merge(struct findings *findings)
 {
     uint32_t count = 0;
@@ -529,9 +513,8 @@ static void rows_merge(struct findings *findings)
     findings->row_count = count;
 }
 
-/* -- The answer -- */
+/* -- The result -- */
 
-/* Return how many bytes the answer takes. */
 static size_t group_bytes(const struct findings *findings)
 {
     const struct wire_group_describe_answer *group = findings->group;
@@ -552,7 +535,7 @@ static size_t group_bytes(const struct findings *findings)
     return bytes;
 }
 
-/* Return @findings as one piece, without the partitions' ends; NULL: there is no memory. */
+/* Build the result in one allocation, without end offsets. Return NULL if out of memory. */
 static struct pyr_group *group_of(const struct findings *findings)
 {
     const struct wire_group_describe_answer *answer = findings->group;
@@ -595,9 +578,9 @@ static struct pyr_group *group_of(const struct findings *findings)
     return group;
 }
 
-/* -- Where partitions end -- */
+/* -- End offsets -- */
 
-/* What finding that takes, for each partition; topics are fewer. */
+/* Scratch arrays for the end offset lookup, each with one entry per partition. */
 struct ends {
     const char **names;
     struct client_topic **topics;
@@ -606,8 +589,8 @@ struct ends {
     uint32_t topic_count;
 };
 
-/* Open the topics of @group, and find its @count partitions in them. False: that cannot be, such as
- * when one was deleted since. */
+/* Open the topics of @rows and look up their partitions. Return false on failure, for example if a
+ * topic was deleted. */
 static bool ends_open(struct client *client,
                       const struct pyr_group_partition *rows,
                       uint32_t count,
@@ -650,7 +633,7 @@ static void ends_close(struct client *client, struct ends *ends)
     free(ends->offsets);
 }
 
-/* Note in @row that its partition ends at @end; -1: it is not known. */
+/* Set the end offset and lag of @row. An @end of -1 means unknown. */
 static void end_note(struct pyr_group_partition *row, int64_t end)
 {
     ASSERT(row->lag == -1);
@@ -660,7 +643,7 @@ static void end_note(struct pyr_group_partition *row, int64_t end)
     }
 }
 
-/* Find out where the @count partitions @rows end, and how much is left of them. */
+/* Fill in the end offset and lag of the @count @rows. */
 static enum pyr_err ends_fill(struct client *client,
                               struct pyr_group_partition *rows,
                               uint32_t count,
@@ -673,7 +656,7 @@ static enum pyr_err ends_fill(struct client *client,
     enum pyr_err err = PYR_OK;
     ASSERT(rows || count == 0);
     if (!ends.names || !ends.topics || !ends.partitions || !ends.offsets) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to look for ends");
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the end offset lookup");
     } else if (count > 0 && ends_open(client, rows, count, &ends)) {
         err = client_find_ends(client, ends.partitions, count, CLIENT_LOOK_MS_MAX, ends.offsets,
                                reterr);
@@ -685,9 +668,9 @@ static enum pyr_err ends_fill(struct client *client,
     return err;
 }
 
-/* -- Asking -- */
+/* -- Requests -- */
 
-/* Ask the controller, or if there is none any node, for all topics. */
+/* Fetch the metadata of all topics from the controller, falling back to any node. */
 static enum pyr_err topics_ask(struct client *client,
                                struct client_call *ret_call,
                                struct pyr_error *reterr)
@@ -706,7 +689,6 @@ static enum pyr_err topics_ask(struct client *client,
     return err;
 }
 
-/* Make an answer of @findings. */
 static enum pyr_err findings_tell(struct client *client,
                                   struct findings *findings,
                                   struct pyr_group **ret_group,
@@ -725,7 +707,7 @@ static enum pyr_err findings_tell(struct client *client,
         free(findings->rows);
     }
     if (!group) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for what a group reads");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group description");
     }
     ASSERT(group->partition_count == findings->row_count);
     enum pyr_err err =

@@ -1,14 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/admin/list_offsets - where a log begins and ends, where a time is in it, and a later begin.
+ * Looks up a log's start offset, end offset or the offset for a timestamp, and deletes records
+ * below an offset.
  *
- * The commit end is said by the partition's leader, having made sure that it leads, in the refusal
- * of an offset that no log has: FIND_OFFSET is answered by whoever has a replica.
+ * Any replica can serve FIND_OFFSET, so its high watermark may be stale. To get the current one,
+ * the client fetches from INT64_MAX at leader consistency and reads the high watermark from the
+ * out-of-range error.
  */
 #include "client/consumer/fetcher.h"
 #include "client/internal.h"
 
-/* Questions under way at a time, of those that look for many places: fewer than a client takes. */
+/* Maximum concurrent lookups; below the client's limit on calls. */
 enum { ASKED_MAX = 256 };
 
 struct wire_message place_question(struct client *client,
@@ -50,7 +52,8 @@ enum pyr_err place_take(const struct client_call *call,
         return err;
     }
     if (offset < 0) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "an answer without the offset that was asked for");
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "the response does not contain the requested offset");
     }
     *ret_offset = offset;
     return PYR_OK;
@@ -73,7 +76,7 @@ enum pyr_err client_find(struct client *client,
     return err;
 }
 
-/* Find where the @count @partitions end, by @deadline_ns, each with one of @questions. */
+/* Look up the end offsets of @partitions concurrently, using @questions as scratch space. */
 static void ends_ask(struct client *client,
                      struct client_partition *const *partitions,
                      uint32_t count,
@@ -114,7 +117,7 @@ enum pyr_err client_find_ends(struct client *client,
     struct client_question *questions =
         io_alloc(client->io, (room + 1) * sizeof *questions, _Alignof(struct client_question));
     if (!questions) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for questions");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for offset requests");
     }
     for (uint32_t first = 0; first < count; first += room) {
         uint32_t asked = count - first < room ? count - first : room;

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/admin/replicas - the controller says who holds a partition and who is to, and each of them how far
- * it is.
+ * The controller supplies a partition's replica set, and each replica reports its own status.
  *
- * That is in the refusal of an offset that no log has: where the copy ends, and whom it follows.
- * Whom most of them follow leads.
+ * A replica is probed with a fetch from INT64_MAX: the out-of-range error contains its log end
+ * offset and the leader that it follows. The leader is the self-declared leader with the most
+ * followers.
  */
 #include "client/admin/replicas.h"
 
@@ -17,14 +17,14 @@
 #include "client/result_arena.h"
 #include "io/io.h"
 
-/* What is known of a partition. */
+/* The probes of one partition's replicas. */
 struct findings {
     const struct wire_partition *row;
-    uint32_t count; /* Of copies: those that stay, then those that leave. */
+    uint32_t count; /* Replica count. Leaving replicas come last. */
     struct client_question questions[2 * WIRE_REPLICAS_MAX];
 };
 
-/* Find partition @number of the topic that @answer is about. */
+/* Find partition @number in the single-topic metadata response @answer. */
 static enum pyr_err row_find(const struct wire_message *answer,
                              uint32_t number,
                              const struct wire_partition **ret_row,
@@ -34,7 +34,7 @@ static enum pyr_err row_find(const struct wire_message *answer,
     ASSERT(answer->as.metadata_answer.topic_count == 1);
 
     if (number >= topic->partition_count) {
-        return err_set(reterr, PYR_ERR_INVALID, "topic '%.*s' has the partitions 0 to %" PRIu32,
+        return err_set(reterr, PYR_ERR_INVALID, "topic '%.*s' has partitions 0 to %" PRIu32,
                        (int)topic->name.count, (const char *)topic->name.data,
                        topic->partition_count - 1);
     }
@@ -44,7 +44,6 @@ static enum pyr_err row_find(const struct wire_message *answer,
 
 /* -- Reading -- */
 
-/* Ask the copies of @findings how far they are. */
 static void copies_ask(struct client *client, struct findings *findings, uint32_t shard)
 {
     const struct wire_partition *row = findings->row;
@@ -67,7 +66,7 @@ static void copies_ask(struct client *client, struct findings *findings, uint32_
     client_ask_all(client, findings->questions, findings->count);
 }
 
-/* Return what the copy number @index says of itself, or NULL. */
+/* Return the status reported by replica @index, or NULL. */
 static const struct wire_fetch_answer *said_by(const struct findings *findings, uint32_t index)
 {
     const struct client_call *call = &findings->questions[index].call;
@@ -78,7 +77,7 @@ static const struct wire_fetch_answer *said_by(const struct findings *findings, 
                : NULL;
 }
 
-/* Return the number of the copy that leads; findings->count: none, or it is silent. */
+/* Return the index of the leader, or findings->count if no leader responded. */
 static uint32_t leader_find(const struct findings *findings)
 {
     uint32_t leader = findings->count;
@@ -101,7 +100,7 @@ static uint32_t leader_find(const struct findings *findings)
     return leader;
 }
 
-/* Return what @findings say as one piece; NULL: there is no memory. */
+/* Build the result in one allocation. Return NULL if out of memory. */
 static struct pyr_copies *copies_of(const struct findings *findings)
 {
     size_t bytes = sizeof(struct pyr_copies) + (findings->count * sizeof(struct pyr_copy));
@@ -118,7 +117,7 @@ static struct pyr_copies *copies_of(const struct findings *findings)
     for (uint32_t index = 0; index < findings->count; index++) {
         const struct client_call *call = &findings->questions[index].call;
         const struct wire_fetch_answer *said = said_by(findings, index);
-        bool has_none = call->error.code == PYR_ERR_NOT_FOUND; /* It is in the making. */
+        bool has_none = call->error.code == PYR_ERR_NOT_FOUND; /* Still being created. */
         rows[index] = (struct pyr_copy){.node = call->node.value,
                                         .is_leaving = index >= findings->row->replica_count,
                                         .offset_end = said       ? said->offset_end
@@ -140,7 +139,6 @@ static struct pyr_copies *copies_of(const struct findings *findings)
     return copies;
 }
 
-/* Ask about the partition @row, whose @shard it is. */
 static enum pyr_err copies_read(struct client *client,
                                 const struct wire_partition *row,
                                 uint32_t shard,
@@ -161,14 +159,14 @@ static enum pyr_err copies_read(struct client *client,
         free(findings);
     }
     if (!copies) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to look at a partition");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the replica status");
     }
     *ret_copies = copies;
     return PYR_OK;
 }
 
-/* Ask the controller for @partition of @topic. Release @ret_call afterwards if all is well; what
- * *@ret_row points to lives until then. */
+/* Fetch the metadata of @partition of @topic. On success the caller must release @ret_call, which
+ * *@ret_row points into. */
 static enum pyr_err row_ask(struct pyr_client *client,
                             const char *topic,
                             uint32_t partition,
@@ -218,7 +216,7 @@ void pyr_copies_free(struct pyr_copies *copies)
     free(copies);
 }
 
-/* -- Moving -- */
+/* -- Reassignment -- */
 
 enum pyr_err client_copies_move(struct client *client,
                                 const struct wire_partition *row,
@@ -253,7 +251,8 @@ enum pyr_err pyr_copies_move(struct pyr_client *client,
     ASSERT(nodes || node_count == 0);
 
     if (node_count > sizeof rows / sizeof *rows) {
-        return err_set(reterr, PYR_ERR_INVALID, "%zu nodes for one partition", node_count);
+        return err_set(reterr, PYR_ERR_INVALID, "too many replicas for one partition: %zu",
+                       node_count);
     }
     for (size_t index = 0; index < node_count; index++) {
         rows[index].node.value = nodes[index];
@@ -267,7 +266,7 @@ enum pyr_err pyr_copies_move(struct pyr_client *client,
     return err;
 }
 
-/* -- Leading -- */
+/* -- Leadership transfer -- */
 
 enum pyr_err client_leader_ask(struct client *client,
                                struct log_id log,
@@ -287,7 +286,7 @@ enum pyr_err client_leader_ask(struct client *client,
     return err;
 }
 
-/* Return who of @copies is to lead: @node, or if it is 0 who lacks the least. NULL: nobody can. */
+/* Return the replica on @node, or the follower with the least lag if @node is 0, or NULL. */
 static const struct pyr_copy *successor_of(const struct pyr_copies *copies, int32_t node)
 {
     const struct pyr_copy *best = NULL;
@@ -303,8 +302,8 @@ static const struct pyr_copy *successor_of(const struct pyr_copies *copies, int3
     return best;
 }
 
-/* Let *@node lead @row, as far as one look and one question go; *@ret_asked_ns is when that was
- * asked last. PYR_ERR_BUSY: it does not lead yet. */
+/* Check who leads, and request a transfer to *@node if one is due. *@ret_asked_ns is the time of
+ * the last request. PYR_ERR_BUSY: *@node is not the leader yet. */
 static enum pyr_err lead_step(struct client *client,
                               const struct wire_partition *row,
                               uint32_t shard,
@@ -321,13 +320,13 @@ static enum pyr_err lead_step(struct client *client,
     const struct pyr_copy *next = successor_of(copies, *node);
     bool is_due = *ret_asked_ns == 0 || now_ns >= *ret_asked_ns + CLIENT_LEAD_AGAIN_NS;
     if (!next) {
-        err = *node > 0 ? err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 " has no copy", *node)
-                        : err_set(reterr, PYR_ERR_CONDITION, "no other copy answers");
+        err = *node > 0 ? err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 " has no replica", *node)
+                        : err_set(reterr, PYR_ERR_CONDITION, "no other replica is responding");
     } else if (next->offset_end < 0) {
-        err = err_set(reterr, PYR_ERR_CONDITION, "node %" PRId32 " does not answer", next->node);
+        err = err_set(reterr, PYR_ERR_CONDITION, "node %" PRId32 " is not responding", next->node);
     } else if (next->node != copies->leader) {
         *node = next->node;
-        err = err_set(reterr, PYR_ERR_BUSY, "node %" PRId32 " does not lead yet", next->node);
+        err = err_set(reterr, PYR_ERR_BUSY, "node %" PRId32 " is not the leader yet", next->node);
         if (copies->leader > 0 && is_due) {
             struct pyr_error error;
             enum pyr_err asked =

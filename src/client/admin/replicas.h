@@ -1,28 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/admin/replicas - where the copies of a partition are, other nodes for them, and another leader.
- *
- * Part of the path:  include/pyralog/client.h, pyralog cluster -> [copies] -> client ->
- * controller, and who holds the partition
- *
- * Threads: any; all calls wait.
+ * Replica status, partition reassignment and leadership transfer. All functions are thread-safe and
+ * block.
  */
 #ifndef ADMIN_REPLICAS_H
 #define ADMIN_REPLICAS_H
 
 #include "client/client.h"
 
-/** Have the controller give the partition @row, as it was read, to the @count @nodes. As
- * pyr_copies_move. */
+/** Ask the controller to reassign the partition whose metadata is @row to the @count @nodes. Errors
+ * are those of pyr_copies_move. */
 MUST_CHECK enum pyr_err client_copies_move(struct client *client,
                                            const struct wire_partition *row,
                                            const struct wire_replica_node *nodes,
                                            uint32_t count,
                                            struct pyr_error *reterr);
 
-/** Ask @leader, who leads @log, whose shard is @shard, to let @node lead. It does when that has
- * all; if that takes too long it goes on by itself, and can be asked again. PYR_ERR_INVALID: @node
- * has no vote there. Else as a call that ends. */
+/** Ask @leader to transfer leadership of @log, with shard key @shard, to @node. The transfer
+ * happens once @node has caught up; if that takes too long, the leader abandons it and the request
+ * can be repeated. PYR_ERR_INVALID: @node is not a voter. */
 MUST_CHECK enum pyr_err client_leader_ask(struct client *client,
                                           struct log_id log,
                                           uint32_t shard,

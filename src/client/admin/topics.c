@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/admin/topics - what a cluster consists of, and changes of its topics.
+ * Cluster metadata and topic administration.
  *
- * A change has a number of its own, under which it is sent again if its answer is lost: it is
- * carried out once, and the second answer is the first one's.
+ * Each change carries a random request ID, so it can be retried after a lost response: the
+ * controller applies it once and repeats the original result.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -17,7 +17,7 @@
 
 /* -- Reading -- */
 
-/* Return how many bytes the rows and texts of @answer take. */
+/* Return the size of the pyr_cluster for @answer, including its arrays and strings. */
 static size_t cluster_bytes(const struct wire_metadata_answer *answer)
 {
     size_t bytes = sizeof(struct pyr_cluster);
@@ -57,7 +57,7 @@ static struct pyr_topic_options options_of(const struct wire_topic *topic)
                                       .version = topic->version};
 }
 
-/* Put the partitions of @topic on the shelf, with @replicas, where the next of their nodes go. */
+/* Copy the partitions of @topic into @shelf. Their node IDs go to *@replicas, which is advanced. */
 static const struct pyr_partition *partitions_take(struct shelf *shelf,
                                                    const struct wire_topic *topic,
                                                    int32_t **replicas)
@@ -80,7 +80,7 @@ static const struct pyr_partition *partitions_take(struct shelf *shelf,
     return partitions;
 }
 
-/* Return a copy of @answer for the program; NULL: there is no memory. */
+/* Convert @answer to a pyr_cluster. Return NULL if out of memory. */
 static struct pyr_cluster *cluster_of(const struct wire_metadata_answer *answer)
 {
     size_t bytes = cluster_bytes(answer);
@@ -133,7 +133,7 @@ enum pyr_err program_metadata(struct pyr_client *client,
     struct wire_topic_name name = {.name = bytes_of_text(topic ? topic : "")};
     struct wire_message message = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = &name, .topic_count = topic ? 1 : 0}};
-    /* The controller knows of a change first. */
+    /* The controller has the newest metadata. */
     *ret_call = (struct client_call){.target = CLIENT_CONTROLLER, .is_safe = true};
     enum pyr_err err = client_metadata_ask(client->client, ret_call, &message, reterr);
     if (err != PYR_OK || !topic) {
@@ -167,7 +167,7 @@ enum pyr_err pyr_cluster_read(struct pyr_client *client,
         if (cluster) {
             *ret_cluster = cluster;
         } else {
-            err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for what there is in the cluster");
+            err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the cluster metadata");
         }
     }
     client_call_release(client->client, &call);
@@ -204,7 +204,6 @@ static struct wire_settings settings_of(const struct pyr_topic_options *options)
                                   .is_compacted = options->is_compacted};
 }
 
-/* Draw the number of a change. */
 static struct wire_uuid request_draw(const struct pyr_client *client)
 {
     struct wire_uuid request;
@@ -215,7 +214,7 @@ static struct wire_uuid request_draw(const struct pyr_client *client)
     return request;
 }
 
-/* Have the controller carry out @message, a change of the topic @name. */
+/* Send the change @message for topic @name to the controller and wait. */
 static enum pyr_err change_ask(struct pyr_client *client,
                                const char *name,
                                struct wire_message *message,
@@ -232,7 +231,6 @@ static enum pyr_err change_ask(struct pyr_client *client,
     return err;
 }
 
-/* Check what each change begins with. */
 static enum pyr_err change_check(const struct pyr_client *client,
                                  const char *name,
                                  struct pyr_error *reterr)
@@ -279,7 +277,7 @@ enum pyr_err pyr_topic_alter(struct pyr_client *client,
     if (err != PYR_OK) {
         return err;
     }
-    err = program_metadata(client, name, &call, reterr); /* A change calls the topic by its id. */
+    err = program_metadata(client, name, &call, reterr); /* The request needs the topic ID. */
     if (err == PYR_OK) {
         message.as.topic_alter =
             (struct wire_topic_alter){.request = request_draw(client),
@@ -294,12 +292,11 @@ enum pyr_err pyr_topic_alter(struct pyr_client *client,
         err = change_ask(client, name, &message, reterr);
     }
     if (err == PYR_OK) {
-        client_topics_look(client->client); /* It may have more partitions. */
+        client_topics_look(client->client); /* The partition count may have grown. */
     }
     return err;
 }
 
-/* Delete a topic, or take that back. */
 static enum pyr_err topic_choose(struct pyr_client *client,
                                  const char *name,
                                  enum wire_kind kind,
@@ -345,10 +342,10 @@ enum pyr_err pyr_topic_delete_before(struct pyr_client *client,
     ASSERT(topic);
     uint32_t count = client_topic_partitions(client->client, topic);
     if (partition >= count || offset < 0) {
-        err =
-            partition >= count
-                ? err_set(reterr, PYR_ERR_INVALID, "it has the partitions 0 to %" PRIu32, count - 1)
-                : err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 " is below 0", offset);
+        err = partition >= count
+                  ? err_set(reterr, PYR_ERR_INVALID, "the topic has partitions 0 to %" PRIu32,
+                            count - 1)
+                  : err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 " is negative", offset);
     } else {
         struct client_partition *place = client_topic_partition(client->client, topic, partition);
         err = client_trim(client->client, place, offset, reterr);

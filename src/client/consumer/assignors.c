@@ -1,12 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * client/consumer/assignors - plain loops over partitions and members.
- */
 #include "client/consumer/assignors.h"
 
 #include "base/assert.h"
 
-/* Give partition @partition, of a topic that it reads, to @member. */
 static void give(struct assign *assign, uint32_t partition, uint32_t member)
 {
     ASSERT(member < assign->member_count);
@@ -18,7 +14,6 @@ static void give(struct assign *assign, uint32_t partition, uint32_t member)
     assign->members[member].load++;
 }
 
-/* Take everything from everybody. */
 static void clear(struct assign *assign)
 {
     ASSERT(assign->owners || assign->partition_count == 0);
@@ -30,7 +25,6 @@ static void clear(struct assign *assign)
     }
 }
 
-/* Return how many members read topic @topic. */
 static uint32_t readers_of(const struct assign *assign, uint32_t topic)
 {
     uint32_t readers = 0;
@@ -41,8 +35,7 @@ static uint32_t readers_of(const struct assign *assign, uint32_t topic)
     return readers;
 }
 
-/* Give each of the @readers of @topic a run of its partitions: those that are over go to the first.
- */
+/* Split @topic into ranges for its @readers. The first subscribers get the remainder. */
 static void topic_range(struct assign *assign, uint32_t topic, uint32_t readers)
 {
     uint32_t next = assign->topics[topic].first;
@@ -72,7 +65,8 @@ void assign_range(struct assign *assign)
     }
 }
 
-/* Return the first reader of @topic, which has one, from member @turn on. */
+/* Return the first subscriber of @topic at or after member @turn, wrapping around. One must
+ * exist. */
 static uint32_t reader_from(const struct assign *assign, uint32_t topic, uint32_t turn)
 {
     ASSERT(assign->member_count > 0);
@@ -98,7 +92,7 @@ void assign_round_robin(struct assign *assign)
     ASSERT(assign->member_count > 0 || turn == 0);
 }
 
-/* Return the reader of @topic that has the fewest partitions; ASSIGN_NOBODY: nobody reads it. */
+/* Return the subscriber of @topic with the fewest partitions, or ASSIGN_NOBODY. */
 static uint32_t least_of(const struct assign *assign, uint32_t topic)
 {
     uint32_t least = ASSIGN_NOBODY;
@@ -113,7 +107,8 @@ static uint32_t least_of(const struct assign *assign, uint32_t topic)
     return least;
 }
 
-/* Forget owners that do not read @topic any more, and count what the others have of it. */
+/* Drop owners that no longer subscribe to @topic, and add its partitions to the load of the
+ * others. */
 static void topic_keep(struct assign *assign, uint32_t topic)
 {
     const struct assign_topic *one = &assign->topics[topic];
@@ -128,8 +123,8 @@ static void topic_keep(struct assign *assign, uint32_t topic)
     }
 }
 
-/* Give the partitions of @topic to who has the fewest: those without an owner, or, where @is_even,
- * those of owners with two more. Return whether one moved. */
+/* Give unowned partitions of @topic to its least loaded subscriber. If @is_even, also move
+ * partitions from owners that have at least two more. Return whether any moved. */
 static bool topic_level(struct assign *assign, uint32_t topic, bool is_even)
 {
     const struct assign_topic *one = &assign->topics[topic];
@@ -163,7 +158,7 @@ void assign_sticky(struct assign *assign)
     for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
         (void)topic_level(assign, topic, false);
     }
-    /* Each move brings two members closer together, so it ends; some rounds are enough. */
+    /* Every move reduces the imbalance, so this converges; a few rounds are enough. */
     for (uint32_t round = 0; has_moved && round < assign->member_count; round++) {
         has_moved = false;
         for (uint32_t topic = 0; topic < assign->topic_count; topic++) {

@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/assignors - who of a group reads which partition: three ways to share out.
+ * Partition assignors for consumer groups.
  *
- *     topics    orders: 3 partitions    bills: 2 partitions
+ *     topics        orders: 3 partitions    bills: 2 partitions
  *     range         A 0 1, B 2              A 0, B 1
  *     round robin   A 0, B 1, A 2           B 0, A 1
- *     sticky        as it was, as far as nobody has two more than another who could have one
+ *     sticky        keeps the previous owner, unless it has at least two partitions
+ *                   more than another subscriber
  *
- * Range and round robin are those of Kafka's clients, so that members of both kinds, of which one
- * shares out, come to the same.
+ * Range and round robin match Kafka's assignors, so the result is the same whichever kind of client
+ * leads the group. The functions are pure and do not allocate.
  *
  * Invariants:
- *   ASG-1  Each partition of a topic that somebody reads has one owner, who reads that topic
- *
- * Threads: pure functions.   Memory: the caller's.
+ *   ASG-1  each partition of a subscribed topic has exactly one owner, which subscribes to that
+ *          topic
  */
 #ifndef CONSUMER_ASSIGNORS_H
 #define CONSUMER_ASSIGNORS_H
@@ -27,34 +27,36 @@
 
 struct assign_topic {
     struct bytes name;
-    uint32_t first; /* Where its partitions begin in `owners`. */
-    uint32_t count; /* Of them. */
+    uint32_t first; /* Index of its first partition in `owners`. */
+    uint32_t count; /* Number of partitions. */
 };
 
 struct assign_member {
     struct bytes id;
-    const bool *reads; /* For each topic, whether it does. */
-    uint32_t load;     /* Partitions that it has; for the functions. */
+    const bool *reads; /* Per topic: whether the member subscribes. */
+    uint32_t load;     /* Assigned partition count; set by the assignors. */
 };
 
-/* What is to be shared out. Topics and members are in the order of their names and ids. */
+/* Input and output of an assignor. Topics are sorted by name, members by ID. */
 struct assign {
     const struct assign_topic *topics;
     uint32_t topic_count;
     struct assign_member *members;
     uint32_t member_count;
     uint32_t
-        *owners; /* For each partition, a member or ASSIGN_NOBODY. Sticky: as it was, before. */
+        /* Member index or ASSIGN_NOBODY, per partition. The sticky assignor also reads it as the
+         * previous assignment. */
+        *owners;
     uint32_t partition_count;
 };
 
-/** Share @assign out, topic by topic: to each member a run of neighbours. */
+/** Assign each subscriber a contiguous range of each topic. */
 void assign_range(struct assign *assign);
 
-/** Share @assign out one by one. */
+/** Assign partitions to subscribers in round-robin order, across all topics. */
 void assign_round_robin(struct assign *assign);
 
-/** Share @assign out evenly, moving as little as that takes. */
+/** Balance the assignment while moving as few partitions as possible. */
 void assign_sticky(struct assign *assign);
 
 #endif /* CONSUMER_ASSIGNORS_H */

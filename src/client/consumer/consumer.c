@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/consumer - opening and closing a consumer, and which partitions it reads.
+ * Opens and closes a consumer, and manages its assigned partitions.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -35,12 +35,13 @@ enum pyr_err pyr_consumer_open(struct pyr_client *client,
     }
     if ((uint32_t)given->level > PYR_LEVEL_QUORUM || given->records_max == 0 ||
         given->records_max > CONSUMER_RECORDS_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "records_max is 1 to %d, and level one of three",
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "records_max must be 1 to %d, and level must be a PYR_LEVEL value",
                        CONSUMER_RECORDS_MAX);
     }
     struct pyr_consumer *consumer = calloc(1, sizeof *consumer);
     if (!consumer) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a consumer");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a consumer");
     }
     ASSERT(client->client);
     consumer->client = client;
@@ -81,9 +82,9 @@ void pyr_consumer_close(struct pyr_consumer *consumer)
     free(consumer);
 }
 
-/* -- Which partitions -- */
+/* -- Assignment -- */
 
-/* Return whether @source is @partition, or one of all, of the topic @name. */
+/* Return whether @source matches topic @name and @partition, which may be PYR_PARTITION_ALL. */
 static bool source_is(const struct source *source, const char *name, int32_t partition)
 {
     ASSERT(name);
@@ -92,7 +93,7 @@ static bool source_is(const struct source *source, const char *name, int32_t par
            strcmp(client_topic_name(source->topic), name) == 0;
 }
 
-/* Return which of a log's places @place is, which is no offset. */
+/* Return the kind of lookup needed for @place, which is not an explicit offset. */
 static enum client_place place_kind(const struct place *place)
 {
     ASSERT(place->is_time || place->offset < 0);
@@ -118,7 +119,7 @@ enum pyr_err place_offset(struct client *client,
     enum pyr_err err =
         client_find(client, partition, place_kind(place), place->timestamp_ms, ret_offset, reterr);
     return err != PYR_ERR_NOT_FOUND || !place->is_time
-               ? err /* Else all are older: what comes next is not. */
+               ? err /* If all records are older, use the log end. */
                : client_find(client, partition, CLIENT_PLACE_END, 0, ret_offset, reterr);
 }
 
@@ -165,7 +166,7 @@ enum pyr_err source_add(struct pyr_consumer *consumer,
         uint32_t room = consumer->source_room > 0 ? 2 * consumer->source_room : 4;
         struct source *sources = realloc(consumer->sources, room * sizeof *sources);
         if (!sources) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a partition");
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a partition");
         }
         consumer->sources = sources;
         consumer->source_room = room;
@@ -178,7 +179,7 @@ enum pyr_err source_add(struct pyr_consumer *consumer,
     return err;
 }
 
-/* Go on at @place with @source, which is read already. */
+/* Move the already assigned @source to @place. */
 static enum pyr_err source_move(struct pyr_consumer *consumer,
                                 struct source *source,
                                 const struct place *place,
@@ -195,7 +196,7 @@ static enum pyr_err source_move(struct pyr_consumer *consumer,
     source->offset_asked = -1;
     source->is_begun = false;
     if (!source->reader) {
-        return PYR_OK; /* The next poll begins there. */
+        return PYR_OK; /* The next poll starts there. */
     }
     enum pyr_err err = place_offset(consumer->client->client, partition, place, &offset, reterr);
     if (err == PYR_OK) {
@@ -205,7 +206,7 @@ static enum pyr_err source_move(struct pyr_consumer *consumer,
     return err;
 }
 
-/* Read partition @number of the topic @name from @place on, whether it is read already or not. */
+/* Assign partition @number of topic @name at @place, or seek if it is already assigned. */
 static enum pyr_err source_set(struct pyr_consumer *consumer,
                                const char *name,
                                uint32_t number,
@@ -237,7 +238,6 @@ static enum pyr_err source_set(struct pyr_consumer *consumer,
     return err;
 }
 
-/* Read @partition, or all, of @topic from @place on. */
 static enum pyr_err sources_assign(struct pyr_consumer *consumer,
                                    const char *topic,
                                    int32_t partition,
@@ -255,8 +255,8 @@ static enum pyr_err sources_assign(struct pyr_consumer *consumer,
     ASSERT(count > 0);
     if (partition < PYR_PARTITION_ALL || end > count) {
         err = err_set(reterr, PYR_ERR_INVALID,
-                      "topic '%s' has the partitions 0 to %" PRIu32 ", not %" PRId32, topic,
-                      count - 1, partition);
+                      "topic '%s' has partitions 0 to %" PRIu32 ", not %" PRId32, topic, count - 1,
+                      partition);
     }
     for (uint32_t number = first; number < end && err == PYR_OK; number++) {
         err = source_set(consumer, topic, number, place, reterr);
@@ -278,7 +278,7 @@ enum pyr_err pyr_consumer_assign(struct pyr_consumer *consumer,
     ASSERT(consumer->client);
 
     if (offset < PYR_READ_FIRST) {
-        return err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 ": they begin at 0", offset);
+        return err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 " is negative", offset);
     }
     return sources_assign(consumer, topic, partition, &place, reterr);
 }
@@ -323,7 +323,6 @@ void pyr_consumer_unassign(struct pyr_consumer *consumer, const char *topic, int
     }
 }
 
-/* Pause @partition, or all, of @topic, or undo that. */
 static void sources_pause(struct pyr_consumer *consumer,
                           const char *topic,
                           int32_t partition,
@@ -340,7 +339,7 @@ static void sources_pause(struct pyr_consumer *consumer,
             continue;
         }
         if (is_paused && !source->is_paused && source->is_begun) {
-            /* What was fetched ahead would keep memory from those that are read. */
+            /* Drop prefetched data to free memory for active partitions. */
             client_reader_seek(source->reader, client_reader_offset(source->reader));
         }
         source->is_paused = is_paused;

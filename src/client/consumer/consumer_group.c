@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/consumer_group - partitions that a group gives a consumer, and takes from it.
+ * Connects a consumer to its group: applies assignments and revocations, and commits offsets.
  *
- *      poll --> the group's step --> taken: what is done is kept, the readers go
- *                                    given: readers from where the group goes on
- *
- * All of it happens in the program's own thread, from within its polls. So a record counts as
- * worked off when the program polls again, or says so by a commit: whoever falls in between leaves
- * it to the next reader.
+ * On assignment, fetchers start at the committed offsets. On revocation, offsets are committed and
+ * the fetchers are closed. Both happen on the application's thread, inside a poll. A record counts
+ * as processed at the next poll or commit, so if the consumer fails before that, the next owner
+ * receives it again.
  */
 #include <inttypes.h>
 #include <stdatomic.h>
@@ -23,13 +21,13 @@
 struct membership {
     struct pyr_consumer *consumer;
     struct client_group *group;
-    struct pyr_group_options options; /* Without texts. */
-    uint32_t added;                   /* Shares that the consumer reads. */
-    bool is_given;                    /* They are new, and the program was not told yet. */
-    uint64_t commit_ns;               /* When to keep what is done. */
-    struct client_commit commit;      /* Under way in the background while `is_committing`. */
+    struct pyr_group_options options; /* Its string pointers must not be used. */
+    uint32_t added;                   /* Assigned partitions added as sources so far. */
+    bool is_given;               /* The application has not been notified of the new assignment. */
+    uint64_t commit_ns;          /* Time of the next auto-commit. */
+    struct client_commit commit; /* The background commit, while `is_committing`. */
     atomic_bool is_committing;
-    atomic_bool has_failed; /* It, or one before it: what was kept is not known. */
+    atomic_bool has_failed; /* A commit failed, so the committed offsets are unknown. */
 };
 
 void pyr_group_options_init(struct pyr_group_options *options)
@@ -42,7 +40,7 @@ void pyr_group_options_init(struct pyr_group_options *options)
 
 /* -- Commits -- */
 
-/* Have the next commit keep all that is worked off. */
+/* Mark all processed offsets for the next commit. */
 static void progress_ask(struct pyr_consumer *consumer)
 {
     ASSERT(consumer->membership);
@@ -52,8 +50,7 @@ static void progress_ask(struct pyr_consumer *consumer)
     }
 }
 
-/* Return rows for what was worked off since the last commit, *@ret_count of them; NULL: no memory.
- */
+/* Return the *@ret_count offsets that changed since the last commit, or NULL if out of memory. */
 static struct client_progress *rows_make(struct pyr_consumer *consumer, uint32_t *ret_count)
 {
     struct membership *membership = consumer->membership;
@@ -83,10 +80,10 @@ static void commit_done(struct client_commit *commit)
         atomic_store(&membership->has_failed, true);
     }
     atomic_store(&membership->is_committing, false);
-    news_come(membership->consumer); /* Which stays until this has returned. */
+    news_come(membership->consumer); /* The consumer stays valid until this returns. */
 }
 
-/* Wait for the commit in the background. It ends as every call does. */
+/* Wait for the background commit, which ends by its deadline at the latest. */
 static void commit_wait(struct membership *membership)
 {
     const struct timespec pause = {.tv_nsec = (long)NS_PER_MS};
@@ -97,8 +94,8 @@ static void commit_wait(struct membership *membership)
     }
 }
 
-/* Keep what was worked off, in the background or waiting for it: then for @timeout_ms (0: the
- * client's). */
+/* Commit the marked offsets. If @is_waited, block for up to @timeout_ms (0: the client's
+ * timeout). */
 static enum pyr_err progress_keep(struct pyr_consumer *consumer,
                                   bool is_waited,
                                   uint32_t timeout_ms,
@@ -107,14 +104,15 @@ static enum pyr_err progress_keep(struct pyr_consumer *consumer,
     struct membership *membership = consumer->membership;
     uint32_t count = 0;
     if (!is_waited && atomic_load(&membership->is_committing)) {
-        return PYR_OK; /* The next one covers it. */
+        return PYR_OK; /* The next commit covers it. */
     }
     commit_wait(membership);
     struct client_progress *rows = rows_make(consumer, &count);
-    enum pyr_err err = rows ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a commit");
+    enum pyr_err err =
+        rows ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
     ASSERT(!atomic_load(&membership->is_committing));
     if (count > 0 && is_waited) {
-        membership->commit.error.code = PYR_OK; /* This one covers it. */
+        membership->commit.error.code = PYR_OK; /* This commit supersedes it. */
         err = client_group_commit(membership->group, rows, count, timeout_ms, reterr);
     } else if (count > 0) {
         membership->commit = (struct client_commit){.done = commit_done,
@@ -134,12 +132,12 @@ static enum pyr_err progress_keep(struct pyr_consumer *consumer,
     return err;
 }
 
-/* Take why the last commit in the background was refused for good, once; PYR_OK: it was not. What
- * is only late the next one covers, and that others read there the group's next step tells. */
+/* Return and clear a permanent error of the last background commit. Transient errors are ignored
+ * because the next commit covers them, and a lost assignment is handled by the next group step. */
 static enum pyr_err refusal_take(struct membership *membership, struct pyr_error *reterr)
 {
     if (atomic_load(&membership->is_committing)) {
-        return PYR_OK; /* Its error is not known yet. */
+        return PYR_OK; /* No result yet. */
     }
     enum pyr_err err = membership->commit.error.code;
     if (err == PYR_OK || err == PYR_ERR_CONDITION || err == PYR_ERR_TIMEOUT ||
@@ -149,7 +147,7 @@ static enum pyr_err refusal_take(struct membership *membership, struct pyr_error
     ASSERT(membership->group);
     if (reterr) {
         *reterr = membership->commit.error;
-        err_wrap(reterr, "the group cannot keep how far it has read");
+        err_wrap(reterr, "cannot commit the group's offsets");
     }
     membership->commit.error.code = PYR_OK;
     return err;
@@ -165,23 +163,24 @@ enum pyr_err consumer_group_mark(struct pyr_consumer *consumer, struct source *s
     source->offset_done = offset;
     source->offset_asked = offset;
     if (atomic_load(&membership->is_committing)) {
-        return PYR_ERR_TIMEOUT; /* The next one has it, with those of others. */
+        return PYR_ERR_TIMEOUT; /* The next commit includes it. */
     }
     if (source->offset_kept == offset && !atomic_load(&membership->has_failed)) {
         return PYR_OK;
     }
-    (void)progress_keep(consumer, false, 0, NULL); /* If it cannot start now, it is tried again. */
+    /* Retried on the next poll if it cannot start. */
+    (void)progress_keep(consumer, false, 0, NULL);
     return PYR_ERR_TIMEOUT;
 }
 
-/* Check that @consumer can commit; what it has handed out counts as worked off. */
+/* Check that @consumer can commit, and mark all returned records as processed. */
 static enum pyr_err commit_check(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
     enum pyr_err err = program_check_fork(consumer->client, reterr);
     ASSERT(consumer);
 
     if (err == PYR_OK && !consumer->membership) {
-        err = err_set(reterr, PYR_ERR_INVALID, "this consumer is in no group");
+        err = err_set(reterr, PYR_ERR_INVALID, "this consumer is not in a group");
     }
     for (uint32_t index = 0; index < consumer->source_count && err == PYR_OK; index++) {
         consumer->sources[index].offset_done = consumer->sources[index].offset_shown;
@@ -242,7 +241,7 @@ enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
                    topic, partition);
 }
 
-/* -- Partitions that come and go -- */
+/* -- Assignment and revocation -- */
 
 static void shares_given(void *ctx, const struct client_share *shares, uint32_t count)
 {
@@ -266,8 +265,8 @@ static void shares_taken(void *ctx, const struct client_share *shares, uint32_t 
         progress_ask(consumer);
     }
     if (!is_lost) {
-        /* Also what a commit was asked for while another was under way. If it fails the next reader
-         * begins further back, and reads some again. */
+        /* This includes commits requested while another was in flight. If it fails, the next owner
+         * rereads some records. */
         (void)progress_keep(consumer, true, CONSUMER_KEEP_MS_MAX, NULL);
     }
     commit_wait(membership);
@@ -276,7 +275,7 @@ static void shares_taken(void *ctx, const struct client_share *shares, uint32_t 
     membership->is_given = false;
 }
 
-/* Read what the group gave, and tell the program. */
+/* Add the assigned partitions as sources, and notify the application. */
 static enum pyr_err shares_read(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
     struct membership *membership = consumer->membership;
@@ -325,7 +324,7 @@ enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
     if (err == PYR_OK && membership->options.commit_ms > 0 && membership->commit_ns <= now_ns) {
         membership->commit_ns = now_ns + (membership->options.commit_ms * NS_PER_MS);
         progress_ask(consumer);
-        (void)progress_keep(consumer, false, 0, NULL); /* The next one covers it. */
+        (void)progress_keep(consumer, false, 0, NULL); /* The next commit covers it. */
     }
     return err;
 }
@@ -350,12 +349,13 @@ enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
     if (consumer->membership || !group || options->topic_count == 0 ||
         (uint32_t)options->assignor > PYR_ASSIGNOR_TURN || options->begin < PYR_READ_FIRST) {
         return err_set(reterr, PYR_ERR_INVALID, "%s",
-                       consumer->membership ? "this consumer is in a group already"
-                                            : "a group has a name, topics, and a place to begin");
+                       consumer->membership ? "this consumer is already in a group"
+                                            : "joining a group needs a name, a topic, a valid "
+                                              "assignor and a valid start offset");
     }
     struct membership *membership = calloc(1, sizeof *membership);
     if (!membership) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a member of a group");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a group member");
     }
     membership->consumer = consumer;
     membership->options = *options;

@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * client/consumer/epoch_history - a row for each epoch, the oldest of which gives way.
- */
 #include "client/consumer/epoch_history.h"
 
 #include <string.h>
 
 #include "base/assert.h"
 
-/* Return how many rows begin below @offset. */
+/* Return the number of entries that start below @offset. */
 static uint32_t rows_below(const struct trail *trail, int64_t offset)
 {
     uint32_t count = trail->count;

@@ -1,18 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/epoch_history - of which epochs a reader has read, so that it finds where a log has parted from
- * it.
+ * Remembers the leader epochs that a consumer has read, to detect log truncation (like Kafka's
+ * KIP-320).
  *
- *      read       |3.1 ........|5.2 ......|150      it asks on from 150, "behind a batch of 5.2"
- *      the log    |3.1 ....|6.3 ..............|     its disks were given up (`cluster elect`)
- *                          80                       "my last epoch up to 5.2 is 3.1, until 80"
+ *      consumer   |epoch 3 ......|epoch 5 ....|150     fetches offset 150 with last epoch 5
+ *      log        |epoch 3 ..|epoch 6 ............|    after a forced election (`cluster elect`)
+ *                            80                        replies: epoch 3 ends at offset 80
  *
- * Offsets alone cannot tell: the log has grown past 150 again. The reader goes back to 80, and says
- * so. As between replicas (replication/epoch_cache.h) each such answer leaves an epoch behind, so that
- * mostly one is enough. Only the newest epochs are kept; nothing is known of what was read before
- * them, or by another reader.
- *
- * Threads: one owner.   Memory: none.
+ * Offsets alone cannot reveal this, because the log has grown past 150 again. The consumer rewinds
+ * to 80 and reports a gap. As between replicas (replication/epoch_cache.h), each round trip
+ * eliminates at least one epoch, and one is usually enough. Only the newest epochs are kept, so
+ * truncation of older reads is not detected. Not thread-safe.
  */
 #ifndef CONSUMER_EPOCH_HISTORY_H
 #define CONSUMER_EPOCH_HISTORY_H
@@ -21,24 +19,24 @@
 
 enum { TRAIL_ROWS = 8 };
 
-/* Zeroed: nothing was read. */
+/* Zeroed memory is an empty history. */
 struct trail {
     struct {
         int32_t epoch;
-        int64_t offset; /* Of the first batch that was read of it. */
+        int64_t offset; /* First batch read in this epoch. */
     } rows[TRAIL_ROWS];
 
     uint32_t count;
 };
 
-/** Note that a batch of @epoch was read at @offset, and nothing behind it. */
+/** Record that a batch of @epoch was read at @offset, and drop any later entries. */
 void trail_note(struct trail *trail, int32_t epoch, int64_t offset);
 
-/** Return the epoch of what was read just before @offset; 0: not known. */
+/** Return the epoch of the record before @offset, or 0 if unknown. */
 int32_t trail_epoch(const struct trail *trail, int64_t offset);
 
-/** Forget what a log cannot have whose newest epoch up to trail_epoch(@offset) is @epoch, until
- * @end. Return where to read on, which is at most @offset. */
+/** Drop the diverged entries, given that the log's newest epoch not above trail_epoch(@offset) is
+ * @epoch and ends at @end. Return the offset to resume from, at most @offset. */
 int64_t trail_part(struct trail *trail, int64_t offset, int32_t epoch, int64_t end);
 
 #endif /* CONSUMER_EPOCH_HISTORY_H */

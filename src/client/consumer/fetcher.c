@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * client/consumer/fetcher - one fetch under way, one answer in use.
- */
 #include "client/consumer/fetcher.h"
 
 #include <errno.h>
@@ -16,30 +13,31 @@
 struct client_reader {
     struct client *client;
     struct client_reader_options options;
-    int64_t offset;      /* Of the next record to hand out. */
-    int64_t offset_next; /* Behind the run in use: where the next fetch begins. */
+    int64_t offset;      /* Next record to return. */
+    int64_t offset_next; /* End of the current response, where the next fetch starts. */
     int64_t committed;
     int64_t start;
     struct trail trail;
-    struct log_id log; /* Which that is of: a topic may be made anew under its name. */
-    int64_t parted;    /* The last answer says that the log is another from here on; -1: no. */
-    bool is_fresh;   /* Nothing was asked for at this place: the first answer tells where it is. */
-    bool is_doubted; /* A replica says that the log ends before the offset: its leader knows. */
-    bool is_finding; /* It goes on at `place`, wherever that is. */
+    struct log_id log; /* The log that `trail` describes; changes if the topic is recreated. */
+    int64_t parted;    /* Divergence offset from the last response; -1: none. */
+    /* First fetch at this position: no long poll, to learn the log's bounds at once. */
+    bool is_fresh;
+    bool is_doubted; /* A local read found the offset past the log end; confirm with the leader. */
+    bool is_finding; /* The offset of `place` is not resolved yet. */
     enum client_place place;
     int64_t timestamp_ms;
 
     struct client_call fetch;
-    bool is_fetching;     /* `fetch` was started and its end not yet taken. */
+    bool is_fetching;     /* `fetch` was started and its result not yet consumed. */
     pthread_mutex_t lock; /* Guards has_ended. */
     pthread_cond_t ended;
-    bool has_ended; /* `fetch` has. */
+    bool has_ended; /* `fetch` has completed. */
 
-    struct transport_buffer *frame; /* Of the run in use. */
-    struct bytes rest;              /* Batches of it that were not begun. */
+    struct transport_buffer *frame; /* The current response. */
+    struct bytes rest;              /* Its unread batches. */
     struct walk walk;
     bool is_walking;
-    void *unpacked; /* The records of the batch in use, if they were packed. */
+    void *unpacked; /* Decompressed records of the current batch. */
 };
 
 /* -- Fetching -- */
@@ -52,13 +50,13 @@ static void fetch_done(struct client_call *call)
     ASSERT(!reader->has_ended);
     reader->has_ended = true;
     (void)pthread_cond_signal(&reader->ended);
-    if (reader->options.news) { /* With the lock: who closes the reader takes it first. */
+    if (reader->options.news) { /* Under the lock, so that a close cannot overtake it. */
         reader->options.news(reader->options.news_ctx);
     }
     (void)pthread_mutex_unlock(&reader->lock);
 }
 
-/* Ask the partition's leader what @message says. */
+/* Start sending @message to the partition's leader. */
 static enum pyr_err reader_ask(struct client_reader *reader,
                                struct wire_message *message,
                                struct pyr_error *reterr)
@@ -80,14 +78,15 @@ static enum pyr_err reader_ask(struct client_reader *reader,
     return err;
 }
 
-/* Ask for what is behind the run in use. */
+/* Start a fetch at offset_next. */
 static enum pyr_err fetch_start(struct client_reader *reader, struct pyr_error *reterr)
 {
     static const uint8_t levels[] = {[CLIENT_LEVEL_LOCAL] = WIRE_LEVEL_LOCAL,
                                      [CLIENT_LEVEL_LEADER] = WIRE_LEVEL_LEADER,
                                      [CLIENT_LEVEL_QUORUM] = WIRE_LEVEL_QUORUM};
     const struct client_reader_options *options = &reader->options;
-    uint32_t half_ms = reader->client->timeout_ms / 2; /* The answer has to be here in time. */
+    /* The long poll must end before the deadline. */
+    uint32_t half_ms = reader->client->timeout_ms / 2;
     uint32_t wait_ms = half_ms < CLIENT_FETCH_WAIT_MS ? half_ms : CLIENT_FETCH_WAIT_MS;
     struct log_id log = client_partition_log(reader->client, options->partition);
     if (!log_id_equal(&log, &reader->log)) {
@@ -109,7 +108,7 @@ static enum pyr_err fetch_start(struct client_reader *reader, struct pyr_error *
     return reader_ask(reader, &message, reterr);
 }
 
-/* Wait for the fetch that is under way until @deadline_ns; false: it goes on. */
+/* Wait for the in-flight fetch. Return false if @deadline_ns passes first. */
 static bool fetch_wait(struct client_reader *reader, uint64_t deadline_ns)
 {
     const struct timespec until = {.tv_sec = (time_t)(deadline_ns / (1000 * NS_PER_MS)),
@@ -129,7 +128,7 @@ static bool fetch_wait(struct client_reader *reader, uint64_t deadline_ns)
     return !reader->is_fetching;
 }
 
-/* Find out where @reader goes on. */
+/* Resolve the pending seek position to an offset. */
 static enum pyr_err place_wait(struct client_reader *reader,
                                uint64_t deadline_ns,
                                struct pyr_error *reterr)
@@ -142,7 +141,7 @@ static enum pyr_err place_wait(struct client_reader *reader,
             err = reader_ask(reader, &message, reterr);
         }
         if (err == PYR_OK && !fetch_wait(reader, deadline_ns)) {
-            return err_set(reterr, PYR_ERR_TIMEOUT, "it was not found in time where to begin");
+            return err_set(reterr, PYR_ERR_TIMEOUT, "timed out looking up the start offset");
         }
         if (err != PYR_OK) {
             return err;
@@ -150,7 +149,7 @@ static enum pyr_err place_wait(struct client_reader *reader,
         err = place_take(&reader->fetch, &reader->offset, reterr);
         client_call_release(reader->client, &reader->fetch);
         if (err == PYR_ERR_NOT_FOUND && reader->place == CLIENT_PLACE_TIME) {
-            reader->place = CLIENT_PLACE_END; /* All are older: what comes next is not. */
+            reader->place = CLIENT_PLACE_END; /* All records are older than the timestamp. */
             err = PYR_OK;
             continue;
         }
@@ -161,7 +160,6 @@ static enum pyr_err place_wait(struct client_reader *reader,
     return err;
 }
 
-/* Let go of the run in use. */
 static void run_drop(struct client_reader *reader)
 {
     transport_buffer_release(reader->frame);
@@ -172,9 +170,9 @@ static void run_drop(struct client_reader *reader)
     reader->is_walking = false;
 }
 
-/* Move *@offset, which @run was asked from, behind its last batch. No checksum covers the offset of
- * a batch, but a replicated log has no holes: the first holds what was asked for, and each other
- * begins where the one before has ended. RDR-1 */
+/* Validate the batches in @run, fetched from *@offset, and advance *@offset past them. Base offsets
+ * are not checksummed, so check that the first batch contains the requested offset and the rest are
+ * contiguous (RDR-1). */
 static enum pyr_err run_end(struct bytes run,
                             struct trail *trail,
                             int64_t *offset,
@@ -191,13 +189,14 @@ static enum pyr_err run_end(struct bytes run,
         }
         if (header.last_offset_delta < 0 || header.base_offset < 0 ||
             header.base_offset >= INT64_MAX - header.last_offset_delta) {
-            return err_set(reterr, PYR_ERR_CORRUPT, "a batch that ends nowhere");
+            return err_set(reterr, PYR_ERR_CORRUPT, "fetched batch has an invalid offset range");
         }
         bool begins = next == *offset ? header.base_offset <= next : header.base_offset == next;
         if (!begins || batch_offset_end(&header) <= next) {
             return err_set(reterr, PYR_ERR_CORRUPT,
-                           "offset %" PRId64 " was due, and a batch from %" PRId64 " came", next,
-                           header.base_offset);
+                           "offset %" PRId64 " was expected, but a batch starting at %" PRId64
+                           " arrived",
+                           next, header.base_offset);
         }
         trail_note(trail, header.epoch, header.base_offset);
         next = batch_offset_end(&header);
@@ -207,14 +206,13 @@ static enum pyr_err run_end(struct bytes run,
     return PYR_OK;
 }
 
-/* Return whether @offset is one that @reader shall not hand out. */
 static bool is_beyond(const struct client_reader *reader, int64_t offset)
 {
     ASSERT(offset >= 0);
     return reader->options.offset_end > 0 && offset >= reader->options.offset_end;
 }
 
-/* Note where the log has parted from what was read, if the answer that is there says that. */
+/* Record the divergence offset if the response reports one, and return whether it does. */
 static bool parted_take(struct client_reader *reader)
 {
     const struct wire_fetch_answer *answer = &reader->fetch.answer.as.fetch_answer;
@@ -222,14 +220,14 @@ static bool parted_take(struct client_reader *reader)
 
     reader->parted = -1;
     if (reader->fetch.answer.kind == WIRE_FETCH_ANSWER && answer->is_parted) {
-        struct trail trail = reader->trail; /* Who does not go back is told again. */
+        struct trail trail = reader->trail; /* A copy: report it again until the caller rewinds. */
         reader->parted =
             trail_part(&trail, reader->offset_next, answer->fork.epoch, answer->fork.end);
     }
     return reader->parted >= 0;
 }
 
-/* Take the answer that is there into use, and ask for the next. */
+/* Make the completed fetch the current response, and prefetch the next. */
 static enum pyr_err run_take(struct client_reader *reader, struct pyr_error *reterr)
 {
     struct client_call *fetch = &reader->fetch;
@@ -245,10 +243,10 @@ static enum pyr_err run_take(struct client_reader *reader, struct pyr_error *ret
     reader->is_doubted =
         is_behind && !reader->is_doubted && reader->options.level == CLIENT_LEVEL_LOCAL;
     if (reader->is_doubted) {
-        err = PYR_OK; /* Ask again. */
+        err = PYR_OK; /* Retry at leader consistency. */
     } else if (is_outside) {
         (void)err_set(
-            reterr, err, "offset %" PRId64 " is not there: the log has %" PRId64 " to %" PRId64,
+            reterr, err, "offset %" PRId64 " is out of range: the log has %" PRId64 " to %" PRId64,
             reader->offset_next, fetch->answer.as.fetch_answer.offset_start, reader->committed - 1);
     } else if (err != PYR_OK && reterr) {
         *reterr = fetch->error;
@@ -267,13 +265,13 @@ static enum pyr_err run_take(struct client_reader *reader, struct pyr_error *ret
     client_call_release(reader->client, fetch);
     bool has_more = !is_beyond(reader, reader->offset_next);
     if (err == PYR_OK && reader->frame && has_more) {
-        /* If it cannot be asked for now, it is when it is needed. */
+        /* If the prefetch cannot start, the next read starts it. */
         (void)fetch_start(reader, NULL);
     }
     return err;
 }
 
-/* See to it that there are batches in `rest`. */
+/* Fetch until `rest` holds at least one batch. */
 static enum pyr_err run_next(struct client_reader *reader,
                              uint64_t deadline_ns,
                              struct pyr_error *reterr)
@@ -286,7 +284,7 @@ static enum pyr_err run_next(struct client_reader *reader,
         }
         if (err == PYR_OK && !fetch_wait(reader, deadline_ns)) {
             ASSERT(reader->is_fetching);
-            return err_set(reterr, PYR_ERR_TIMEOUT, "no record came in time");
+            return err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
         }
         if (err == PYR_OK) {
             err = run_take(reader, reterr);
@@ -297,7 +295,6 @@ static enum pyr_err run_next(struct client_reader *reader,
 
 /* -- Records -- */
 
-/* Unpack the records of @batch. */
 static enum pyr_err records_unpack(struct client_reader *reader,
                                    const struct batch_header *header,
                                    struct bytes packed,
@@ -319,7 +316,7 @@ static enum pyr_err records_unpack(struct client_reader *reader,
     void *workspace = io_alloc_raw(io, workspace_bytes + 1, COMPRESS_WORKSPACE_ALIGNMENT);
     if (!reader->unpacked || !workspace) {
         io_free(io, workspace);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to unpack a batch");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory to decompress a batch");
     }
     err = compress_unpack(codec, packed, (struct bytes_mut){workspace, workspace_bytes},
                           (struct bytes_mut){reader->unpacked, bytes}, &bytes, reterr);
@@ -328,7 +325,7 @@ static enum pyr_err records_unpack(struct client_reader *reader,
     return err;
 }
 
-/* Begin the first batch of `rest`; it is left where it is if it is damaged. */
+/* Verify and open the first batch of `rest`. A corrupt batch is not consumed. */
 static enum pyr_err batch_begin(struct client_reader *reader, struct pyr_error *reterr)
 {
     struct batch_header header;
@@ -361,7 +358,7 @@ static enum pyr_err batch_begin(struct client_reader *reader, struct pyr_error *
     return PYR_OK;
 }
 
-/* Forget all that was fetched: the next call begins anew at `offset`. */
+/* Discard all fetched data, so that the next read fetches from `offset`. */
 static void reader_reset(struct client_reader *reader)
 {
     ASSERT(reader->offset >= 0);
@@ -376,7 +373,7 @@ static void reader_reset(struct client_reader *reader)
     reader->offset_next = reader->offset;
 }
 
-/* Return the next record of the batch in use, if there is one. */
+/* Return the next record of the current batch, if any. */
 static bool record_next(struct client_reader *reader, struct record_view *ret_record)
 {
     ASSERT(reader->offset >= 0);
@@ -390,7 +387,7 @@ static bool record_next(struct client_reader *reader, struct record_view *ret_re
     return false;
 }
 
-/* See to it that a batch is being walked; PYR_OK: look whether it has a record. */
+/* Advance to the next batch. After PYR_OK the caller must still check whether it has records. */
 static enum pyr_err batch_next(struct client_reader *reader,
                                uint64_t deadline_ns,
                                struct pyr_error *reterr)
@@ -424,7 +421,7 @@ enum pyr_err client_reader_next(struct client_reader *reader,
     while (err == PYR_OK && !is_beyond(reader, reader->offset)) {
         if (!record_next(reader, ret_record)) {
             err = batch_next(reader, deadline_ns, reterr);
-        } else if (!is_beyond(reader, ret_record->offset)) { /* Offsets may leap. */
+        } else if (!is_beyond(reader, ret_record->offset)) { /* Offsets can have gaps. */
             return PYR_OK;
         }
     }
@@ -468,8 +465,7 @@ bool client_reader_more(struct client_reader *reader, struct record_view *ret_re
     struct record_view record;
     ASSERT(ret_record);
 
-    /* One that is beyond the reader's end is passed over: nothing behind it is handed out either.
-     */
+    /* A record past offset_end can be dropped, because no later record is returned either. */
     if (!record_next(reader, &record) || is_beyond(reader, record.offset)) {
         return false;
     }
@@ -501,7 +497,7 @@ bool client_reader_go_back(struct client_reader *reader)
     int64_t committed = reader->committed;
     bool goes_back = reader->parted < reader->offset;
     client_reader_seek(reader, reader->parted);
-    if (goes_back) { /* The log may have parted further down yet. */
+    if (goes_back) { /* The real divergence point may be earlier still. */
         reader->trail = trail;
     }
     reader->committed = committed;
@@ -556,13 +552,12 @@ enum pyr_err client_reader_open(struct client *client,
     ASSERT(options->partition);
 
     if (options->offset < 0) {
-        return err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 ": they begin at 0",
-                       options->offset);
+        return err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 " is negative", options->offset);
     }
     struct client_reader *reader =
         io_alloc(client->io, sizeof *reader, _Alignof(struct client_reader));
     if (!reader) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a reader");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a reader");
     }
     reader->client = client;
     reader->options = *options;

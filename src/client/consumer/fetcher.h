@@ -1,22 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/fetcher - reads one partition from an offset on, a fetch ahead of its user.
+ * Reads one partition sequentially, with prefetching.
  *
- * Part of the path:  the partition's leader -> client -> [reader] -> program
- *
- *      user:    records of run 1 ....... records of run 2 .......
- *      line:    fetch 2 ........ there   fetch 3 ........ there
- *
- * As soon as a run of batches is there, the next is asked for, and arrives while this one is worked
- * off. At the end of the log the question waits at the node for what is appended next. Records are
- * handed out where they lie in the frame that brought them, each batch after its checksum was
- * looked at; only packed batches are unpacked into memory of the reader's.
+ * As soon as one fetch response arrives, the next fetch is sent, so the network overlaps with
+ * processing. At the end of the log the fetch is a long poll. Records point directly into the
+ * response frame, after their batch's checksum has been verified; only compressed batches are
+ * copied.
  *
  * Invariants:
- *   RDR-1  records come in the order of their offsets, each once, and none is left out without an
- *          error
+ *   RDR-1  records are returned in offset order, once each, and none is skipped without an error
  *
- * Threads: one at a time.   Memory: two answers, and room for one unpacked batch.
+ * One thread at a time may use a reader. It holds at most two responses and one decompressed batch.
  */
 #ifndef CONSUMER_FETCHER_H
 #define CONSUMER_FETCHER_H
@@ -26,35 +20,36 @@
 
 struct client_reader;
 
-/* How new what is read has to be. */
+/* Read consistency level. */
 enum client_level {
-    CLIENT_LEVEL_LEADER, /* Committed, by a leader that made sure that it leads still. */
-    CLIENT_LEVEL_LOCAL,  /* Known to be committed where it is asked, which may lag behind. */
-    CLIENT_LEVEL_QUORUM, /* Committed, and a quorum was asked for it. */
+    CLIENT_LEVEL_LEADER, /* The leader confirms that it still leads. */
+    CLIENT_LEVEL_LOCAL,  /* The queried node's high watermark; may be stale. */
+    CLIENT_LEVEL_QUORUM, /* Confirmed by a quorum for each read. */
 };
 
 struct client_reader_options {
     struct client_partition *partition;
-    int64_t offset;     /* Where to begin; in the midst of a batch will do. */
-    int64_t offset_end; /* Where to stop; 0: never. */
+    int64_t offset;     /* Start offset; may be inside a batch. */
+    int64_t offset_end; /* Stop before this offset; 0: never stop. */
     enum client_level level;
-    uint32_t lane;           /* As of a call. */
-    uint32_t bytes_max;      /* Of one answer, but for a batch that is larger; 0: the default. */
-    void (*news)(void *ctx); /* An answer has come: client_reader_next need not wait now. As `done`
-                                of a call; it calls nothing of the reader. NULL: nobody asks. */
+    uint32_t lane;      /* See client_call.lane. */
+    uint32_t bytes_max; /* Response size limit, unless one batch is larger; 0: the default. */
+    /* Called on an I/O thread when a response arrives. Must not block or call the reader. May be
+     * NULL. */
+    void (*news)(void *ctx);
     void *news_ctx;
 };
 
-/* A place to find. */
+/* A log position to look up. */
 enum client_place {
-    CLIENT_PLACE_START,     /* Of the log. */
-    CLIENT_PLACE_END,       /* Behind what is committed. */
-    CLIENT_PLACE_TIME,      /* The first batch with a record that is not older. */
+    CLIENT_PLACE_START,     /* The log start offset. */
+    CLIENT_PLACE_END,       /* The leader's high watermark. */
+    CLIENT_PLACE_TIME,      /* The first batch with a record at or after a timestamp. */
     CLIENT_PLACE_END_LOCAL, /* The high watermark known to any replica; needs no leader. */
 };
 
-/** Return where @place is in @partition; @timestamp_ms counts for CLIENT_PLACE_TIME. Waits; errors
- * as a call that ends. */
+/** Look up the offset of @place in @partition. @timestamp_ms is for CLIENT_PLACE_TIME. Blocks;
+ * errors are those of a call. */
 MUST_CHECK enum pyr_err client_find(struct client *client,
                                     struct client_partition *partition,
                                     enum client_place place,
@@ -62,8 +57,8 @@ MUST_CHECK enum pyr_err client_find(struct client *client,
                                     int64_t *ret_offset,
                                     struct pyr_error *reterr);
 
-/** Find where all of the @count @partitions end, within @timeout_ms: -1 for those whose leader has
- * not said so by then. PYR_ERR_NO_MEMORY. */
+/** Look up the high watermarks of the @count @partitions. An entry is -1 if its leader did not
+ * respond within @timeout_ms. Fails only with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err client_find_ends(struct client *client,
                                          struct client_partition *const *partitions,
                                          uint32_t count,
@@ -71,73 +66,72 @@ MUST_CHECK enum pyr_err client_find_ends(struct client *client,
                                          int64_t *ret_ends,
                                          struct pyr_error *reterr);
 
-/** Have @partition begin at @offset: what is below goes everywhere, for good. Waits; errors as a
- * call that ends, and PYR_ERR_OUT_OF_RANGE: it ends before that. */
+/** Delete the records of @partition below @offset on all replicas. Blocks. PYR_ERR_OUT_OF_RANGE:
+ * @offset is past the end of the log. */
 MUST_CHECK enum pyr_err client_trim(struct client *client,
                                     struct client_partition *partition,
                                     int64_t offset,
                                     struct pyr_error *reterr);
 
-/** Open a reader. Nothing is asked for yet. Gives: client_reader_close. PYR_ERR_NO_MEMORY. */
+/** Open a reader without fetching yet. The caller must close it with client_reader_close. */
 MUST_CHECK enum pyr_err client_reader_open(struct client *client,
                                            const struct client_reader_options *options,
                                            struct client_reader **ret_reader,
                                            struct pyr_error *reterr);
 
-/** Close @reader (NULL does nothing) with all that it handed out. */
+/** Close @reader (NULL does nothing). Records that it returned become invalid. */
 void client_reader_close(struct client_reader *reader);
 
 /**
- * Return the next record, waiting for @timeout_ms at most. It lies in the reader's memory until the
- * next call.
+ * Return the next record, waiting up to @timeout_ms. The record is valid until the next call.
  *
- * PYR_ERR_TIMEOUT: there is none yet. PYR_ERR_NOT_FOUND: there is none before the reader's
- * `offset_end`, all of which was read. PYR_ERR_OUT_OF_RANGE: the log begins behind the offset, or
- * ends before it. PYR_ERR_CORRUPT: what arrived is damaged. After any error the next call tries
- * again from the same offset.
+ * PYR_ERR_TIMEOUT: no record yet. PYR_ERR_NOT_FOUND: the reader has reached its `offset_end`.
+ * PYR_ERR_OUT_OF_RANGE: the offset is outside the log. PYR_ERR_CORRUPT: the fetched data is
+ * corrupt. After an error, the next call retries from the same offset.
  */
 MUST_CHECK enum pyr_err client_reader_next(struct client_reader *reader,
                                            uint32_t timeout_ms,
                                            struct record_view *ret_record,
                                            struct pyr_error *reterr);
 
-/** Return the next record of the batch that the last one was of; false: that has no more. What was
- * handed out of this batch stays where it is. */
+/** Return the next record of the current batch, or false at its end. Earlier records of the batch
+ * stay valid. */
 bool client_reader_more(struct client_reader *reader, struct record_view *ret_record);
 
-/** Return the next whole batches, for who walks or forwards them; control batches are among them.
- * Otherwise as client_reader_next, whose records in the same batch are passed over. */
+/** Return the next raw batches, including control batches. Otherwise like client_reader_next.
+ * Unread records of the current batch are skipped. */
 MUST_CHECK enum pyr_err client_reader_batches(struct client_reader *reader,
                                               uint32_t timeout_ms,
                                               struct bytes *ret_batches,
                                               struct pyr_error *reterr);
 
-/** Go on at @offset, which is not negative. */
+/** Seek to @offset, which must not be negative. */
 void client_reader_seek(struct client_reader *reader, int64_t offset);
 
-/** After PYR_ERR_OUT_OF_RANGE: if what @reader has read is no longer in the log, let it go on where
- * the two part, and return true. */
+/** Rewind to the divergence point and return true if the last PYR_ERR_OUT_OF_RANGE was caused by
+ * log truncation. */
 bool client_reader_go_back(struct client_reader *reader);
 
-/** Go on at @place, as for client_find; if all records are older than the time, behind them. Where
- * that is will be asked for by the next call that waits. */
+/** Seek to @place (see client_find), or to the log end if all records are older than @timestamp_ms.
+ * The next read performs the lookup. */
 void client_reader_seek_place(struct client_reader *reader,
                               enum client_place place,
                               int64_t timestamp_ms);
 
-/** See to it that it is known where @reader goes on, waiting for @timeout_ms at most.
- * PYR_ERR_TIMEOUT: not yet. Else as a call that ends; the next call asks again. */
+/** Resolve a pending client_reader_seek_place, waiting up to @timeout_ms. PYR_ERR_TIMEOUT: not
+ * resolved yet. After any error the next call continues the lookup. */
 MUST_CHECK enum pyr_err client_reader_find(struct client_reader *reader,
                                            uint32_t timeout_ms,
                                            struct pyr_error *reterr);
 
-/** Return the offset of the next record; while a place is asked for, of the one before that. */
+/** Return the offset of the next record. While a lookup is pending, this is the previous
+ * position. */
 int64_t client_reader_offset(const struct client_reader *reader);
 
-/** Return where the log begins, as of the last answer; -1: there was none. */
+/** Return the log start offset from the last response, or -1. */
 int64_t client_reader_start(const struct client_reader *reader);
 
-/** Return the commit end of the log as of the last answer; -1: there was none. */
+/** Return the high watermark from the last response, or -1. */
 int64_t client_reader_committed(const struct client_reader *reader);
 
 #endif /* CONSUMER_FETCHER_H */

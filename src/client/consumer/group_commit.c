@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/group_commit - how far a member has read, kept by its coordinator.
+ * Fetches and commits a group member's offsets.
  *
- * One commit is under way at a time, and who waits for his waits for the one before, too: a second
- * that overtook the first, which was sent again, would be undone by it (CLG-2).
+ * Only one commit is in flight at a time, and a blocking commit first waits for the previous one.
+ * Otherwise a retry of an older commit could overwrite a newer one (CLG-2).
  */
 #include <string.h>
 
@@ -11,7 +11,7 @@
 #include "client/consumer/group_internal.h"
 #include "io/io.h"
 
-/* Fill in which partition @row is about. */
+/* Initialize @row with the topic ID and partition number of @share. */
 static void row_name(struct client_group *group,
                      const struct client_share *share,
                      struct wire_group_offset *row)
@@ -22,7 +22,6 @@ static void row_name(struct client_group *group,
     memcpy(row->topic.value, log.value, LOG_ID_TOPIC_BYTES);
 }
 
-/* Return a message of @kind with the @count @rows. */
 static struct wire_message message_of(const struct client_group *group,
                                       enum wire_kind kind,
                                       const struct wire_group_offset *rows,
@@ -53,7 +52,7 @@ enum pyr_err group_offsets(struct client_group *group,
         io_alloc(group->io, count * sizeof *rows, _Alignof(struct wire_group_offset));
     ASSERT(shares);
     if (!rows) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for offsets of a group");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group's offsets");
     }
     for (uint32_t index = 0; index < count; index++) {
         row_name(group, &shares[index], &rows[index]);
@@ -62,7 +61,8 @@ enum pyr_err group_offsets(struct client_group *group,
     enum pyr_err err = group_ask(group, &call, &message, CLIENT_STEP_MS_MORE, reterr);
     const struct wire_offsets_answer *answer = &call.answer.as.offsets_answer;
     if (err == PYR_OK && answer->offset_count != count) {
-        err = err_set(reterr, PYR_ERR_CORRUPT, "offsets of other partitions than were asked for");
+        err = err_set(reterr, PYR_ERR_CORRUPT,
+                      "the offset response does not match the requested partitions");
     }
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
         shares[index].offset = answer->offsets[index].offset;
@@ -74,7 +74,7 @@ enum pyr_err group_offsets(struct client_group *group,
 
 /* -- Commits -- */
 
-/* Let @commit, which has ended, be over for @group. */
+/* Process the result of @commit, and allow the next commit. */
 static void commit_end(struct client_commit *commit)
 {
     struct client_group *group = commit->group;
@@ -98,7 +98,7 @@ static void commit_done(struct client_call *call)
     struct client_group *group = commit->group;
     ASSERT(commit->done);
     (void)pthread_mutex_lock(&group->lock);
-    group->telling_count++; /* So that the group is not closed before `done` has returned. */
+    group->telling_count++; /* Keeps the group open until `done` returns. */
     (void)pthread_mutex_unlock(&group->lock);
     commit_end(commit);
     commit->done(commit);
@@ -108,7 +108,7 @@ static void commit_done(struct client_call *call)
     (void)pthread_mutex_unlock(&group->lock);
 }
 
-/* Take the right to commit; false: another commit has it, and is not waited for. */
+/* Claim the group's single commit slot. Return false if it is taken and @is_waiting is false. */
 static bool commit_begin(struct client_group *group, struct client_commit *commit, bool is_waiting)
 {
     (void)pthread_mutex_lock(&group->lock);
@@ -125,7 +125,7 @@ static bool commit_begin(struct client_group *group, struct client_commit *commi
     return is_free;
 }
 
-/* Return @rows as the wire has them, in new memory; NULL: there is none. */
+/* Convert @rows to a newly allocated wire array. Return NULL if out of memory. */
 static struct wire_group_offset *rows_make(struct client_group *group,
                                            const struct client_progress *rows,
                                            uint32_t count)
@@ -150,7 +150,7 @@ enum pyr_err client_group_commit_start(struct client_group *group,
     struct wire_group_offset *made = rows_make(group, rows, count);
     ASSERT(commit->done);
     if (!made) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a commit");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
     }
     commit->call =
         (struct client_call){.target = CLIENT_LEADER,
@@ -161,7 +161,7 @@ enum pyr_err client_group_commit_start(struct client_group *group,
                              .ctx = commit};
     if (!commit_begin(group, commit, false)) {
         io_free(group->io, made);
-        return err_set(reterr, PYR_ERR_BUSY, "the commit before is still under way");
+        return err_set(reterr, PYR_ERR_BUSY, "the previous commit is still in flight");
     }
     struct wire_message message = message_of(group, WIRE_OFFSETS_COMMIT, made, count);
     enum pyr_err err = client_call_start(group->client, &commit->call, &message, NULL, reterr);
@@ -184,9 +184,9 @@ enum pyr_err client_group_commit(struct client_group *group,
     struct wire_group_offset *made = rows_make(group, rows, count);
     ASSERT(group->home.partition);
     if (!made) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a commit");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
     }
-    (void)commit_begin(group, &commit, true); /* It has waited for it. */
+    (void)commit_begin(group, &commit, true); /* Cannot fail when waiting. */
     struct wire_message message = message_of(group, WIRE_OFFSETS_COMMIT, made, count);
     enum pyr_err err = group_ask(group, &commit.call, &message, timeout_ms, reterr);
     commit.call.error.code = err;

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/group_internal - the struct of a member, and what its files say to each other.
- *
- *      group_member.c            opening and closing, heartbeats
- *      group_rebalance.c       from joining to having partitions
- *      group_commit.c     how far it has read
+ * State of a consumer group member, shared by group_member.c, group_rebalance.c and group_commit.c.
  */
 #ifndef CONSUMER_GROUP_INTERNAL_H
 #define CONSUMER_GROUP_INTERNAL_H
@@ -19,86 +15,85 @@
 enum { MEMBER_ID_BYTES = 64 };
 
 enum group_phase {
-    GROUP_PHASE_OUT,     /* Of the group: no id, or one that it does not know any more. */
-    GROUP_PHASE_JOINING, /* Asking for the next generation, */
-    GROUP_PHASE_SYNCING, /* for what it is given, */
-    GROUP_PHASE_IN,      /* and it has that. */
+    GROUP_PHASE_OUT,     /* No member ID that the coordinator knows. */
+    GROUP_PHASE_JOINING, /* Waiting for the next generation. */
+    GROUP_PHASE_SYNCING, /* Waiting for the assignment. */
+    GROUP_PHASE_IN,      /* Has its assignment. */
 };
 
 struct group_topic {
     const char *name;
     struct client_topic *topic;
-    uint32_t partitions; /* When the group shared out last. */
+    uint32_t partitions; /* Partition count at the last rebalance. */
 };
 
-/* A partition that the member was given last. */
+/* A partition from the member's last assignment. */
 struct group_had {
-    uint32_t topic; /* Which of its topics. */
+    uint32_t topic; /* Index into client_group.topics. */
     uint32_t number;
 };
 
 struct client_group {
     struct client *client;
     struct io *io;
-    struct client_group_options options; /* Its texts are copies. */
+    struct client_group_options options; /* Strings point into `texts`. */
     struct client_group_home home;
     struct group_topic *topics;
     char *texts;
     struct prng prng;
 
-    /* Of the thread that steps. */
+    /* Used only by the thread that calls client_group_step. */
     enum group_phase phase;
     char id[MEMBER_ID_BYTES];
-    bool is_new;             /* Nobody has answered to that id. */
-    bool is_chief;           /* It shares out. */
-    struct client_call join; /* In its answer lie the ids of `made`. */
+    bool is_new;             /* The coordinator has not yet responded to this ID. */
+    bool is_chief;           /* This member computes the assignment. */
+    struct client_call join; /* Its response holds the member IDs that `made` points to. */
     struct shares made;
-    struct client_share *shares; /* By topic and number. */
+    struct client_share *shares; /* Sorted by topic and partition. */
     uint32_t share_count;
-    struct group_had *had; /* As `shares`, also when they were given back: who shares out by the
-                              protocol `sticky` wants to know. */
+    struct group_had *had; /* The last assignment, kept after revocation for the sticky assignor. */
     uint32_t had_count;
     int32_t had_generation;
 
-    pthread_mutex_t lock; /* Guards the rest. */
-    pthread_cond_t quiet; /* Nothing is under way any more. */
-    int32_t generation;   /* 0: it is in none. */
-    bool must_join;       /* The coordinator has said so. */
-    bool is_lost;         /* Others may have its partitions. */
-    bool is_fenced;       /* Its instance runs elsewhere. */
+    pthread_mutex_t lock; /* Guards the fields below. */
+    pthread_cond_t quiet; /* Broadcast when a heartbeat or commit completes. */
+    int32_t generation;   /* 0: not joined. */
+    bool must_join;       /* The coordinator has started a rebalance. */
+    bool is_lost;         /* Its partitions may have been reassigned. */
+    bool is_fenced;       /* Another member has taken its instance ID. */
     bool is_closing;
-    bool is_beating; /* `beat` is under way. */
+    bool is_beating; /* A heartbeat is in flight. */
     bool is_committing;
-    uint32_t telling_count; /* Commits whose `done` runs. */
-    uint64_t stepped_ns;    /* When the program called last. */
-    uint64_t heard_ns;      /* When the coordinator was sure last that it lives. */
+    uint32_t telling_count; /* Commit callbacks that are running. */
+    uint64_t stepped_ns;    /* Last call of client_group_step. */
+    uint64_t heard_ns;      /* When the coordinator last confirmed the session. */
     struct client_call beat;
-    uint64_t beat_ns; /* When it was sent, */
+    uint64_t beat_ns; /* Send time of the heartbeat. */
     int32_t beat_generation;
     struct client_chore chore;
 };
 
-/** Return how @group says who asks, under the lock. */
+/** Return the fields that identify this member in a request. Call under the lock. */
 struct wire_group_call group_who(const struct client_group *group);
 
-/** Note what the coordinator said to a question of @generation, asked at @asked_ns. */
+/** Apply the coordinator's @verdict on a request of @generation that was sent at @asked_ns. */
 void group_judge(struct client_group *group,
                  enum wire_verdict verdict,
                  int32_t generation,
                  uint64_t asked_ns);
 
-/** Ask the coordinator what @message says, for @timeout_ms at most (0: the client's). The caller
- * releases @call. */
+/** Send @message to the coordinator and wait up to @timeout_ms (0: the client's timeout). The
+ * caller must release @call. */
 MUST_CHECK enum pyr_err group_ask(struct client_group *group,
                                   struct client_call *call,
                                   struct wire_message *message,
                                   uint32_t timeout_ms,
                                   struct pyr_error *reterr);
 
-/** Give back what @group has. */
+/** Revoke the member's assignment, if it has one. */
 void group_give_back(struct client_group *group, bool is_lost);
 
-/** Fill in from where on the group reads its @count @shares. Errors as a call that ends. */
+/** Fetch the committed offsets of the @count @shares. */
 MUST_CHECK enum pyr_err group_offsets(struct client_group *group,
                                       struct client_share *shares,
                                       uint32_t count,

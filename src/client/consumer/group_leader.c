@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * client/consumer/group_leader - tables of topics, members and partitions, filled from what members say.
- */
 #include "client/consumer/group_leader.h"
 
 #include <stdlib.h>
@@ -13,20 +10,20 @@
 
 enum { TOPIC_WAIT_MS = 1000 };
 
-/* A member, where the answer has it. */
+/* Points to a member in the join response. */
 struct row {
     const struct wire_group_member *member;
 };
 
-/* The tables. */
+/* The assignor's input, built from the members' subscriptions. */
 struct table {
     struct client *client;
     struct io *io;
-    struct row *rows; /* The members, by their ids. */
+    struct row *rows; /* Members, sorted by ID. */
     struct assign assign;
-    struct assign_topic *topics; /* By their names. */
-    bool *reads;                 /* For each member, each topic. */
-    int32_t *since;              /* For each partition: in which generation its owner said so. */
+    struct assign_topic *topics; /* Sorted by name. */
+    bool *reads;                 /* Subscription matrix: member by topic. */
+    int32_t *since;              /* Per partition: generation of the previous owner's claim. */
 };
 
 static int bytes_order(struct bytes left, struct bytes right)
@@ -46,7 +43,7 @@ static int rows_order(const void *left, const void *right)
     return bytes_order(first->member->member, second->member->member);
 }
 
-/* Return the place of the topic @name, or where it belongs. */
+/* Return the index of topic @name, or its insertion point. */
 static uint32_t topic_place(const struct table *table, struct bytes name)
 {
     uint32_t first = 0;
@@ -63,7 +60,7 @@ static uint32_t topic_place(const struct table *table, struct bytes name)
     return first;
 }
 
-/* Return the place of the topic @name; CLIENT_GROUP_TOPICS_MAX: nobody reads it. */
+/* Return the index of topic @name, or CLIENT_GROUP_TOPICS_MAX if it has no subscriber. */
 static uint32_t topic_find(const struct table *table, struct bytes name)
 {
     uint32_t place = topic_place(table, name);
@@ -73,7 +70,7 @@ static uint32_t topic_find(const struct table *table, struct bytes name)
     return is_there ? place : CLIENT_GROUP_TOPICS_MAX;
 }
 
-/* Add the topics that @row reads. */
+/* Add the topics that @row subscribes to. */
 static void topics_add(struct table *table, const struct wire_group_member *row)
 {
     struct subscription_walk walk;
@@ -96,11 +93,11 @@ static void topics_add(struct table *table, const struct wire_group_member *row)
 
 static enum pyr_err no_memory(struct pyr_error *reterr)
 {
-    return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to share partitions out");
+    return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition assignment");
 }
 
-/* Find out how many partitions @topic has; none if it is not there. An error says that nobody
- * knows: to take that for none would leave its partitions without a reader. */
+/* Look up the partition count of @topic; 0 if it does not exist. Other errors are returned, because
+ * treating them as 0 would leave partitions unassigned. */
 static enum pyr_err topic_count(struct client *client,
                                 struct assign_topic *topic,
                                 struct pyr_error *reterr)
@@ -121,7 +118,7 @@ static enum pyr_err topic_count(struct client *client,
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
 
-/* Note what @member, of @row, reads and has. */
+/* Record the subscriptions and previously owned partitions of @member. */
 static void member_fill(struct table *table, uint32_t member, const struct wire_group_member *row)
 {
     struct subscription_walk walk;
@@ -136,7 +133,7 @@ static void member_fill(struct table *table, uint32_t member, const struct wire_
             reads[topic] = true;
         }
     }
-    /* The generation stands behind the partitions. */
+    /* The generation is encoded after the partitions. */
     struct subscription_walk ahead = walk;
     subscription_parts(&ahead);
     while (subscription_part(&ahead, &part)) {
@@ -157,7 +154,6 @@ static void member_fill(struct table *table, uint32_t member, const struct wire_
     }
 }
 
-/* Fill @table from the members of @answer. Errors as share_out. */
 static enum pyr_err table_fill(struct table *table,
                                const struct wire_group_join_answer *answer,
                                struct pyr_error *reterr)
@@ -215,7 +211,7 @@ static void table_free(struct table *table)
     io_free(table->io, table->assign.members);
 }
 
-/* Collect the partitions of @member in @parts; return how many it has. */
+/* Collect the partitions of @member in @parts, and return their count. */
 static uint32_t parts_of(const struct table *table,
                          uint32_t member,
                          struct subscription_part *parts)
@@ -235,7 +231,7 @@ static uint32_t parts_of(const struct table *table,
     return count;
 }
 
-/* Write to @shares what each member gets; false: no memory. */
+/* Encode each member's assignment. Return false if out of memory. */
 static bool shares_fill(const struct table *table, struct shares *shares)
 {
     uint32_t members = table->assign.member_count;
@@ -283,7 +279,7 @@ enum pyr_err share_out(struct client *client,
     }
     ASSERT(answer->member_count > 0);
     if (way == sizeof ways / sizeof *ways) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED, "partitions are shared out by '%.*s'",
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "unsupported partition assignor '%.*s'",
                        (int)answer->protocol.count, (const char *)answer->protocol.data);
     }
     struct table table = {.client = client, .io = client_io(client)};

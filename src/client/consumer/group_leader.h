@@ -1,34 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/group_leader - the chief's part: from what all members have said to what each is given.
+ * The group leader's job: compute every member's assignment from the GROUP_JOIN response, for
+ * GROUP_SYNC.
  *
- * Part of the path:  answer to GROUP_JOIN -> [share_out] -> GROUP_SYNC
- *
- * Members may read different topics. Those that are not there count as topics without partitions.
- *
- * Threads: any, and it waits for metadata of topics that are not open yet.
+ * Members may subscribe to different topics. A topic that does not exist counts as having no
+ * partitions. Thread-safe; blocks for the metadata of topics that are not open yet.
  */
 #ifndef CONSUMER_GROUP_LEADER_H
 #define CONSUMER_GROUP_LEADER_H
 
 #include "client/client.h"
 
-/* What goes into a GROUP_SYNC. */
+/* The assignments for a GROUP_SYNC request. */
 struct shares {
-    struct wire_group_share *rows; /* One for each member; their ids lie in the answer. */
+    struct wire_group_share *rows; /* One per member. The IDs point into the join response. */
     uint32_t count;
     uint8_t *texts;
 };
 
-/** Share out between the members of @answer, by the protocol that it names. Gives: shares_free.
- * PYR_ERR_UNSUPPORTED: that is not known here; PYR_ERR_NO_MEMORY. Else as client_topic_open: no
- * node says what a topic is like. */
+/** Assign partitions to the members of @answer, with the assignor that it names. The caller must
+ * free the result with shares_free. PYR_ERR_UNSUPPORTED: unknown assignor. Other errors are those
+ * of client_topic_open. */
 MUST_CHECK enum pyr_err share_out(struct client *client,
                                   const struct wire_group_join_answer *answer,
                                   struct shares *ret_shares,
                                   struct pyr_error *reterr);
 
-/** Free what @shares, which may be zeroed, has. */
+/** Free the contents of @shares, which may be zeroed. */
 void shares_free(struct client *client, struct shares *shares);
 
 #endif /* CONSUMER_GROUP_LEADER_H */

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/group_member - a member's life but for its steps: opening, heartbeats, closing.
+ * Opens and closes a group member, and sends its heartbeats.
  *
- * Heartbeats are a chore of the client's thread. What their answers say is only noted here: the
- * program hears of it in its next step.
+ * Heartbeats run on the housekeeper thread. Their responses only set flags, which the application's
+ * next client_group_step acts on.
  */
 #include "client/consumer/group_member.h"
 
@@ -30,7 +30,7 @@ static void group_unlock(struct client_group *group)
 
 /* -- The coordinator -- */
 
-/* Ask the controller to make the topic that keeps groups; it may be there by now. */
+/* Create GROUPS_TOPIC. It is not an error if it already exists. */
 static enum pyr_err home_make(struct client *client, uint32_t timeout_ms, struct pyr_error *reterr)
 {
     struct client_call call = {.target = CLIENT_CONTROLLER,
@@ -88,7 +88,7 @@ enum pyr_err group_ask(struct client_group *group,
     return client_ask(group->client, call, message, NULL, reterr);
 }
 
-/* -- Verdicts -- */
+/* -- Coordinator responses -- */
 
 struct wire_group_call group_who(const struct client_group *group)
 {
@@ -107,7 +107,7 @@ void group_judge(struct client_group *group,
                  uint64_t asked_ns)
 {
     group_lock(group);
-    if (generation != group->generation) { /* It has joined anew since. */
+    if (generation != group->generation) { /* Stale: the member has rejoined since. */
         group_unlock(group);
         return;
     }
@@ -156,7 +156,6 @@ static void beat_done(struct client_call *call)
     group_unlock(group);
 }
 
-/* Return how often @group says that it lives. */
 static uint64_t beat_every_ns(const struct client_group *group)
 {
     uint32_t third_ms = group->options.session_ms / 3;
@@ -190,7 +189,7 @@ static void beat_run(struct client_chore *chore)
     group_unlock(group);
     if (is_due && client_call_start(group->client, &group->beat, &message, NULL, NULL) != PYR_OK) {
         group_lock(group);
-        group->is_beating = false; /* The next one may go. */
+        group->is_beating = false; /* Allow the next heartbeat. */
         (void)pthread_cond_broadcast(&group->quiet);
         group_unlock(group);
     }
@@ -201,7 +200,7 @@ static void beat_run(struct client_chore *chore)
 
 /* -- Opening and closing -- */
 
-/* Copy @text to *@place, which moves on; NULL stays NULL. */
+/* Copy @text to *@place and advance the pointer. Return NULL if @text is NULL. */
 static const char *text_copy(char **place, const char *text)
 {
     if (!text) {
@@ -215,7 +214,7 @@ static const char *text_copy(char **place, const char *text)
     return copy;
 }
 
-/* Keep copies of what @options has, in @group. */
+/* Copy @options and their strings into @group, and apply defaults. */
 static enum pyr_err options_keep(struct client_group *group,
                                  const struct client_group_options *options,
                                  struct pyr_error *reterr)
@@ -229,7 +228,7 @@ static enum pyr_err options_keep(struct client_group *group,
     group->topics = io_alloc(group->io, options->topic_count * sizeof *group->topics,
                              _Alignof(struct group_topic));
     if (!group->texts || !group->topics) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a member of a group");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a group member");
     }
     char *place = group->texts;
     group->options = *options;
@@ -255,28 +254,29 @@ static enum pyr_err options_check(const struct client_group_options *options,
     ASSERT(options->name);
     size_t bytes = strlen(options->name);
     if (bytes == 0 || bytes > GROUP_NAME_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "the name of a group has 1 to %d letters, not %zu",
+        return err_set(reterr, PYR_ERR_INVALID, "group name must be 1 to %d bytes long, not %zu",
                        GROUP_NAME_BYTES_MAX, bytes);
     }
     if (options->instance && strlen(options->instance) > GROUP_NAME_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "the name of an instance has at most %d letters",
+        return err_set(reterr, PYR_ERR_INVALID, "instance ID must be at most %d bytes long",
                        GROUP_NAME_BYTES_MAX);
     }
     if (options->topic_count == 0 || options->topic_count > CLIENT_GROUP_TOPICS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "a member of a group reads 1 to %d topics, not %" PRIu32,
+                       "a group member must subscribe to 1 to %d topics, not %" PRIu32,
                        CLIENT_GROUP_TOPICS_MAX, options->topic_count);
     }
     bool is_default = options->session_ms == 0;
     if (!is_default && (options->session_ms < GROUP_SESSION_MS_MIN ||
                         options->session_ms > GROUP_SESSION_MS_MAX)) {
-        return err_set(reterr, PYR_ERR_INVALID, "a session of %" PRIu32 " ms: from %d to %d",
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid session timeout of %" PRIu32 " ms: must be %d to %d",
                        options->session_ms, GROUP_SESSION_MS_MIN, GROUP_SESSION_MS_MAX);
     }
     return PYR_OK;
 }
 
-/* Free @group, of which nothing is under way. */
+/* Free @group, which must have no requests in flight. */
 static void group_free(struct client_group *group)
 {
     struct client *client = group->client;
@@ -309,7 +309,7 @@ enum pyr_err client_group_open(struct client *client,
     }
     struct client_group *group = io_alloc(io, sizeof *group, _Alignof(struct client_group));
     if (!group) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a member of a group");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a group member");
     }
     group->client = client;
     group->io = io;
@@ -337,7 +337,7 @@ enum pyr_err client_group_open(struct client *client,
     return PYR_OK;
 }
 
-/* Tell the coordinator that @group is a member no more; if it does not hear, the session ends. */
+/* Send a leave request. If it is lost, the session expires instead. */
 static void group_leave(struct client_group *group)
 {
     struct client_call call;

@@ -1,34 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/group_member - a member of a group of consumers: which partitions it reads, and how far it has.
- *
- * Part of the path:  program -> [group] -> client -> the group's coordinator
+ * A consumer group member: joins, receives assignments and commits offsets.
  *
  *     const char *const topics[] = {"orders"};
- *     const struct client_group_options options = {.name = "billing", .topics = topics,
- *                                                  .topic_count = 1, .given = ..., .taken = ...};
+ *     const struct client_group_options options = {.name = "billing", .topics = topics, ...};
  *     err = client_group_open(client, &options, &group, reterr);
  *     for (;;) {
- *         err = client_group_step(group, 1000, reterr);    calls `taken`, then `given`
- *         ...read from the partitions at hand, a little while; commit...
+ *         err = client_group_step(group, 1000, reterr);    may revoke, then assign
+ *         ...read from the assigned partitions for a while; commit...
  *     }
- *     client_group_close(group);                           calls `taken`; others read on at once
+ *     client_group_close(group);                           revokes and leaves
  *
- * A partition has one reader in the group. When members come or go all give back what they have,
- * and one of them shares out anew. So a program calls client_group_step again and again, and reads
- * in between: what it has is its own until `taken` is called, from within that call and no other.
- * That it lives is said by the client's own thread; but a program that does not call for
- * rebalance_ms counts as stuck, and others get its partitions.
+ * Rebalancing is eager: when membership changes, every member gives up its partitions and the group
+ * leader computes a new assignment. The application calls client_group_step regularly; partitions
+ * are revoked only from within that call or on close. The housekeeper thread sends heartbeats, but
+ * stops if there is no step for rebalance_ms, so a stuck application loses its partitions.
  *
- * Where to go on is kept by the cluster: what was committed by whoever read before. A record that
- * was worked off and not committed when the reader changes is read again.
+ * A new owner starts at the committed offset, so records that were processed but not committed are
+ * read again.
  *
  * Invariants:
- *   CLG-1  `given` and `taken` are called in turn, with the same partitions
- *   CLG-2  commits of one member reach the log in the order in which they were started
+ *   CLG-1  the assign and revoke callbacks alternate, with the same partitions
+ *   CLG-2  one member's commits reach the log in the order in which they were started
  *
- * Threads: all calls of one group by one thread at a time, but for those that say otherwise.
- * Memory: what it has been given, and topics.   Reference: src/group/README.md.
+ * One thread at a time may use a member. See src/group/README.md for the coordinator.
  */
 #ifndef CONSUMER_GROUP_MEMBER_H
 #define CONSUMER_GROUP_MEMBER_H
@@ -37,99 +32,96 @@
 
 struct client_group;
 
-/* How partitions are shared out. Members that want different ways use one that all know. */
+/* Partition assignment strategy. The group uses one that all members support. */
 enum client_assignor {
-    CLIENT_ASSIGNOR_STICKY,      /* Evenly, and who has one keeps it where that can be. */
-    CLIENT_ASSIGNOR_RANGE,       /* Neighbours of each topic together. */
-    CLIENT_ASSIGNOR_ROUND_ROBIN, /* One after the other, over all topics. */
+    CLIENT_ASSIGNOR_STICKY,      /* Balanced, moving as few partitions as possible. */
+    CLIENT_ASSIGNOR_RANGE,       /* A contiguous range of each topic per member. */
+    CLIENT_ASSIGNOR_ROUND_ROBIN, /* Round-robin across all topics. */
 };
 
-/* A partition that the member reads. */
+/* A partition assigned to this member. */
 struct client_share {
     const char *topic;
     uint32_t number;
-    struct client_partition *partition; /* For readers; lives until `taken` has returned. */
-    int64_t offset; /* What the group reads next there; -1: it has committed nothing yet. */
+    struct client_partition *partition; /* Valid until the revoke callback returns. */
+    int64_t offset;                     /* Committed offset; -1: none. */
 };
 
-/* Zeros stand for the defaults of base/limits.h. */
+/* Zero selects the default from base/limits.h. */
 struct client_group_options {
-    const char *name;          /* Of the group. All texts are copied. */
-    const char *const *topics; /* That are there. */
+    const char *name;          /* Group name. All strings are copied. */
+    const char *const *topics; /* Must exist. */
     uint32_t topic_count;
-    const char *instance; /* Under which the member keeps its partitions while it restarts within
-                             session_ms; NULL: it leaves when it closes. */
-    enum client_assignor assignor; /* That it likes best. */
-    uint32_t session_ms;           /* After such a silence others get its partitions. */
-    uint32_t rebalance_ms;         /* So long may the program take from one step to the next. */
+    /* Static membership ID: a restart within session_ms keeps the partitions. NULL: leave the group
+     * on close. */
+    const char *instance;
+    enum client_assignor assignor; /* Preferred strategy. */
+    uint32_t session_ms;           /* Session timeout. */
+    uint32_t rebalance_ms;         /* Maximum time between steps. */
 
-    /** Take the @count @shares: read from their offsets on. Borrowed until `taken`. */
+    /** Called with a new assignment, which stays valid until it is revoked. */
     void (*given)(void *ctx, const struct client_share *shares, uint32_t count);
-    /** Give them back: stop to read, and commit. @is_lost: others may read there already, and a
-     * commit would be refused. */
+    /** Called on revocation: stop reading and commit. If @is_lost, other members may already own
+     * the partitions and a commit would fail. */
     void (*taken)(void *ctx, const struct client_share *shares, uint32_t count, bool is_lost);
     void *ctx;
 };
 
-/**
- * Open a member of a group, without partitions yet; the first group of a cluster makes the topic
- * that keeps them. Gives: client_group_close. Waits. PYR_ERR_NOT_FOUND: there is no such topic;
- * PYR_ERR_INVALID: a name or a time that is none; else as a call that ends.
- */
+/** Open a group member, with no partitions yet. Creates GROUPS_TOPIC if needed. Blocks. The caller
+ * must close it with client_group_close. PYR_ERR_NOT_FOUND: a topic does not exist.
+ * PYR_ERR_INVALID: a name or timeout is invalid. */
 MUST_CHECK enum pyr_err client_group_open(struct client *client,
                                           const struct client_group_options *options,
                                           struct client_group **ret_group,
                                           struct pyr_error *reterr);
 
-/** Give back what @group has (`taken` is called), leave, and free it (NULL does nothing). Waits for
- * commits under way, and for the coordinator a moment. */
+/** Revoke the assignment, leave the group and free @group (NULL does nothing). Waits for in-flight
+ * commits, and briefly for the coordinator. */
 void client_group_close(struct client_group *group);
 
 /**
- * See that the member has its partitions. At once while nothing changes; else `taken` and `given`
- * are called from within.
+ * Drive any pending rebalance, running the revoke and assign callbacks. Returns immediately if the
+ * group is stable.
  *
- * @timeout_ms  to wait at most for others, with PYR_ERR_TIMEOUT: go on calling.
- *
- * PYR_ERR_CONDITION: the group does not take this member: its instance runs elsewhere, or its group
- * shares out by protocols that are not known here. Else as a call that ends; the next step tries
- * on.
+ * PYR_ERR_TIMEOUT: the rebalance did not finish within @timeout_ms; call again. PYR_ERR_CONDITION:
+ * the group rejects this member, because its instance ID was taken over or there is no common
+ * assignor. After other errors the next step retries.
  */
 MUST_CHECK enum pyr_err client_group_step(struct client_group *group,
                                           uint32_t timeout_ms,
                                           struct pyr_error *reterr);
 
-/** Return what the member has, *@ret_count of them. Borrowed until the next step. */
+/** Return the *@ret_count assigned partitions, valid until the next step. */
 const struct client_share *client_group_shares(const struct client_group *group,
                                                uint32_t *ret_count);
 
 /* -- Commits -- */
 
-/* How far a partition was read. */
+/* An offset to commit. */
 struct client_progress {
     const struct client_share *share;
-    int64_t offset;        /* What to read next: behind the last record that was worked off. */
-    struct bytes metadata; /* To be kept beside it. */
+    int64_t offset;        /* Offset of the last processed record plus one. */
+    struct bytes metadata; /* Stored with the offset. */
 };
 
-/* A commit under way: the caller's memory until `done`. */
+/* An asynchronous commit. The caller's memory must stay valid until `done`. */
 struct client_commit {
-    void (*done)(struct client_commit *commit); /* As of a call: must not wait. */
+    void (*done)(struct client_commit *commit); /* Runs on an I/O thread; must not block. */
     void *ctx;
-    uint32_t timeout_ms;        /* 0: the client's. */
-    struct pyr_error error;     /* PYR_OK, or why not: as client_group_commit. */
-    struct client_group *group; /* For the group, like the rest. */
+    uint32_t timeout_ms;        /* 0: the client's timeout. */
+    struct pyr_error error;     /* The result; see client_group_commit. */
+    struct client_group *group; /* This and the following fields are private. */
     uint64_t asked_ns;
     int32_t generation;
     struct client_call call;
 };
 
 /**
- * Keep the @count @rows and wait for it, for @timeout_ms at most (0: the client's), and before for
- * a commit that was started.
+ * Commit the @count @rows. Waits for any earlier commit, then up to @timeout_ms (0: the client's
+ * timeout).
  *
- * PYR_ERR_CONDITION: others may read there by now, the next step tells; nothing was kept.
- * PYR_ERR_TIMEOUT: nobody knows.
+ * PYR_ERR_CONDITION: the partitions may have been reassigned, and nothing was committed; the next
+ * step handles it. PYR_ERR_TIMEOUT: the outcome is unknown.
  */
 MUST_CHECK enum pyr_err client_group_commit(struct client_group *group,
                                             const struct client_progress *rows,
@@ -137,8 +129,8 @@ MUST_CHECK enum pyr_err client_group_commit(struct client_group *group,
                                             uint32_t timeout_ms,
                                             struct pyr_error *reterr);
 
-/** Start to keep the @count @rows; errors as client_group_commit. One at a time: what is refused
- * with PYR_ERR_BUSY is covered by the next commit. */
+/** Start an asynchronous commit of the @count @rows. PYR_ERR_BUSY: another commit is in flight; the
+ * next one can cover these offsets. */
 MUST_CHECK enum pyr_err client_group_commit_start(struct client_group *group,
                                                   const struct client_progress *rows,
                                                   uint32_t count,
@@ -147,20 +139,19 @@ MUST_CHECK enum pyr_err client_group_commit_start(struct client_group *group,
 
 /* -- The coordinator -- */
 
-/* The topic that keeps groups. */
+/* The internal topic that stores group state and offsets. */
 #define GROUPS_TOPIC "__offsets"
 
-/* Who keeps a group: the leader of `partition`, by calls with the target CLIENT_LEADER. */
+/* A group's coordinator: the leader of `partition`. Reach it with CLIENT_LEADER. */
 struct client_group_home {
-    struct client_topic *topic; /* To be closed. */
+    struct client_topic *topic; /* The caller must close it. */
     struct client_partition *partition;
-    struct log_id log; /* What requests about the group name. */
+    struct log_id log; /* Log ID to put in group requests. */
 };
 
-/** Find who keeps the group @name. Gives: client_topic_close for ret_home->topic.
- * PYR_ERR_NOT_FOUND: the cluster has no groups yet, unless @is_made: then it can have them from now
- * on. Waits for
- * @timeout_ms at most. */
+/** Find the coordinator of group @name, waiting up to @timeout_ms. The caller must close
+ * ret_home->topic. If GROUPS_TOPIC does not exist, create it if @is_made, or else return
+ * PYR_ERR_NOT_FOUND. */
 MUST_CHECK enum pyr_err client_group_find(struct client *client,
                                           const char *name,
                                           bool is_made,

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/group_rebalance - from joining to having partitions, and back when others come or go.
+ * The member's side of a rebalance.
  *
- *      OUT --an id--> JOINING --all have--> SYNCING --the chief has shared out--> IN
- *       ^               ^  ^                   |                                   |
- *       |               |  +-- once more ------+      taken() <--- join again -----+
- *       +-- not known --+
+ *      unjoined --new ID--> joining --all joined--> syncing --leader assigned--> stable
+ *         ^                  |  ^  ^                   |                           |
+ *         +--unknown member--+  |  +------rejoin-------+                           |
+ *                               +------------------revoke and rejoin---------------+
  *
- * The coordinator answers `wait` within a second; whoever steps asks again, so that a program is
- * never held for longer than it wants to be.
+ * The coordinator holds a request for at most a second and then responds WAIT. The member repeats
+ * the request, so the application is never blocked much longer than its timeout.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -19,12 +19,12 @@
 #include "client/consumer/protocol.h"
 #include "io/io.h"
 
-/* The protocols, in the order of enum client_assignor, by the names that Kafka's clients have. */
+/* Kafka's assignor names, in the order of enum client_assignor. */
 static const char *const protocol_names[] = {"sticky", "range", "roundrobin"};
 
 enum { PROTOCOLS = sizeof protocol_names / sizeof *protocol_names };
 
-/* -- What it has -- */
+/* -- The current assignment -- */
 
 void group_give_back(struct client_group *group, bool is_lost)
 {
@@ -47,7 +47,7 @@ const struct client_share *client_group_shares(const struct client_group *group,
     return group->shares;
 }
 
-/* Return whether a topic has more partitions than when they were shared out. */
+/* Return whether a topic's partition count has changed since the last rebalance. */
 static bool has_grown(const struct client_group *group)
 {
     ASSERT(group->topics);
@@ -62,7 +62,7 @@ static bool has_grown(const struct client_group *group)
 
 /* -- Joining -- */
 
-/* Write what the member says when it joins to new memory; NULL: there is none. */
+/* Encode the member's subscription into new memory. Return NULL if out of memory. */
 static uint8_t *subscription_make(struct client_group *group, size_t *ret_bytes)
 {
     uint32_t topics = group->options.topic_count;
@@ -96,7 +96,6 @@ static uint8_t *subscription_make(struct client_group *group, size_t *ret_bytes)
     return data;
 }
 
-/* Draw an id for @group, which has none that the coordinator knows. */
 static void id_draw(struct client_group *group)
 {
     ASSERT(group->phase == GROUP_PHASE_OUT);
@@ -106,7 +105,8 @@ static void id_draw(struct client_group *group)
     group->phase = GROUP_PHASE_JOINING;
 }
 
-/* Take the answer to a join, which is that of a new generation. */
+/* Enter the generation in the join response, and compute the assignment if this member is the
+ * leader. */
 static enum pyr_err joined_take(struct client_group *group, struct pyr_error *reterr)
 {
     const struct wire_group_join_answer *answer = &group->join.answer.as.group_join_answer;
@@ -129,21 +129,22 @@ static enum pyr_err joined_take(struct client_group *group, struct pyr_error *re
                            ? share_out(group->client, answer, &group->made, reterr)
                            : PYR_OK;
     if (err != PYR_OK) {
-        group->phase = GROUP_PHASE_JOINING; /* To sync now would say that nobody gets anything. */
+        /* Syncing now would give every member an empty assignment. */
+        group->phase = GROUP_PHASE_JOINING;
     }
     return err;
 }
 
-/* Ask to be in the next generation, waiting for @wait_ms. */
+/* Send a join request, which the coordinator may hold for @wait_ms. */
 static enum pyr_err join_ask(struct client_group *group, uint32_t wait_ms, struct pyr_error *reterr)
 {
     size_t bytes = 0;
     uint8_t *data = subscription_make(group, &bytes);
     if (!data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to join a group");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory to join a group");
     }
     struct wire_group_protocol protocols[PROTOCOLS];
-    for (uint32_t index = 0; index < PROTOCOLS; index++) { /* The best first. */
+    for (uint32_t index = 0; index < PROTOCOLS; index++) { /* Preferred assignor first. */
         uint32_t which = (group->options.assignor + index) % PROTOCOLS;
         protocols[index] =
             (struct wire_group_protocol){.name = bytes_of_text(protocol_names[which]),
@@ -172,7 +173,7 @@ static enum pyr_err join_ask(struct client_group *group, uint32_t wait_ms, struc
     return err;
 }
 
-/* Go on after @verdict, which is neither DONE nor WAIT. */
+/* Fall back to an earlier phase, or fail, as @verdict requires. */
 static enum pyr_err step_back(struct client_group *group,
                               enum wire_verdict verdict,
                               struct pyr_error *reterr)
@@ -192,7 +193,8 @@ static enum pyr_err step_back(struct client_group *group,
         (void)pthread_mutex_lock(&group->lock);
         group->is_fenced = true;
         (void)pthread_mutex_unlock(&group->lock);
-        return err_set(reterr, PYR_ERR_CONDITION, "instance '%s' runs elsewhere",
+        return err_set(reterr, PYR_ERR_CONDITION,
+                       "fenced: instance ID '%s' is in use by another member",
                        group->options.instance);
     case WIRE_VERDICT_PROTOCOL:
     case WIRE_VERDICT_SESSION:
@@ -223,9 +225,9 @@ static enum pyr_err join_step(struct client_group *group,
                                         : step_back(group, verdict, reterr);
 }
 
-/* -- Taking -- */
+/* -- Syncing -- */
 
-/* Return which of its topics is called @name; topic_count: none. */
+/* Return the index of the subscribed topic @name, or topic_count if there is none. */
 static uint32_t topic_named(const struct client_group *group, struct bytes name)
 {
     uint32_t index = 0;
@@ -237,9 +239,7 @@ static uint32_t topic_named(const struct client_group *group, struct bytes name)
     return index;
 }
 
-/* Fill @shares and @had, if they are not NULL, with what @assignment has; return how many there
- * are.
- */
+/* Decode @assignment into @shares and @had, unless they are NULL. Return the partition count. */
 static uint32_t assignment_read(struct client_group *group,
                                 struct bytes assignment,
                                 struct client_share *shares,
@@ -254,7 +254,7 @@ static uint32_t assignment_read(struct client_group *group,
         struct client_topic *topic =
             index < group->options.topic_count ? group->topics[index].topic : NULL;
         if (!topic || part.number >= client_topic_partitions(group->client, topic)) {
-            continue; /* The chief knows more than this client: the next generation will tell. */
+            continue; /* Our metadata is older than the leader's; a later rebalance fixes it. */
         }
         if (shares && had) {
             shares[count] = (struct client_share){
@@ -270,7 +270,7 @@ static uint32_t assignment_read(struct client_group *group,
     return count;
 }
 
-/* Take what @assignment says, and tell the program. */
+/* Adopt @assignment, fetch its committed offsets, and run the assign callback. */
 static enum pyr_err assignment_take(struct client_group *group,
                                     struct bytes assignment,
                                     struct pyr_error *reterr)
@@ -280,9 +280,9 @@ static enum pyr_err assignment_take(struct client_group *group,
         io_alloc(group->io, (count + 1) * sizeof *shares, _Alignof(struct client_share));
     struct group_had *had =
         io_alloc(group->io, (count + 1) * sizeof *had, _Alignof(struct group_had));
-    enum pyr_err err =
-        shares && had ? PYR_OK
-                      : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for partitions of a group");
+    enum pyr_err err = shares && had ? PYR_OK
+                                     : err_set(reterr, PYR_ERR_NO_MEMORY,
+                                               "out of memory for the assigned partitions");
     if (err == PYR_OK) {
         uint32_t again = assignment_read(group, assignment, shares, had);
         count = again < count ? again : count;
@@ -335,7 +335,7 @@ static enum pyr_err sync_step(struct client_group *group,
 
 /* -- Steps -- */
 
-/* Give back what @group has if it has to join anew, by @now_ns. */
+/* Revoke the assignment if the member must rejoin. */
 static void step_begin(struct client_group *group, uint64_t now_ns)
 {
     (void)pthread_mutex_lock(&group->lock);
@@ -351,7 +351,8 @@ static void step_begin(struct client_group *group, uint64_t now_ns)
     }
     if (must_join || (group->is_chief && has_grown(group))) {
         group_give_back(group, is_lost);
-        group->phase = GROUP_PHASE_JOINING; /* Under its old id: who is not known is told so. */
+        /* Keep the ID; the coordinator reports if it has expired. */
+        group->phase = GROUP_PHASE_JOINING;
     }
 }
 
@@ -368,14 +369,15 @@ enum pyr_err client_group_step(struct client_group *group,
     (void)pthread_mutex_unlock(&group->lock);
     if (is_fenced) {
         group_give_back(group, true);
-        return err_set(reterr, PYR_ERR_CONDITION, "instance '%s' runs elsewhere",
+        return err_set(reterr, PYR_ERR_CONDITION,
+                       "fenced: instance ID '%s' is in use by another member",
                        group->options.instance);
     }
     bool is_first = true;
     while (err == PYR_OK && group->phase != GROUP_PHASE_IN) {
         now_ns = io_now_mono_ns(group->io);
         if (!is_first && now_ns >= deadline_ns) {
-            return err_set(reterr, PYR_ERR_TIMEOUT, "the group's partitions are being shared out");
+            return err_set(reterr, PYR_ERR_TIMEOUT, "the group is rebalancing");
         }
         is_first = false;
         uint64_t left_ms = now_ns < deadline_ns ? (deadline_ns - now_ns) / NS_PER_MS : 0;

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/internal - the struct of a consumer, and what its files say to each other.
- *
- *      consumer.c      opening and closing, which partitions
- *      poll.c          what they have
- *      consumer_group.c    partitions that a group gives and takes
+ * State of a pyr_consumer, shared by consumer.c, poll.c and consumer_group.c.
  */
 #ifndef CONSUMER_INTERNAL_H
 #define CONSUMER_INTERNAL_H
@@ -17,26 +13,26 @@
 
 struct membership;
 
-/* Where to begin to read. */
+/* A start position: an offset or a timestamp. */
 struct place {
     int64_t offset; /* Or PYR_READ_FIRST or PYR_READ_END. */
-    bool is_time;   /* Then this counts: */
+    bool is_time;   /* Use timestamp_ms instead of offset. */
     int64_t timestamp_ms;
 };
 
-/* One partition that is read. */
+/* One assigned partition. */
 struct source {
     struct client_topic *topic;
     uint32_t number;
-    struct place place; /* Where it begins. */
-    bool is_begun;      /* It is known where that is, and to the group if it is to keep it. */
+    struct place place; /* Start position. */
+    bool is_begun;      /* The start offset is resolved, and committed if that is required. */
     bool is_paused;
-    const struct client_share *share; /* By which a group gave it; NULL: the program did. */
-    int64_t offset_shown; /* Behind the last record that was handed out; -1: none was. */
-    int64_t offset_done;  /* Behind the last that was worked off, as far as is known; -1: none. */
-    int64_t offset_asked; /* What a commit is to keep of it; -1: nothing. */
-    int64_t offset_kept;  /* What was committed last; -1: nothing by this member. */
-    bool is_end_told;     /* That there is no more, since it last had something. */
+    const struct client_share *share; /* The group's assignment; NULL: assigned manually. */
+    int64_t offset_shown;             /* Offset after the last returned record; -1: none. */
+    int64_t offset_done;              /* Offset after the last processed record; -1: none. */
+    int64_t offset_asked;             /* Offset for the next commit; -1: none. */
+    int64_t offset_kept;              /* Last offset that this member committed; -1: none. */
+    bool is_end_told;                 /* The last batch had is_partition_end set. */
     struct client_reader *reader;
 };
 
@@ -46,49 +42,46 @@ struct pyr_consumer {
     struct source *sources;
     uint32_t source_count;
     uint32_t source_room;
-    uint32_t turn;                 /* Which is looked at first. */
-    struct membership *membership; /* In a group; NULL: in none. */
+    uint32_t turn;                 /* The source that the next poll tries first. */
+    struct membership *membership; /* NULL: not in a group. */
     bool is_end_reported;          /* The last batch had is_end set. */
 
-    /* What the last poll handed out. */
-    struct pyr_record *records; /* Made by the first poll. */
+    /* Storage for the last poll's result. */
+    struct pyr_record *records; /* Allocated by the first poll. */
     struct pyr_header *headers;
     size_t header_room;
 
-    pthread_mutex_t lock; /* Guards the rest. */
+    pthread_mutex_t lock; /* Guards the fields below. */
     pthread_cond_t has_news;
-    uint64_t news; /* Counts answers and wakes. */
+    uint64_t news; /* Counts responses and wakeups. */
     bool is_woken;
 };
 
-/** Find @place in @partition. Errors as client_find. */
+/** Resolve @place to an offset in @partition. Errors are those of client_find. */
 MUST_CHECK enum pyr_err place_offset(struct client *client,
                                      struct client_partition *partition,
                                      const struct place *place,
                                      int64_t *ret_offset,
                                      struct pyr_error *reterr);
 
-/** Count an answer that came for one of the readers of the consumer @ctx. Any thread. */
+/** Wake the consumer @ctx because a response has arrived. Thread-safe. */
 void news_come(void *ctx);
 
-/** Add partition @number of the topic @name, which is not read yet and will be from @place on.
- * Gives the source until source_remove. PYR_ERR_NOT_FOUND, PYR_ERR_NO_MEMORY, or as a call that
- * ends. */
+/** Add the unassigned partition @number of topic @name, to be read from @place. Errors are
+ * PYR_ERR_NO_MEMORY and those of client_topic_open. */
 MUST_CHECK enum pyr_err source_add(struct pyr_consumer *consumer,
                                    const char *name,
                                    uint32_t number,
                                    const struct place *place,
                                    struct pyr_error *reterr);
 
-/** Give @source the reader that it has not yet. Where that begins is asked for by its first call.
- * PYR_ERR_NO_MEMORY. */
+/** Open the reader of @source. Its first read resolves the start position. */
 MUST_CHECK enum pyr_err source_begin(struct pyr_consumer *consumer,
                                      struct source *source,
                                      struct pyr_error *reterr);
 
-/** Remove the sources that a group shares (@is_shared), or those of @partition, or all, of the
- * topic
- * @name. */
+/** Remove all group-assigned sources if @is_shared, or else those that match @name and
+ * @partition. */
 void sources_remove(struct pyr_consumer *consumer,
                     const char *name,
                     int32_t partition,
@@ -97,18 +90,18 @@ void sources_remove(struct pyr_consumer *consumer,
 /* -- Groups -- */
 
 /**
- * See that @consumer has what its group gives it, and keep how far it has read when that is due.
+ * Apply any change of the group assignment, and auto-commit if due.
  *
- * PYR_ERR_TIMEOUT: the group is sharing out. Else as a call that ends, also one before that was to
- * keep it.
+ * PYR_ERR_TIMEOUT: a rebalance is in progress. Also returns a permanent error of an earlier
+ * background commit.
  */
 MUST_CHECK enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
                                             uint64_t deadline_ns,
                                             struct pyr_error *reterr);
 
-/** Have the group keep that @source, whose reader has read nothing yet, begins where it does.
- * PYR_ERR_TIMEOUT: that is under way; look again after news. Why it cannot be kept the group's next
- * step says. */
+/** Commit the start offset of @source before anything is read from it. PYR_ERR_TIMEOUT: the commit
+ * is in flight; call again after the next wakeup. The next group step reports a permanent
+ * failure. */
 MUST_CHECK enum pyr_err consumer_group_mark(struct pyr_consumer *consumer, struct source *source);
 
 /** Leave the group of @consumer, if it is in one. */

@@ -1,14 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/poll - what the partitions of a consumer have, and waiting for it.
+ * Implements pyr_consumer_poll.
  *
- * Each has a reader, which asks for more by itself. A poll looks at them in turn and takes what the
- * first one has that has anything: records of one batch, which lie together until the next call. If
- * none has, it sleeps until an answer comes for any of them.
- *
- *      reader 0  .......                  <- looked at first next time
- *      reader 1  ####### -> this poll
- *      reader 2  ###
+ * Each partition has a reader that prefetches on its own. A poll checks the readers round-robin and
+ * returns records from one batch of the first reader that has data. If none has, it sleeps until
+ * any response arrives.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -21,7 +17,7 @@
 #include "io/io.h"
 #include "record/public_record.h"
 
-/* -- News -- */
+/* -- Wakeups -- */
 
 void news_come(void *ctx)
 {
@@ -34,7 +30,7 @@ void news_come(void *ctx)
     (void)pthread_mutex_unlock(&consumer->lock);
 }
 
-/* Return the number of news, and in *@ret_is_woken whether somebody woke the consumer. */
+/* Return the event count, and read and clear the pyr_consumer_wake flag. */
 static uint64_t news_count(struct pyr_consumer *consumer, bool *ret_is_woken)
 {
     (void)pthread_mutex_lock(&consumer->lock);
@@ -46,7 +42,7 @@ static uint64_t news_count(struct pyr_consumer *consumer, bool *ret_is_woken)
     return news;
 }
 
-/* Wait for more news than @seen; false: @deadline_ns has come. */
+/* Wait until the event count exceeds @seen. Return false if @deadline_ns passes first. */
 static bool news_wait(struct pyr_consumer *consumer, uint64_t seen, uint64_t deadline_ns)
 {
     const struct timespec until = {.tv_sec = (time_t)(deadline_ns / NS_PER_S),
@@ -81,7 +77,7 @@ void pyr_consumer_wake(struct pyr_consumer *consumer)
 
 /* -- Polling -- */
 
-/* See to it that there is room for the headers of one record more than have @used it. */
+/* Ensure space for one more record's headers after the @used entries. */
 static enum pyr_err headers_reserve(struct pyr_consumer *consumer,
                                     size_t used,
                                     struct pyr_error *reterr)
@@ -94,14 +90,14 @@ static enum pyr_err headers_reserve(struct pyr_consumer *consumer,
     }
     struct pyr_header *headers = realloc(consumer->headers, room * sizeof *headers);
     if (!headers) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the headers of records");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for record headers");
     }
     consumer->headers = headers;
     consumer->header_room = room;
     return PYR_OK;
 }
 
-/* Take what @source has, @view first, and return how many records that is. */
+/* Collect @view and the following records of its batch, and return their count. */
 static size_t records_take(struct pyr_consumer *consumer,
                            struct source *source,
                            struct record_view *view)
@@ -115,7 +111,7 @@ static size_t records_take(struct pyr_consumer *consumer,
     } while (count < consumer->options.records_max &&
              headers_reserve(consumer, used, NULL) == PYR_OK &&
              client_reader_more(source->reader, view));
-    /* The headers may have moved while they became more. */
+    /* Growing the header array may have moved it. */
     const struct pyr_header *headers = consumer->headers;
     for (size_t index = 0; index < count; index++) {
         struct pyr_record *record = &consumer->records[index];
@@ -126,7 +122,7 @@ static size_t records_take(struct pyr_consumer *consumer,
     return count;
 }
 
-/* Find out why @source has no record at its offset, and pass that by. */
+/* Handle an out-of-range offset: describe the gap in @batch and reposition the reader. */
 static enum pyr_err gap_take(struct source *source, struct pyr_batch *batch)
 {
     if (client_reader_go_back(source->reader)) {
@@ -142,7 +138,7 @@ static enum pyr_err gap_take(struct source *source, struct pyr_batch *batch)
     ASSERT(next >= 0);
 
     if (!is_deleted && committed >= offset) {
-        return PYR_ERR_OUT_OF_RANGE; /* Not any more: ask again. */
+        return PYR_ERR_OUT_OF_RANGE; /* Back in range; retry. */
     }
     client_reader_seek(source->reader, next);
     batch->gap = is_deleted ? PYR_GAP_DELETED : PYR_GAP_LOST;
@@ -150,7 +146,7 @@ static enum pyr_err gap_take(struct source *source, struct pyr_batch *batch)
     return PYR_OK;
 }
 
-/* Return whether all that the last answer knew of was read of @source. */
+/* Return whether @source has reached the last known high watermark. */
 static bool source_is_at_end(const struct source *source)
 {
     int64_t committed = client_reader_committed(source->reader);
@@ -170,9 +166,9 @@ static bool all_ends_reported(const struct pyr_consumer *consumer)
     return true;
 }
 
-/* See to it that it is known where @source begins. A group that has kept nothing of it keeps that
- * first, if it is not the log's start: else who reads on after a fall would begin behind what was
- * read here and not committed. PYR_ERR_TIMEOUT: not yet. */
+/* Resolve the start offset of @source. If a group starts at the log end or at a timestamp, commit
+ * that offset first; otherwise, after a crash, the next owner could resolve a later offset and skip
+ * records. PYR_ERR_TIMEOUT: still in progress. */
 static enum pyr_err source_find(struct pyr_consumer *consumer,
                                 struct source *source,
                                 struct pyr_error *reterr)
@@ -191,7 +187,7 @@ static enum pyr_err source_find(struct pyr_consumer *consumer,
     return err;
 }
 
-/* Take what @source has. PYR_ERR_TIMEOUT: nothing. */
+/* Poll @source without blocking. PYR_ERR_TIMEOUT: it has nothing to report. */
 static enum pyr_err source_take(struct pyr_consumer *consumer,
                                 struct source *source,
                                 struct pyr_batch *ret_batch,
@@ -229,7 +225,7 @@ static enum pyr_err source_take(struct pyr_consumer *consumer,
     return PYR_OK;
 }
 
-/* Take what the first source has that has anything, beginning with the one whose turn it is. */
+/* Poll the sources round-robin and return the first result. */
 static enum pyr_err sources_take(struct pyr_consumer *consumer,
                                  struct pyr_batch *ret_batch,
                                  struct pyr_error *reterr)
@@ -262,7 +258,7 @@ static enum pyr_err sources_take(struct pyr_consumer *consumer,
     return PYR_ERR_TIMEOUT;
 }
 
-/* See to it that a poll has where to put what it hands out; note what the program is done with. */
+/* Allocate the result buffers, and mark the previous poll's records as processed. */
 static enum pyr_err poll_begin(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
     enum pyr_err err = program_check_fork(consumer->client, reterr);
@@ -277,13 +273,14 @@ static enum pyr_err poll_begin(struct pyr_consumer *consumer, struct pyr_error *
     }
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         struct source *source = &consumer->sources[index];
-        ASSERT(source->offset_shown >= -1); /* Less than before where the log lost its end. */
+        ASSERT(source->offset_shown >= -1); /* Can move backward after log truncation. */
         source->offset_done = source->offset_shown;
     }
-    return consumer->records ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for records");
+    return consumer->records ? PYR_OK
+                             : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for records");
 }
 
-/* Return until when to wait for news: a group has to be looked after meanwhile. */
+/* Return when to stop sleeping. A group member wakes early to run its group step. */
 static uint64_t poll_until_ns(const struct pyr_consumer *consumer, uint64_t deadline_ns)
 {
     uint64_t look_ns = io_now_mono_ns(consumer->client->io) + CONSUMER_GROUP_NS;
@@ -321,5 +318,5 @@ enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
         uint64_t until_ns = poll_until_ns(consumer, deadline_ns);
         has_time = news_wait(consumer, news, until_ns) || until_ns < deadline_ns;
     }
-    return err_set(reterr, PYR_ERR_TIMEOUT, "no record came in time");
+    return err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
 }

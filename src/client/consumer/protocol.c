@@ -1,8 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * client/consumer/protocol - written once to count, and once more to write; read with every length
- * checked.
- */
 #include "client/consumer/protocol.h"
 
 #include <string.h>
@@ -47,7 +43,7 @@ static void put_name(struct writer *writer, struct bytes name)
     writer->count += name.count;
 }
 
-/* Return how many of the @count @parts are of the same topic as the first. */
+/* Return the number of leading @parts that share the first one's topic. */
 static uint32_t run_of(const struct subscription_part *parts, uint32_t count)
 {
     uint32_t run = 1;
@@ -105,7 +101,7 @@ size_t assignment_put(const struct subscription_part *parts, uint32_t count, uin
 
 /* -- Reading -- */
 
-/* End @walk: what it reads is damaged, or there is no more. */
+/* Stop the iteration, at the end of the data or on malformed input. */
 static void walk_end(struct subscription_walk *walk)
 {
     ASSERT(walk);
@@ -114,7 +110,7 @@ static void walk_end(struct subscription_walk *walk)
     walk->parts = 0;
 }
 
-/* Take @count bytes off @walk; NULL: they are not there. */
+/* Consume @count bytes. Return NULL if too few remain. */
 static const uint8_t *walk_take(struct subscription_walk *walk, size_t count)
 {
     const uint8_t *data = walk->rest.data;
@@ -134,7 +130,7 @@ static int32_t take_i32(struct subscription_walk *walk, int32_t otherwise)
     return data ? (int32_t)get_be32(data) : otherwise;
 }
 
-/* Take a count of things; those that cannot be there are none. */
+/* Read an element count. A negative or impossibly large count reads as 0. */
 static uint32_t take_count(struct subscription_walk *walk)
 {
     int32_t count = take_i32(walk, 0);
@@ -152,7 +148,7 @@ static bool take_name(struct subscription_walk *walk, struct bytes *ret_name)
     return data != NULL;
 }
 
-/* Take what stands between the parts of both formats and is of no interest here. */
+/* Skip the user data field. */
 static void take_user_data(struct subscription_walk *walk)
 {
     int32_t count = take_i32(walk, 0);
@@ -196,7 +192,7 @@ int32_t subscription_generation(struct subscription_walk *walk)
 
 void assignment_begin(struct subscription_walk *walk, struct bytes data)
 {
-    subscription_begin(walk, data); /* Both begin with a version and a count. */
+    subscription_begin(walk, data); /* Both formats start with a version and a count. */
     ASSERT(walk->parts == 0);
 }
 

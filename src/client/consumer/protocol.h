@@ -1,18 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/protocol - what members of a group say to each other: topics that one reads, and
- * partitions that it has or gets.
+ * Encodes and decodes subscriptions and assignments in Kafka's "consumer" protocol.
  *
- * The bytes are those of Kafka's consumers ("consumer" is the type of the protocol), big-endian:
+ * All integers are big-endian; sizes in bytes are in parentheses:
  *
- *     subscription   version 2 (2)  topics: count (4), each a text
- *                    user data (4: -1)  partitions that it has  generation (4)
- *     assignment     version 0 (2)  partitions  user data (4: -1)
+ *     subscription   version 2 (2), topic count (4), strings, user data (4: -1),
+ *                    owned partitions, generation (4)
+ *     assignment     version 0 (2), partitions, user data (4: -1)
  *
- *     partitions     count of topics (4), each: a text, count (4), numbers (4 each)
- *     text           bytes (2), they
+ *     partitions     topic count (4), then for each: string, count (4), numbers (4 each)
+ *     string         length (2), bytes
  *
- * Threads: pure functions.   Memory: the caller's.
+ * The functions are pure and do not allocate.
  */
 #ifndef CONSUMER_PROTOCOL_H
 #define CONSUMER_PROTOCOL_H
@@ -22,52 +21,53 @@
 
 #include "base/bytes.h"
 
-/* A partition by its topic's name. */
+/* A topic name and partition number. */
 struct subscription_part {
     struct bytes topic;
     uint32_t number;
 };
 
-/* What a member says when it joins. */
+/* The metadata that a member sends when it joins. */
 struct subscription {
     const struct bytes *topics;
     uint32_t topic_count;
-    const struct subscription_part *parts; /* That it has, those of a topic together, */
+    const struct subscription_part *parts; /* Owned partitions, grouped by topic. */
     uint32_t part_count;
-    int32_t generation; /* since this one. */
+    int32_t generation; /* The generation in which they were assigned. */
 };
 
-/** Write @subscription to @data, and return its bytes; NULL: only count them. */
+/** Encode @subscription into @data and return its size. If @data is NULL, only compute the size. */
 size_t subscription_put(const struct subscription *subscription, uint8_t *data);
 
-/** Write the assignment of the @count @parts, those of a topic together, likewise. */
+/** Encode the @count @parts, grouped by topic, as an assignment and return its size. @data may be
+ * NULL. */
 size_t assignment_put(const struct subscription_part *parts, uint32_t count, uint8_t *data);
 
-/* A walk over what somebody else wrote. Damage ends it. */
+/* An iterator over untrusted encoded data. It stops at malformed input. */
 struct subscription_walk {
     struct bytes rest;
-    uint32_t topics; /* That are left, */
-    uint32_t parts;  /* and of the present one. */
+    uint32_t topics; /* Topics remaining. */
+    uint32_t parts;  /* Partitions remaining in the current topic. */
     struct bytes topic;
     uint16_t version;
 };
 
-/** Begin to walk over the subscription @data: first its topics. */
+/** Start iterating over the subscription @data, topics first. */
 void subscription_begin(struct subscription_walk *walk, struct bytes data);
 
-/** Return whether there is another topic, and which. */
+/** Read the next topic. Return false at the end. */
 bool subscription_topic(struct subscription_walk *walk, struct bytes *ret_topic);
 
-/** Go on to the partitions that the member has; all topics were passed. */
+/** Advance to the owned partitions. All topics must have been read. */
 void subscription_parts(struct subscription_walk *walk);
 
-/** Return since which generation; all partitions were passed. -1: it does not say. */
+/** Return the generation, or -1 if absent. All partitions must have been read. */
 int32_t subscription_generation(struct subscription_walk *walk);
 
-/** Begin to walk over the assignment @data. */
+/** Start iterating over the assignment @data. */
 void assignment_begin(struct subscription_walk *walk, struct bytes data);
 
-/** Return whether there is another partition, and which. */
+/** Read the next partition. Return false at the end. */
 bool subscription_part(struct subscription_walk *walk, struct subscription_part *ret_part);
 
 #endif /* CONSUMER_PROTOCOL_H */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * client/producer/accumulator - the way of a parcel: gathering, closed, sent, told.
- */
 #include "client/producer/accumulator.h"
 
 #include <inttypes.h>
@@ -44,9 +41,9 @@ static uint64_t now_ns_of(const struct pyr_producer *producer)
     return io_now_mono_ns(producer->client->io);
 }
 
-/* -- The end of a parcel -- */
+/* -- Completion -- */
 
-/* Tell the listeners of @parcel how it ended. Without the lock. */
+/* Run the delivery callbacks of @parcel. Call without the lock. */
 static void parcel_tell(struct parcel *parcel)
 {
     struct pyr_producer *producer = parcel->lane->producer;
@@ -72,7 +69,7 @@ static void parcel_tell(struct parcel *parcel)
     program_tell_end(producer->client, &self);
 }
 
-/* Forget @parcel, which has ended. With the lock. */
+/* Unlink and free the completed @parcel, under the lock. */
 static void parcel_forget(struct parcel *parcel)
 {
     struct pyr_producer *producer = parcel->lane->producer;
@@ -90,7 +87,7 @@ static void parcel_forget(struct parcel *parcel)
     (void)pthread_cond_broadcast(&producer->ended);
 }
 
-/* Tell of the end of @parcel, and forget it. Without the lock. */
+/* Add the partition to the error of @parcel and run its callbacks. Call without the lock. */
 static void parcel_end(struct parcel *parcel)
 {
     struct pyr_producer *producer = parcel->lane->producer;
@@ -104,7 +101,7 @@ static void parcel_end(struct parcel *parcel)
 
 /* -- Sending -- */
 
-/* Send @parcel. Without the lock, by the thread that pushes its lane. */
+/* Compress and send @parcel. Called without the lock, by the queue's sending thread. */
 static void parcel_send(struct parcel *parcel)
 {
     struct lane *lane = parcel->lane;
@@ -115,13 +112,13 @@ static void parcel_send(struct parcel *parcel)
     enum pyr_err err = PYR_OK;
     ASSERT(parcel->is_closed);
 
-    parcel->batch.frame = NULL; /* The parcel may be gone before the start returns. */
+    parcel->batch.frame = NULL; /* The batch may be freed before the send returns. */
     if (lane->workspace.data) {
         client_batch_pack(client, &batch, &lane->adaptive, lane->workspace);
     }
     if (append->deadline_ns <= now_ns_of(producer)) {
         client_batch_drop(&batch);
-        err = err_set(&append->error, PYR_ERR_BUSY, "those before it took all of its time");
+        err = err_set(&append->error, PYR_ERR_BUSY, "timed out in the send queue");
     } else {
         err = client_produce_start(lane->inner, &batch, append, &append->error);
     }
@@ -154,7 +151,7 @@ bool lanes_grow(struct pyr_producer *producer)
     return true;
 }
 
-/* Take the next parcel of @lane that can go now out of its queue; NULL: there is none. */
+/* Dequeue the next batch that is ready to send, or return NULL. */
 static struct parcel *lane_pop(struct lane *lane)
 {
     struct pyr_producer *producer = lane->producer;
@@ -173,18 +170,19 @@ static struct parcel *lane_pop(struct lane *lane)
     if (is_sticky && producer->turn == lane->number) {
         producer->turn = (producer->turn + 1) % producer->partition_count;
     }
-    (void)lanes_grow(producer); /* Else as before. */
+    (void)lanes_grow(producer); /* On failure, keep the old count. */
     return parcel;
 }
 
-/* Send what of @lane can go now. With the lock, which is released meanwhile. */
+/* Send the ready batches of @lane. The caller must hold the lock, which is released while
+ * sending. */
 static void lane_push(struct lane *lane)
 {
     struct pyr_producer *producer = lane->producer;
     struct parcel *parcel = NULL;
     ASSERT(producer->lane_count > lane->number);
     if (lane->is_pushed) {
-        return; /* Who does so looks again (PRO-2). */
+        return; /* The sending thread checks the queue again (PRO-2). */
     }
     while ((parcel = lane_pop(lane)) != NULL) {
         lane->is_pushed = true;
@@ -211,7 +209,7 @@ static void parcel_done(struct client_append *append)
     ASSERT(lane->sent > 0);
     lane->sent--;
     lane_push(lane);
-    parcel_forget(parcel); /* Last: who closes the producer waits for this. */
+    parcel_forget(parcel); /* Last, because pyr_producer_close waits for it. */
     producer_unlock(producer);
 }
 
@@ -228,7 +226,7 @@ void lanes_hurry(struct pyr_producer *producer)
     }
 }
 
-/* Tell of the parcels that could not be sent. */
+/* Complete the batches that failed before they were sent. */
 static void failures_tell(struct pyr_producer *producer)
 {
     producer_lock(producer);
@@ -258,8 +256,8 @@ void lanes_run(struct client_chore *chore)
             continue;
         }
         lane_push(lane);
-        /* Those under way may all have ended before it is due: then this chore alone sends it. What
-         * was due before the push goes with it, or when one of them ends. */
+        /* Re-arm for a batch that is still lingering, because no completion may come to send it.
+         * Batches that were already due were sent above, or will be at the next completion. */
         const struct parcel *last = lane->last;
         if (last && !last->is_closed && last->due_ns > now_ns && last->due_ns < next_ns) {
             next_ns = last->due_ns;
@@ -271,15 +269,15 @@ void lanes_run(struct client_chore *chore)
     producer_unlock(producer);
 }
 
-/* -- Gathering -- */
+/* -- Accumulating -- */
 
-/* Return the partition for what was @given. With the lock. */
+/* Choose the partition for @given, under the lock. */
 static uint32_t given_partition(struct pyr_producer *producer, const struct given *given)
 {
     const struct pyr_record *record = given->records;
     enum pyr_partitioner partitioner = producer->options.partitioner;
     uint32_t count = producer->partition_count;
-    uint32_t number = producer->turn % count; /* A topic made anew may have fewer. */
+    uint32_t number = producer->turn % count; /* A recreated topic may have fewer partitions. */
     ASSERT(count <= producer->lane_count);
 
     if (given->partition != PYR_PARTITION_ANY) {
@@ -295,7 +293,7 @@ static uint32_t given_partition(struct pyr_producer *producer, const struct give
     return number;
 }
 
-/* Make the lane of partition @number. With the lock. */
+/* Create the queue for partition @number, under the lock. */
 static enum pyr_err lane_make(struct pyr_producer *producer,
                               uint32_t number,
                               struct pyr_error *reterr)
@@ -319,7 +317,7 @@ static enum pyr_err lane_make(struct pyr_producer *producer,
         options->compression == PYR_COMPRESSION_LZ4 ? compress_pack_workspace_bytes() : 0;
     struct lane *lane = calloc(1, sizeof *lane + COMPRESS_WORKSPACE_ALIGNMENT + workspace);
     if (!lane) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a partition");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a partition");
     }
     enum pyr_err err = client_producer_open(client, &inner, &lane->inner, reterr);
     if (err != PYR_OK) {
@@ -338,7 +336,7 @@ static enum pyr_err lane_make(struct pyr_producer *producer,
     return PYR_OK;
 }
 
-/* Make room for one listener more. */
+/* Ensure space for one more callback. */
 static enum pyr_err listeners_grow(struct parcel *parcel, struct pyr_error *reterr)
 {
     uint32_t room = parcel->listener_room > 0 ? 2 * parcel->listener_room : 4;
@@ -349,15 +347,15 @@ static enum pyr_err listeners_grow(struct parcel *parcel, struct pyr_error *rete
     }
     struct listener *listeners = realloc(parcel->listeners, room * sizeof *listeners);
     if (!listeners) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for who wants to hear of a record");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a delivery callback");
     }
     parcel->listeners = listeners;
     parcel->listener_room = room;
     return PYR_OK;
 }
 
-/* Return until when a record may wait for others that has to be kept by @deadline_ns: at most half
- * of its time, since the rest is for the way. */
+/* Return the end of the linger time, capped at half the time to @deadline_ns to leave time for
+ * delivery. */
 static uint64_t linger_until_ns(const struct pyr_producer *producer, uint64_t deadline_ns)
 {
     uint64_t now_ns = now_ns_of(producer);
@@ -368,8 +366,8 @@ static uint64_t linger_until_ns(const struct pyr_producer *producer, uint64_t de
     return now_ns + (linger_ns < half_ns ? linger_ns : half_ns);
 }
 
-/* Begin a parcel at the end of @lane with room for what was @given. PYR_ERR_BUSY: there is no
- * memory now. With the lock. */
+/* Add a new batch that fits @given to the end of @lane, under the lock. PYR_ERR_BUSY: the memory
+ * limit is reached. */
 static enum pyr_err parcel_begin(struct lane *lane,
                                  const struct given *given,
                                  struct pyr_error *reterr)
@@ -382,12 +380,12 @@ static enum pyr_err parcel_begin(struct lane *lane,
 
     if (producer->first && producer->bytes + room > options->memory_bytes_max) {
         return err_set(reterr, PYR_ERR_BUSY,
-                       "%" PRIu64 " bytes are under way, the most are %" PRIu64, producer->bytes,
-                       options->memory_bytes_max);
+                       "%" PRIu64 " bytes are buffered; the producer's limit is %" PRIu64,
+                       producer->bytes, options->memory_bytes_max);
     }
     struct parcel *parcel = calloc(1, sizeof *parcel);
     if (!parcel) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a batch");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a batch");
     }
     enum pyr_err err = listeners_grow(parcel, reterr);
     if (err == PYR_OK) {
@@ -416,7 +414,7 @@ static enum pyr_err parcel_begin(struct lane *lane,
     return PYR_OK;
 }
 
-/* Add what was @given to @parcel. PYR_ERR_TOO_LARGE: it does not fit. With the lock. */
+/* Add the records of @given to @parcel, under the lock. PYR_ERR_TOO_LARGE: they do not fit. */
 static enum pyr_err parcel_add(struct parcel *parcel,
                                const struct given *given,
                                struct pyr_error *reterr)
@@ -445,7 +443,7 @@ static enum pyr_err parcel_add(struct parcel *parcel,
     return PYR_OK;
 }
 
-/* Put what was @given into the parcel that gathers in @lane, or a new one. As parcel_begin. */
+/* Add the records of @given to the open batch of @lane, or to a new one. */
 static enum pyr_err lane_add(struct lane *lane, const struct given *given, struct pyr_error *reterr)
 {
     struct parcel *parcel = lane->last;

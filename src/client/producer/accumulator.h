@@ -1,26 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/producer/accumulator - gathers records into batches, and has several of them under way.
+ * Accumulates records into per-partition batches and pipelines them to the leaders.
  *
- * Part of the path:  program -> producer -> [lanes] -> produce -> the partitions' leaders
+ *      record --> partition queue --> open batch --> closed --> compressed, sent --> callbacks
  *
- *      record --> its lane --> the parcel that gathers --> closed --> packed, sent --> told, gone
- *                                   |                        |
- *                 full, hurried, or its time is over     no more than batches_max at a time
- *
- * A lane is a partition, a parcel a batch with those who want to hear of it. While as many parcels
- * are under way as may be, the next one gathers whatever comes: so batches grow by themselves as
- * the load does, and a lone record goes at once. One thread at a time sends what a lane has,
- * without the lock, so that its parcels leave in their order and others go on gathering; it is
- * whoever made a parcel due, or heard of the end of one.
+ * A batch is closed when it is full, is flushed, or its linger time expires. At most batches_max
+ * batches per partition are in flight. Meanwhile the next batch keeps filling, so batches grow with
+ * the load, while a lone blocking append is sent at once. Only one thread at a time sends from a
+ * queue, without the lock, which preserves order and lets other threads keep appending. That is
+ * whichever thread made a batch ready or completed one.
  *
  * Invariants:
- *   PRO-1  each record that was taken is told of once, and by its deadline; never from within the
- *          call that gave it
- *   PRO-2  parcels of a lane are started in the order in which they began
+ *   PRO-1  each accepted record is reported exactly once, by its deadline, and never from within
+ *          the call that submitted it
+ *   PRO-2  the batches of a partition are sent in the order in which they were created
  *
- * Threads: any; one lock, taken before those of produce and client. Nobody is told of anything
- * under it.   Memory: options.memory_bytes_max, and a row for each who wants to hear.
+ * Thread-safe. The producer's lock is taken before those of the partition producer and the client,
+ * and is never held during callbacks. Memory is bounded by options.memory_bytes_max, plus one entry
+ * per callback.
  */
 #ifndef PRODUCER_ACCUMULATOR_H
 #define PRODUCER_ACCUMULATOR_H
@@ -31,7 +28,7 @@
 #include "client/api.h"
 #include "client/producer/partition_producer.h"
 
-/* Who wants to hear of the records @first to @end of a parcel. */
+/* A delivery callback for the records [@first, @end) of a batch. */
 struct listener {
     pyr_delivered *delivered;
     void *ctx;
@@ -41,101 +38,103 @@ struct listener {
 
 struct lane;
 
-/* One batch, from its first record until its end was told. */
+/* One batch, from its first record until its callbacks have run. */
 struct parcel {
     struct client_append append;
     struct client_batch batch;
     struct lane *lane;
-    uint64_t number; /* Counts the producer's parcels. */
-    uint64_t due_ns; /* When it no longer waits for more records. */
-    uint64_t bytes;  /* Of its room. */
+    uint64_t number; /* Creation order within the producer. */
+    uint64_t due_ns; /* When its linger time expires. */
+    uint64_t bytes;  /* Buffer capacity. */
     int64_t expected_end;
-    bool is_closed;  /* Nothing is added. */
-    bool is_unheard; /* It has records whose end nobody hears of: a flush tells. */
+    bool is_closed;  /* Accepts no more records. */
+    bool is_unheard; /* Has records without a callback, so a flush reports its error. */
     struct listener *listeners;
     uint32_t listener_count;
     uint32_t listener_room;
     struct parcel *lane_next;
-    struct parcel *next; /* In the order of their numbers. */
+    struct parcel *next; /* All of the producer's batches, in creation order. */
     struct parcel *previous;
 };
 
-/* One partition. */
+/* The queue of batches for one partition. */
 struct lane {
     struct pyr_producer *producer;
     struct client_producer *inner;
     uint32_t number;
-    uint32_t sent;        /* Parcels under way. */
-    bool is_pushed;       /* A thread sends what there is. */
-    struct parcel *first; /* Not sent yet; the last may be gathering. */
+    uint32_t sent;        /* Batches in flight. */
+    bool is_pushed;       /* A thread is sending from this queue. */
+    struct parcel *first; /* Unsent batches; the last may still be open. */
     struct parcel *last;
-    struct adaptive adaptive; /* Whether packing pays. */
+    struct adaptive adaptive; /* Tracks whether compression is worthwhile. */
     struct bytes_mut workspace;
 };
 
 struct pyr_producer {
     struct pyr_client *client;
     struct client_topic *topic;
-    char *name; /* Of the topic. */
+    char *name; /* Topic name. */
     struct pyr_producer_options options;
     struct client_number number;
-    atomic_uint partition_count; /* As far as is known. */
+    atomic_uint partition_count; /* Last known count. */
 
-    pthread_mutex_t lock; /* Guards the rest. */
-    pthread_cond_t ended; /* A parcel has, or a thread is done with a lane. */
-    struct lane **lanes;  /* Made when first used. */
-    uint32_t lane_count;  /* Room for them: as many as there ever were partitions. */
-    uint32_t turn;        /* Where the next record without a key goes. */
-    uint32_t pushers;     /* Lanes that are pushed. */
-    uint64_t parcels;     /* That ever were. */
-    uint64_t bytes;       /* Of all parcels. */
-    struct parcel *first; /* The oldest that has not ended. */
+    pthread_mutex_t lock; /* Guards the fields below. */
+    pthread_cond_t ended; /* Broadcast when a batch completes or a send finishes. */
+    struct lane **lanes;  /* Created on first use. */
+    uint32_t lane_count;  /* Array size: the highest partition count seen. */
+    uint32_t turn;        /* Partition for the next record without a key. */
+    uint32_t pushers;     /* Threads that are currently sending. */
+    uint64_t parcels;     /* Batches created so far. */
+    uint64_t bytes;       /* Total capacity of all pending batches. */
+    struct parcel *first; /* Oldest pending batch. */
     struct parcel *last;
-    struct parcel *failed;     /* Could not be sent: the client's thread tells so. */
-    struct pyr_error trouble;  /* The first that nobody heard of since the last flush. */
-    struct client_chore chore; /* Tells of what failed, and sends what has waited long enough. */
+    struct parcel *failed;    /* Failed before sending; the timer runs their callbacks. */
+    struct pyr_error trouble; /* First error without a callback since the last flush. */
+    /* Reports failed batches and sends those whose linger has expired. */
+    struct client_chore chore;
 };
 
-/* What one call appends, and who wants to hear of it. */
+/* The arguments of one append call. */
 struct given {
     const struct pyr_record *records;
     size_t count;
-    size_t bytes; /* That a batch of them has at most. */
+    size_t bytes; /* Upper bound on the encoded batch size. */
     int32_t partition;
     int64_t expected_end;
-    bool is_whole;  /* In a batch of its own. */
-    bool is_waited; /* Somebody waits: it does not linger. */
+    bool is_whole;  /* Needs a batch of its own. */
+    bool is_waited; /* The caller blocks, so do not linger. */
     struct listener listener;
     uint64_t deadline_ns;
 };
 
-/** Take the lock of @producer. */
+/** Lock @producer. */
 void producer_lock(struct pyr_producer *producer);
 
-/** Give the lock of @producer back. */
+/** Unlock @producer. */
 void producer_unlock(struct pyr_producer *producer);
 
-/** Wait until a parcel has ended, or @until_ns. With the lock. */
+/** Wait until a batch completes or @until_ns passes. The caller must hold the lock. */
 void producer_wait(struct pyr_producer *producer, uint64_t until_ns);
 
 /**
- * Take what was @given, and send what is due of its lane. With the lock, which is released
- * meanwhile. Borrows the records.
+ * Copy the records of @given into a batch, and send that partition's ready batches. The caller must
+ * hold the lock, which is released while sending.
  *
- * PYR_ERR_BUSY: there is no room, and nothing was taken. PYR_ERR_NO_MEMORY.
+ * PYR_ERR_BUSY: the memory limit is reached, and nothing was added.
  */
 MUST_CHECK enum pyr_err lanes_take(struct pyr_producer *producer,
                                    const struct given *given,
                                    struct pyr_error *reterr);
 
-/** Find out how many partitions there are by now, and have room for their lanes; true: there is one
- * at least. With the lock, or before anybody else has @producer. */
+/** Update the partition count and grow the queue array. Return whether there is at least one slot.
+ * The caller must hold the lock or have exclusive access. */
 bool lanes_grow(struct pyr_producer *producer);
 
-/** Let nothing that gathers wait any longer. With the lock, which is released meanwhile. */
+/** Close all open batches and send those that can be sent. The caller must hold the lock, which is
+ * released while sending. */
 void lanes_hurry(struct pyr_producer *producer);
 
-/** What the chore of @chore's producer runs. */
+/** Run the producer's timer: report failed batches and send those whose linger has expired. */
 void lanes_run(struct client_chore *chore);
 
 #endif /* PRODUCER_ACCUMULATOR_H */

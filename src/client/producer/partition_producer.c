@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/producer/partition_producer - sequences, and the way of a batch to its receipt.
- *
- * A batch gets its sequence when it is sealed, which is when it is started: both under the
- * producer's lock, so that the order of the sequences is the order of the calls in the stream.
+ * A batch is given its sequence number and started under the producer's lock, so sequence order
+ * always matches the order of calls in the stream.
  */
 #include "client/producer/partition_producer.h"
 
@@ -14,7 +12,7 @@
 #include "client/internal.h"
 #include "record/compress.h"
 
-/* As PRODUCE has them. */
+/* Values of the acks field in PRODUCE. */
 enum { WIRE_ACKS_NONE = 0, WIRE_ACKS_LEADER = 1, WIRE_ACKS_ALL = 2 };
 
 /* No token, and no expected end. */
@@ -24,11 +22,11 @@ struct client_producer {
     struct client *client;
     struct client_producer_options options;
     int64_t token;
-    bool has_own_number; /* Or it was given one, and cannot wait for another. */
+    bool has_own_number; /* False if the ID came from the options, and so cannot be renewed. */
 
-    pthread_mutex_t lock; /* Taken before the client's. Guards the rest. */
+    pthread_mutex_t lock; /* Taken before the client's lock. Guards the fields below. */
     struct client_stream stream;
-    struct batch_stamp stamp; /* Of the next batch. */
+    struct batch_stamp stamp; /* ID, epoch and sequence for the next batch. */
 };
 
 /* -- Batches -- */
@@ -42,12 +40,13 @@ enum pyr_err client_batch_begin(struct client *client,
     ASSERT(bytes > BATCH_HEADER_BYTES);
 
     if (bytes > BATCH_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "a batch has at most %lld bytes, not %zu",
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "batch is too large: the maximum is %lld bytes, not %zu",
                        (long long)BATCH_BYTES_MAX, bytes);
     }
     struct transport_buffer *frame = client_frame_take(client, WIRE_PRODUCE, bytes, &payload);
     if (!frame) {
-        return err_set(reterr, PYR_ERR_BUSY, "too many bytes are under way to nodes");
+        return err_set(reterr, PYR_ERR_BUSY, "client memory limit reached by in-flight requests");
     }
     builder_init(&ret_batch->builder, payload);
     ret_batch->frame = frame;
@@ -89,7 +88,7 @@ void client_batch_pack(struct client *client,
     batch->packed = (struct bytes_mut){payload.data, BATCH_HEADER_BYTES + packed};
 }
 
-/* Seal @batch under @stamp, packed or not. */
+/* Finish the header of @batch with @stamp, and return the encoded batch. */
 static struct bytes payload_seal(struct client_batch *batch, const struct batch_stamp *stamp)
 {
     ASSERT(batch->builder.record_count > 0);
@@ -128,13 +127,13 @@ enum pyr_err client_number_ask(struct client *client,
         *ret_number = (struct client_number){answer->producer, (int16_t)answer->epoch};
         ASSERT(ret_number->producer >= 0);
     } else {
-        err_wrap(reterr, "get a number for a producer");
+        err_wrap(reterr, "request a producer ID");
     }
     client_call_release(client, &call);
     return err;
 }
 
-/* Begin the sequences of @producer under @number. */
+/* Restart at sequence 0 with the producer ID @number. */
 static void stamp_begin(struct client_producer *producer, const struct client_number *number)
 {
     ASSERT(number->producer >= 0);
@@ -144,7 +143,6 @@ static void stamp_begin(struct client_producer *producer, const struct client_nu
     producer->stamp.base_sequence = 0;
 }
 
-/* Get a number for @producer. */
 static enum pyr_err number_renew(struct client_producer *producer, struct pyr_error *reterr)
 {
     struct client_number number;
@@ -167,12 +165,12 @@ enum pyr_err client_producer_open(struct client *client,
     ASSERT(options->partition);
 
     if (!producer) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a producer");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a producer");
     }
     producer->client = client;
     producer->options = *options;
     producer->stamp = BATCH_STAMP_NONE;
-    /* What nobody answers for cannot be sent again either. */
+    /* Without acknowledgements there are no retries. */
     producer->options.is_plain = options->is_plain || options->acks == CLIENT_ACKS_NONE;
     (void)pthread_mutex_init(&producer->lock, NULL);
     producer->token = options->token ? *options->token : WIRE_NONE;
@@ -224,7 +222,7 @@ static void append_done(struct client_call *call)
     append->done(append);
 }
 
-/* Begin anew behind a batch that failed, under the producer's lock. */
+/* If a batch has failed, restart the stream with a new epoch. Call under the producer's lock. */
 static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_error *reterr)
 {
     struct client *client = producer->client;
@@ -240,12 +238,13 @@ static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_er
         return PYR_OK;
     }
     if (!is_empty) {
-        return err_set(reterr, PYR_ERR_BUSY, "batches behind one that failed are still under way");
+        return err_set(reterr, PYR_ERR_BUSY, "batches after a failed batch are still in flight");
     }
     if (producer->stamp.producer_epoch == INT16_MAX) { /* After 32,767 failures. */
         return producer->has_own_number
                    ? number_renew(producer, reterr)
-                   : err_set(reterr, PYR_ERR_FAILED, "too much has failed: open a new producer");
+                   : err_set(reterr, PYR_ERR_FAILED,
+                             "producer epoch exhausted by failed batches: open a new producer");
     }
     producer->stamp.producer_epoch++;
     producer->stamp.base_sequence = 0;
@@ -298,7 +297,7 @@ static enum pyr_err append_start(struct client_producer *producer,
     enum pyr_err err =
         client_call_start(producer->client, &append->call, &message, batch->frame, reterr);
     if (err == PYR_OK && !options->is_plain) {
-        /* Sequences go round, as Kafka's do. */
+        /* Sequence numbers wrap around, as in Kafka. */
         producer->stamp.base_sequence =
             (int32_t)(((uint32_t)producer->stamp.base_sequence + (uint32_t)record_count) &
                       INT32_MAX);

@@ -1,25 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/producer/partition_producer - appends to one partition, a batch at a time, each with a receipt.
- *
- * Part of the path:  program, writer -> [produce] -> client -> the partition's leader
+ * Appends whole batches to one partition, and returns a receipt for each.
  *
  *     struct client_batch batch;
- *     err = client_batch_begin(client, bytes, &batch, reterr);     room in the frame itself
- *     err = builder_add(&batch.builder, &record, reterr);          encoded once, where it is sent
- * from err = client_produce(producer, &batch, &receipt, reterr);    or client_produce_start
+ *     err = client_batch_begin(client, bytes, &batch, reterr);     allocates the request frame
+ *     err = builder_add(&batch.builder, &record, reterr);          encodes directly into it
+ *     err = client_produce(producer, &batch, &receipt, reterr);    or client_produce_start
  *
- * A producer has a number of the cluster, and its batches have sequences. So a batch whose answer
- * was lost is sent again, and the log takes it once, wherever it is led by then; and the order of
- * the batches is that of the calls, however many are under way. If one fails for good, those behind
- * it fail too: after that the producer goes on under a new epoch, which also keeps out what may
- * still be on its way.
+ * Batches carry a producer ID and a sequence number. A batch whose response was lost is retried,
+ * and the log stores it once, even after a leader change. Batches keep their call order however
+ * many are in flight. If one fails permanently, the later ones fail too. The producer then
+ * increments its epoch, which fences any of its requests still in transit.
  *
  * Invariants:
- *   PDC-1  batches of one producer that are acknowledged stand in the log in the order of their
- *          starts, each once
+ *   PDC-1  a producer's acknowledged batches appear in the log once each, in the order in which
+ *          they were started
  *
- * Threads: a producer's calls from any thread.   Memory: a batch's belongs to the client.
+ * All functions are thread-safe. Batch memory counts against the client's limit.
  */
 #ifndef PRODUCER_PARTITION_PRODUCER_H
 #define PRODUCER_PARTITION_PRODUCER_H
@@ -30,14 +27,15 @@
 
 struct client_producer;
 
-/* What an append is acknowledged for. */
+/* When an append is acknowledged. */
 enum client_acks {
-    CLIENT_ACKS_ALL,    /* It is committed: W copies, as durable as the topic wants them. */
-    CLIENT_ACKS_LEADER, /* The leader has it in memory. */
-    CLIENT_ACKS_NONE,   /* It was sent. */
+    CLIENT_ACKS_ALL,    /* Once a write quorum has it, under the topic's sync policy. */
+    CLIENT_ACKS_LEADER, /* Once the leader has it in memory. */
+    CLIENT_ACKS_NONE,   /* Once sent. */
 };
 
-/* A number of the cluster that no other producer has. It serves one producer for each partition. */
+/* A cluster-wide unique producer ID and its epoch. It can be shared by one producer per
+ * partition. */
 struct client_number {
     int64_t producer;
     int16_t epoch;
@@ -46,93 +44,90 @@ struct client_number {
 struct client_producer_options {
     struct client_partition *partition;
     enum client_acks acks;
-    bool is_plain; /* Without number and sequences: what gets no answer is not sent again. */
-    const struct client_number *number; /* Borrowed; NULL: ask for one. With it no start waits. */
-    const int64_t *token;               /* Of the writer: see RAISE_TOKEN. Borrowed; NULL: none. */
-    uint32_t lane;                      /* As of a call. */
-    uint32_t timeout_ms;                /* Of one append; 0: the client's. */
+    bool is_plain; /* Not idempotent: no ID or sequence, and no retry after a lost response. */
+    /* Copied. NULL: request an ID. If set, starting an append never blocks. */
+    const struct client_number *number;
+    const int64_t *token; /* Fencing token (see RAISE_TOKEN), or NULL. Copied. */
+    uint32_t lane;        /* See client_call.lane. */
+    uint32_t timeout_ms;  /* Per append; 0: the client's timeout. */
 };
 
-/* What was reached. */
+/* The result of a successful append. */
 struct client_receipt {
     uint32_t partition;
-    int32_t epoch;  /* Of the leader. */
-    int64_t offset; /* Of the first record; -1: not known, as without acknowledgement. */
+    int32_t epoch;  /* Leader epoch. */
+    int64_t offset; /* First record; -1: unknown, as with CLIENT_ACKS_NONE. */
     int64_t offset_end;
-    uint32_t copies_memory;  /* Replicas that have it in memory at least, */
-    uint32_t copies_durable; /* and on stable storage. */
+    uint32_t copies_memory;  /* Replicas that have it at least in memory. */
+    uint32_t copies_durable; /* Replicas that have it on stable storage. */
 };
 
-/* A batch in the making. */
+/* A batch being built. */
 struct client_batch {
     struct builder builder; /* For builder_add. */
     struct transport_buffer *frame;
-    struct bytes_mut packed; /* By client_batch_pack: where it lies then. */
+    struct bytes_mut packed; /* The compressed batch, after client_batch_pack. */
 };
 
-/* An append under way: the caller's memory until `done`. */
+/* An asynchronous append. The caller's memory must stay valid until `done`. */
 struct client_append {
-    void (*done)(struct client_append *append); /* As of a call: must not wait. */
+    void (*done)(struct client_append *append); /* Runs on an I/O thread; must not block. */
     void *ctx;
-    uint64_t deadline_ns;        /* 0: the producer's time-out from now. */
-    const int64_t *expected_end; /* Only if the log ends here; NULL: wherever. Borrowed. */
-    struct pyr_error error;      /* PYR_OK, or why not: see client/client.h. */
+    uint64_t deadline_ns;        /* 0: now plus the producer's timeout. */
+    const int64_t *expected_end; /* Append only if the log ends here; NULL: unconditional. */
+    struct pyr_error error;      /* The result; see client/client.h. */
     struct client_receipt receipt;
-    struct client_producer *producer; /* For the producer, like the rest. */
+    struct client_producer *producer; /* This and the following field are private. */
     struct client_call call;
 };
 
-/** Ask the cluster for a number, for @timeout_ms at most (0: the client's). Errors as a call that
- * ends. */
+/** Request a new producer ID, waiting up to @timeout_ms (0: the client's timeout). */
 MUST_CHECK enum pyr_err client_number_ask(struct client *client,
                                           uint32_t timeout_ms,
                                           struct client_number *ret_number,
                                           struct pyr_error *reterr);
 
-/** Open a producer. Borrows @options, keeps their partition. Gives: client_producer_close. Waits
- * for a number unless it is plain; errors as a call that ends. */
+/** Open a producer. @options is copied, but its partition must outlive the producer. Blocks if it
+ * needs to request a producer ID. The caller must close it with client_producer_close. */
 MUST_CHECK enum pyr_err client_producer_open(struct client *client,
                                              const struct client_producer_options *options,
                                              struct client_producer **ret_producer,
                                              struct pyr_error *reterr);
 
-/** Free @producer (NULL does nothing), none of whose appends is under way. */
+/** Free @producer (NULL does nothing). No append may be in flight. */
 void client_producer_close(struct client_producer *producer);
 
-/** Begin a batch of at most @bytes, its header included. Gives: client_produce,
- * client_produce_start, or client_batch_drop. PYR_ERR_BUSY: too much is under way. */
+/** Start a batch of at most @bytes, including its header. Pass it to client_produce,
+ * client_produce_start or client_batch_drop. PYR_ERR_BUSY: the client's memory limit is reached. */
 MUST_CHECK enum pyr_err client_batch_begin(struct client *client,
                                            size_t bytes,
                                            struct client_batch *ret_batch,
                                            struct pyr_error *reterr);
 
-/**
- * Pack the records of @batch with LZ4 into a frame of its own, if @adaptive finds that worth it,
- * and there is room. Borrows @workspace of compress_pack_workspace_bytes(). Nothing is added
- * afterwards.
- */
+/** Compress @batch with LZ4 into a new frame, if @adaptive finds it worthwhile and memory is
+ * available. @workspace must have compress_pack_workspace_bytes(). No records may be added
+ * afterward. */
 void client_batch_pack(struct client *client,
                        struct client_batch *batch,
                        struct adaptive *adaptive,
                        struct bytes_mut workspace);
 
-/** Give @batch back unsent. */
+/** Free @batch without sending it. */
 void client_batch_drop(struct client_batch *batch);
 
 /**
- * Start to append @batch, which has a record. Takes @batch, also if it fails.
+ * Start appending the nonempty @batch. Takes ownership of @batch, even on error.
  *
- * PYR_ERR_BUSY: too much is under way, or the batches behind one that failed are; try again. Waits
- * only for a new number, where the producer was not given one, after 32,767 failures;
- * PYR_ERR_FAILED if it was.
+ * PYR_ERR_BUSY: too much is in flight, or batches after a failed one are still pending; retry.
+ * After 32,767 failures the epoch is exhausted: the call then blocks for a new producer ID, or
+ * returns PYR_ERR_FAILED if the ID came from the options.
  */
 MUST_CHECK enum pyr_err client_produce_start(struct client_producer *producer,
                                              struct client_batch *batch,
                                              struct client_append *append,
                                              struct pyr_error *reterr);
 
-/** Append @batch and wait for it. As client_produce_start, and then as a call that ends.
- * @ret_receipt may be NULL. */
+/** Append @batch like client_produce_start, and wait for the result. @ret_receipt may be NULL. */
 MUST_CHECK enum pyr_err client_produce(struct client_producer *producer,
                                        struct client_batch *batch,
                                        struct client_receipt *ret_receipt,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/producer/producer - the calls of include/pyralog/producer.h: checked, taken by lanes, waited for.
+ * The public producer API: validates arguments, passes records to the accumulator, and waits for
+ * results.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -36,19 +37,19 @@ static enum pyr_err options_check(const struct pyr_producer_options *options,
     if ((uint32_t)options->acks > PYR_ACKS_NONE ||
         (uint32_t)options->compression > PYR_COMPRESSION_LZ4 ||
         (uint32_t)options->partitioner > PYR_PARTITIONER_TURN) {
-        return err_set(reterr, PYR_ERR_INVALID, "acks, compression or partitioner: no such value");
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid value for acks, compression or partitioner");
     }
     if (options->batch_bytes <= BATCH_HEADER_BYTES || options->batch_bytes > BATCH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "batch_bytes: %u is not between %d and %lld",
                        options->batch_bytes, BATCH_HEADER_BYTES + 1, (long long)BATCH_BYTES_MAX);
     }
     if (options->batch_records == 0 || options->batches_max == 0) {
-        return err_set(reterr, PYR_ERR_INVALID, "batch_records and batches_max are at least 1");
+        return err_set(reterr, PYR_ERR_INVALID, "batch_records and batches_max must be at least 1");
     }
     return PYR_OK;
 }
 
-/* Make the lock of @producer, and what it waits on. */
 static void lock_make(struct pyr_producer *producer)
 {
     pthread_condattr_t attributes;
@@ -61,7 +62,7 @@ static void lock_make(struct pyr_producer *producer)
     (void)pthread_condattr_destroy(&attributes);
 }
 
-/* Free @producer, which may be half open, and has nothing under way. */
+/* Free @producer, which may be partly initialized. No batch may be pending. */
 static void producer_free(struct pyr_producer *producer)
 {
     ASSERT(!producer->first);
@@ -80,7 +81,7 @@ static void producer_free(struct pyr_producer *producer)
     free(producer);
 }
 
-/* Find the topic @name, and get a number. */
+/* Open the topic @name and request a producer ID. */
 static enum pyr_err producer_begin(struct pyr_producer *producer,
                                    const char *name,
                                    struct pyr_error *reterr)
@@ -96,13 +97,13 @@ static enum pyr_err producer_begin(struct pyr_producer *producer,
         return err;
     }
     producer->name = strdup(name);
-    if (lanes_grow(producer)) { /* Not all begin with 0. */
+    if (lanes_grow(producer)) { /* Spread producers over the partitions. */
         producer->turn =
             (uint32_t)(io_random_seed(producer->client->io) % producer->partition_count);
     }
     return producer->name && producer->lanes
                ? PYR_OK
-               : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a producer");
+               : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a producer");
 }
 
 enum pyr_err pyr_producer_open(struct pyr_client *client,
@@ -123,12 +124,12 @@ enum pyr_err pyr_producer_open(struct pyr_client *client,
     }
     struct pyr_producer *producer = calloc(1, sizeof *producer);
     if (!producer) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a producer");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a producer");
     }
     ASSERT(client->client);
     producer->client = client;
     producer->options = *given;
-    /* What nobody answers for cannot be sent again either. */
+    /* Without acknowledgements there are no retries. */
     producer->options.is_idempotent = given->is_idempotent && given->acks != PYR_ACKS_NONE;
     producer->chore = (struct client_chore){.run = lanes_run, .ctx = producer};
     lock_make(producer);
@@ -167,7 +168,7 @@ uint32_t pyr_producer_partitions(const struct pyr_producer *producer)
 
 /* -- Appending -- */
 
-/* Return whether the topic has partition @number, perhaps since a moment ago. */
+/* Return whether partition @number exists, updating the partition count if needed. */
 static bool has_partition(struct pyr_producer *producer, int32_t number)
 {
     ASSERT(producer->partition_count > 0);
@@ -180,14 +181,14 @@ static bool has_partition(struct pyr_producer *producer, int32_t number)
     return number >= 0 && (uint32_t)number < producer->partition_count;
 }
 
-/* Check what was @given, and choose its partition where the program does. */
+/* Validate @given, run the custom partitioner if there is one, and set the deadline. */
 static enum pyr_err given_begin(struct pyr_producer *producer,
                                 struct given *given,
                                 struct pyr_error *reterr)
 {
     const struct pyr_producer_options *options = &producer->options;
     const struct given_limit limit = {.bytes_max = BATCH_BYTES_MAX,
-                                      .reason = "16 MiB, the most of all batches"};
+                                      .reason = "the 16 MiB batch limit"};
     enum pyr_err err = program_check_fork(producer->client, reterr);
     if (err == PYR_OK) {
         err = given_check(given->records, given->count, &limit, &given->bytes, reterr);
@@ -201,8 +202,8 @@ static enum pyr_err given_begin(struct pyr_producer *producer,
     }
     if (given->partition != PYR_PARTITION_ANY && !has_partition(producer, given->partition)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "topic '%s' has the partitions 0 to %" PRIu32 ", not %" PRId32,
-                       producer->name, producer->partition_count - 1, given->partition);
+                       "topic '%s' has partitions 0 to %" PRIu32 ", not %" PRId32, producer->name,
+                       producer->partition_count - 1, given->partition);
     }
     given->deadline_ns = options->timeout_ms > 0
                              ? program_deadline_ns(producer->client, options->timeout_ms)
@@ -210,7 +211,7 @@ static enum pyr_err given_begin(struct pyr_producer *producer,
     return PYR_OK;
 }
 
-/* Check and take what was @given, waiting for room where that is possible. */
+/* Validate and enqueue @given. Wait for buffer space, except inside a delivery callback. */
 static enum pyr_err given_take(struct pyr_producer *producer,
                                struct given *given,
                                struct pyr_error *reterr)
@@ -222,8 +223,8 @@ static enum pyr_err given_take(struct pyr_producer *producer,
     producer_lock(producer);
     bool is_telling = program_is_telling(producer->client);
     if (is_telling && given->is_waited) {
-        err =
-            err_set(reterr, PYR_ERR_INVALID, "who is told of an append must not wait for another");
+        err = err_set(reterr, PYR_ERR_INVALID,
+                      "cannot make a blocking append from a delivery callback");
     } else {
         err = lanes_take(producer, given, reterr);
     }
@@ -240,7 +241,7 @@ static enum pyr_err given_take(struct pyr_producer *producer,
     return err;
 }
 
-/* Somebody who waits for an append. */
+/* The result slot of a blocking append. */
 struct waiter {
     sem_t wake;
     struct pyr_receipt receipt;
@@ -256,7 +257,6 @@ static void waiter_wake(void *ctx, const struct pyr_receipt *receipt, const stru
     ASSERT(failure == 0);
 }
 
-/* Append what was @given, and wait for its end. */
 static enum pyr_err given_append(struct pyr_producer *producer,
                                  struct given *given,
                                  struct pyr_receipt *ret_receipt,
@@ -313,7 +313,7 @@ enum pyr_err pyr_producer_append_if(struct pyr_producer *producer,
     ASSERT(producer);
 
     if (append->expected_end < PYR_END_ANY) {
-        return err_set(reterr, PYR_ERR_INVALID, "expected_end %" PRId64 ": offsets begin at 0",
+        return err_set(reterr, PYR_ERR_INVALID, "expected_end %" PRId64 " is negative",
                        append->expected_end);
     }
     return given_append(producer, &given, ret_receipt, reterr);
@@ -343,8 +343,7 @@ enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error 
         return err;
     }
     if (program_is_telling(producer->client)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "who is told of an append must not wait for others");
+        return err_set(reterr, PYR_ERR_INVALID, "cannot flush from a delivery callback");
     }
     producer_lock(producer);
     uint64_t last = producer->parcels;
@@ -374,7 +373,7 @@ enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
     }
     if (producer->options.token < 0 || !has_partition(producer, (int32_t)partition)) {
         return err_set(reterr, PYR_ERR_INVALID, "%s",
-                       producer->options.token < 0 ? "this producer has no token"
+                       producer->options.token < 0 ? "cannot fence: this producer has no token"
                                                    : "the topic has no such partition");
     }
     struct client *client = producer->client->client;

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * node/controller/bootstrap - a cluster is formed once; the steps are drawn in bootstrap.h.
- */
 #include "node/controller/bootstrap.h"
 
 #include <inttypes.h>
@@ -11,13 +8,12 @@
 
 #define REPEAT_NS UINT64_C(500000000)
 
-/* Starts of a node that came to its cluster later are counted from as many of these on as have
- * passed since 1970. */
+/* A node that joins later starts its incarnation at the Unix time divided by this period. */
 #define START_MS 8000
 
-/* -- What is kept -- */
+/* -- Persistent state -- */
 
-/* Make @identity the node's, durably. False: it stays as it was, and the step is tried again. */
+/* Persist and adopt @identity. On failure, return false and change nothing. */
 static bool identity_keep(struct station *station, const struct identity *identity)
 {
     struct pyr_error error;
@@ -33,7 +29,7 @@ static bool identity_keep(struct station *station, const struct identity *identi
     kept->seat_count = identity->seat_count;
     memcpy(kept->seats, identity->seats, sizeof kept->seats);
     kept->incarnation = identity->incarnation;
-    kept->state = identity->state; /* Last: other threads go by it. */
+    kept->state = identity->state; /* Written last: it publishes the fields to other threads. */
     return true;
 }
 
@@ -44,7 +40,7 @@ static bool cluster_equal(const struct cluster_id *left, const uint8_t *right)
     return memcmp(left->value, right, CLUSTER_ID_BYTES) == 0;
 }
 
-/* Return what FORM and its answer have in common: so no answer to an older proposal counts. */
+/* Derive the correlation id of FORM, so that responses to older proposals are ignored. */
 static uint64_t cluster_number(const struct cluster_id *cluster)
 {
     ASSERT(cluster);
@@ -54,9 +50,8 @@ static uint64_t cluster_number(const struct cluster_id *cluster)
     return number;
 }
 
-/* -- What is said -- */
+/* -- Sending -- */
 
-/* Tell @to of the cluster that the node keeps, as @kind. */
 static void form_send(struct station *station, struct node_id to, enum wire_kind kind)
 {
     const struct identity *identity = station->node->identity;
@@ -79,7 +74,7 @@ static void form_send(struct station *station, struct node_id to, enum wire_kind
     station_send(station, to, STATION_PRIORITY_DATA, &message);
 }
 
-/* Answer @to, whose proposal the node has, or refuses because of @error. */
+/* Accept the proposal of @to, or reject it with @error. */
 static void answer_send(struct station *station, struct node_id to, const struct pyr_error *error)
 {
     ASSERT(station->office);
@@ -92,9 +87,9 @@ static void answer_send(struct station *station, struct node_id to, const struct
     station_send(station, to, STATION_PRIORITY_DATA, &message);
 }
 
-/* -- The lowest node -- */
+/* -- Proposer -- */
 
-/* Draw a cluster of all seats, once the storage of each is known. */
+/* Propose a cluster with a random id, once the storage id of every node is known. */
 static void cluster_propose(struct formation *formation)
 {
     ASSERT(formation->station->node->seat_count <= CLUSTER_SEATS_MAX);
@@ -115,7 +110,7 @@ static void cluster_propose(struct formation *formation)
     if (missing > 0) {
         if (missing != formation->told_missing) {
             station_tell(station, "formation_waits",
-                         "%" PRIu32 " of %" PRIu32 " nodes not heard yet", missing,
+                         "%" PRIu32 " of %" PRIu32 " nodes have not connected yet", missing,
                          node->seat_count);
         }
         formation->told_missing = missing;
@@ -128,7 +123,7 @@ static void cluster_propose(struct formation *formation)
     (void)identity_keep(station, &identity);
 }
 
-/* Return whether some seat has another storage than in the proposal: its disk was emptied since. */
+/* Return whether a node's disk was wiped after the proposal was made. */
 static bool proposal_is_old(const struct formation *formation)
 {
     ASSERT(formation->station->office);
@@ -145,7 +140,8 @@ static bool proposal_is_old(const struct formation *formation)
     return false;
 }
 
-/* Send the proposal to those who have not answered; open the cluster when all have (FRM-2). */
+/* Resend the proposal to nodes that have not accepted it; form the cluster once all have
+ * (FRM-2). */
 static void proposal_go_on(struct formation *formation)
 {
     ASSERT(formation->station->node->identity->state == IDENTITY_PROPOSED);
@@ -177,7 +173,7 @@ static void proposal_go_on(struct formation *formation)
     }
 }
 
-/* Say to all that the node has the proposal, or none: whoever belongs to a cluster answers. */
+/* Broadcast this node's bootstrap state. Any node of a formed cluster replies FORMED. */
 static void answer_repeat(struct station *station)
 {
     const struct station_node *node = station->node;
@@ -245,9 +241,8 @@ struct pyr_error bootstrap_pending_error(const struct station *shard)
     return error;
 }
 
-/* -- The others -- */
+/* -- Acceptors -- */
 
-/* Return PYR_OK if this node may belong to the cluster that @message proposes. */
 static enum pyr_err form_check(const struct station *station,
                                const struct wire_message *message,
                                struct pyr_error *reterr)
@@ -261,8 +256,8 @@ static enum pyr_err form_check(const struct station *station,
     if (identity->state == IDENTITY_PROPOSED &&
         !storage_id_equal(&identity->proposer, &message->sender.storage)) {
         return err_set(reterr, PYR_ERR_FOREIGN,
-                       "node %d has a proposal of another storage; if that is gone for good, empty "
-                       "the data folders of all nodes",
+                       "node %d already accepted a bootstrap proposal from another disk; if that "
+                       "disk is lost, empty the data directories of all nodes",
                        node->self.node.value);
     }
     bool is_alike = form->founder_count == node->seat_count;
@@ -274,13 +269,12 @@ static enum pyr_err form_check(const struct station *station,
     }
     if (!is_alike || !has_self) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "node %d is configured with other node.cluster_nodes than node %d",
+                       "node.cluster_nodes differs between node %d and node %d",
                        node->self.node.value, message->sender.node.value);
     }
     return PYR_OK;
 }
 
-/* Put the cluster that @message is about into @identity: who proposed it, and who founded it. */
 static void cluster_take(struct identity *identity, const struct wire_message *message)
 {
     const struct wire_form *form = &message->as.form;
@@ -295,7 +289,6 @@ static void cluster_take(struct identity *identity, const struct wire_message *m
     }
 }
 
-/* Keep what @message proposes, and answer. */
 static void form_take(struct station *station, const struct wire_message *message)
 {
     ASSERT(message->kind == WIRE_FORM);
@@ -322,9 +315,8 @@ static void form_take(struct station *station, const struct wire_message *messag
     answer_send(station, message->sender.node, &error);
 }
 
-/* Take the answer @message of a seat: it has the proposal. Who is neither the lowest node nor
- * formed has nothing to do with that; if it hurried on to repeat its own answer, two would never
- * cease. */
+/* Handle FORM_ANSWER. Only the proposer and formed nodes react; otherwise two waiting nodes would
+ * reply to each other forever. */
 static void answer_take(struct formation *formation, const struct wire_message *message)
 {
     ASSERT(message->kind == WIRE_FORM_ANSWER);
@@ -332,7 +324,7 @@ static void answer_take(struct formation *formation, const struct wire_message *
     struct station *station = formation->station;
     const struct identity *identity = station->node->identity;
     const struct wire_outcome *outcome = &message->as.outcome;
-    if (outcome->error != PYR_OK) { /* Whatever it was about. */
+    if (outcome->error != PYR_OK) { /* Log the rejection of any proposal. */
         station_tell(station, "formation_refused", "node %d: %.*s", message->sender.node.value,
                      (int)outcome->message.count, (const char *)outcome->message.data);
         return;
@@ -356,8 +348,7 @@ static void answer_take(struct formation *formation, const struct wire_message *
     }
 }
 
-/* Return whether this node may belong to the formed cluster of which @message tells, though it had
- * no part in its formation. */
+/* Return whether this node may join a cluster that was formed without it. */
 static bool may_join(const struct station *station, const struct wire_message *message)
 {
     const struct identity *identity = station->node->identity;
@@ -377,21 +368,21 @@ static bool may_join(const struct station *station, const struct wire_message *m
     return may_join;
 }
 
-/* Belong to the formed cluster of which @message tells. */
 static void cluster_join(struct station *station, const struct wire_message *message)
 {
     struct identity identity = *station->node->identity;
     ASSERT(message->as.form.founder_count <= CLUSTER_SEATS_MAX);
 
-    /* On a disk that is lost its starts were counted from 1 on, and what follows from their numbers
-     * must not come again: those of producers (metadata_manager.c), or their appends pass for repeats. */
+    /* Skip past all incarnations used on a lost disk. Producer ids derive from the incarnation
+     * (metadata_manager.c), and reusing one would make new appends look like duplicates. */
     uint64_t passed = (uint64_t)io_now_wall_ms(station->io) / START_MS;
     identity.incarnation = passed > identity.incarnation ? passed : identity.incarnation;
     identity.state = IDENTITY_FORMED;
     cluster_take(&identity, message);
     if (identity_keep(station, &identity)) {
         station_tell(station, "cluster_joined",
-                     "cluster '%s', with an empty folder: its replicas are copied from others",
+                     "joined cluster '%s' with an empty data directory; replicas will be copied "
+                     "from other nodes",
                      station->node->cluster_name);
     }
 }

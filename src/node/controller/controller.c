@@ -1,15 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/controller/controller - the controller: who leads the metadata log decides, one thing after the other.
+ * The controller, which runs on the leader of the metadata log and makes one metadata change at a
+ * time.
  *
- *      request, or a chore --> decided on the fold --> appended, if the log still ends there
- *              ^                                          |
- *              |      something else came between         v
- *              +------------------------------------ committed and folded: the answer
- *
- * The next decision waits until the last one is in the fold, so each is made on all before it
- * (DCN-1 of metadata/result.h). Chores are what nobody asks for: who the cluster is, where its
- * nodes are, and deleted topics whose time is over.
+ * Each request or periodic task is evaluated against the metadata image. The resulting records are
+ * appended only if the log has not grown meanwhile; otherwise the request is evaluated again. The
+ * response and the next change wait until the records are committed and applied (DCN-1 in
+ * metadata/result.h). Periodic tasks register the cluster and its nodes, advance reassignments and
+ * purge deleted topics.
  */
 #include <stdio.h>
 #include <string.h>
@@ -22,9 +20,8 @@
 
 #define CHORES_NS UINT64_C(1000000000)
 
-/* -- The desk -- */
+/* -- Inputs -- */
 
-/* See who does not answer just now. */
 static void silent_look(struct office *office)
 {
     struct station *station = office->station;
@@ -38,8 +35,8 @@ static void silent_look(struct office *office)
     }
 }
 
-/* See who has not answered for so long that its copies are to be made anew. Who has just become the
- * controller begins to count. */
+/* Mark nodes that have been down long enough to have their replicas replaced. A new controller
+ * restarts the timers. */
 static void lost_look(struct office *office)
 {
     const struct station *station = office->station;
@@ -99,8 +96,8 @@ static struct quorum_rules rules_of(const struct wire_settings *settings)
                                  .unclean_election = settings->unclean_election};
 }
 
-/* Put what the configuration of this node says of new topics where @asked leaves it open. Who says
- * one of the numbers of a quorum says all: they have to fit each other. */
+/* Fill unset topic settings from this node's defaults. Quorum sizes depend on each other, so their
+ * defaults apply only if none is set. */
 static void creation_fill(const struct station_node *node,
                           const struct wire_settings *asked,
                           struct cluster_creation *creation)
@@ -130,7 +127,7 @@ static void creation_fill(const struct station_node *node,
     settings->is_compacted |= defaults->is_compacted;
 }
 
-/* Return the topic that a request chooses: by @topic, or by @name, which lives in @text. */
+/* Build a topic selector from an id or a name. The name is copied to @text. */
 static struct cluster_choice choice_of(const struct wire_uuid *request,
                                        const struct wire_uuid *topic,
                                        struct bytes name,
@@ -144,7 +141,6 @@ static struct cluster_choice choice_of(const struct wire_uuid *request,
     return choice;
 }
 
-/* Decide on @message, a request about topics. */
 static enum pyr_err request_decide(struct office *office,
                                    const struct wire_message *message,
                                    struct pyr_error *reterr)
@@ -163,7 +159,8 @@ static enum pyr_err request_decide(struct office *office,
                                             .rules = rules_of(&create->settings),
                                             .settings = settings_of(&create->settings)};
         creation_fill(office->station->node, &create->settings, &creation);
-        if (strcmp(name, OFFSETS_TOPIC) == 0) { /* Made for the first group; nobody says how. */
+        /* Created for the first consumer group, with fixed settings. */
+        if (strcmp(name, OFFSETS_TOPIC) == 0) {
             creation = (struct cluster_creation){.request = creation.request,
                                                  .name = name,
                                                  .is_own = true,
@@ -201,9 +198,9 @@ static enum pyr_err request_decide(struct office *office,
                : cluster_topic_restore(&desk, &choice, decision, reterr);
 }
 
-/* -- Chores -- */
+/* -- Periodic tasks -- */
 
-/* Decide on telling where the node of @seat is, by what it said of itself. */
+/* Build the registration record for @seat from its handshake. */
 static enum pyr_err node_decide(struct office *office,
                                 const struct cluster_desk *desk,
                                 const struct station_seat *seat)
@@ -228,7 +225,7 @@ static enum pyr_err node_decide(struct office *office,
     return cluster_node_join(desk, &node, &office->decision, NULL);
 }
 
-/* Decide on the first node that says something new of itself. Without a batch none does. */
+/* Build a record for the first node whose registration changed. The batch is empty if none did. */
 static void nodes_decide(struct office *office, const struct cluster_desk *desk)
 {
     const struct station_node *node = office->station->node;
@@ -237,23 +234,22 @@ static void nodes_decide(struct office *office, const struct cluster_desk *desk)
     office->decision.batch.count = 0;
     for (uint32_t seat = 0; seat < node->seat_count && office->decision.batch.count == 0; seat++) {
         if (node_decide(office, desk, &node->seats[seat]) != PYR_OK) {
-            office->decision.batch.count = 0; /* It is left out, and the others go on. */
+            office->decision.batch.count = 0; /* Skip this node. */
         }
     }
 }
 
-/* Decide on noting the logs that have moved. */
 static enum pyr_err arrivals_decide(struct office *office, struct pyr_error *reterr)
 {
     const struct cluster_desk desk = desk_of(office);
     uint32_t count = office->arrival_count;
     ASSERT(count <= OFFICE_ARRIVALS_MAX);
 
-    office->arrival_count = 0; /* What comes to nothing is told again. */
+    office->arrival_count = 0; /* If this change fails, the leaders report again. */
     return cluster_partitions_settle(&desk, office->arrivals, count, &office->decision, reterr);
 }
 
-/* Decide on what nodes that leave have, or that are gone for too long; and forget who has left. */
+/* Move replicas off decommissioned or lost nodes, and unregister nodes that have left. */
 static enum pyr_err drain_decide(struct office *office, struct pyr_error *reterr)
 {
     const struct station_node *self = office->station->node;
@@ -272,7 +268,7 @@ static enum pyr_err drain_decide(struct office *office, struct pyr_error *reterr
     return cluster_node_forget(&desk, seats, self->seat_count, &office->decision, reterr);
 }
 
-/* Decide on the first chore there is; false: there is none. */
+/* Build the records of the first periodic task that has work. Return false if none has. */
 static bool chore_decide(struct office *office)
 {
     ASSERT(!office->is_deciding);
@@ -304,9 +300,9 @@ static bool chore_decide(struct office *office)
     return err == PYR_OK && office->decision.batch.count > 0;
 }
 
-/* -- Decisions -- */
+/* -- Metadata changes -- */
 
-/* Append the batch that was decided on. PYR_ERR_BUSY: decide again, later (DCN-1). */
+/* Append the prepared batch. On PYR_ERR_BUSY, evaluate the change again later (DCN-1). */
 static enum pyr_err decision_append(struct office *office, struct pyr_error *reterr)
 {
     const struct cluster_decision *decision = &office->decision;
@@ -316,7 +312,6 @@ static enum pyr_err decision_append(struct office *office, struct pyr_error *ret
                            reterr);
 }
 
-/* Answer @request, which was carried out. */
 static void topic_answer(struct office *office, struct request *request)
 {
     ASSERT(request->kind >= WIRE_TOPIC_CREATE);
@@ -326,7 +321,7 @@ static void topic_answer(struct office *office, struct request *request)
     request_answer(office->station, request, &answer);
 }
 
-/* See what became of the last decision; true: the next can be made. */
+/* Check the outcome of the pending change. Return whether the next one can start. */
 static bool decision_settle(struct office *office)
 {
     ASSERT(office->is_deciding || !office->decided);
@@ -345,25 +340,23 @@ static bool decision_settle(struct office *office)
     if (request && fate == MEMBER_FATE_COMMITTED) {
         topic_answer(office, request);
     } else if (request) {
-        queue_push(&office->asking, request); /* By another decision, or a refusal. */
+        queue_push(&office->asking, request); /* Evaluate it again, or reject it. */
     }
     return true;
 }
 
-/* Refuse what is asked of a node that does not lead. */
 static void asking_refuse(struct office *office)
 {
     ASSERT(office->log);
 
     const struct pyr_error error = {.code = PYR_ERR_NOT_LEADER,
-                                    .message = "another node decides about topics"};
+                                    .message = "this node is not the controller"};
     queue_refuse(office->station, &office->asking, &error, resident_leader(office->log));
 }
 
-/* Return whether the fold has all that was committed when @request came. A decision that is
- * appended need not ask: the log takes it only if it was made on everything (DCN-1). A refusal
- * leaves no trace there, and who was just elected, or has lost its office without knowing it, must
- * not say that a topic is not there which another has created. */
+/* Return whether the image includes everything committed before @request arrived. Successful
+ * changes need no such check, because their append is conditional (DCN-1). Rejections append
+ * nothing, so without it a new or deposed controller could report an existing topic as missing. */
 static bool fold_is_new(const struct office *office, const struct request *request)
 {
     struct member *member = office->log->member;
@@ -373,7 +366,7 @@ static bool fold_is_new(const struct office *office, const struct request *reque
     return is_new && cluster_meta_end(office->meta) >= office->log->partition->offset_committed;
 }
 
-/* Decide on the first request; false: try again later. */
+/* Process the first queued request. Return false if it must be retried later. */
 static bool asking_decide(struct office *office)
 {
     ASSERT(office->asking.first);
@@ -383,12 +376,13 @@ static bool asking_decide(struct office *office)
     struct wire_message message;
     struct pyr_error error;
     bool is_read = station_decode(station, &request->frame, &message);
-    ASSERT(is_read); /* It was before. */
+    ASSERT(is_read); /* It was decoded successfully before. */
     enum pyr_err err = request_decide(office, &message, &error);
     bool is_early = false;
     if (err != PYR_OK && !fold_is_new(office, request)) {
         is_early = true;
-        err = err_set(&error, PYR_ERR_BUSY, "no quorum has said in time who decides about topics");
+        err = err_set(&error, PYR_ERR_BUSY,
+                      "timed out waiting for a quorum to confirm the controller");
     } else if (err == PYR_OK && office->decision.batch.count > 0) {
         err = decision_append(office, &error);
         office->is_deciding = err == PYR_OK;
@@ -403,14 +397,14 @@ static bool asking_decide(struct office *office)
     } else if (office->is_deciding) {
         office->decided = request;
     } else {
-        topic_answer(office, request); /* It was carried out before. */
+        topic_answer(office, request); /* Already applied earlier. */
     }
     return true;
 }
 
-/* Tell the log what nodes say anew of themselves, if they do; true: topics wait for that. One that
- * came back with an empty disk would else get replicas on the one that it has lost, and of two
- * copies both are needed to begin. */
+/* Append changed node registrations, and return true if topic requests must wait for them.
+ * Otherwise replicas could be placed on a disk that was replaced, and a two-replica partition would
+ * never start. */
 static bool nodes_tell(struct office *office)
 {
     const struct cluster_desk desk = desk_of(office);
@@ -423,11 +417,11 @@ static bool nodes_tell(struct office *office)
     return has_news;
 }
 
-/* Refuse the requests whose time is over. */
 static void asking_expire(struct office *office)
 {
     const struct pyr_error error = {.code = PYR_ERR_BUSY,
-                                    .message = "the cluster does not know all its nodes yet"};
+                                    .message =
+                                        "not all nodes have registered with the controller yet"};
     ASSERT(office->log);
 
     while (office->asking.first && office->asking.first->deadline_ns <= office->station->now_ns) {
@@ -435,7 +429,7 @@ static void asking_expire(struct office *office)
     }
 }
 
-/* Decide on a chore, if it is time to look for one. Return whether there was. */
+/* Run a periodic task if one is due. Return whether it appended records. */
 static bool chores_step(struct office *office)
 {
     struct station *station = office->station;
@@ -469,13 +463,13 @@ void topics_step(struct office *office)
         asking_refuse(office);
         return;
     }
-    /* Before its nodes are known, a topic would get too few replicas. */
+    /* Until all nodes are registered, a new topic would get too few replicas. */
     bool is_whole = cluster_meta_counts(office->meta).nodes >= station->node->seat_count &&
                     !(office->asking.first && nodes_tell(office));
     if (!is_whole) {
         asking_expire(office);
     }
-    /* Chores and requests take turns: neither waits for the end of the others. */
+    /* Alternate between periodic tasks and requests, so that neither starves. */
     bool is_turn = !office->is_deciding && !(office->was_chore && office->asking.first);
     office->was_chore = is_turn && chores_step(office);
     while (is_whole && office->asking.first && !office->is_deciding) {

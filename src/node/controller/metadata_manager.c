@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/controller/metadata_manager - the fold over the metadata log, and what this node makes of it.
- *
- * A change is acted on by looking at the thing as it is now, not by what the record said; so it
- * does no harm to look twice, and who is far behind looks at everything once.
+ * Changes are handled by reading the current state from the metadata image, not from the record.
+ * Handling is therefore idempotent, and a node that is far behind rescans everything once.
  */
 #include "node/controller/metadata_manager.h"
 
@@ -14,13 +12,13 @@
 #include "group/offsets.h"
 
 enum {
-    ACTS_MAX = 256,          /* Partitions looked at in one step. */
-    READ_BYTES_MAX = 8 << 10 /* Folded in one step: some dozens of facts. */
+    ACTS_MAX = 256,          /* Partitions examined per step. */
+    READ_BYTES_MAX = 8 << 10 /* Applied per step: a few dozen records. */
 };
 
-/* A producer's number: node (10 bits), start of it (25), count (28). No node gives one twice but
- * after 33 million starts, or 268 million numbers in one. A disk that was lost or put back may
- * count a start again, so the count begins at a place that each start draws. */
+/* A producer id consists of node id (10 bits), incarnation (25) and counter (28), so it repeats
+ * only after 33 million restarts or 268 million ids in one run. A lost or restored disk may reuse
+ * an incarnation, so the counter starts at a random value. */
 #define PRODUCER_NODE_SHIFT  53
 #define PRODUCER_START_SHIFT 28
 #define PRODUCER_START_MASK  UINT64_C(0x1ffffff)
@@ -29,7 +27,7 @@ enum {
 
 /* -- Reading -- */
 
-/* Fold in @batches of the office @ctx. A fold that has failed is begun anew by the next start. */
+/* Apply @batches to the image. After a failure, the image is rebuilt at the next startup. */
 static void office_take(void *ctx, struct bytes batches)
 {
     struct office *office = ctx;
@@ -41,7 +39,6 @@ static void office_take(void *ctx, struct bytes batches)
     }
 }
 
-/* As feed.end. */
 static int64_t office_end(void *ctx)
 {
     const struct office *office = ctx;
@@ -50,14 +47,15 @@ static int64_t office_end(void *ctx)
     return cluster_meta_end(office->meta);
 }
 
-/* As feed.restart. What has gone from here meanwhile, its stations ask about (NOTE_STRAY). */
+/* Reset the image. Shards find deletions that were missed through their stray checks
+ * (NOTE_STRAY). */
 static void office_restart(void *ctx, int64_t offset)
 {
     struct office *office = ctx;
     ASSERT(office->log);
 
-    /* At a start the log tells what this node knew. One that is up and was left behind knew what
-     * its log has lost, and knows as much again once it is current. */
+    /* At startup, the local log holds everything that this node knew. A running node that fell
+     * behind the log start must become current before it serves metadata again. */
     bool was_behind = cluster_meta_end(office->meta) > 0;
     office->known_end = was_behind ? INT64_MAX : office->log->partition->offset_committed;
     cluster_meta_restart(office->meta, offset);
@@ -65,10 +63,10 @@ static void office_restart(void *ctx, int64_t offset)
     office->walk = OFFICE_WALK_NONE;
 }
 
-/* -- Acting -- */
+/* -- Notifying shards -- */
 
-/* Return whether the facts that this node has folded are on its disk: it must not forget why it has
- * removed something (OFC-3). */
+/* Return whether the applied records are durable locally. A node must not forget the record that
+ * made it delete a replica (OFC-3). */
 static bool is_fold_durable(const struct office *office)
 {
     ASSERT(office->log);
@@ -76,8 +74,8 @@ static bool is_fold_durable(const struct office *office)
     return office->log->partition->offset_durable >= cluster_meta_end(office->meta);
 }
 
-/* Hand @note to the station that its log's name maps to; false: that has no room, or it is too
- * early for that. */
+/* Deliver @note to the shard that owns the log. Return false if its mailbox is full or the metadata
+ * is not durable yet. */
 static bool note_hand(struct office *office, struct station_note *note)
 {
     ASSERT(note->kind != NOTE_LEADS);
@@ -94,8 +92,7 @@ static bool note_hand(struct office *office, struct station_note *note)
     return station->world.note_post(station->world.ctx, index, note);
 }
 
-/* Return whether the log of @partition, of @topic, should have another configuration than at first.
- */
+/* Return whether @partition's target configuration differs from its initial one. */
 static bool is_moved(const struct cluster_topic *topic, const struct cluster_partition *partition)
 {
     ASSERT(partition->replica_count > 0);
@@ -103,14 +100,14 @@ static bool is_moved(const struct cluster_topic *topic, const struct cluster_par
     return partition->first_count > 0 || topic->first_rules.voter_count > 0;
 }
 
-/* Segments go as a whole, and none while it is written. So those of a topic with retention by time
- * are left for the next after this part of it: what is over is gone after a quarter more. */
+/* Retention deletes only whole, closed segments. With time-based retention, segments therefore roll
+ * after a quarter of the retention period, which bounds how long expired records stay. */
 enum { RETENTION_SEGMENTS = 4 };
 
-/* Return the configuration with which @self begins in the log of @partition, of @topic, before it
- * has read one there. Whom the log was made with goes by that, for ever. Who came later votes by
- * none of it, and begins with the others who hold it now: those of old may all be gone, and it asks
- * somebody what its disk should have (replication/rollback_check.c). */
+/* Return the configuration that @self uses until it reads one from the log. An original replica
+ * always uses the initial configuration. A replica added later starts as a non-voter with the other
+ * current replicas, because the original ones may all be gone and it needs a peer for its rollback
+ * check (replication/rollback_check.c). */
 static struct quorum_config first_config(const struct cluster_topic *topic,
                                          const struct cluster_partition *partition,
                                          const struct quorum_member *self)
@@ -131,8 +128,8 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     for (int32_t index = 0; index < held && others.rules.voter_count < REPLICATION_FACTOR_MAX;
          index++) {
         int32_t left = index - partition->replica_count;
-        bool is_needed =
-            left < 0 || others.rules.voter_count == 0; /* It had one copy, which left. */
+        /* The only other replica is being removed. */
+        bool is_needed = left < 0 || others.rules.voter_count == 0;
         const struct quorum_member *one =
             left < 0 ? &partition->replicas[index] : &partition->left[left];
         if (is_needed && !node_id_equal(one->node, self->node)) {
@@ -143,7 +140,7 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     return is_first || others.rules.voter_count == 0 ? config : others;
 }
 
-/* Fill in how a log of @topic is to be opened here by @self, and who should hold it. */
+/* Fill @note with the log options and the target replica set. */
 static void hold_fill(const struct office *office,
                       const struct cluster_topic *topic,
                       const struct cluster_partition *partition,
@@ -154,7 +151,7 @@ static void hold_fill(const struct office *office,
 
     const struct cluster_settings *settings = &topic->settings;
     note->options = (struct partition_options){
-        /* Readers wait for what is synced. Under `os` nobody would ask for that. */
+        /* Readers see only synced records, and policy `os` would never sync. */
         .policy =
             settings->policy == PARTITION_POLICY_OS ? PARTITION_POLICY_BATCH : settings->policy,
         .interval_ns = (uint64_t)settings->interval_ms * 1000000,
@@ -177,8 +174,8 @@ static void hold_fill(const struct office *office,
     note->is_current = office->is_current; /* OFC-3 */
 }
 
-/* Make the note that tells a station to hold @partition, of @topic, as @holder, or not to; NULL:
- * there is nothing to tell. */
+/* Build the message that starts or stops the local replica of @partition. Return NULL if none is
+ * needed. */
 static struct station_note *partition_note(struct office *office,
                                            const struct cluster_topic *topic,
                                            const struct cluster_partition *partition)
@@ -192,12 +189,12 @@ static struct station_note *partition_note(struct office *office,
     ASSERT(partition->replica_count > 0);
 
     if (!holder || (!is_here && (is_alive || is_over))) { /* NOD-4 */
-        return NULL; /* Or it was on a disk that this node has no more: the controller will see. */
+        return NULL; /* Not assigned here, or assigned to a replaced disk. */
     }
     struct station_note *note = io_alloc(station->io, sizeof *note, _Alignof(struct station_note));
     if (!note) {
-        station_tell(station, "replica_failed", "no memory to open '%s-%" PRId32 "'", topic->name,
-                     partition->number);
+        station_tell(station, "replica_failed", "out of memory opening '%s-%" PRId32 "'",
+                     topic->name, partition->number);
         return NULL;
     }
     note->kind = is_alive && !is_over ? NOTE_HOLD : NOTE_LEAVE;
@@ -206,7 +203,7 @@ static struct station_note *partition_note(struct office *office,
     if (note->kind == NOTE_HOLD) {
         hold_fill(office, topic, partition, holder, note);
     }
-    note->options.stay = is_over   ? partition->moves /* All stays up to that. */
+    note->options.stay = is_over   ? partition->moves /* Covers all earlier assignments. */
                          : is_here ? storage_id_stay(&holder->storage, &self->storage)
                                    : 0;
     note->has_moved = is_over;
@@ -214,8 +211,8 @@ static struct station_note *partition_note(struct office *office,
     return note;
 }
 
-/* Tell the station that @partition concerns to have its replica, or to have none. False: it has no
- * room for the note, which is kept. */
+/* Tell the owning shard to start or stop @partition. Return false if the message was kept for a
+ * retry. */
 static bool partition_act(struct office *office, const struct cluster_partition *partition)
 {
     struct cluster_topic topic;
@@ -232,7 +229,6 @@ static bool partition_act(struct office *office, const struct cluster_partition 
     return true;
 }
 
-/* Step to the next partition of the walk; false at its end. */
 static bool walk_next(struct office *office)
 {
     switch (office->walk) {
@@ -248,8 +244,8 @@ static bool walk_next(struct office *office)
     return false;
 }
 
-/* Act on the partition of @change, if others hold it than at first. New ones are acted on with
- * their topic. Return false if its station has no room for that now. */
+/* Handle @change if the partition was reassigned; new partitions are handled with their topic.
+ * Return false if the message was kept for a retry. */
 static bool moved_act(struct office *office, const struct cluster_change *change)
 {
     struct cluster_partition partition;
@@ -261,8 +257,8 @@ static bool moved_act(struct office *office, const struct cluster_change *change
     return !has_moved || partition_act(office, &partition);
 }
 
-/* Return whether the fold has what was decided before this start: a batch of the epoch that leads
- * is committed, and with it all before it; and whoever leads has said how far that is. */
+/* Return whether the image includes everything committed before startup. That holds once a batch of
+ * the current leader's epoch is known to be committed and has been applied. */
 static bool fold_is_current(const struct office *office)
 {
     const struct replica *replica = member_replica(office->log->member);
@@ -277,7 +273,7 @@ static bool fold_is_current(const struct office *office)
     return (is_leader || follows) && cluster_meta_end(office->meta) >= committed;
 }
 
-/* Begin to act on the next change; false if there is none. */
+/* Start handling the next change. Return false if there is none. */
 static bool change_begin(struct office *office)
 {
     ASSERT(office->walk == OFFICE_WALK_NONE);
@@ -286,7 +282,8 @@ static bool change_begin(struct office *office)
     uint64_t end = cluster_meta_changes_end(office->meta);
     if (office->seen == end) {
         bool becomes_current = !office->is_current && fold_is_current(office);
-        if (becomes_current) { /* What was to be made or wished meanwhile was not told. */
+        /* Rescan, because log creations and targets were withheld until now. */
+        if (becomes_current) {
             office->is_current = true;
             office->known_end = 0;
             office->walk = OFFICE_WALK_HELD;
@@ -309,8 +306,7 @@ static bool change_begin(struct office *office)
     return change.kind != CLUSTER_KIND_PARTITION || moved_act(office, &change);
 }
 
-/* Act on the next partition, or begin with the next change. Return whether there may be more now.
- */
+/* Handle the next partition or change. Return whether more work may be ready. */
 static bool changes_go_on(struct office *office)
 {
     ASSERT(!office->refused);
@@ -322,7 +318,7 @@ static bool changes_go_on(struct office *office)
     return change_begin(office);
 }
 
-/* Act on what changed, some of it. Return whether there is more (OFC-2). */
+/* Handle a bounded number of changes. Return whether more remain (OFC-2). */
 static bool changes_act(struct office *office)
 {
     ASSERT(office->meta);
@@ -338,7 +334,7 @@ static bool changes_act(struct office *office)
     return acts == ACTS_MAX || office->refused;
 }
 
-/* -- The log -- */
+/* -- Metadata log -- */
 
 struct quorum_config office_config(const struct quorum_member *members,
                                    uint32_t count,
@@ -360,7 +356,6 @@ struct quorum_config office_config(const struct quorum_member *members,
     return config;
 }
 
-/* Open the replica of the metadata log, once the cluster is formed. */
 static void log_open(struct office *office)
 {
     ASSERT(!office->log);
@@ -394,7 +389,7 @@ static void log_open(struct office *office)
     }
 }
 
-/* -- The calls -- */
+/* -- Entry points -- */
 
 void office_take_lead(struct office *office, const struct station_note *note)
 {
@@ -405,13 +400,13 @@ void office_take_lead(struct office *office, const struct station_note *note)
     struct bytes value = {(const uint8_t *)&lead, sizeof lead};
     struct pyr_error error;
     if (kv_map_put(&office->leads, key, value, 0, &error) != PYR_OK) {
-        /* Nobody is named then: whoever asks finds the leader by its replicas. */
-        station_tell(office->station, "catalogue_full", "%s", error.message);
+        /* Clients then find the leader by asking the replicas. */
+        station_tell(office->station, "leader_table_full", "%s", error.message);
     }
 }
 
-/* Return whether the log @id went from this node to others, and is not needed here any more; all
- * its stays up to *@ret_stay are over. */
+/* Return whether log @id was reassigned away from this node. All assignments up to *@ret_stay have
+ * then ended. */
 static bool has_left(const struct office *office, const struct log_id *id, uint32_t *ret_stay)
 {
     struct cluster_partition partition;
@@ -437,7 +432,7 @@ void office_take_stray(struct office *office, struct station_note *note)
     int32_t number = 0;
     const struct topic_id id = cluster_log_topic(&note->log, &number);
     bool is_gone = cluster_meta_topic(office->meta, &id, &topic) &&
-                   topic.state == CLUSTER_TOPIC_GONE; /* A topic that is not known may be new. */
+                   topic.state == CLUSTER_TOPIC_GONE; /* An unknown topic may be new. */
     uint32_t from = note->from;
     note->has_moved = !is_gone && has_left(office, &note->log, &note->options.stay);
     is_gone = is_gone || note->has_moved;
@@ -446,7 +441,7 @@ void office_take_stray(struct office *office, struct station_note *note)
     if (is_gone && from == station->index) {
         station_take_note(station, note);
     } else if (!is_gone || !station->world.note_post(station->world.ctx, from, note)) {
-        station_note_free(station, note); /* It asks again. */
+        station_note_free(station, note); /* The shard will ask again. */
     }
 }
 
@@ -462,7 +457,7 @@ struct office_lead office_leader(const struct office *office, const struct log_i
     return lead;
 }
 
-/* Answer @request, a PRODUCER_ID: with a number that nobody else has, or the next epoch of one. */
+/* Respond to PRODUCER_ID with a new unique id, or with the next epoch of an existing one. */
 static void producer_answer(struct office *office,
                             struct request *request,
                             const struct wire_producer_id *asked)
@@ -471,9 +466,9 @@ static void producer_answer(struct office *office,
 
     struct station *station = office->station;
     if (station->node->identity->state != IDENTITY_FORMED) {
-        /* With a disk that is new to its cluster it would count its starts from 1 again. */
+        /* Until it has joined, a new disk could reuse an old incarnation. */
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
-                                        .message = "the node does not know its cluster yet"};
+                                        .message = "the node has not joined a cluster yet"};
         request_refuse(station, request, &error, (struct node_id){0});
         return;
     }
@@ -512,7 +507,7 @@ void office_begin(struct office *office,
     }
 }
 
-/* Answer those who wait for a decision: nobody here will know what became of it. */
+/* Fail all admin requests. The outcome of the pending change is unknown. */
 static void asking_end(struct office *office)
 {
     struct station *station = office->station;
@@ -520,7 +515,8 @@ static void asking_end(struct office *office)
     const struct pyr_error stopped = {.code = PYR_ERR_NOT_LEADER,
                                       .message = "the node is stopping"};
     const struct pyr_error unknown = {.code = PYR_ERR_TIMEOUT,
-                                      .message = "the node is stopping; it may be done yet"};
+                                      .message =
+                                          "the node is stopping; the change may still be applied"};
     ASSERT(!decided || office->is_deciding);
 
     office->decided = NULL;
@@ -546,7 +542,7 @@ bool office_step(struct office *office)
     ASSERT(office->station->office == office);
 
     if (office->station->is_stopping && !office->log) {
-        return false; /* It was closed, and is not to be opened again. */
+        return false; /* Do not reopen the log during shutdown. */
     }
     if (!office->log) {
         const struct pyr_error error = bootstrap_pending_error(office->station);
@@ -569,7 +565,7 @@ enum pyr_err office_open(struct station *station, struct pyr_error *reterr)
 
     struct office *office = io_alloc(io, sizeof *office, _Alignof(struct office));
     if (!office) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "open the node's office");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the metadata manager");
     }
     station->office = office;
     office->station = station;
@@ -577,7 +573,7 @@ enum pyr_err office_open(struct station *station, struct pyr_error *reterr)
     kv_map_init(&office->leads, io, prng_next(&station->prng), OFFICE_LEADS_BYTES_MAX);
     office->memory = io_alloc_raw(io, CLUSTER_DECISION_BYTES_MAX, BLOCK_BYTES);
     if (!office->memory) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "open the node's office");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the metadata manager");
     }
     return cluster_meta_create(io, prng_next(&station->prng), &office->meta, reterr);
 }

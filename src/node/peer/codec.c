@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/peer/codec - the fields of each kind, there and back.
- *
- * A kind of the core has its kind on the wire in one table. Each group of kinds that hold the same
- * is one case of the two switches: when you add a field to replication/message.h, also add it to
- * wire/messages.def, and in both of them.
+ * When you add a field to replication/message.h, also add it to wire/messages.def and to both
+ * switch statements in this file.
  */
 #include "node/peer/codec.h"
 
@@ -44,7 +41,6 @@ static struct quorum_position from_wire(struct wire_position position)
     return (struct quorum_position){.epoch = position.epoch, .end = position.end};
 }
 
-/* Fill the fields of @ret_message, about @replica, with what the kind of @message has. */
 static void fields_to_wire(const struct replica_message *message,
                            struct wire_replica replica,
                            struct wire_message *ret_message)
@@ -134,7 +130,7 @@ void letter_to_wire(const struct member_letter *letter, struct wire_message *ret
     fields_to_wire(message, replica, ret_message);
 }
 
-/* Fill what the kind of @message has for itself in @ret_inner. Return the common part. */
+/* Convert the kind-specific fields of @message and return the part common to all kinds. */
 static const struct wire_replica *inner_from_wire(const struct wire_message *message,
                                                   struct replica_message *ret_inner)
 {

@@ -1,20 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * node/peer/failure_detector - a running mean, a running deviation, and the longest of late.
- */
 #include "node/peer/failure_detector.h"
 
 #include "base/assert.h"
 
-/* Each interval counts by this share for the mean, and for the deviation: TCP's numbers. */
+/* Inverse smoothing factors for the mean and the deviation, as in TCP. */
 #define MEAN_SHARE      8
 #define DEVIATION_SHARE 4
 
-/* Deviations that are still usual. */
+/* Number of deviations tolerated. */
 #define DEVIATIONS 6
 
-/* The longest interval is that of this window of beats or of the one before: 30 s to a minute at 20
- * beats a second. */
+/* Window for the longest interval. Two windows cover 30 to 60 s at 20 heartbeats per second. */
 #define WINDOW_BEATS 600U
 
 static uint64_t max_of(uint64_t left, uint64_t right)
@@ -32,7 +28,7 @@ void suspicion_init(struct suspicion *suspicion,
     *suspicion = (struct suspicion){.bounds = *bounds, .heard_ns = now_ns, .looked_ns = now_ns};
 }
 
-/* Count the time that passed since the last look and was not ours. */
+/* Treat an unusually long gap since the last poll as a local pause. */
 static void excuse(struct suspicion *suspicion, uint64_t now_ns)
 {
     ASSERT(now_ns >= suspicion->looked_ns);
@@ -43,7 +39,7 @@ static void excuse(struct suspicion *suspicion, uint64_t now_ns)
     suspicion->looked_ns = now_ns;
 }
 
-/* Return how long the peer was silent, as far as we were there to hear it. */
+/* Return the time since the last heartbeat, excluding local pauses. */
 static uint64_t silence_ns(const struct suspicion *suspicion, uint64_t now_ns)
 {
     ASSERT(now_ns >= suspicion->heard_ns);
@@ -58,7 +54,7 @@ void suspicion_heard(struct suspicion *suspicion, uint64_t now_ns)
     suspicion->heard_ns = now_ns;
     suspicion->excused_ns = 0;
     if (interval_ns > suspicion->bounds.most_ns) {
-        return; /* It was away, which says nothing of how it beats. */
+        return; /* An outage is not a heartbeat interval. */
     }
     if (!suspicion->has_mean) {
         suspicion->has_mean = true;

@@ -1,31 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/peer/failure_detector - how long a peer may be silent before it is taken for dead.
+ * Adaptive failure detector: decides how long a peer may be silent before it is suspected.
  *
- * Part of the path:  beats of a peer -> [suspicion] -> the node tells the replicas that follow it
+ * A fixed timeout either raises false alarms on busy machines or slows every failover. Like TCP's
+ * retransmission timer, this one tracks the mean and mean deviation of the heartbeat intervals, and
+ * also the longest recent interval:
  *
- * A fixed time is wrong on some machine: short, it raises false alarms where the processors are
- * busy; long, it makes each failover wait. So the time follows what the peer does. Of its beats'
- * intervals the mean and the mean deviation are kept, as TCP does for round trips, and the longest
- * of late, since what happened a minute ago under load will happen again:
+ *     timeout = max(mean + 6 * deviation, 1.5 * longest), clamped to the bounds
  *
- *     time-out = the larger of  mean + 6 deviations,  1.5 times the longest of late
- *                and never outside of the given bounds
- *
- * Silence can be our own fault. A process that was not run for a second finds that it has heard
- * nobody for a second, and would suspect all at once. It also finds that its own last look is a
- * second ago: that time is not counted.
- *
- *     beats     |  |  |  |                  |  |  |
- *     looks     | | | | | |      paused     | | | |      at the next look: 5 of the 6 were ours
- *
- * Suspicion costs time when it is wrong, never safety: that rests on votes.
+ * Time during which the local process was paused does not count as silence, or it would suspect all
+ * peers at once. Pauses show up as gaps between polls. A false suspicion costs time but never
+ * safety, which depends on votes.
  *
  * Invariants:
- *   SUS-1  A peer that beats within the least time-out is never suspected, however we are run
- *   SUS-2  A peer that is silent is suspected within the greatest time-out and one look
+ *   SUS-1  A peer whose heartbeats arrive within the minimum timeout is never suspected, regardless
+ *          of local pauses
+ *   SUS-2  A silent peer is suspected within the maximum timeout plus one poll interval
  *
- * Threads: one owner. No clock: times are arguments.
+ * Threads: one owner. The caller passes in the time.
  */
 #ifndef PEER_FAILURE_DETECTOR_H
 #define PEER_FAILURE_DETECTOR_H
@@ -34,36 +26,36 @@
 #include <stdint.h>
 
 struct suspicion_bounds {
-    uint64_t look_ns;  /* How often suspicion_look is called. */
-    uint64_t least_ns; /* The time-out is never below this, */
-    uint64_t most_ns;  /* nor above this. */
+    uint64_t look_ns;  /* Interval between calls to suspicion_look. */
+    uint64_t least_ns; /* Minimum timeout. */
+    uint64_t most_ns;  /* Maximum timeout. */
 };
 
-/* One peer. Fields are private. */
+/* State for one peer. Fields are private. */
 struct suspicion {
     struct suspicion_bounds bounds;
     uint64_t heard_ns;
     uint64_t looked_ns;
-    uint64_t excused_ns; /* Since it was heard, we were not run for so long. */
+    uint64_t excused_ns; /* Local pause time since the last heartbeat. */
     uint64_t mean_ns;
     uint64_t deviation_ns;
-    uint64_t longest_ns[2]; /* Interval of this window of beats, and of the one before. */
+    uint64_t longest_ns[2]; /* Longest interval in the current and the previous window. */
     uint32_t window_beats;
     bool has_mean;
 };
 
-/** Set up @suspicion of a peer that counts as heard at @now_ns. */
+/** Initialize @suspicion as if a heartbeat had arrived at @now_ns. */
 void suspicion_init(struct suspicion *suspicion,
                     const struct suspicion_bounds *bounds,
                     uint64_t now_ns);
 
-/** Note that the peer was heard at @now_ns. */
+/** Record a heartbeat received at @now_ns. */
 void suspicion_heard(struct suspicion *suspicion, uint64_t now_ns);
 
-/** Return whether the peer is suspected at @now_ns. Called every look_ns, as far as we are run. */
+/** Return whether the peer is suspected at @now_ns. Call once per poll interval. */
 bool suspicion_look(struct suspicion *suspicion, uint64_t now_ns);
 
-/** Return how long the peer may be silent now. */
+/** Return the current timeout. */
 uint64_t suspicion_timeout_ns(const struct suspicion *suspicion);
 
 #endif /* PEER_FAILURE_DETECTOR_H */

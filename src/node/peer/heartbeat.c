@@ -1,22 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * node/peer/heartbeat - heartbeats between the stations of two nodes; heartbeat.h draws their way.
- */
 #include "node/peer/heartbeat.h"
 
 #include <string.h>
 
-/* Half of the rows' memory for logs that are led, a quarter each for the rest. */
+/* Half of the row buffer holds led logs; the rest holds removals. */
 enum { ROWS_MAX = STATION_ROWS_BYTES / 2 / sizeof(struct wire_led) };
 
-/* Members rest after so many time-outs in which nobody was late. */
+/* Replicas poll rarely after this many timeouts without a late heartbeat. */
 enum { STEADY_TIMEOUTS = 4 };
 
-/* Answers wait only where a time-out has room for so many beats; and never that to each so many-th
- * beat, by which the round trip is timed. */
+/* Responses are deferred only if the timeout spans SPARE_BEATS heartbeats. Every TIMED_TURNS-th
+ * response is immediate, to measure the round trip. */
 enum { SPARE_BEATS = 5, TIMED_TURNS = 16 };
 
-/* Return whether all neighbours have beaten in time for a while. */
+/* Return whether all recent heartbeats were on time. */
 static bool is_steady(const struct station *station)
 {
     ASSERT(station->node->timeout_ns > 0);
@@ -26,7 +23,7 @@ static bool is_steady(const struct station *station)
 
 /* -- Pairs -- */
 
-/* Return the pair of @resident's log at @neighbour: its station there follows from its name. */
+/* Return the state for the peer shard that hosts @resident's log. */
 static struct beat_pair *pair_of(const struct resident *resident, const struct neighbour *neighbour)
 {
     ASSERT(neighbour->stations > 0);
@@ -34,8 +31,7 @@ static struct beat_pair *pair_of(const struct resident *resident, const struct n
     return &neighbour->pairs[resident->key % neighbour->stations];
 }
 
-/* Return the neighbour @member, in whatever stay, or NULL: it is none, was on another disk, or
- * there was no memory to hear it. */
+/* Return the peer that hosts @member, or NULL if it is unknown, untracked or has another disk. */
 static struct neighbour *neighbour_of(struct station *station, const struct quorum_member *member)
 {
     struct neighbour *neighbour = station_neighbour(station, member->node);
@@ -46,7 +42,7 @@ static struct neighbour *neighbour_of(struct station *station, const struct quor
     return is_heard ? neighbour : NULL;
 }
 
-/* Return whether @member, in whatever stay, is at the node @node. */
+/* Return whether @member is on the node and disk of @node, ignoring the assignment epoch. */
 static bool is_at(const struct quorum_member *member, const struct quorum_member *node)
 {
     ASSERT(node->node.value > 0);
@@ -55,8 +51,7 @@ static bool is_at(const struct quorum_member *member, const struct quorum_member
            storage_id_same_disk(&member->storage, &node->storage);
 }
 
-/* Return as whom the node @node takes part in the log of @resident: beats are of nodes, members are
- * of disks and stays. */
+/* Map a node to its replica id in @resident's log, which also includes the assignment epoch. */
 static struct quorum_member member_at(const struct resident *resident,
                                       const struct quorum_member *node)
 {
@@ -87,7 +82,7 @@ void beats_end(struct station *station, struct neighbour *neighbour)
     neighbour->pairs = NULL;
 }
 
-/* Note that a neighbour is late, and let all members look for themselves again. */
+/* Record a late heartbeat and make all replicas resume polling. */
 static void late_note(struct station *station)
 {
     ASSERT(station->late_ns <= station->now_ns);
@@ -134,7 +129,7 @@ bool beats_is_alive(const struct neighbour *neighbour)
     return neighbour->pairs && !neighbour->is_silent;
 }
 
-/* -- What members want to know -- */
+/* -- Queries from replicas -- */
 
 uint64_t beats_heard_ns(void *ctx, const struct quorum_member *leader, int32_t epoch)
 {
@@ -185,9 +180,9 @@ bool beats_are_steady(void *ctx)
            beats_heard_ns(resident, replica_peer(replica, replica->leader), replica->promise) > 0;
 }
 
-/* -- What has changed -- */
+/* -- List updates -- */
 
-/* Return whether the node @node is to hear of the log of @resident. */
+/* Return whether heartbeats to @node must cover @resident's log. */
 static bool is_peer(const struct resident *resident, const struct quorum_member *node)
 {
     const struct quorum_member member = member_at(resident, node);
@@ -197,7 +192,7 @@ static bool is_peer(const struct resident *resident, const struct quorum_member 
     return number != QUORUM_NO_MEMBER && number < REPLICA_STRANGER_FOLLOWED;
 }
 
-/* Tell @neighbour's list whether @resident's log is led here. */
+/* Add the log to, or remove it from, the outgoing list for @neighbour. */
 static void lead_update(struct resident *resident, struct neighbour *neighbour)
 {
     struct beats_out *out = &pair_of(resident, neighbour)->out;
@@ -215,7 +210,7 @@ static void lead_update(struct resident *resident, struct neighbour *neighbour)
     }
 }
 
-/* Note among the exceptions of @neighbour's list if @resident does not follow it any more. */
+/* Mark the log as an exception if @resident no longer follows @neighbour. */
 static void follow_update(struct resident *resident, struct neighbour *neighbour)
 {
     struct beats_in *in = &pair_of(resident, neighbour)->in;
@@ -256,9 +251,8 @@ void beats_leave(struct resident *resident)
     }
 }
 
-/* -- Beats -- */
+/* -- Sending and receiving -- */
 
-/* Send the next beat of @pair to station @index of @neighbour. */
 static void beat_send(struct station *station,
                       const struct neighbour *neighbour,
                       struct beat_pair *pair,
@@ -287,7 +281,7 @@ static void beat_send(struct station *station,
     station_send(station, neighbour->member.node, STATION_PRIORITY_LIVE, &message);
 }
 
-/* Send station @index of @node the answer that @pair owes it, with what is excepted now. */
+/* Send the pending response of @pair, if any, with the current exceptions. */
 static void answer_send(struct station *station,
                         struct node_id node,
                         struct beat_pair *pair,
@@ -315,7 +309,7 @@ static void answer_send(struct station *station,
     station_send(station, node, STATION_PRIORITY_LIVE, &reply);
 }
 
-/* Return whether the answer to @beat, which @pair has taken, may wait for the next own beat. */
+/* Return whether the response to @beat can wait for the next outgoing heartbeat. */
 static bool answer_may_wait(const struct station *station,
                             const struct beat_pair *pair,
                             const struct beat *beat)
@@ -357,8 +351,7 @@ void beats_step(struct station *station)
     }
 }
 
-/* Tell the member of @led.log that its leader @from is alive, if that is news to it, and note in
- * @in whether it follows. */
+/* Notify the local replica of any change in @led, and record in @in whether it follows @from. */
 static void led_tell(struct station *station,
                      struct beats_in *in,
                      const struct quorum_member *from,
@@ -375,14 +368,14 @@ static void led_tell(struct station *station,
     bool is_known = led->committed <= resident->partition->offset_committed;
     bool is_followed = (is_known && member_follows(resident->member, &leader, led->epoch)) ||
                        member_heard(resident->member, &leader, led->epoch, led->committed);
-    /* A leader counts nodes. One of old must not count who came back in another stay, and does not
-     * know from its own log yet that it did. */
+    /* Leaders count nodes. An old leader must not count a replica that was assigned here again and
+     * has not yet seen that in its own log. */
     bool has_come = member_replica(resident->member)->peer != QUORUM_NO_MEMBER;
     beats_in_follow(in, &led->log, led->epoch, is_followed && has_come,
                     member_replica(resident->member)->promise_durable);
 }
 
-/* Return the pair that @message, of a station of its sender, is about; NULL: there is none. */
+/* Return the state for the shard that sent @message, or NULL. */
 static struct beat_pair *pair_named(struct station *station, const struct wire_message *message)
 {
     const struct quorum_member from = {.node = message->sender.node,
@@ -395,7 +388,7 @@ static struct beat_pair *pair_named(struct station *station, const struct wire_m
     return is_there ? &neighbour->pairs[message->correlation] : NULL;
 }
 
-/* Step the members whose leader says in @beat that it leads them no more: they may be resting. */
+/* Wake the replicas whose leader stepped down in @beat; they may be polling rarely. */
 static void members_step(struct station *station, const struct beat *beat)
 {
     ASSERT(beat->unleds || beat->unled_count == 0);
@@ -431,7 +424,8 @@ void beat_take(struct station *station, const struct wire_message *message)
     if (!pair) {
         return;
     }
-    members_step(station, &beat); /* They ask once more when the leader was heard. */
+    /* Let them read the leader's last heartbeat time before its row is removed. */
+    members_step(station, &beat);
     if (beats_in_take(&pair->in, &beat, station->now_ns, &is_new, &error) != PYR_OK) {
         station_tell(station, "beat_lost", "node %d: %s", from.node.value, error.message);
     }
@@ -453,7 +447,7 @@ void beat_take(struct station *station, const struct wire_message *message)
     if (!answer_may_wait(station, pair, &beat)) {
         answer_send(station, from.node, pair, (uint32_t)message->correlation);
     } else if (station->beat_ns < station->now_ns + station->node->beat_ns / 2) {
-        station->beat_ns = station->now_ns; /* It is awake anyway. */
+        station->beat_ns = station->now_ns; /* Send early, since the shard is already awake. */
     }
 }
 
@@ -479,17 +473,17 @@ void beat_answer_take(struct station *station, const struct wire_message *messag
     }
     for (uint32_t row = 0; row < answer.exception_count; row++) {
         struct resident *resident = resident_find(station, &answer.exceptions[row].log);
-        if (resident) { /* It may have to step down: it asks who confirms it. */
+        if (resident) { /* The leader may have to step down. */
             member_step(resident->member);
         }
     }
 }
 
-/* The rows of a beat are the same on the wire and in its list. */
-ASSERT_STATIC(sizeof(struct wire_led) == sizeof(struct beat_led), "rows are passed on as they are");
+/* Heartbeat rows are cast between the wire and list types, so their layouts must match. */
+ASSERT_STATIC(sizeof(struct wire_led) == sizeof(struct beat_led), "layouts must match");
 ASSERT_STATIC(offsetof(struct wire_led, committed) == offsetof(struct beat_led, committed),
-              "alike");
-ASSERT_STATIC(sizeof(struct wire_unled) == sizeof(struct log_id), "likewise");
-ASSERT_STATIC(sizeof(struct wire_exception) == sizeof(struct beat_exception), "likewise");
+              "layout");
+ASSERT_STATIC(sizeof(struct wire_unled) == sizeof(struct log_id), "layout");
+ASSERT_STATIC(sizeof(struct wire_exception) == sizeof(struct beat_exception), "layout");
 ASSERT_STATIC(offsetof(struct wire_exception, promise) == offsetof(struct beat_exception, promise),
-              "alike");
+              "layout");

@@ -1,31 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/peer/heartbeat - heartbeats between the stations of two nodes, and who counts as alive.
+ * Heartbeats between the shards of two nodes, and peer liveness.
  *
- * One beat goes every beat_ns from each station to each station of every neighbour, and stands for
- * all logs that the one leads and the other has a replica of (node/peer/heartbeat_list.h has lists and
- * versions). Members are told only of what is new; else they ask when it matters to them, by
- * member_options.heard_ns and confirmed_ns.
+ * Every beat_ns, each shard sends one heartbeat to each shard of every peer. It covers all logs
+ * that the sender leads and the receiver replicates (node/peer/heartbeat_list.h). Replicas are
+ * notified only of changes; otherwise they query member_options.heard_ns and confirmed_ns when
+ * needed.
  *
- *      member leads, commits --changed--> out: rows --beat--> in: rows <--heard_ns-- member
- *      member <--confirmed_ns-- out <--answer, exceptions-- in <--changed-- member promises
+ * The timeout adapts to each peer (node/peer/failure_detector.h). Replicas use a fixed minimum
+ * timeout, so the extra tolerance is added to the time of the last heartbeat. This is safe, because
+ * trusting a leader for longer cannot violate its lease. A leader whose port refuses connections
+ * gets no extra tolerance. Its lease is still honored, since a middlebox may have refused the
+ * connection.
  *
- * How long silence is borne follows what a neighbour's beats were like (node/peer/failure_detector.h). A
- * member waits a fixed least time-out, so what is borne beyond that is added to the time at which
- * its leader was heard: a follower that believes in its leader for longer breaks no lease. Of a
- * leader whose port refuses connections nothing more is borne; but its lease is waited for even
- * then, since a machine between the two may refuse in its name.
+ * Two optimizations keep idle nodes cheap. While all heartbeats are on time, replicas poll rarely;
+ * they are woken before their timeout when a heartbeat is late or a leader steps down. And the
+ * response to a heartbeat without changes is sent along with the next outgoing heartbeat. A
+ * response confirms leadership as of the heartbeat's send time, so the delay only shortens the
+ * lease.
  *
- * Thousands of members that look around a few times in each time-out would be all that an idle node
- * does. So while every station beats in time they look seldom, and are woken when one does not, or
- * when a leader leaves: before their own time-out is over.
- *
- * What is left then is being woken: by the own beat, by that of each neighbour, and by each answer.
- * So where nothing happens, a beat without news is answered together with the next one that goes
- * the other way. An answer confirms as of when its beat was sent, so a late one is safe: it only
- * leaves less of the lease.
- *
- * Threads: the station's owner.   Memory: a row for each log in each direction.
+ * Threads: the shard's thread only. Memory: one row per log in each direction.
  */
 #ifndef PEER_HEARTBEAT_H
 #define PEER_HEARTBEAT_H
@@ -34,48 +28,48 @@
 #include "node/peer/failure_detector.h"
 #include "node/peer/heartbeat_list.h"
 
-/* What goes between this station and one of a neighbour. */
+/* Heartbeat state between this shard and one shard of a peer. */
 struct beat_pair {
     struct beats_out out;
     struct beats_in in;
     struct suspicion suspicion;
-    uint64_t heard_ns;  /* The last beat of that station. */
-    uint64_t owed_turn; /* Its beat that is answered with our next, 0: none, */
-    uint64_t owed_ns;   /* and when that was sent. */
+    uint64_t heard_ns; /* When that shard's last heartbeat arrived. */
+    /* Sequence number of the heartbeat whose response is deferred; 0 if none. */
+    uint64_t owed_turn;
+    uint64_t owed_ns; /* Send time of that heartbeat. */
 };
 
-/** Begin anew with @neighbour, which has greeted from another start or for the first time. False:
- * there is no memory, and it is not heard. */
+/** Start tracking a new or restarted peer. Return false if out of memory. */
 bool beats_begin(struct station *station, struct neighbour *neighbour);
 
-/** Free what @neighbour has of beats. */
+/** Free the heartbeat state of @neighbour. */
 void beats_end(struct station *station, struct neighbour *neighbour);
 
-/** Put what can be seen of @resident, which has changed, into the beats. */
+/** Update the heartbeat lists after @resident changed. */
 void beats_update(struct resident *resident);
 
-/** Leave the log of @resident, whose member is closed, out of the beats from now on. */
+/** Remove the closed @resident from the heartbeat lists. */
 void beats_leave(struct resident *resident);
 
-/** Send what is due. */
+/** Send heartbeats if they are due. */
 void beats_step(struct station *station);
 
-/** Take @message, a BEAT, and answer it. */
+/** Handle a heartbeat and respond to it. */
 void beat_take(struct station *station, const struct wire_message *message);
 
-/** Take @message, a BEAT_ANSWER. */
+/** Handle a heartbeat response. */
 void beat_answer_take(struct station *station, const struct wire_message *message);
 
-/** As member_options.heard_ns wants it; @ctx is a resident. */
+/** Implement member_options.heard_ns for the hosted partition @ctx. */
 uint64_t beats_heard_ns(void *ctx, const struct quorum_member *leader, int32_t epoch);
 
-/** As member_options.confirmed_ns wants it; @ctx is a resident. */
+/** Implement member_options.confirmed_ns for the hosted partition @ctx. */
 uint64_t beats_confirmed_ns(void *ctx, const struct quorum_member *voter, int32_t epoch);
 
-/** As member_options.is_watched wants it; @ctx is a resident. */
+/** Implement member_options.is_watched for the hosted partition @ctx. */
 bool beats_are_steady(void *ctx);
 
-/** Return whether @neighbour has been heard lately. */
+/** Return whether heartbeats from @neighbour are arriving within the timeout. */
 bool beats_is_alive(const struct neighbour *neighbour);
 
 #endif /* PEER_HEARTBEAT_H */

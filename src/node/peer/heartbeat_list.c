@@ -1,29 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/peer/heartbeat_list - the list of what a shard leads, chained in the order of its changes.
+ * The sender links its rows in order of their last change, so a heartbeat finds the new ones by
+ * walking back from the tail. A removed row stays until the peer acknowledges the removal. A row
+ * that changes again before it was sent keeps its position. If the peer has no valid version, the
+ * list restarts above all versions sent so far, and responses to older heartbeats are ignored.
  *
- *     rows[0] <-> s, version 2 <-> p, version 4 <-> r, not led, version 5 <-> rows[0]
- *                            followed 3 ^          the next beat: p, r; 3 -> 5
+ * The peer has a row in full once it acknowledges the row's version. A busy log changes with every
+ * heartbeat, but the peer still knows its epoch if an untruncated heartbeat carried that epoch. A
+ * truncated heartbeat proves nothing about rows that have since moved past its version.
  *
- * A change moves its row to the end, so that a beat finds what is new by walking back from there.
- * A row that left stays until the peer has heard of it. A row that changes again before any beat
- * carried it keeps its place. If the peer follows no list of ours the list begins anew, with
- * versions above all that were sent, and nothing counts that answers an older beat.
- *
- * What the peer has of a row: if its last change is of a version that the peer follows, all of it.
- * A busy log changes with every beat; its peer still has its epoch, if that is of a version that a
- * whole beat has brought. (One that was cut off names a version, too, but not what moved behind
- * it.)
- *
- * Turns and versions begin at a number drawn for the run, so that what belonged to another one
- * shows.
+ * Sequence numbers and versions start from the boot id, so values from another run are recognized.
  */
 #include "node/peer/heartbeat_list.h"
 
 #include "base/assert.h"
 #include "base/endian.h"
 
-/* Rows at first; they double. */
+/* Initial capacity; doubles as needed. */
 #define ROWS_FIRST 16U
 
 static struct bytes key_of(const struct log_id *log)
@@ -32,7 +25,7 @@ static struct bytes key_of(const struct log_id *log)
     return (struct bytes){.data = log->value, .count = LOG_ID_BYTES};
 }
 
-/* Return the number of @log's row; 0: it has none. */
+/* Return the row index of @log, or 0. */
 static uint32_t find(const struct beats_out *out, const struct log_id *log)
 {
     struct kv_view view;
@@ -64,7 +57,7 @@ static void chain_last(struct beats_out *out, uint32_t number)
     out->rows[0].previous = number;
 }
 
-/* Take row @number, which is in no chain, out of use. */
+/* Move an unlinked row to the free list. */
 static void free_row(struct beats_out *out, uint32_t number)
 {
     bool was_there = kv_map_delete(&out->numbers, key_of(&out->rows[number].led.log));
@@ -73,8 +66,7 @@ static void free_row(struct beats_out *out, uint32_t number)
     out->free_first = number;
 }
 
-/* Begin the list anew: the peer follows none of ours, and whatever it says of older ones is void.
- */
+/* Restart the list, so that it is resent in full and older responses are ignored. */
 static void renew(struct beats_out *out)
 {
     ASSERT(out->version_sent <= out->version);
@@ -101,7 +93,7 @@ static void renew(struct beats_out *out)
     out->unled_count = 0;
 }
 
-/* Make room for one more row. */
+/* Ensure capacity for one more row. */
 static enum pyr_err grow(struct beats_out *out, struct pyr_error *reterr)
 {
     ASSERT(out->row_count <= out->row_room);
@@ -109,18 +101,19 @@ static enum pyr_err grow(struct beats_out *out, struct pyr_error *reterr)
         return PYR_OK;
     }
     if (out->row_count > SHARD_PARTITIONS_MAX && out->unled_count > 0) {
-        renew(out); /* Rows that left, for a peer that does not answer. */
+        renew(out); /* Reclaim removals that an unresponsive peer never acknowledged. */
         return PYR_OK;
     }
     if (out->row_count > SHARD_PARTITIONS_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "a shard leads at most %d logs",
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "a shard cannot lead more than %d logs",
                        SHARD_PARTITIONS_MAX);
     }
     uint32_t room = out->row_room == 0 ? ROWS_FIRST : 2 * out->row_room;
     struct beats_out_row *rows =
         io_alloc(out->io, room * sizeof *rows, _Alignof(struct beats_out_row));
     if (!rows) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the heartbeats of %u logs", room);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the heartbeats of %u logs",
+                       room);
     }
     if (out->rows) {
         memcpy(rows, out->rows, out->row_count * sizeof *rows);
@@ -132,7 +125,6 @@ static enum pyr_err grow(struct beats_out *out, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Add a row for @log, led in no epoch yet, and tell its number. */
 static enum pyr_err add_row(struct beats_out *out,
                             const struct log_id *log,
                             uint32_t *ret_number,
@@ -160,7 +152,7 @@ static enum pyr_err add_row(struct beats_out *out,
     return PYR_OK;
 }
 
-/* Note that row @number changed: it stands last, with a new version, unless no beat had it yet. */
+/* Move a changed row to the tail with a new version, unless its current version is still unsent. */
 static void touch(struct beats_out *out, uint32_t number)
 {
     struct beats_out_row *row = &out->rows[number];
@@ -230,7 +222,7 @@ void beats_out_leave(struct beats_out *out, const struct log_id *log)
         return;
     }
     if (out->version_sent == out->version_first) {
-        unchain(out, number); /* No beat had anything. */
+        unchain(out, number); /* Nothing has been sent yet. */
         free_row(out, number);
         return;
     }
@@ -239,7 +231,7 @@ void beats_out_leave(struct beats_out *out, const struct log_id *log)
     out->unled_count++;
 }
 
-/* Return the first row behind @version. */
+/* Return the first row newer than @version. */
 static uint32_t first_behind(const struct beats_out *out, uint64_t version)
 {
     ASSERT(out->rows);
@@ -274,7 +266,8 @@ void beats_out_beat(struct beats_out *out,
     while (number != 0) {
         const struct beats_out_row *row = &out->rows[number];
         if (beat.led_count == count_max || beat.unled_count == count_max) {
-            beat.list_version = out->rows[row->previous].version; /* The rest goes next time. */
+            /* The rest goes into the next heartbeat. */
+            beat.list_version = out->rows[row->previous].version;
             out->whole_first = UINT64_MAX;
             break;
         }
@@ -294,7 +287,7 @@ void beats_out_beat(struct beats_out *out,
     *ret_beat = beat;
 }
 
-/* Forget the rows that left and of which the peer, which until now followed @before, has heard. */
+/* Free the removed rows that the peer has acknowledged since version @before. */
 static void forget_left(struct beats_out *out, uint64_t before)
 {
     ASSERT(out->rows || out->unled_count == 0);
@@ -355,10 +348,9 @@ uint64_t beats_out_confirmed_ns(const struct beats_out *out,
 
 /* -- The receiving side -- */
 
-/* Exceptions at first; they double. */
+/* Initial capacity; doubles as needed. */
 #define EXCEPTIONS_FIRST 16U
 
-/* Find the row of @log and return whether there is one. */
 static bool in_find(const struct beats_in *in,
                     const struct log_id *log,
                     struct beats_in_row *ret_row)
@@ -381,14 +373,13 @@ static enum pyr_err put(struct beats_in *in,
     return kv_map_put(&in->rows, key_of(&row->led.log), value, 0, reterr);
 }
 
-/* Put the row back that was found before: it has its room. */
+/* Overwrite an existing row, which cannot fail. */
 static void put_back(struct beats_in *in, const struct beats_in_row *row)
 {
     enum pyr_err err = put(in, row, NULL);
     ASSERT(err == PYR_OK);
 }
 
-/* Follow no list any more. */
 static void drop(struct beats_in *in)
 {
     ASSERT(in->io);
@@ -397,7 +388,7 @@ static void drop(struct beats_in *in)
     in->version = 0;
 }
 
-/* Make room for one more exception. */
+/* Ensure capacity for one more exception. */
 static enum pyr_err in_grow(struct beats_in *in, struct pyr_error *reterr)
 {
     ASSERT(in->exception_count <= in->exception_room);
@@ -408,7 +399,8 @@ static enum pyr_err in_grow(struct beats_in *in, struct pyr_error *reterr)
     struct log_id *exceptions =
         io_alloc(in->io, room * sizeof *exceptions, _Alignof(struct log_id));
     if (!exceptions) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %u logs of a heartbeat", room);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %u heartbeat exceptions",
+                       room);
     }
     if (in->exceptions) {
         memcpy(exceptions, in->exceptions, in->exception_count * sizeof *exceptions);
@@ -419,7 +411,6 @@ static enum pyr_err in_grow(struct beats_in *in, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Take @row, which is an exception, out of them. */
 static void end_exception(struct beats_in *in, struct beats_in_row *row)
 {
     ASSERT(!row->is_followed);
@@ -438,7 +429,6 @@ static void end_exception(struct beats_in *in, struct beats_in_row *row)
     row->place = 0;
 }
 
-/* Make @row an exception: for how long the own replica says. */
 static enum pyr_err begin_exception(struct beats_in *in,
                                     struct beats_in_row *row,
                                     struct pyr_error *reterr)
@@ -453,7 +443,6 @@ static enum pyr_err begin_exception(struct beats_in *in,
     return err;
 }
 
-/* Let @led be in the list as it says. */
 static enum pyr_err take_led(struct beats_in *in,
                              const struct beat_led *led,
                              struct pyr_error *reterr)
@@ -462,13 +451,14 @@ static enum pyr_err take_led(struct beats_in *in,
     bool is_there = in_find(in, &led->log, &row);
     bool is_other = !is_there || row.led.epoch != led->epoch;
     if (!is_there && in->rows.count >= SHARD_PARTITIONS_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "a shard of a peer leads at most %d logs",
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "a peer shard cannot lead more than %d logs",
                        SHARD_PARTITIONS_MAX);
     }
     row.led = *led;
     enum pyr_err err = PYR_OK;
     if (is_other && row.is_followed) {
-        err = begin_exception(in, &row, reterr); /* BEA-2: until it is followed. */
+        /* BEA-2: an exception until the replica follows. */
+        err = begin_exception(in, &row, reterr);
     }
     return err == PYR_OK ? put(in, &row, reterr) : err;
 }
@@ -489,7 +479,7 @@ void beats_in_init(struct beats_in *in, struct io *io)
 {
     ASSERT(io);
     *in = (struct beats_in){.io = io};
-    kv_map_init(&in->rows, io, 0, UINT64_MAX); /* Log ids are random: nobody chooses them. */
+    kv_map_init(&in->rows, io, 0, UINT64_MAX); /* No hash seed is needed: log ids are random. */
 }
 
 void beats_in_deinit(struct beats_in *in)
@@ -521,7 +511,7 @@ enum pyr_err beats_in_take(struct beats_in *in,
     in->heard_ns = now_ns;
     bool fits = beat->is_full || (in->version != 0 && beat->list_before <= in->version);
     if (!fits || beat->list_version <= in->version) {
-        return PYR_OK; /* The answer names what is followed, and the peer goes on from there. */
+        return PYR_OK; /* The response reports the current version, and the peer resumes from it. */
     }
     if (beat->is_full) {
         drop(in);
@@ -554,7 +544,7 @@ void beats_in_follow(struct beats_in *in,
     if (is_followed && !row.is_followed) {
         end_exception(in, &row);
     } else if (!is_followed && row.is_followed && begin_exception(in, &row, NULL) != PYR_OK) {
-        drop(in); /* It cannot be remembered: nothing is confirmed until all comes again. */
+        drop(in); /* Out of memory: confirm nothing until the full list is resent. */
         return;
     }
     row.promise = promise;

@@ -1,18 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/peer/rpc - what replicas say to each other, on its way to the wire and from it.
- *
- * node/peer/codec turns letters into messages and back. Here they find their way: out with the
- * urgency of their kind, in to the resident of their log. A letter for whose batches the log has no
- * room waits with those behind it, up to a bound, and beyond it is lost, which a replica is used
- * to.
+ * Sends replication messages by priority and routes incoming ones to their partition. If the log
+ * has no cache space, the message and those after it wait in a bounded queue. Overflow is dropped,
+ * which the protocol tolerates.
  */
 #include "node/internal.h"
 #include "node/peer/codec.h"
 
-/* -- Out -- */
+/* -- Sending -- */
 
-/* Return how urgent a letter of @kind is. */
 static enum station_priority priority_of(enum replica_message_kind kind)
 {
     ASSERT(kind != REPLICA_MESSAGE_NONE);
@@ -22,13 +18,13 @@ static enum station_priority priority_of(enum replica_message_kind kind)
     case REPLICA_HEAD:
     case REPLICA_MEND:
     case REPLICA_MEND_ANSWER:
-    case REPLICA_HAND_OVER: /* Behind what makes the successor level. */
+    case REPLICA_HAND_OVER: /* Must follow the appends that catch the successor up. */
         return STATION_PRIORITY_DATA;
     case REPLICA_APPEND_ANSWER:
     case REPLICA_TAIL:
     case REPLICA_TAIL_ANSWER:
-    case REPLICA_PREVOTE: /* It changes nothing, and all logs of a node may ask at once: beats go */
-    case REPLICA_PREVOTE_ANSWER: /* first, or more would miss them. */
+    case REPLICA_PREVOTE: /* All logs may pre-vote at once, which must not delay heartbeats. */
+    case REPLICA_PREVOTE_ANSWER:
         return STATION_PRIORITY_ACK;
     case REPLICA_VOTE:
     case REPLICA_VOTE_ANSWER:
@@ -49,9 +45,9 @@ void letter_send(void *ctx, const struct quorum_member *to, const struct member_
     station_send(resident->station, to->node, priority_of(letter->message.kind), &message);
 }
 
-/* -- In -- */
+/* -- Receiving -- */
 
-/* Hand @letter to the member of @resident; PYR_ERR_BUSY: it has no room. */
+/* Pass @letter to the replica. PYR_ERR_BUSY means that the cache is full. */
 static enum pyr_err letter_deliver(struct resident *resident, const struct member_letter *letter)
 {
     struct pyr_error error;
@@ -65,9 +61,9 @@ static enum pyr_err letter_deliver(struct resident *resident, const struct membe
     return err;
 }
 
-/* -- Waiting for room -- */
+/* -- Deferred messages -- */
 
-/* Keep @frame, a letter for @resident, until there is room. Takes it. */
+/* Queue @frame until there is cache space, and take ownership of it. */
 static void letter_hold(struct resident *resident, const struct station_frame *frame)
 {
     ASSERT(frame->handle);
@@ -92,7 +88,6 @@ static void letter_hold(struct resident *resident, const struct station_frame *f
     resident_wake(resident);
 }
 
-/* Take the first letter that waits out of the queue, and let go of it. */
 static void held_pop(struct resident *resident)
 {
     struct station *station = resident->station;
@@ -114,7 +109,7 @@ void letters_go_on(struct resident *resident)
         struct member_letter letter;
         bool is_read = station_decode(resident->station, &resident->held_first->frame, &message) &&
                        letter_from_wire(&message, &letter);
-        ASSERT(is_read); /* It was before. */
+        ASSERT(is_read); /* It was decoded successfully before. */
         if (letter_deliver(resident, &letter) == PYR_ERR_BUSY) {
             return;
         }

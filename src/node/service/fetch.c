@@ -1,29 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/service/fetch - reads of clients: whole batches up to the commit point, as they stand in the log.
+ * Handles FETCH: returns whole batches up to the high watermark.
  *
- *      FETCH --> is the commit point new enough for its level? --> batches there? --> the answer
- *                  local    always                                   |
- *                  leader   lease, or a round of beats since         +-- none: wait for a commit,
- *                  quorum   R replicas asked since                       or until the time is over
- *
- * What is in the cache is answered at once. What is in segments is read on the pool, and the answer
- * leaves when it is there. A fetch that waits costs nothing until something is committed. One that
- * meets damage waits for a while, too: other replicas give back what stood there.
+ * A fetch first satisfies its consistency level. `local` always passes, `leader` needs a lease or a
+ * heartbeat round after the request arrived, and `quorum` queries a read quorum. Cached batches are
+ * then returned immediately, and segments are read on the thread pool. If there are no records, the
+ * fetch is parked until a commit or its timeout. A fetch that hits corruption waits briefly for a
+ * repair from another replica.
  */
 #include <inttypes.h>
 
 #include "node/internal.h"
 #include "record/batch.h"
 
-/* So long a fetch that met damage waits for other replicas to mend it, looking so often. */
+/* How long a fetch waits for a repair, and how often it retries in that time. */
 #define MENDED_NS UINT64_C(2000000000)
 
 enum { MENDED_LOOKS = 20 };
 
-/* -- Answers -- */
+/* -- Responses -- */
 
-/* Answer @request with @batches, which may be none. */
 static void fetch_answer(struct resident *resident, struct request *request, struct bytes batches)
 {
     ASSERT(request->kind == WIRE_FETCH);
@@ -39,8 +35,8 @@ static void fetch_answer(struct resident *resident, struct request *request, str
     request_answer(resident->station, request, &answer);
 }
 
-/* Return whether something else is committed where @request has read: an operator has given up the
- * disks that had that. */
+/* Return whether the consumer's position has diverged from this log, which can happen after a
+ * forced reconfiguration lost records. */
 static bool is_parted(const struct resident *resident, const struct request *request)
 {
     const struct wire_fetch *asked = &request->as.fetch.asked;
@@ -53,14 +49,15 @@ static bool is_parted(const struct resident *resident, const struct request *req
     }
     const struct epoch_table *epochs = &member_replica(resident->member)->epochs;
     if (asked->offset > committed) {
-        /* Who is asked for more than it knows itself has all that anybody can have read. */
+        /* At the leader and quorum levels, this replica has everything that any consumer can have
+         * read. */
         return asked->level != WIRE_LEVEL_LOCAL || epochs_before(epochs, committed) > asked->epoch;
     }
     int32_t epoch = epochs_before(epochs, asked->offset);
     return epoch != EPOCH_NONE && epoch != asked->epoch;
 }
 
-/* Answer @request that it ended with @error, and say where the log begins and ends. */
+/* Fail @request with @error, including the log's offsets in the response. */
 static void fetch_refuse(struct resident *resident,
                          struct request *request,
                          const struct pyr_error *error)
@@ -86,7 +83,6 @@ static void fetch_refuse(struct resident *resident,
     request_answer(resident->station, request, &answer);
 }
 
-/* End the question of @request to a quorum, if one is under way. */
 static void question_end(struct resident *resident, struct request *request)
 {
     ASSERT(request->kind == WIRE_FETCH);
@@ -99,9 +95,9 @@ static void question_end(struct resident *resident, struct request *request)
     }
 }
 
-/* -- Levels -- */
+/* -- Consistency levels -- */
 
-/* Go on asking a quorum for @request. PYR_ERR_BUSY: not all have answered. */
+/* Start or advance the quorum read. Returns PYR_ERR_BUSY while responses are outstanding. */
 static enum pyr_err question_ask(struct resident *resident,
                                  struct request *request,
                                  struct pyr_error *reterr)
@@ -112,8 +108,9 @@ static enum pyr_err question_ask(struct resident *resident,
     struct member_read *read = request->as.fetch.read;
     if (!read) {
         read = io_alloc(io, sizeof *read, _Alignof(struct member_read));
-        enum pyr_err err = read ? member_read_begin(resident->member, read, reterr)
-                                : err_set(reterr, PYR_ERR_NO_MEMORY, "read at a quorum");
+        enum pyr_err err =
+            read ? member_read_begin(resident->member, read, reterr)
+                 : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting a quorum read");
         if (err != PYR_OK) {
             io_free(io, read);
             return err;
@@ -127,8 +124,7 @@ static enum pyr_err question_ask(struct resident *resident,
     return PYR_OK;
 }
 
-/* Return whether @resident, which leads, has committed all that was acknowledged before @request.
- */
+/* Return whether this leader has committed everything acknowledged before @request arrived. */
 static bool is_newest(struct resident *resident, const struct request *request)
 {
     const struct partition *partition = resident->partition;
@@ -140,7 +136,7 @@ static bool is_newest(struct resident *resident, const struct request *request)
                             member_barrier_holds(resident->member, request->since_ns));
 }
 
-/* Return PYR_OK once what is committed here is new enough for @request. PYR_ERR_BUSY: wait. */
+/* Return PYR_OK if the consistency level of @request is satisfied, or PYR_ERR_BUSY to wait. */
 static enum pyr_err level_check(struct resident *resident,
                                 struct request *request,
                                 struct pyr_error *reterr)
@@ -156,7 +152,7 @@ static enum pyr_err level_check(struct resident *resident,
         return PYR_OK;
     case WIRE_LEVEL_LEADER:
         if (!member_leads(resident->member, &epoch)) {
-            return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s' is not led from here",
+            return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
                            resident->partition->name);
         }
         return is_newest(resident, request) ? PYR_OK : PYR_ERR_BUSY;
@@ -164,15 +160,14 @@ static enum pyr_err level_check(struct resident *resident,
         return question_ask(resident, request, reterr);
     default:
         return err_set(reterr, PYR_ERR_INVALID,
-                       "level %u: 0 (local), 1 (leader) and 2 (quorum) are known",
+                       "invalid read level %u: expected 0 (local), 1 (leader) or 2 (quorum)",
                        request->as.fetch.asked.level);
     }
 }
 
 /* -- Reading -- */
 
-/* Let @request, which met damage, wait until other replicas have given back what stood there.
- * False: it has waited for long enough. */
+/* Park @request until the corrupt range is repaired. Return false if it has waited too long. */
 static bool fetch_mended(struct resident *resident, struct request *request)
 {
     uint64_t now_ns = resident->station->now_ns;
@@ -196,7 +191,7 @@ static void fetch_read(struct resident *resident, const struct log_read *read)
     ASSERT(!read->is_search);
 
     struct request *request = read->ctx;
-    if (read->err == PYR_ERR_BUSY) { /* It is somewhere else by now. */
+    if (read->err == PYR_ERR_BUSY) { /* The segment was removed or rewritten; retry. */
         queue_push(&resident->fetching, request);
         resident_wake(resident);
     } else if (read->err == PYR_OK) {
@@ -206,7 +201,6 @@ static void fetch_read(struct resident *resident, const struct log_read *read)
     }
 }
 
-/* Return how many bytes @request may have. */
 static size_t fetch_bytes_max(const struct request *request)
 {
     ASSERT(request->kind == WIRE_FETCH);
@@ -216,8 +210,7 @@ static size_t fetch_bytes_max(const struct request *request)
     return wanted < most ? wanted : most;
 }
 
-/* Answer @request with the batches in @view, which is of the cache; false: there are too few yet.
- */
+/* Respond from the cached @view. Return false to wait for bytes_min. */
 static bool fetch_cached(struct resident *resident,
                          struct request *request,
                          const struct partition_view *view,
@@ -238,7 +231,6 @@ static bool fetch_cached(struct resident *resident,
     return true;
 }
 
-/* Begin to read @view, which is of a segment, for @request. */
 static void fetch_segment(struct resident *resident,
                           struct request *request,
                           const struct partition_view *view)
@@ -256,7 +248,8 @@ static void fetch_segment(struct resident *resident,
     }
 }
 
-/* Take a view of what @request asks for. PYR_ERR_BUSY: its level wants to wait. */
+/* Get a view at the requested offset. Returns PYR_ERR_BUSY until the consistency level is
+ * satisfied. */
 static enum pyr_err fetch_view(struct resident *resident,
                                struct request *request,
                                struct partition_view *ret_view,
@@ -271,8 +264,8 @@ static enum pyr_err fetch_view(struct resident *resident,
     }
     if (is_parted(resident, request)) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                       "what was read before offset %" PRId64
-                       " was lost with the disks that had it; other records stand there now",
+                       "log diverged: records read before offset %" PRId64
+                       " were lost with their disks and have been replaced by other records",
                        request->as.fetch.asked.offset);
     }
     if (!request->as.fetch.is_allowed) {
@@ -283,7 +276,7 @@ static enum pyr_err fetch_view(struct resident *resident,
                                ret_view, reterr);
 }
 
-/* Answer @request with what is at its offset, or begin to read it. False: it waits for more. */
+/* Respond to @request or start its segment read. Return false if it must wait. */
 static bool fetch_try(struct resident *resident, struct request *request)
 {
     struct pyr_error error = {0};
@@ -297,7 +290,8 @@ static bool fetch_try(struct resident *resident, struct request *request)
     }
     if (err != PYR_OK) {
         if (err == PYR_ERR_BUSY) {
-            (void)err_set(&error, PYR_ERR_TIMEOUT, "no quorum has answered in time");
+            (void)err_set(&error, PYR_ERR_TIMEOUT,
+                          "timed out waiting for a quorum to confirm the read");
         }
         question_end(resident, request);
         fetch_refuse(resident, request, &error);
@@ -322,8 +316,8 @@ static bool fetch_try(struct resident *resident, struct request *request)
     return is_done;
 }
 
-/* Let @request wait, which found nothing. Return whether it wants another look soon: it does not
- * know yet whether what is committed is new enough for it. Else a commit wakes @resident. */
+/* Park @request. Return true if it needs polling because its consistency level is not yet
+ * satisfied; otherwise a commit or timer wakes it. */
 static bool fetch_wait(struct resident *resident, struct request *request)
 {
     ASSERT(request->deadline_ns > resident->station->now_ns);
@@ -347,7 +341,8 @@ void fetch_begin(struct resident *resident, struct request *request)
     }
     if (station_is_crowded(resident->station)) {
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
-                                        .message = "too many requests wait for news at this node"};
+                                        .message =
+                                            "too many long-poll requests are waiting on this node"};
         question_end(resident, request);
         fetch_refuse(resident, request, &error);
         return;

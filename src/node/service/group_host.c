@@ -1,22 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * node/service/group_host - the turns of a coordinator: what is committed comes in, what members do goes out.
- *
- *      held --> taken --+--> answered
- *       ^               +--> waiting, for other members ------------> answered
- *       |               +--> committing, what it wrote -------------> answered
- *       +-- its group is being written
- */
 #include "node/service/group_host.h"
 
 #include <string.h>
 
-/* Folded in one step: some thousand offsets, within a millisecond or two. */
+/* Applied per step: a few thousand offsets, which takes 1 to 2 ms. */
 #define READ_BYTES_MAX ((size_t)128 << 10)
 
-/* -- The fold -- */
+/* -- Applying the log -- */
 
-/* As feed.take. */
 static void offsets_take(void *ctx, struct bytes batches)
 {
     struct groups *groups = ctx;
@@ -29,7 +20,6 @@ static void offsets_take(void *ctx, struct bytes batches)
     }
 }
 
-/* As feed.end. */
 static int64_t offsets_reached(void *ctx)
 {
     const struct groups *groups = ctx;
@@ -38,7 +28,7 @@ static int64_t offsets_reached(void *ctx)
     return offsets_end(groups->offsets);
 }
 
-/* As feed.restart. Who coordinates here has folded all of it, and is not behind. */
+/* Reset the offset table. This never happens on an active coordinator, which is fully caught up. */
 static void offsets_begin(void *ctx, int64_t offset)
 {
     struct groups *groups = ctx;
@@ -58,7 +48,7 @@ enum pyr_err groups_open(struct resident *resident, struct pyr_error *reterr)
     }
     struct groups *groups = io_alloc(station->io, sizeof *groups, _Alignof(struct groups));
     if (!groups) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for groups");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the group coordinator");
     }
     groups->resident = resident;
     groups->feed = (struct feed){.resident = resident,
@@ -96,7 +86,7 @@ void groups_close(struct groups *groups)
     while (*place && *place != groups) {
         place = &(*place)->next;
     }
-    if (*place) { /* Else it was not opened whole. */
+    if (*place) { /* Not listed if opening failed. */
         *place = groups->next;
     }
     coordinator_destroy(groups->coordinator);
@@ -104,9 +94,8 @@ void groups_close(struct groups *groups)
     io_free(groups->resident->station->io, groups);
 }
 
-/* -- Times -- */
+/* -- Timers -- */
 
-/* Note that @groups wants a look at @due_ns. */
 static void groups_due(struct groups *groups, uint64_t due_ns)
 {
     struct station *station = groups->resident->station;
@@ -133,9 +122,8 @@ void groups_wake(struct station *station)
     }
 }
 
-/* -- Leading -- */
+/* -- Leadership -- */
 
-/* Coordinate no more. */
 static void lead_end(struct groups *groups, const struct pyr_error *error)
 {
     struct resident *resident = groups->resident;
@@ -157,14 +145,15 @@ void groups_drop(struct groups *groups, const struct pyr_error *error)
     }
     struct station *station = groups->resident->station;
     const struct pyr_error unknown = {.code = PYR_ERR_TIMEOUT,
-                                      .message = "the replica was closed; it may be kept yet"};
+                                      .message =
+                                          "the replica was closed; the write may still commit"};
     ASSERT(station);
     lead_end(groups, error);
     queue_refuse(station, &groups->held, error, (struct node_id){0});
     queue_refuse(station, &groups->committing, &unknown, (struct node_id){0});
 }
 
-/* Return whether the fold has all that was committed at @since_ns, anywhere. */
+/* Return whether everything committed before @since_ns has been applied. */
 static bool fold_is_level(const struct groups *groups, uint64_t since_ns)
 {
     const struct resident *resident = groups->resident;
@@ -175,7 +164,7 @@ static bool fold_is_level(const struct groups *groups, uint64_t since_ns)
     return is_new && offsets_end(groups->offsets) >= member_replica(resident->member)->committed;
 }
 
-/* Begin to coordinate in @epoch, with the groups that have members. */
+/* Start the coordinator in @epoch and load the groups that have members. */
 static void lead_begin(struct groups *groups, int32_t epoch)
 {
     struct station *station = groups->resident->station;
@@ -195,14 +184,14 @@ static void lead_begin(struct groups *groups, int32_t epoch)
     groups->chore_ns = station->now_ns + GROUP_CHORE_NS;
 }
 
-/* Return whether groups are coordinated from here. */
+/* Start or stop the coordinator as leadership changes. Return whether it is running. */
 static bool lead_look(struct groups *groups)
 {
     struct resident *resident = groups->resident;
     int32_t epoch = 0;
     bool is_leading = member_leads(resident->member, &epoch);
     const struct pyr_error elsewhere = {.code = PYR_ERR_NOT_LEADER,
-                                        .message = "another node coordinates this group"};
+                                        .message = "this node is not the group's coordinator"};
     ASSERT(!is_leading || epoch > 0);
 
     if (groups->epoch != 0 && (!is_leading || epoch != groups->epoch)) {
@@ -224,7 +213,7 @@ static bool lead_look(struct groups *groups)
 
 /* -- Writing -- */
 
-/* Append the record of @group; false: try again. */
+/* Append the record of @group. Return false to retry later. */
 static bool group_write(struct groups *groups, const struct group *group, struct group_save *save)
 {
     const struct resident *resident = groups->resident;
@@ -242,13 +231,13 @@ static bool group_write(struct groups *groups, const struct group *group, struct
     enum pyr_err err = offsets_keep_members(
         group_name(group), (struct bytes){memory, bytes}, partition_now_ms(resident->partition),
         (struct bytes_mut){memory + bytes, room}, &batch, &error);
-    ASSERT(err == PYR_OK); /* There is room for it. */
+    ASSERT(err == PYR_OK); /* The buffer was sized for it. */
     err = resident_append(groups->resident, batch.batch, batch.expected_end, &save->answer, &error);
     io_free(io, memory);
     return err == PYR_OK;
 }
 
-/* Append the records of groups that have changed, as many as there is room for. */
+/* Append the records of changed groups, up to GROUP_SAVES_MAX at a time. */
 static void saves_begin(struct groups *groups)
 {
     ASSERT(groups->epoch != 0);
@@ -267,7 +256,7 @@ static void saves_begin(struct groups *groups)
     }
 }
 
-/* Tell the coordinator which records are committed, and in the fold. */
+/* Notify the coordinator of records that are committed and applied. */
 static void saves_settle(struct groups *groups)
 {
     struct resident *resident = groups->resident;
@@ -288,7 +277,7 @@ static void saves_settle(struct groups *groups)
     groups->save_count = kept;
 }
 
-/* Return whether somebody has just begun to use the group @name again: its record will say so. */
+/* Return whether a member is joining group @name, so that it must not expire. */
 static bool group_is_joining(const struct groups *groups, struct bytes name)
 {
     const struct group *group = coordinator_find(groups->coordinator, name);
@@ -297,9 +286,8 @@ static bool group_is_joining(const struct groups *groups, struct bytes name)
     return group && group_look(group).state == GROUP_STATE_JOINING;
 }
 
-/* Go on after @err, as which the append ended that forgets an idle group. If something came
- * between, as it always does where others commit all the time, their commits rest until it is
- * through. */
+/* Handle the result @err of an append that expires an idle group. Steady offset commits would
+ * always conflict with it, so after a conflict they are paused briefly. */
 static void rest_look(struct groups *groups, enum pyr_err err)
 {
     uint64_t now_ns = groups->resident->station->now_ns;
@@ -307,18 +295,18 @@ static void rest_look(struct groups *groups, enum pyr_err err)
 
     if (err == PYR_OK) {
         groups->rest_ns = 0;
-        groups->chore_ns = now_ns + GROUP_LOOK_NS; /* There may be more. */
+        groups->chore_ns = now_ns + GROUP_LOOK_NS; /* More groups may have expired. */
     } else if (groups->rest_ns == 0) {
         groups->rest_ns = now_ns + GROUP_REST_NS;
         groups->chore_ns = now_ns;
     } else if (groups->rest_ns > now_ns) {
         groups->chore_ns = now_ns;
     } else {
-        groups->rest_ns = 0; /* Later. */
+        groups->rest_ns = 0; /* Give up until the next check. */
     }
 }
 
-/* Forget a group that nobody uses any more, or say that it is used. */
+/* Expire one idle group, or refresh its timestamp if it is still in use. */
 static void groups_tidy(struct groups *groups)
 {
     const struct resident *resident = groups->resident;
@@ -357,7 +345,7 @@ void groups_wait(struct groups *groups, struct request *request)
     groups->waiting_ns = due_ns < groups->waiting_ns ? due_ns : groups->waiting_ns;
 }
 
-/* Answer those who waited for other members, and have waited long enough. */
+/* Respond to parked requests that have a result or have timed out. */
 static void waiting_look(struct groups *groups)
 {
     uint64_t now_ns = groups->resident->station->now_ns;
@@ -384,8 +372,8 @@ static void waiting_look(struct groups *groups)
     }
 }
 
-/* Take what has come, in its order; what has to wait for its group stays. A group is forgotten
- * while nothing else is under way: commits behind that wait, or something always would be. */
+/* Process queued requests in order, keeping those that must wait. Commits queue behind a pending
+ * group deletion, which would otherwise starve. */
 static void held_look(struct groups *groups, bool is_ready)
 {
     struct station *station = groups->resident->station;
@@ -413,14 +401,14 @@ static void held_look(struct groups *groups, bool is_ready)
     }
 }
 
-/* Answer those whose records are committed. */
 static void committing_look(struct groups *groups)
 {
     struct resident *resident = groups->resident;
     const struct pyr_error lost = {.code = PYR_ERR_NOT_LEADER,
-                                   .message = "another node coordinates this group"};
-    const struct pyr_error late = {.code = PYR_ERR_TIMEOUT,
-                                   .message = "not committed in time; it may be yet"};
+                                   .message = "this node is not the group's coordinator"};
+    const struct pyr_error late = {
+        .code = PYR_ERR_TIMEOUT,
+        .message = "timed out waiting for the commit; the write may still succeed"};
     ASSERT(resident->member);
 
     while (groups->committing.first) {
@@ -444,7 +432,8 @@ bool groups_look(struct groups *groups)
 {
     struct resident *resident = groups->resident;
     const struct pyr_error failed = {.code = PYR_ERR_FAILED,
-                                     .message = "the groups kept here cannot be read"};
+                                     .message =
+                                         "cannot read the consumer groups stored on this node"};
     ASSERT(resident->groups == groups);
 
     if (!groups->has_failed) {
@@ -457,19 +446,18 @@ bool groups_look(struct groups *groups)
     bool is_ready = lead_look(groups);
     if (is_ready) {
         saves_settle(groups);
-        waiting_look(groups); /* Before anything changes that they are told of. */
+        waiting_look(groups); /* Respond before later requests change the group. */
     }
     held_look(groups, is_ready);
     if (is_ready) {
         groups_due(groups, coordinator_step(groups->coordinator, resident->station->now_ns));
-        waiting_look(groups); /* Whom that has sent away. */
+        waiting_look(groups); /* Respond to members that the step evicted. */
         if (groups->rest_ns <= resident->station->now_ns) {
             saves_begin(groups);
         }
         groups_tidy(groups);
         groups_due(groups, groups->waiting_ns);
-        if (groups->rest_ns ==
-            0) { /* Else it is looked at soon, and whenever something is folded. */
+        if (groups->rest_ns == 0) { /* While commits are paused, it is polled anyway. */
             groups_due(groups, groups->chore_ns);
         }
     }

@@ -1,18 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/service/group_host - the groups of one partition of `__offsets`: coordinated where that is led.
+ * Hosts the consumer groups of one `__offsets` partition.
  *
- *      every replica          __offsets committed --> feed --> offsets (group/offsets)
- *      its leader, besides    requests --> coordinator --> records, commits --> __offsets
- *
- * A new leader begins once the fold has all that was committed before, with the groups as their
- * records have them. It ends with its leadership: who waits is sent on, and what it knew beyond the
- * log is forgotten. A request that finds its group being written waits here, in its place.
+ * Every replica applies the committed records to its offset table. The leader also runs the group
+ * coordinator. A new leader starts it once all earlier commits are applied, and loads the groups
+ * from their records. On losing leadership it redirects the waiting clients and discards its
+ * in-memory state. Requests for a group whose record is being written wait in order.
  *
  * Invariants:
- *   GRP-6  What is told of offsets has all that was committed when it was asked for
+ *   GRP-6  An offset response includes everything that was committed when the request arrived
  *
- * Threads: the station's owner.   Reference: src/group/README.md.
+ * Threads: the shard's thread only. See src/group/README.md.
  */
 #ifndef SERVICE_GROUP_HOST_H
 #define SERVICE_GROUP_HOST_H
@@ -28,62 +26,63 @@ struct group_save {
 
 struct groups {
     struct resident *resident;
-    struct groups *next; /* Of the station's. */
+    struct groups *next; /* Next group host on this shard. */
     struct offsets *offsets;
     struct coordinator *coordinator;
     struct feed feed;
-    bool has_failed;                 /* The log cannot be folded: nothing is answered. */
-    int32_t epoch;                   /* Whose leader coordinates here; 0: nobody does. */
-    uint64_t since_ns;               /* When it was first seen that it leads. */
-    uint64_t chore_ns;               /* When to look for groups to forget. */
-    uint64_t rest_ns;                /* Until when commits wait, so that one can be forgotten. */
-    uint64_t due_ns;                 /* When a time is over that it waits for. */
-    struct request_queue held;       /* To be taken, now or again. */
-    struct request_queue waiting;    /* For the other members, */
-    uint64_t waiting_ns;             /* the first of them until then. */
-    struct request_queue committing; /* Their records are in the log, and not yet committed. */
+    bool has_failed;           /* The log could not be applied, so all requests fail. */
+    int32_t epoch;             /* Leader epoch of the running coordinator; 0 if none. */
+    uint64_t since_ns;         /* When leadership was first observed. */
+    uint64_t chore_ns;         /* Next check for expired groups. */
+    uint64_t rest_ns;          /* Commits are paused until then, so that a group can be deleted. */
+    uint64_t due_ns;           /* Earliest deadline. */
+    struct request_queue held; /* Requests waiting to be processed or retried. */
+    struct request_queue waiting;    /* Requests waiting for other group members. */
+    uint64_t waiting_ns;             /* Earliest deadline among those requests. */
+    struct request_queue committing; /* Requests whose records are appended but not committed. */
     struct group_save saves[GROUP_SAVES_MAX];
     uint32_t save_count;
-    struct group *unsaved; /* Its record found no room in the log. */
+    struct group *unsaved; /* A group whose record must be appended again. */
 };
 
-/** Give @resident its groups, if it is a partition of `__offsets`. PYR_ERR_NO_MEMORY. */
+/** Create the group host if @resident is a partition of `__offsets`. Fails with
+ * PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err groups_open(struct resident *resident, struct pyr_error *reterr);
 
-/** Free @groups (NULL does nothing), of which nothing waits. */
+/** Free @groups, which may be NULL. It must have no pending requests. */
 void groups_close(struct groups *groups);
 
-/** Refuse what waits at @groups (NULL does nothing) with @error: it is to be closed. */
+/** Fail all pending requests with @error before closing. @groups may be NULL. */
 void groups_drop(struct groups *groups, const struct pyr_error *error);
 
-/** Do what is due. Return whether something is under way that wants another look soon. */
+/** Run pending work. Return whether @groups must be polled again soon. */
 bool groups_look(struct groups *groups);
 
-/** Let @request, a member's that is not decided, wait for the others until its time is over. */
+/** Park @request until the other members arrive or it times out. */
 void groups_wait(struct groups *groups, struct request *request);
 
-/** Wake the residents of @station whose groups have waited for this time. */
+/** Wake the partitions whose group deadlines have passed. */
 void groups_wake(struct station *station);
 
 /* -- groups.c -- */
 
-/** Return the log that @message is about, or NULL if it is none of groups. */
+/** Return the log that @message addresses, or NULL if it is not a group request. */
 const struct log_id *group_log(const struct wire_message *message);
 
-/** Return the answer to a request of @kind, about groups: @verdict, or @error if that is not
- * PYR_OK. */
+/** Build the response to a group request of @kind from @error or, if that is PYR_OK, from
+ * @verdict. */
 struct wire_message group_refusal(enum wire_kind kind,
                                   enum wire_verdict verdict,
                                   const struct pyr_error *error,
                                   struct node_id leader);
 
-/** Begin @request, about groups, which came to @resident. */
+/** Queue a group request on @resident. */
 void group_begin(struct resident *resident, struct request *request);
 
-/** Take @request, which is first in its turn. False: it is to be taken again. */
+/** Process a queued group request. Return false if it must be retried. */
 bool group_take(struct groups *groups, struct request *request);
 
-/** Answer @request, whose verdict there is by now. */
+/** Respond to @request with its result. */
 void group_answer(struct groups *groups, struct request *request);
 
 #endif /* SERVICE_GROUP_HOST_H */

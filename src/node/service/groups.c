@@ -1,17 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/service/groups - requests about groups: what they ask of coordinator and offsets, and how they
- * are answered.
- *
- * A request is decoded each time that it is taken: what it says lies in its frame, and it may have
- * to wait for its group more than once.
+ * Handles consumer group and offset requests. A request is decoded again on every attempt, because
+ * it may wait for its group several times and only its frame is kept.
  */
 #include <string.h>
 
 #include "group/group_record.h"
 #include "node/service/group_host.h"
 
-/* -- Which log, and in which form -- */
+/* -- Routing and errors -- */
 
 const struct log_id *group_log(const struct wire_message *message)
 {
@@ -36,7 +33,7 @@ const struct log_id *group_log(const struct wire_message *message)
     }
 }
 
-/* Return @verdict for people; NULL: it is no refusal. */
+/* Return the error message for @verdict, or NULL if it is not an error. */
 static const char *verdict_text(enum wire_verdict verdict)
 {
     switch (verdict) {
@@ -44,19 +41,19 @@ static const char *verdict_text(enum wire_verdict verdict)
     case WIRE_VERDICT_WAIT:
         return NULL;
     case WIRE_VERDICT_REJOIN:
-        return "partitions are shared out anew: join again";
+        return "the group is rebalancing: rejoin";
     case WIRE_VERDICT_NO_MEMBER:
         return "the group has no such member";
     case WIRE_VERDICT_OLD:
         return "the group is in another generation";
     case WIRE_VERDICT_FENCED:
-        return "another member has taken this instance's place";
+        return "fenced by another member with the same instance id";
     case WIRE_VERDICT_PROTOCOL:
-        return "the group's members know none of these protocols";
+        return "none of these protocols is supported by the group's members";
     case WIRE_VERDICT_SESSION:
-        return "this session time-out is too short or too long";
+        return "the session timeout is out of range";
     case WIRE_VERDICT_FULL:
-        return "the group has too many members, or more to keep than there is room";
+        return "the group has reached its member or storage limit";
     case WIRE_VERDICT_HAS_MEMBERS:
         return "the group has members";
     case WIRE_VERDICT_NO_GROUP:
@@ -115,7 +112,7 @@ void group_begin(struct resident *resident, struct request *request)
     ASSERT(request->kind >= WIRE_OFFSETS_COMMIT);
 
     if (!groups) {
-        (void)err_set(&error, PYR_ERR_INVALID, "log '%s' keeps no groups",
+        (void)err_set(&error, PYR_ERR_INVALID, "log '%s' does not store consumer groups",
                       resident->partition->name);
         request_refuse(resident->station, request, &error, (struct node_id){0});
         return;
@@ -125,9 +122,8 @@ void group_begin(struct resident *resident, struct request *request)
     resident_wake(resident);
 }
 
-/* -- Answers of members -- */
+/* -- Join and sync responses -- */
 
-/* Fill @body for the member that asked @join. */
 static void joined_fill(const struct groups *groups,
                         const struct wire_group_join *join,
                         struct wire_group_join_answer *body)
@@ -149,7 +145,6 @@ static void joined_fill(const struct groups *groups,
     }
 }
 
-/* Fill @body with what the member that asked @sync was given. */
 static void synced_fill(const struct groups *groups,
                         const struct wire_group_sync *sync,
                         struct wire_group_sync_answer *body)
@@ -173,7 +168,7 @@ void group_answer(struct groups *groups, struct request *request)
     bool is_member = request->kind == WIRE_GROUP_JOIN || request->kind == WIRE_GROUP_SYNC;
     if (is_member && verdict == WIRE_VERDICT_DONE) {
         bool is_read = station_decode(station, &request->frame, &asked);
-        ASSERT(is_read); /* It was before. */
+        ASSERT(is_read); /* It was decoded successfully before. */
         if (request->kind == WIRE_GROUP_JOIN) {
             joined_fill(groups, &asked.as.group_join, &answer.as.group_join_answer);
         } else {
@@ -185,7 +180,7 @@ void group_answer(struct groups *groups, struct request *request)
 
 /* -- Offsets -- */
 
-/* Append @batch for @request, which is answered when it is committed. False: try again. */
+/* Append @batch and respond to @request once it commits. Return false to retry. */
 static bool append_for(struct groups *groups,
                        struct request *request,
                        const struct offsets_batch *batch)
@@ -208,7 +203,7 @@ static bool append_for(struct groups *groups,
     return err != PYR_ERR_BUSY;
 }
 
-/* Keep what @asked says, which its group allows. False: try again. */
+/* Store the offsets of a validated commit. Return false to retry. */
 static bool offsets_keep(struct groups *groups,
                          struct request *request,
                          const struct wire_offsets *asked)
@@ -233,9 +228,10 @@ static bool offsets_keep(struct groups *groups,
     struct offsets_batch batch = {0};
     struct pyr_error error;
     uint8_t *memory = io_alloc_raw(station->io, bytes, 1);
-    enum pyr_err err = memory ? offsets_commit(groups->offsets, &commit,
-                                               (struct bytes_mut){memory, bytes}, &batch, &error)
-                              : err_set(&error, PYR_ERR_NO_MEMORY, "no memory for a commit");
+    enum pyr_err err = memory
+                           ? offsets_commit(groups->offsets, &commit,
+                                            (struct bytes_mut){memory, bytes}, &batch, &error)
+                           : err_set(&error, PYR_ERR_NO_MEMORY, "out of memory committing offsets");
     bool is_taken = true;
     if (err == PYR_OK) {
         is_taken = append_for(groups, request, &batch);
@@ -246,7 +242,6 @@ static bool offsets_keep(struct groups *groups,
     return is_taken;
 }
 
-/* Fill the next of @rows with @row. */
 static void offset_put(struct wire_group_offset *rows,
                        uint32_t *count,
                        const struct group_offset *row)
@@ -260,7 +255,7 @@ static void offset_put(struct wire_group_offset *rows,
     memcpy(place->topic.value, row->topic.value, TOPIC_ID_BYTES);
 }
 
-/* Answer @request with the offsets that it asks for (GRP-6). */
+/* Respond with the requested offsets (GRP-6). */
 static void offsets_tell(struct groups *groups,
                          struct request *request,
                          const struct wire_offsets *asked)
@@ -285,18 +280,18 @@ static void offsets_tell(struct groups *groups,
                                   .version = request->version,
                                   .as.offsets_answer = {.offsets = rows, .offset_count = count}};
     if (wire_head_bytes(&answer) > FRAME_FIELDS_BYTES_MAX) {
-        const struct pyr_error large = {.code = PYR_ERR_TOO_LARGE,
-                                        .message = "too much stands beside these offsets: ask for "
-                                                   "fewer partitions"};
+        const struct pyr_error large = {
+            .code = PYR_ERR_TOO_LARGE,
+            .message =
+                "the offset metadata is too large for one response: request fewer partitions"};
         request_refuse(station, request, &large, (struct node_id){0});
         return;
     }
     request_answer(station, request, &answer);
 }
 
-/* -- Groups as a whole -- */
+/* -- Listing, describing and deleting -- */
 
-/* Fill @row with the group @name, which has a record or offsets. */
 static void group_row_fill(const struct groups *groups,
                            struct bytes name,
                            struct wire_group_row *row)
@@ -314,11 +309,11 @@ static void group_row_fill(const struct groups *groups,
                group_record_head(record, &head, NULL) == PYR_OK) {
         row->type = head.type;
         row->state = head.state;
-        row->members = head.members; /* None, unless there was no memory to coordinate it. */
+        row->members = head.members; /* Zero unless loading the group ran out of memory. */
     }
 }
 
-/* Answer @request with the groups behind @after. */
+/* Respond with the groups whose names sort after @after. */
 static void groups_list(struct groups *groups, struct request *request, struct bytes after)
 {
     struct wire_group_row *rows = (struct wire_group_row *)(void *)groups->resident->station->rows;
@@ -335,7 +330,6 @@ static void groups_list(struct groups *groups, struct request *request, struct b
     request_answer(groups->resident->station, request, &answer);
 }
 
-/* Answer @request with what the group @name is. */
 static void group_describe(struct groups *groups, struct request *request, struct bytes name)
 {
     struct wire_group_member *members =
@@ -370,7 +364,7 @@ static void group_describe(struct groups *groups, struct request *request, struc
     request_answer(groups->resident->station, request, &answer);
 }
 
-/* Forget the group @name for @request. False: try again. */
+/* Delete the group @name. Return false to retry. */
 static bool group_delete(struct groups *groups, struct request *request, struct bytes name)
 {
     struct resident *resident = groups->resident;
@@ -380,7 +374,7 @@ static bool group_delete(struct groups *groups, struct request *request, struct 
     ASSERT(request->kind == WIRE_GROUP_DELETE);
 
     if (group && group_look(group).member_count == 0) {
-        return false; /* The last one has just left: its record is being written. */
+        return false; /* The last member just left, and the record is being written. */
     }
     if (group) {
         wait->verdict = WIRE_VERDICT_HAS_MEMBERS;
@@ -393,7 +387,7 @@ static bool group_delete(struct groups *groups, struct request *request, struct 
     enum pyr_err err =
         memory ? offsets_forget(groups->offsets, name, partition_now_ms(resident->partition),
                                 (struct bytes_mut){memory, OFFSETS_BATCH_BYTES_MAX}, &batch, &error)
-               : err_set(&error, PYR_ERR_NO_MEMORY, "no memory to forget a group");
+               : err_set(&error, PYR_ERR_NO_MEMORY, "out of memory deleting a group");
     bool is_taken = true;
     wait->verdict = batch.batch.count > 0 ? WIRE_VERDICT_DONE : WIRE_VERDICT_NO_GROUP;
     if (err != PYR_OK) {
@@ -407,9 +401,9 @@ static bool group_delete(struct groups *groups, struct request *request, struct 
     return is_taken;
 }
 
-/* -- Taking -- */
+/* -- Dispatch; handlers return false to be retried -- */
 
-/* Let the coordinator know the group @name, if it has a record. */
+/* Load group @name into the coordinator if it has a record. */
 static void group_recall(struct groups *groups, struct bytes name)
 {
     struct bytes record;
@@ -423,7 +417,6 @@ static void group_recall(struct groups *groups, struct bytes name)
     }
 }
 
-/* Let who asks @join join. False: try again. */
 static bool join_take(struct groups *groups,
                       struct request *request,
                       const struct wire_group_join *join)
@@ -451,7 +444,6 @@ static bool join_take(struct groups *groups,
     return coordinator_join(groups->coordinator, &joining, wait);
 }
 
-/* Let a member do what @call says. False: try again. */
 static bool call_take(struct groups *groups,
                       struct request *request,
                       const struct wire_group_call *call)
@@ -469,7 +461,6 @@ static bool call_take(struct groups *groups,
                : coordinator_heartbeat(groups->coordinator, &who, wait);
 }
 
-/* Ask the coordinator about @message, a member's. False: try again. */
 static bool member_take(struct groups *groups,
                         struct request *request,
                         const struct wire_message *message)
@@ -506,7 +497,6 @@ static bool member_take(struct groups *groups,
     return is_taken;
 }
 
-/* Judge whether @asked may be kept, and keep it. False: try again. */
 static bool commit_take(struct groups *groups,
                         struct request *request,
                         const struct wire_offsets *asked)
@@ -528,7 +518,6 @@ static bool commit_take(struct groups *groups,
     return offsets_keep(groups, request, asked);
 }
 
-/* Return the group that @message names; of a list, none. */
 static struct bytes group_named(const struct wire_message *message)
 {
     switch ((uint32_t)message->kind) {
@@ -551,7 +540,7 @@ bool group_take(struct groups *groups, struct request *request)
     struct wire_message message;
     struct pyr_error error;
     bool is_read = station_decode(station, &request->frame, &message);
-    ASSERT(is_read); /* It was before. */
+    ASSERT(is_read); /* It was decoded successfully before. */
 
     if (message.kind == WIRE_GROUP_LIST) {
         groups_list(groups, request, message.as.group_list.after);

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/service/list_offsets - where in a log something begins: its start, its commit end, or a time.
+ * Handles FIND_OFFSET: looks up the log start offset, the high watermark, or an offset by
+ * timestamp.
  *
- * Of a time the first batch is told that has a record as new; the records before it in that batch
- * are the reader's to pass over, since the batch is what a fetch gives. Segments are searched on
- * the pool, by their points; what is only in the cache is walked, batch by batch.
+ * A timestamp lookup returns the first batch with a record at or after that time; the client skips
+ * older records in the batch. Segments are searched through their index on the thread pool, and
+ * cached batches are scanned.
  */
 #include <inttypes.h>
 
@@ -23,8 +24,7 @@ static void find_answer(struct resident *resident, struct request *request, int6
     request_answer(resident->station, request, &answer);
 }
 
-/* Look for @timestamp_ms in the cache from @offset on; answer with the commit end if it is not
- * there. */
+/* Search the cache from @offset. Respond with the high watermark if no batch matches. */
 static void find_cached(struct resident *resident, struct request *request, int64_t offset)
 {
     ASSERT(offset >= 0);
@@ -48,7 +48,7 @@ static void find_cached(struct resident *resident, struct request *request, int6
         offset = view.offset_next;
         partition_view_release(partition, &view);
     }
-    partition_view_release(partition, &view); /* Of another kind: written meanwhile. */
+    partition_view_release(partition, &view); /* The loop may have ended holding a segment view. */
     find_answer(resident, request, found >= 0 ? found : offset);
 }
 
@@ -109,7 +109,8 @@ void find_begin(struct resident *resident, struct request *request)
         find_time(resident, request);
         return;
     default:
-        (void)err_set(&error, PYR_ERR_INVALID, "at %u: 0 (start), 1 (end) and 2 (time) are known",
+        (void)err_set(&error, PYR_ERR_INVALID,
+                      "invalid offset selector %u: expected 0 (start), 1 (end) or 2 (time)",
                       request->as.find.at);
         request_refuse(resident->station, request, &error, (struct node_id){0});
     }

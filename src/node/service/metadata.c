@@ -1,17 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/service/metadata - where is what: the answer to METADATA, as far as this node knows.
- *
- * Any node answers from its fold. Leaders are those that the node's own replicas know of; of a
- * partition that has none here, the client asks one of the replicas.
- *
- *      rows:   nodes | topics | topics' texts | partitions | replicas        one allocation
+ * Handles METADATA from the local metadata image. A node knows the leaders only of partitions that
+ * it hosts; for others, the client asks one of the replicas.
  */
 #include <string.h>
 
 #include "node/controller/metadata_manager.h"
 
-/* Memory for the rows of one answer. */
+/* The arrays of one response, all in a single allocation. */
 struct rows {
     struct wire_node *nodes;
     struct cluster_node *node_texts;
@@ -25,8 +21,8 @@ struct rows {
     uint32_t replica_count;
 };
 
-/* Take the next @count things of @bytes each out of *@place, or only add them up where that is
- * NULL. */
+/* Carve @count elements of @bytes from *@place and add their size to *@total. If *@place is NULL,
+ * only count. */
 static void *rows_take(uint8_t **place, size_t *total, size_t count, size_t bytes)
 {
     ASSERT(bytes > 0);
@@ -40,7 +36,7 @@ static void *rows_take(uint8_t **place, size_t *total, size_t count, size_t byte
     return first;
 }
 
-/* Lay @rows out in @memory; return the bytes that it takes. */
+/* Lay out @rows in @memory, which may be NULL, and return the size. */
 static size_t rows_lay(struct rows *rows, uint8_t *memory)
 {
     ASSERT(rows->replica_count >= rows->partition_count);
@@ -73,7 +69,7 @@ static struct wire_settings settings_out(const struct cluster_topic *topic)
                                   .is_compacted = topic->settings.is_compacted};
 }
 
-/* Add to @row who still holds @partition and will not. */
+/* Add the replicas that are being removed from @partition. */
 static void leaving_add(struct wire_partition *row,
                         const struct cluster_partition *partition,
                         struct rows *rows)
@@ -87,7 +83,6 @@ static void leaving_add(struct wire_partition *row,
     }
 }
 
-/* Add the partitions of @topic to @rows. */
 static void partitions_add(const struct office *office, struct wire_topic *topic, struct rows *rows)
 {
     ASSERT(rows->partitions);
@@ -115,7 +110,7 @@ static void partitions_add(const struct office *office, struct wire_topic *topic
     }
 }
 
-/* Return how many rows it takes who still holds partitions of @topic and will not. */
+/* Count the replicas that are being removed from @topic's partitions. */
 static uint32_t leaving_count(const struct office *office, const struct cluster_topic *topic)
 {
     struct cluster_partition partition = {.topic = topic->id, .number = -1};
@@ -129,7 +124,7 @@ static uint32_t leaving_count(const struct office *office, const struct cluster_
     return count;
 }
 
-/* Add @topic to @rows; or only count it, before they are laid out. */
+/* Add @topic to @rows, or only count it if they are not allocated yet. */
 static void topic_add(const struct office *office,
                       const struct cluster_topic *topic,
                       struct rows *rows)
@@ -153,7 +148,7 @@ static void topic_add(const struct office *office,
     partitions_add(office, row, rows);
 }
 
-/* Add the topics that @asked names, or all; to count them, before the rows are laid out. */
+/* Add or count the requested topics; an empty list means all. */
 static void topics_add(const struct office *office,
                        const struct wire_metadata *asked,
                        struct rows *rows)
@@ -201,8 +196,8 @@ static void nodes_add(const struct office *office, struct rows *rows)
     }
 }
 
-/* Return who decides about topics, as far as is known here: this node only once it knows all that
- * was decided before it, since clients take its word for what is missing. */
+/* Return the controller. This node names itself only after applying all earlier records, because
+ * clients trust the controller when it says that a topic does not exist. */
 static struct node_id controller_of(const struct office *office)
 {
     ASSERT(office->meta);
@@ -227,10 +222,10 @@ void catalog_answer(struct office *office,
     ASSERT(request->kind == WIRE_METADATA);
 
     struct station *station = office->station;
-    if (station->node->identity->is_adrift) { /* NOD-6: it would tell of the past for ever. */
-        const struct pyr_error error = {
-            .code = PYR_ERR_BUSY,
-            .message = "this node's disk has forgotten something of the metadata; ask another"};
+    if (station->node->identity->is_adrift) { /* NOD-6: its metadata will never be updated. */
+        const struct pyr_error error = {.code = PYR_ERR_BUSY,
+                                        .message =
+                                            "this node's disk has lost metadata; ask another node"};
         request_refuse(station, request, &error, (struct node_id){0});
         return;
     }
@@ -240,7 +235,7 @@ void catalog_answer(struct office *office,
         return;
     }
     struct rows rows = {.node_count = cluster_meta_counts(office->meta).nodes};
-    /* What is there would be missing: also where a node has come back with an empty folder. */
+    /* An incomplete image would omit existing topics, for example after a disk replacement. */
     if (cluster_meta_end(office->meta) < office->known_end || rows.node_count == 0) {
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
                                         .message = "the node has not loaded the cluster metadata "
@@ -252,7 +247,8 @@ void catalog_answer(struct office *office,
     size_t bytes = rows_lay(&rows, NULL);
     uint8_t *memory = io_alloc(station->io, bytes + 1, _Alignof(max_align_t));
     if (!memory) {
-        const struct pyr_error error = {.code = PYR_ERR_NO_MEMORY, .message = "too many topics"};
+        const struct pyr_error error = {.code = PYR_ERR_NO_MEMORY,
+                                        .message = "out of memory building the metadata response"};
         request_refuse(station, request, &error, (struct node_id){0});
         return;
     }

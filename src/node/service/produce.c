@@ -1,15 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/service/produce - appends of clients: from their frame into the log, and back with a receipt.
+ * Handles PRODUCE, RAISE_TOKEN and LOG_TRIM.
  *
- *      PRODUCE --> checked --> arriving --> appended --> answering --> committed: the receipt
- *                                 |                          |
- *                       no room yet: waits here    the time is over: nobody knows
- *
- * Both queues are in the order in which the requests came, so a producer with several batches under
- * way finds them in the log as it sent them. What waits for room was not appended, and is told so
- * when its time is over; what was appended may yet be committed, and is told PYR_ERR_TIMEOUT: with
- * a producer id the same batch can be sent again, anywhere.
+ * A request waits first for cache space and then for its commit. Both queues are FIFO, so a
+ * producer's pipelined batches keep their order. A request that times out in the first queue was
+ * not appended. One that times out in the second gets PYR_ERR_TIMEOUT and may still commit; an
+ * idempotent producer can safely resend it.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -19,15 +15,15 @@
 
 enum { ACKS_NONE = 0, ACKS_LEADER = 1, ACKS_ALL = 2 };
 
-/* -- Answers -- */
+/* -- Responses -- */
 
-/* Say why @answer, which appended nothing new, is no success; PYR_OK: it is one. */
+/* Convert an append result to an error code. */
 static enum pyr_err verdict_error(const struct member_answer *answer, struct pyr_error *reterr)
 {
     switch (answer->verdict) {
     case MEMBER_APPENDED:
     case MEMBER_REPEATED:
-    case MEMBER_OLD: /* It is in the log; where, is not remembered. */
+    case MEMBER_OLD: /* A duplicate whose offset is no longer known. */
         return PYR_OK;
     case MEMBER_REFUSED:
         return answer->reason == CONDITION_TOKEN
@@ -36,21 +32,22 @@ static enum pyr_err verdict_error(const struct member_answer *answer, struct pyr
                    : err_set(reterr, PYR_ERR_CONDITION,
                              "the log does not end at the expected offset");
     case MEMBER_GAP:
-        return err_set(reterr, PYR_ERR_CONDITION,
-                       "a batch of this producer is missing before this one");
+        return err_set(
+            reterr, PYR_ERR_CONDITION,
+            "out-of-order sequence number: an earlier batch of this producer is missing");
     case MEMBER_FENCED:
-        return err_set(reterr, PYR_ERR_CONDITION, "a newer producer has taken this one's id");
+        return err_set(reterr, PYR_ERR_CONDITION, "fenced by a newer producer with the same id");
     case MEMBER_LOST:
         return err_set(reterr, PYR_ERR_NOT_FOUND,
-                       "the log has forgotten this producer: begin with a new id");
+                       "unknown or expired producer id: request a new one");
     case MEMBER_FULL:
-        return err_set(reterr, PYR_ERR_BUSY, "too many producers write to this log at once");
+        return err_set(reterr, PYR_ERR_BUSY, "too many concurrent producers on this log");
     }
     ASSERT(false);
     return PYR_ERR_INVALID;
 }
 
-/* Answer @request, whose append is settled, or is not waited for. */
+/* Respond to @request, whose append has completed or needs no acknowledgement. */
 static void produce_answer(struct resident *resident, struct request *request)
 {
     ASSERT(resident->member);
@@ -64,7 +61,8 @@ static void produce_answer(struct resident *resident, struct request *request)
         return;
     }
     bool is_judged = request->kind == WIRE_PRODUCE && answer->verdict == MEMBER_REFUSED;
-    if (is_judged && err == PYR_ERR_CONDITION) { /* Unlike a hole, it has taken its sequences. */
+    /* Unlike a sequence gap, this consumed its sequence numbers. */
+    if (is_judged && err == PYR_ERR_CONDITION) {
         struct wire_message refusal = {
             .kind = WIRE_PRODUCE_ANSWER,
             .as.produce_answer = {.error = err,
@@ -92,11 +90,12 @@ static void produce_answer(struct resident *resident, struct request *request)
     struct member_receipt reached = {0};
     if (proposal->offset >= 0 &&
         member_receipt(resident->member, proposal, &reached, NULL) == PYR_OK) {
-        receipt->copies_memory = reached.copies > 0 ? reached.copies : 1; /* Its own. */
+        /* At least the leader's. */
+        receipt->copies_memory = reached.copies > 0 ? reached.copies : 1;
         receipt->copies_durable = reached.copies_durable;
     } else if (request->as.produce.asked.acks == ACKS_ALL) {
-        /* Another leads by now, and knows of each copy; that it is committed is known here. Or it
-         * is an old repeat, which stands somewhere below what the answer rests on. */
+        /* Per-replica counts are unavailable after a leader change or for an old duplicate, so
+         * report the write quorum. */
         bool is_committed = answer->rests_on.offset_end <= resident->partition->offset_committed;
         receipt->copies_memory = (uint32_t)resident_write_quorum(resident);
         receipt->copies_durable = is_committed ? receipt->copies_memory : 0;
@@ -104,13 +103,12 @@ static void produce_answer(struct resident *resident, struct request *request)
     request_answer(station, request, &message);
 }
 
-/* Return whether @answer says that the batch came before. */
 static bool is_repeat(const struct member_answer *answer)
 {
     return answer->verdict == MEMBER_REPEATED || answer->verdict == MEMBER_OLD;
 }
 
-/* Answer what of @resident's appends is settled, in their order (NOD-2). */
+/* Respond to completed appends in order (NOD-2). */
 static void answers_look(struct resident *resident)
 {
     ASSERT(resident->member);
@@ -134,18 +132,20 @@ static void answers_look(struct resident *resident)
             continue;
         }
         const struct pyr_error lost = {.code = PYR_ERR_NOT_LEADER,
-                                       .message = "another leader took over: it is not in the log"};
-        const struct pyr_error late = {.code = PYR_ERR_TIMEOUT,
-                                       .message = "not committed in time; it may be yet"};
-        /* A repeated batch may well be in the log: what is lost is the word of who led. */
+                                       .message =
+                                           "the leader changed and the batch was not written"};
+        const struct pyr_error late = {
+            .code = PYR_ERR_TIMEOUT,
+            .message = "timed out waiting for the commit; the write may still succeed"};
+        /* A duplicate may well be in the log; only the old leader's confirmation is lost. */
         bool is_lost = fate == MEMBER_FATE_LOST && !is_repeat(&request->as.produce.answer);
         request_refuse(resident->station, request, is_lost ? &lost : &late,
                        resident_leader(resident));
     }
 }
 
-/* Answer the LOG_TRIMs of @resident whose log begins where they want it, so that who asked reads
- * nothing that is older. If that takes long, it is decided all the same. */
+/* Respond to LOG_TRIMs once the log start offset has advanced, so that the client cannot read older
+ * records afterward. A timeout also succeeds, since the trim is committed. */
 static void begins_look(struct resident *resident)
 {
     struct request_queue *queue = &resident->beginning;
@@ -163,14 +163,15 @@ void produce_forget(struct resident *resident)
     ASSERT(resident->station);
 
     const struct pyr_error error = {.code = PYR_ERR_TIMEOUT,
-                                    .message = "the replica was closed; it may be committed yet"};
+                                    .message =
+                                        "the replica was closed; the write may still commit"};
     queue_refuse(resident->station, &resident->answering, &error, (struct node_id){0});
     queue_refuse(resident->station, &resident->beginning, &error, (struct node_id){0});
 }
 
 /* -- Appends -- */
 
-/* Check that the payload of @request is one whole batch that a client may append. */
+/* Check that the payload is exactly one valid batch. */
 static enum pyr_err batch_check(const struct request *request, struct pyr_error *reterr)
 {
     ASSERT(request->kind == WIRE_PRODUCE);
@@ -179,7 +180,8 @@ static enum pyr_err batch_check(const struct request *request, struct pyr_error 
     struct batch_header header;
     enum pyr_err err = batch_header_read(batch, &header, reterr);
     if (err == PYR_OK && header.bytes != batch.count) {
-        err = err_set(reterr, PYR_ERR_INVALID, "%zu bytes behind the batch: send one at a time",
+        err = err_set(reterr, PYR_ERR_INVALID,
+                      "%zu extra bytes after the batch: send one batch per request",
                       batch.count - header.bytes);
     }
     if (err == PYR_OK) {
@@ -188,7 +190,7 @@ static enum pyr_err batch_check(const struct request *request, struct pyr_error 
     return err == PYR_ERR_OUT_OF_RANGE ? err_recode(reterr, PYR_ERR_CORRUPT) : err;
 }
 
-/* Append the batch of @request, or say why not; PYR_ERR_BUSY: try again later. */
+/* Append the batch of @request. On PYR_ERR_BUSY, retry later. */
 static enum pyr_err produce_append(struct resident *resident,
                                    struct request *request,
                                    struct pyr_error *reterr)
@@ -213,7 +215,6 @@ static enum pyr_err produce_append(struct resident *resident,
     return err;
 }
 
-/* Raise the token that @request, which has no batch, asks for; as produce_append. */
 static enum pyr_err token_raise(struct resident *resident,
                                 struct request *request,
                                 struct pyr_error *reterr)
@@ -224,7 +225,6 @@ static enum pyr_err token_raise(struct resident *resident,
                               &request->as.produce.answer, reterr);
 }
 
-/* Let the log begin where @request says; as produce_append. */
 static enum pyr_err log_trim(struct resident *resident,
                              struct request *request,
                              struct pyr_error *reterr)
@@ -234,7 +234,7 @@ static enum pyr_err log_trim(struct resident *resident,
     struct member_proposal proposal;
     enum pyr_err err = member_delete_before(
         resident->member, request->as.produce.asked.expected_end, &proposal, reterr);
-    if (err == PYR_OK) { /* It may begin there already: then there is nothing to wait for. */
+    if (err == PYR_OK) { /* If the log already starts there, there is nothing to wait for. */
         request->as.produce.answer = (struct member_answer){.verdict = MEMBER_APPENDED,
                                                             .proposal = proposal,
                                                             .rests_on = proposal};
@@ -242,7 +242,6 @@ static enum pyr_err log_trim(struct resident *resident,
     return err;
 }
 
-/* Do what @request asks for; as produce_append. */
 static enum pyr_err arrival_append(struct resident *resident,
                                    struct request *request,
                                    struct pyr_error *reterr)
@@ -257,7 +256,7 @@ static enum pyr_err arrival_append(struct resident *resident,
     }
 }
 
-/* Append what has arrived, until there is no room. */
+/* Append queued requests until the cache is full. */
 static void arrivals_look(struct resident *resident)
 {
     ASSERT(resident->member);
@@ -282,7 +281,7 @@ static void arrivals_look(struct resident *resident)
     }
 }
 
-/* Let @request wait its turn, and take it at once if it is the first. */
+/* Queue @request, and append it immediately if no other is waiting. */
 static void produce_arrive(struct resident *resident, struct request *request)
 {
     ASSERT(request->frame.handle);
@@ -313,7 +312,8 @@ void produce_begin(struct resident *resident, struct request *request)
     struct pyr_error error;
     enum pyr_err err = PYR_OK;
     if (asked->acks > ACKS_ALL) {
-        err = err_set(&error, PYR_ERR_INVALID, "acks %u: 0, 1 or 2 (all) are known", asked->acks);
+        err = err_set(&error, PYR_ERR_INVALID, "invalid acks %u: expected 0, 1 or 2 (all)",
+                      asked->acks);
     }
     if (err == PYR_OK) {
         err = batch_check(request, &error);

@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/service/request - requests of clients, from their frame to their answer.
+ * The life cycle of a client request, from frame to response.
  *
- * A request holds its frame until it is answered, and with it the room that it takes in its
- * client's window: so a client that asks faster than it is served is not read from, and what waits
- * here is bounded by bytes as well as by number.
+ * A request holds its frame, and so its share of the client's flow-control window, until the
+ * response is sent. A client that sends too fast is therefore no longer read, and pending requests
+ * are bounded in bytes as well as in number.
  *
- * Most that wait, wait for news: at the end of a log, or for the other members of a group. They may
- * take half of the places, and none for longer than a minute. So whoever asks without end cannot
- * keep others from appending, and what it asked is gone soon after it is.
+ * Long polls may use at most half of the request slots, each for at most a minute. They cannot
+ * starve producers, and they expire soon after their client disconnects.
  */
 #include <string.h>
 
@@ -16,9 +15,8 @@
 #include "node/controller/metadata_manager.h"
 #include "node/service/group_host.h"
 
-/* -- Answers -- */
+/* -- Responses -- */
 
-/* Send @answer, of which kind, payload and body are set, to the client of @connection. */
 static void answer_send(struct station *station, uint64_t connection, struct wire_message *answer)
 {
     ASSERT(answer->kind != WIRE_NO_KIND);
@@ -27,11 +25,11 @@ static void answer_send(struct station *station, uint64_t connection, struct wir
     struct station_room room;
     size_t head = wire_head_bytes(answer);
     if (!station->world.room_take(station->world.ctx, head + answer->payload.count, &room)) {
-        return; /* The client asks again when it hears nothing. */
+        return; /* The client will time out and retry. */
     }
     struct pyr_error error;
     enum pyr_err err = wire_encode(answer, room.bytes, &head, &error);
-    ASSERT(err == PYR_OK); /* What is answered is within its limits. */
+    ASSERT(err == PYR_OK); /* Responses are built within the protocol limits. */
     if (answer->payload.count > 0) {
         memcpy(room.bytes.data + head, answer->payload.data, answer->payload.count);
     }
@@ -58,7 +56,7 @@ void client_greet(struct station *station, uint64_t connection, const struct wir
     body->version = wire_version_common(hello->version_least, hello->version_most);
     if (body->version == 0) {
         body->error = PYR_ERR_VERSION;
-        body->message = string_bytes("the client and this node have no version in common");
+        body->message = string_bytes("the client and this node have no protocol version in common");
     }
     if (node->identity->state == IDENTITY_FORMED) {
         memcpy(body->cluster.value, node->identity->cluster.value, CLUSTER_ID_BYTES);
@@ -66,8 +64,7 @@ void client_greet(struct station *station, uint64_t connection, const struct wir
     answer_send(station, connection, &answer);
 }
 
-/* Fill the body of the answer to a request of @kind that ended with @error; @leader may know
- * better. */
+/* Build the error response to a request of @kind, with @leader as a retry hint. */
 static struct wire_message refusal_of(enum wire_kind kind,
                                       const struct pyr_error *error,
                                       struct node_id leader)
@@ -145,7 +142,7 @@ struct request *request_take(struct station *station,
     }
     if (!request) {
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
-                                        .message = "too many requests wait at this node"};
+                                        .message = "too many pending requests on this node"};
         struct wire_message answer = refusal_of(message->kind, &error, (struct node_id){0});
         answer.version = message->version;
         answer.correlation = message->correlation;
@@ -211,7 +208,7 @@ void request_refuse(struct station *station,
     request_answer(station, request, &answer);
 }
 
-/* Return the log that @message, a request of a client, is about; NULL: none. */
+/* Return the log that @message addresses, or NULL. */
 static const struct log_id *request_log(const struct wire_message *message)
 {
     ASSERT(!wire_is_peer(message->kind));
@@ -236,9 +233,9 @@ static const struct log_id *request_log(const struct wire_message *message)
     }
 }
 
-/* Return why @resident serves no request of @kind, or PYR_OK. The only voter of a log hears from no
- * peer that the log has moved away since its disk was as it is; only the metadata could say so.
- * While it waits for them it tells offsets, as any follower does: local readers begin by those. */
+/* Return why @resident cannot serve a request of @kind, or PYR_OK. A sole voter has no peer to tell
+ * it that the log was reassigned, so it must wait for current metadata. Meanwhile it still serves
+ * offset lookups, which local readers need to start. */
 static enum pyr_err stopped_why(const struct resident *resident,
                                 enum wire_kind kind,
                                 struct pyr_error *reterr)
@@ -252,21 +249,21 @@ static enum pyr_err stopped_why(const struct resident *resident,
     if (replica->set.member_count == 1 &&
         resident->station->node->identity->is_adrift) { /* NOD-6 */
         return err_set(reterr, PYR_ERR_NOT_LEADER,
-                       "log '%s': this disk has forgotten something of the cluster's metadata, so "
-                       "the log may be elsewhere by now; see 'pyralog why'",
+                       "log '%s': this disk has lost cluster metadata, so the log may have moved "
+                       "to another node; see 'pyralog why'",
                        resident->partition->name);
     }
     if (resident_is_unconfirmed(resident) && kind != WIRE_FIND_OFFSET) { /* NOD-7 */
         return err_set(reterr, PYR_ERR_NOT_LEADER,
-                       "log '%s': this node has not heard since its start that the only copy is "
-                       "still its own; see 'pyralog why'",
+                       "log '%s': waiting for the controller to confirm that this node still owns "
+                       "the only replica; see 'pyralog why'",
                        resident->partition->name);
     }
     return PYR_OK;
 }
 
-/* Refuse @request if @resident serves nobody, and return whether it was. Its trouble is not
- * the client's, who is served by the other replicas; only what it has may still be read. */
+/* Fail @request and return true if @resident cannot serve it. The error is NOT_LEADER, so that the
+ * client tries another replica. Local reads and forced reconfiguration are always allowed. */
 static bool stopped_refuse(struct resident *resident,
                            struct request *request,
                            const struct wire_message *message)
@@ -284,7 +281,6 @@ static bool stopped_refuse(struct resident *resident,
     return true;
 }
 
-/* Begin @request about the log of @resident. */
 static void resident_begin(struct resident *resident,
                            struct request *request,
                            const struct wire_message *message)
@@ -330,9 +326,8 @@ static void resident_begin(struct resident *resident,
     }
 }
 
-/* Return whether a request of @kind writes into the log of @resident though that is the cluster's
- * own: a record that is none of ours, or one that is missing, would end the fold over it at all
- * replicas, for good. */
+/* Return whether a client request would write to an internal log. A foreign or missing record would
+ * permanently break its state machine on all replicas. */
 static bool is_meddling(enum wire_kind kind, const struct resident *resident)
 {
     ASSERT(resident->partition);
@@ -347,7 +342,7 @@ void request_begin(struct station *station,
 {
     ASSERT(request->kind == message->kind);
 
-    if (request->kind == WIRE_NODE_STATUS) { /* Also of one that stops. */
+    if (request->kind == WIRE_NODE_STATUS) { /* Also served during shutdown. */
         status_answer(station, request, message->as.node_status.subject);
         return;
     }
@@ -359,9 +354,11 @@ void request_begin(struct station *station,
     } else if (log && !resident) {
         (void)err_set(&error, PYR_ERR_NOT_FOUND, "this node has no replica of that log");
     } else if (!log && !station->office) {
-        (void)err_set(&error, PYR_ERR_INVALID, "%s is for shard 0", wire_kind_name(request->kind));
+        (void)err_set(&error, PYR_ERR_INVALID, "%s must be sent to shard 0",
+                      wire_kind_name(request->kind));
     } else if (resident && is_meddling(request->kind, resident)) {
-        (void)err_set(&error, PYR_ERR_INVALID, "log '%s' is written by the cluster alone",
+        (void)err_set(&error, PYR_ERR_INVALID,
+                      "log '%s' is internal and cannot be written by clients",
                       resident->partition->name);
     }
     if (error.code != PYR_OK) {

@@ -1,19 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * node/service/status - what a station tells clients who ask how it is: the answer to NODE_STATUS.
+ * Handles NODE_STATUS, which returns a shard's status as JSON.
  *
- *   {"node":1,"shard":0,"shards":2,"now_ns":..., "journal":{...}, "requests":{"produce":{...}},
- *    "peers":[...], "partitions":[...], "next":"713"}
+ * Each shard responds for itself, so a hung shard is visible. Partitions are paginated by hash
+ * bucket, with the cursor in "next", so every replica that exists throughout is listed exactly
+ * once.
  *
- * Each shard speaks for itself, so that one that hangs is seen to. With thousands of replicas a
- * page tells of some, and where the next one begins: at a chain of the table by log id, so that who
- * asks page by page sees each replica once that was there all the time.
- *
- * Counts and times go on from the node's start; who asks twice has rates, and by the differences of
- * the buckets also the latencies in between. A bucket is [the longest time in it, its count]; there
- * are eight to each power of two.
- *
- * Threads: the station's owner.   Memory: the station's, for messages that are built.
+ * Counters are cumulative since startup; clients compute rates and latencies from two samples. A
+ * histogram bucket is [upper bound, count], with eight buckets per power of two.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -24,9 +18,9 @@
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 
-enum { BUCKET_BITS = 4 }; /* Of a time that its bucket tells. */
+enum { BUCKET_BITS = 4 }; /* Significant bits of a bucket's bound. */
 
-/* Return the longest time that is in one bucket with @ns. */
+/* Return the upper bound of the bucket that contains @ns. */
 static uint64_t bucket_last(uint64_t ns)
 {
     uint32_t shift = 0;
@@ -37,7 +31,6 @@ static uint64_t bucket_last(uint64_t ns)
     return (((ns >> shift) + 1) << shift) - 1;
 }
 
-/* Put @times as an object. */
 static void put_times(const char *name, const struct histogram *times, struct text *text)
 {
     struct histogram_bucket fine;
@@ -121,13 +114,14 @@ static void put_peers(const struct station *station, struct text *text)
 
 /* -- Replicas -- */
 
-/* Return whether @resident is to vote, and does not yet. */
+/* Return whether @resident is a learner that will become a voter. */
 static bool is_joining(const struct resident *resident)
 {
     const struct station *station = resident->station;
     const struct office *office = station->office;
-    bool may_learn = office && office->log == resident &&
-                     station->node->seat_count > METADATA_VOTERS_MAX; /* For ever. */
+    /* It may be a permanent learner. */
+    bool may_learn =
+        office && office->log == resident && station->node->seat_count > METADATA_VOTERS_MAX;
     ASSERT(resident->member);
     return !may_learn && member_replica(resident->member)->number == QUORUM_NO_MEMBER;
 }
@@ -178,7 +172,7 @@ static void put_resident(const struct resident *resident, struct text *text)
     text_put(text, "}");
 }
 
-/* Put the replicas of the chains from @chain on, until the page is full. */
+/* Write the replicas from hash bucket @chain onward, until the page is full. */
 static void put_residents(struct station *station, int64_t chain, struct text *text)
 {
     uint32_t rows = 0;
@@ -231,7 +225,7 @@ void status_answer(struct station *station, struct request *request, struct byte
     put_residents(station, chain, &text);
     text_put(&text, "}");
     if (text.is_cut) {
-        (void)err_set(&error, PYR_ERR_TOO_LARGE, "too many replicas have too much to say");
+        (void)err_set(&error, PYR_ERR_TOO_LARGE, "the node status does not fit into one response");
         request_refuse(station, request, &error, (struct node_id){0});
         return;
     }

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/cache/arena - blocks: split, merged, found by what was touched.
- *
- * A search walks the lists of free blocks. They are short: no more blocks are free than units, and
- * a chunk that is taken is at least a unit of appends away from the next.
+ * Searches walk the free lists linearly. The lists hold at most one block per unit, and a search
+ * happens at most once per unit of appended data.
  */
 #include "partition/cache/arena.h"
 
@@ -15,10 +13,10 @@ ASSERT_STATIC(IO_LARGE_PAGE_BYTES % ARENA_UNIT_BYTES == 0, "a large page is made
 
 #define LIST_WHOLE (ARENA_LISTS - 1)
 
-/* Where a block can be cut out of a free one. */
+/* A range of units inside a free block. */
 struct spot {
-    struct arena_block *block; /* NULL: nowhere. */
-    uint32_t index;            /* Of its first unit, in the arena. */
+    struct arena_block *block; /* NULL if none was found. */
+    uint32_t index;            /* First unit, relative to the arena. */
     uint32_t units;
 };
 
@@ -41,7 +39,7 @@ static uint32_t block_index(const struct arena_block *block)
     return (uint32_t)(block - block->arena->blocks);
 }
 
-/* The units of @block; memory that is never split counts as one. */
+/* An unsplittable block counts as one unit. */
 static uint32_t block_units(const struct arena_block *block)
 {
     ASSERT(block->bytes > 0);
@@ -49,7 +47,6 @@ static uint32_t block_units(const struct arena_block *block)
     return block->arena->is_whole ? 1 : (uint32_t)(block->bytes / ARENA_UNIT_BYTES);
 }
 
-/* The bits of @units units from @index on. */
 static uint32_t units_mask(uint32_t index, uint32_t units)
 {
     ASSERT(units > 0);
@@ -73,7 +70,7 @@ static uint64_t block_cold_bytes(const struct arena_block *block)
     return (uint64_t)__builtin_popcount(cold) * ARENA_UNIT_BYTES;
 }
 
-/* The list for blocks of @units: a power of two. */
+/* Return the free list index for @units, a power of two. */
 static uint32_t units_list(uint32_t units)
 {
     ASSERT(units > 0);
@@ -82,7 +79,7 @@ static uint32_t units_list(uint32_t units)
     return (uint32_t)__builtin_ctz(units);
 }
 
-/* -- The lists of free blocks -- */
+/* -- Free lists -- */
 
 static uint32_t block_list(const struct arena_block *block)
 {
@@ -129,7 +126,7 @@ static void free_remove(struct arenas *arenas, struct arena_block *block)
 
 /* -- Splitting and merging -- */
 
-/* Cut what @spot names out of its free block; the other halves stay free. */
+/* Split the free block down to the range @spot. The other halves stay free. */
 static struct arena_block *spot_cut(struct arenas *arenas, const struct spot *spot)
 {
     struct arena_block *block = spot->block;
@@ -150,7 +147,7 @@ static struct arena_block *spot_cut(struct arenas *arenas, const struct spot *sp
     return block;
 }
 
-/* Merge @block with its buddy, and the result with its own, as far as they are free (ARN-2). */
+/* Free @block, merging it repeatedly with its free buddy (ARN-2). */
 static void block_release(struct arenas *arenas, struct arena_block *block)
 {
     struct arena *arena = block->arena;
@@ -175,7 +172,7 @@ static void block_release(struct arenas *arenas, struct arena_block *block)
 
 /* -- Finding -- */
 
-/* The most units that @bytes have room for, and an arena has. */
+/* Return the largest block size, in units, that fits both @bytes and an arena. */
 static uint32_t units_within(const struct arenas *arenas, size_t bytes)
 {
     ASSERT(arenas->arena_bytes <= CACHE_ARENA_BYTES_MAX);
@@ -187,7 +184,7 @@ static uint32_t units_within(const struct arenas *arenas, size_t bytes)
     return units;
 }
 
-/* Find @units in @block that were all touched. */
+/* Find an aligned range of @units touched units in @block. */
 static bool block_find_touched(struct arena_block *block, uint32_t units, struct spot *spot)
 {
     ASSERT(block->is_free);
@@ -204,7 +201,7 @@ static bool block_find_touched(struct arena_block *block, uint32_t units, struct
     return false;
 }
 
-/* Find @units that were touched: in the smallest block, and of those in the one given back last. */
+/* Find @units touched units, preferring the smallest and then the most recently freed block. */
 static struct spot spot_touched(const struct arenas *arenas, uint32_t units)
 {
     ASSERT(units > 0);
@@ -220,7 +217,7 @@ static struct spot spot_touched(const struct arenas *arenas, uint32_t units)
     return spot;
 }
 
-/* Find the first of any free @units. */
+/* Find @units free units, touched or not. */
 static struct spot spot_any(const struct arenas *arenas, uint32_t units)
 {
     ASSERT(units > 0);
@@ -235,7 +232,7 @@ static struct spot spot_any(const struct arenas *arenas, uint32_t units)
     return (struct spot){0};
 }
 
-/* Find the smallest memory that is never split of at least @bytes_min and at most @bytes_max. */
+/* Find the smallest unsplittable block of between @bytes_min and @bytes_max. */
 static struct spot spot_whole(const struct arenas *arenas, size_t bytes_min, size_t bytes_max)
 {
     ASSERT(bytes_min > 0);
@@ -291,7 +288,7 @@ void arena_give(struct arenas *arenas, struct arena_block *block, size_t bytes_t
     block_release(arenas, block);
 }
 
-/* -- From the kernel and back -- */
+/* -- Growing and shrinking -- */
 
 bool arena_grow(struct arenas *arenas, size_t bytes)
 {
@@ -310,7 +307,8 @@ bool arena_grow(struct arenas *arenas, size_t bytes)
     }
     arena->bytes = bytes;
     arena->is_whole = bytes != arenas->arena_bytes;
-    arena->touched = arena->is_whole ? 1 : 0; /* Its taker touches it at once. */
+    /* The caller touches an unsplittable block at once. */
+    arena->touched = arena->is_whole ? 1 : 0;
     size_t units = arena->is_whole ? 1 : bytes / ARENA_UNIT_BYTES;
     for (size_t index = 0; index < units; index++) {
         arena->blocks[index] =
@@ -322,7 +320,6 @@ bool arena_grow(struct arenas *arenas, size_t bytes)
     return true;
 }
 
-/* Give the wholly free arena of @block back. */
 static void arena_drop(struct arenas *arenas, struct arena_block *block)
 {
     struct arena *arena = block->arena;
@@ -336,8 +333,8 @@ static void arena_drop(struct arenas *arenas, struct arena_block *block)
     io_free(arenas->io, arena);
 }
 
-/* Return the wholly free arena that is given back next, or NULL: those that fit least come first,
- * and of those the one that is free for longest. */
+/* Return the next entirely free arena to release, or NULL: unsplittable ones first, then the
+ * oldest. */
 static struct arena_block *whole_last(const struct arenas *arenas)
 {
     ASSERT(arenas->bytes_used <= arenas->bytes);
@@ -375,9 +372,9 @@ void arena_deinit(struct arenas *arenas)
     ASSERT(arenas->bytes_cold == 0);
 }
 
-/* -- Touching ahead -- */
+/* -- Prefaulting -- */
 
-/* Return the first free block with units that were never touched, of the largest. */
+/* Return the largest free block that has untouched units. */
 static struct arena_block *cold_find(const struct arenas *arenas)
 {
     ASSERT(arenas->bytes_cold > 0);

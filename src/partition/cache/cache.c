@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/cache/cache - chunks: where they come from, how they fill, and when they may go.
- *
- * A chunk is in its partition's list (readable), or there and in the list of written chunks
- * (readable, may be evicted). A reference by a reader keeps its memory alive after it has left the
- * lists; after the last one the memory goes to where it came from, a large chunk's to the arenas.
+ * A chunk is readable while it is in its partition's list. Once flushed, it is also in the eviction
+ * list. A reader's reference keeps its memory alive after it has left both lists.
  */
 #include "partition/cache/cache.h"
 
@@ -15,31 +12,21 @@
 /* -- Allocation and eviction -- */
 
 /*
- * Room for a chunk: what is evicted, what is used again, what is asked of the
- * kernel.
+ * A log requests a chunk with a preferred size and a minimum size that holds its batch. The
+ * allocator tries these steps in order:
  *
- * Part of the path:  append -> cache -> [room] -> arenas, heap
+ *   1. Evict until the preferred size fits under the limit, or nothing is evictable.
+ *   2. Use a free arena block between the minimum and the preferred size.
+ *   3. Add an arena, if total memory is still within the limit.
+ *   4. Evict one more chunk, so that free blocks can merge, and start over.
+ *   5. Add an arena if CCH-6 allows it; otherwise allocate the minimum size, once.
  *
- * A log wishes a chunk of some size and needs one that holds its batch. In this order:
- *
- *      1. evict until the wish fits below the cache's bound, or there is nothing to evict
- *      2. take a free block of the arenas, of the wish or less, never less than is needed
- *      3. add an arena, while all memory is within the bound, as it is until the cache is full once
- *      4. evict once more, so that free blocks may merge, and begin again
- *      5. add an arena, if CCH-6 allows; else allocate what is needed and no more, once
- *
- * Each chunk that a reader holds, or that is not written, may keep an arena in pieces; the pieces
- * are free memory that no larger chunk can use. Steps 4 and 5 are what bounds it. A batch that fits
- * no arena merges with nothing: for it step 5 comes before step 4.
- *
- * Failure modes: nothing can be evicted and too much is held -> PYR_ERR_BUSY, what was evicted is
- *                no memory -> PYR_ERR_NO_MEMORY, likewise
- *
- * Threads: the shard's owner.   Memory: chunks, until room_give.
+ * Unflushed chunks and those held by readers can fragment the arenas; steps 4 and 5 bound that
+ * waste. Merging cannot help a batch that fits no arena, so for it step 5 precedes step 4.
+ * Evictions are not undone if allocation fails.
  */
 
-/* The largest power of two from CACHE_CHUNK_BYTES_MAX to CACHE_ARENA_BYTES_MAX that a log may take
- * of a cache of @bytes_max at once; 0: even the smallest is too much. */
+/* Return the arena size for a cache of @bytes_max, or 0 if the cache is too small for arenas. */
 static size_t arena_bytes_of(uint64_t bytes_max)
 {
     ASSERT(CACHE_CHUNKS_MIN > 1);
@@ -51,7 +38,6 @@ static size_t arena_bytes_of(uint64_t bytes_max)
     return bytes >= CACHE_CHUNK_BYTES_MAX ? bytes : 0;
 }
 
-/* Set up the arenas of @cache, of which bound and environment are set. */
 static void room_init(struct cache *cache)
 {
     ASSERT(cache->io);
@@ -60,7 +46,6 @@ static void room_init(struct cache *cache)
     arena_init(&cache->arenas, cache->io, arena_bytes_of(cache->bytes_max));
 }
 
-/* Free all memory kept for chunks of @cache. */
 static void room_deinit(struct cache *cache)
 {
     ASSERT(cache->bytes == 0);
@@ -74,10 +59,10 @@ static void room_deinit(struct cache *cache)
     arena_deinit(&cache->arenas);
 }
 
-/* -- What the bounds leave -- */
+/* -- Limits -- */
 
-/* Evict until @wanted bytes fit below the bound (CCH-1) or there is nothing to evict. Return how
- * many fit, @wanted at most; 0 if not even @needed. */
+/* Evict until @wanted bytes fit under the limit (CCH-1) or nothing is evictable. Return how many
+ * bytes fit, at most @wanted, or 0 if @needed does not fit. */
 static size_t cache_make_room(struct cache *cache, size_t needed, size_t wanted)
 {
     ASSERT(cache->bytes_of_logs <= cache->bytes);
@@ -91,13 +76,13 @@ static size_t cache_make_room(struct cache *cache, size_t needed, size_t wanted)
     if (room >= needed) {
         return room < wanted ? (size_t)room : wanted;
     }
-    /* What is left is the readers'. They may be waiting for this append, so one batch goes in. */
+    /* Readers hold all remaining chunks and may be waiting for this append, so admit one batch. */
     bool is_bare = cache->bytes_of_logs == 0 && cache->bytes <= cache->bytes_max;
     return is_bare ? needed : 0;
 }
 
-/* Return whether @growth bytes of fresh memory keep all of it within the bound and @free_max; free
- * memory makes way for them. */
+/* Return whether @growth more bytes keep total memory within the limit plus @free_max, releasing
+ * free arenas if that helps. */
 static bool cache_may_grow(struct cache *cache, size_t growth, uint64_t free_max)
 {
     ASSERT(growth > 0);
@@ -111,7 +96,7 @@ static bool cache_may_grow(struct cache *cache, size_t growth, uint64_t free_max
     return used + cache_free_bytes(cache) <= limit;
 }
 
-/* Return whether one batch may break CCH-6, since nothing can be evicted. */
+/* Return whether the one-batch exception of CCH-6 applies. */
 static bool cache_may_grow_once(const struct cache *cache)
 {
     ASSERT(!cache->evictable_first);
@@ -122,7 +107,7 @@ static bool cache_may_grow_once(const struct cache *cache)
 
 /* -- Large chunks -- */
 
-/* The smallest block of an arena, whatever arenas there are, for @needed bytes. */
+/* Round @needed up to a buddy block size. */
 static size_t block_bytes(size_t needed)
 {
     ASSERT(needed > 0);
@@ -134,7 +119,7 @@ static size_t block_bytes(size_t needed)
     return bytes;
 }
 
-/* The most memory that is worth to be used again for @needed bytes, of what fits. */
+/* Return the largest unsplittable block worth reusing for @needed bytes. */
 static size_t whole_most(const struct cache *cache, size_t needed)
 {
     ASSERT(needed > 0);
@@ -144,8 +129,7 @@ static size_t whole_most(const struct cache *cache, size_t needed)
     return most > needed ? most : needed;
 }
 
-/* Take a block for a batch of @needed bytes, of @wanted if there is one: of memory that is there,
- * else of a new arena, else of what eviction sets free, else just what is needed. */
+/* Allocate a block of between @needed and @wanted bytes, following the steps above. */
 static enum pyr_err block_take(struct cache *cache,
                                size_t needed,
                                size_t wanted,
@@ -155,7 +139,7 @@ static enum pyr_err block_take(struct cache *cache,
     ASSERT(needed >= CACHE_CHUNK_BYTES_MAX);
 
     struct arenas *arenas = &cache->arenas;
-    size_t halved = block_bytes(needed); /* What is cut from an arena for it. */
+    size_t halved = block_bytes(needed); /* The size of the buddy block for this batch. */
     bool is_whole = halved > arenas->arena_bytes;
     wanted = is_whole || wanted > halved ? wanted : halved;
     size_t fits = 0;
@@ -188,7 +172,6 @@ static enum pyr_err block_take(struct cache *cache,
     return PYR_OK;
 }
 
-/* Make a chunk of arenas' memory. */
 static enum pyr_err chunk_create_large(struct cache *cache,
                                        size_t needed,
                                        size_t wanted,
@@ -220,9 +203,8 @@ static enum pyr_err chunk_create_large(struct cache *cache,
     return PYR_OK;
 }
 
-/* -- Small chunks, and both -- */
+/* -- Small chunks and the common entry points -- */
 
-/* Make a chunk of less than an arena is split down to. */
 static enum pyr_err chunk_create_small(struct cache *cache,
                                        size_t needed,
                                        size_t wanted,
@@ -259,10 +241,10 @@ static enum pyr_err chunk_create_small(struct cache *cache,
 }
 
 /*
- * Set *@ret_chunk to a chunk of @wanted bytes, or less but at least @needed.
+ * Allocate a zeroed chunk descriptor with between @needed and @wanted bytes of data. The caller
+ * must add its size to cache->bytes and free it with room_give().
  *
- * It has its memory and is zero else. It counts from when the caller adds it to cache->bytes.
- * PYR_ERR_BUSY: unwritten bytes or readers hold too much. PYR_ERR_NO_MEMORY. Gives: room_give.
+ * Returns PYR_ERR_BUSY if unflushed data or readers hold too much memory, or PYR_ERR_NO_MEMORY.
  */
 static enum pyr_err room_take(struct cache *cache,
                               size_t needed,
@@ -280,7 +262,7 @@ static enum pyr_err room_take(struct cache *cache,
                                           : chunk_create_large(cache, needed, wanted, ret_chunk);
 }
 
-/* Take @chunk, which nobody refers to, and its bytes off its cache. */
+/* Free the unreferenced @chunk and subtract its size from the cache. */
 static void room_give(struct cache_chunk *chunk)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
@@ -303,7 +285,7 @@ static void room_give(struct cache_chunk *chunk)
     cache->spare_first = chunk;
 }
 
-/* -- Memory ahead -- */
+/* -- Prefaulting -- */
 
 struct arena_block *cache_warm_begin(struct cache *cache)
 {
@@ -323,7 +305,7 @@ struct arena_block *cache_warm_begin(struct cache *cache)
         return NULL;
     }
     if (!arena_grow(&cache->arenas, cache->arenas.arena_bytes)) {
-        cache->next_bytes = 0; /* Until the next chunk is taken: memory is short now. */
+        cache->next_bytes = 0; /* Memory is short: stop until the next chunk is allocated. */
         return NULL;
     }
     return arena_cold_take(&cache->arenas);
@@ -360,14 +342,14 @@ void cache_chunk_release(struct cache_chunk *chunk)
     }
 }
 
-/* Put @chunk at the end of the evictable list, or take it out, so that CCH-2 holds. */
+/* Add @chunk to the eviction list or remove it, as CCH-2 requires. */
 static void evictable_update(struct cache_chunk *chunk)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
 
     struct cache *cache = chunk->cache;
     bool should_be = chunk->log && chunk->bytes_written == chunk->bytes_used && !chunk->is_reserved;
-    /* An empty one, left by an append that was refused, waits until those before it are gone. */
+    /* An empty chunk, left by a rejected append, waits until its predecessors are evicted. */
     should_be = should_be && (chunk->bytes_used > 0 || chunk->log->first == chunk);
     if (should_be == chunk->is_evictable) {
         return;
@@ -400,7 +382,7 @@ static void evictable_update(struct cache_chunk *chunk)
     chunk->evict_next = NULL;
 }
 
-/* Give the list's reference of @chunk back, which was unlinked from @log. */
+/* Release the log's reference to @chunk, which is already unlinked. */
 static void log_let_go(struct cache_log *log, struct cache_chunk *chunk)
 {
     ASSERT(log->bytes >= chunk->bytes_max);
@@ -414,7 +396,6 @@ static void log_let_go(struct cache_log *log, struct cache_chunk *chunk)
     cache_chunk_release(chunk);
 }
 
-/* Drop the first chunk of @log. */
 static void log_drop_first(struct cache_log *log)
 {
     ASSERT(log->bytes_unwritten <= log->bytes);
@@ -433,8 +414,8 @@ static void log_drop_first(struct cache_log *log)
     }
 }
 
-/* Let the next chunk of @log be half of the last one, which it hardly used: a log that was busy
- * once does not hold a large chunk for ever. */
+/* Halve the preferred chunk size, so that a log that was busy once does not keep using large
+ * chunks. */
 static void log_lower_wish(struct cache_log *log)
 {
     ASSERT(log->last);
@@ -447,8 +428,8 @@ static void log_lower_wish(struct cache_log *log)
     log->chunk_bytes = wish < log->chunk_bytes ? wish : log->chunk_bytes;
 }
 
-/* The chunks of one partition are written in order, so an evictable chunk that comes first in the
- * list is the first of its partition. */
+/* A partition's chunks are flushed in order, so the head of the eviction list is the first chunk of
+ * its partition. */
 bool cache_evict_one(struct cache *cache)
 {
     ASSERT(cache->bytes_unwritten <= cache->bytes);
@@ -478,8 +459,8 @@ size_t cache_chunk_needed(size_t bytes)
     return (size_t)align_up(bytes, step);
 }
 
-/* Return what a chunk for a batch of @bytes in @log is best made of: a wish. Small batches do not
- * get the chunks of large ones, where a reader would have to walk over too many of them. */
+/* Return the preferred chunk size for a batch of @bytes. Small batches never get the largest
+ * chunks, where a reader would have to scan too many of them. */
 static size_t log_wish(const struct cache *cache, const struct cache_log *log, size_t bytes)
 {
     ASSERT(bytes > 0);
@@ -493,7 +474,7 @@ static size_t log_wish(const struct cache *cache, const struct cache_log *log, s
     return wish > CACHE_CHUNK_BYTES_MIN ? wish : CACHE_CHUNK_BYTES_MIN;
 }
 
-/* Note that @log got a chunk that was wished to be of @wish, for a batch of @bytes. */
+/* Double the preferred chunk size after allocating a chunk of @wish for a batch of @bytes. */
 static void log_grow_wish(struct cache *cache, struct cache_log *log, size_t wish, size_t bytes)
 {
     ASSERT(wish >= CACHE_CHUNK_BYTES_MIN);
@@ -516,7 +497,7 @@ static void log_grow_wish(struct cache *cache, struct cache_log *log, size_t wis
 
 static void log_drop_last(struct cache_log *log);
 
-/* Put a fresh chunk with room for @bytes at the tail of @log. */
+/* Append a new chunk of at least @bytes to @log. */
 static enum pyr_err log_extend(struct cache *cache, struct cache_log *log, size_t bytes)
 {
     ASSERT(cache->bytes_unwritten <= cache->bytes);
@@ -602,8 +583,7 @@ uint8_t *cache_reserve(struct cache *cache,
     return chunk->data + chunk->bytes_used;
 }
 
-/* Remember the end of @chunk, where batches are about to be committed, if the last mark is far
- * enough behind. */
+/* Add an index entry for the current end of @chunk, if the previous entry is far enough back. */
 static void mark_add(struct cache_chunk *chunk)
 {
     ASSERT(chunk->offset_end >= chunk->offset_first);
@@ -675,7 +655,7 @@ void cache_written(struct cache *cache, struct cache_log *log, size_t bytes)
     ASSERT(bytes == 0);
 }
 
-/* Cut @chunk, the last of its log, back to @bytes_used and @offset_end. */
+/* Truncate @chunk, which must be the last of its log. */
 static void chunk_cut(struct cache_chunk *chunk, size_t bytes_used, int64_t offset_end)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
@@ -699,7 +679,6 @@ static void chunk_cut(struct cache_chunk *chunk, size_t bytes_used, int64_t offs
     evictable_update(chunk);
 }
 
-/* Take the last chunk of @log out of it. */
 static void log_drop_last(struct cache_log *log)
 {
     ASSERT(log->bytes_unwritten <= log->bytes);
@@ -716,7 +695,7 @@ static void log_drop_last(struct cache_log *log)
     log_let_go(log, chunk);
 }
 
-/* Move @place on to the last mark of @chunk at or below @offset, unless it is further already. */
+/* Advance @place to the last index entry at or below @offset, unless it is already past it. */
 static void place_jump(const struct cache_chunk *chunk, int64_t offset, struct cache_place *place)
 {
     ASSERT(place->serial == chunk->serial);
@@ -732,7 +711,7 @@ static void place_jump(const struct cache_chunk *chunk, int64_t offset, struct c
     }
 }
 
-/* Move @place over the batches of @chunk that end at or below @offset. */
+/* Advance @place over the batches that end at or below @offset. */
 static void place_walk(const struct cache_chunk *chunk, int64_t offset, struct cache_place *place)
 {
     ASSERT(place->serial == chunk->serial);
@@ -803,7 +782,7 @@ struct cache_chunk *cache_acquire(struct cache_log *log, int64_t offset)
 {
     ASSERT(log->bytes_unwritten <= log->bytes);
 
-    /* Most readers are near the end, or before all that is cached. */
+    /* Most reads are near the end or before the cached range. */
     struct cache_chunk *chunk = log->first && offset >= log->first->offset_first ? log->last : NULL;
     while (chunk && !chunk_holds(chunk, offset)) {
         chunk = chunk->prev;

@@ -1,55 +1,38 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/cache/cache - the write cache: what was appended lately, in memory, as plain runs of batches.
+ * The write cache: recently appended batches, kept in memory for flushing and for tail reads.
  *
- * Part of the path:  append -> [cache] -> segments (big writes), and -> readers of the tail
+ * A log's tail is a list of chunks. A chunk holds whole batches back to back, exactly as in the
+ * segment file, so a batch is built in place and a flush issues few large writes. Chunk sizes start
+ * small and double, so idle partitions cost little and a busy one gets 1 MiB chunks, or up to 8 MiB
+ * for batches above 1 MiB. If a log's last chunk is evicted less than half full, its next chunk is
+ * half the size.
  *
- * A partition's tail lives in chunks. A chunk is a piece of memory that holds whole batches one
- * after the other, exactly as they will stand in the segment file, so a batch is built in place, is
- * never copied, and a flush writes few large pieces. Chunks start small and double with use, so a
- * thousand quiet partitions cost little and a busy one gets 1 MiB pieces; one that appends batches
- * above 1 MiB gets pieces of up to 8 MiB, which hold several. A log whose last chunk is evicted
- * less than half full gets half as much the next time.
+ * Chunks of 1 MiB or more come from arenas (arena.h), and smaller ones from the heap. If the
+ * preferred size is unavailable, any size that fits the batch is used. An arena is at most an
+ * eighth of the cache; if that is below 1 MiB there are no arenas. A batch that fits no arena gets
+ * its own allocation.
  *
- *     cache_log      first                                   last
- *                     |                                       |
- *                  [chunk] -> [chunk] -> [chunk|.......] -> [chunk|....]
- *                  written    written     ^ written up to here      ^ reserve() hands out this
- *                  (may be evicted)
- *
- * Chunks from 1 MiB on are blocks of arenas (arena.h), which were touched before and move from one
- * size to another; smaller ones come from the heap. What a log wishes is taken where it is there;
- * what its batch needs is enough where it is not, or where the bound leaves no more.
- *
- *     arena  [  1 MiB | 1 MiB |     2 MiB     |            4 MiB            ]
- *                 ^       ^          ^ free       ^ a chunk of large batches
- *                 chunks of small ones
- *
- * In a small cache an arena is what one log may take at once, an eighth; if that is below 1 MiB
- * there are none. A batch that fits no arena gets memory of its own size.
- *
- * All chunks of a shard are counted against one bound. What is written to segments stays readable
- * until its memory is needed, oldest first; what is not written is never dropped: reserve() fails
- * instead (back-pressure), and the caller waits for a flush. Free memory comes on top: what is kept
- * for use, and what lies free between chunks and is too small for the next. Where that becomes too
- * much, chunks are evicted until free blocks merge, before fresh memory is asked for.
+ * All chunks of a shard count against one limit. Flushed chunks stay readable until they are
+ * evicted, oldest first. Unflushed data is never dropped: cache_reserve() fails instead, and the
+ * caller waits for a flush. Free memory is additional to the limit; if fragmentation makes it too
+ * large, chunks are evicted until free blocks merge.
  *
  * Invariants:
- *   CCH-1  bytes of all chunks together never exceed the bound, but for one batch in a cache of
- *          which no log holds a chunk (readers may); a start, or the restore of a deleted replica,
- *          raises the bound to what replicas may not write yet, and as much more as was asked for;
- *          and so do batches without which nothing is committed (partition/shard/backpressure.c); until written
- *   CCH-2  a chunk is evictable exactly if all its batches are written and none is being built in
- *          it; an empty one, if it is the first of its log besides
- *   CCH-3  bytes below a chunk's `bytes_used` never change while anyone holds a reference
- *   CCH-5  a place is used only in the chunk that it was taken in, and only if that was not cut
- *   CCH-6  bytes of all chunks and free memory together never exceed the bound and
- *          CACHE_FREE_BYTES_MAX, but for one batch where nothing can be evicted
- *   CCH-7  only the last chunk of a log can be empty, so they are evicted in their order
+ *   CCH-1  total chunk bytes never exceed the limit, except for one batch when no log holds a chunk
+ *          (readers may); startup and restore raise the limit by the uncommitted bytes of replicas,
+ *          as do batches that commit progress depends on (partition/shard/backpressure.c), until
+ *          those are flushed
+ *   CCH-2  a chunk is evictable if and only if it is fully flushed and has no reservation; an empty
+ *          chunk must also be the first of its log
+ *   CCH-3  bytes below a chunk's `bytes_used` never change while a reference is held
+ *   CCH-5  a cursor is used only in the chunk that it was taken in, and only if that chunk has not
+ *          been truncated
+ *   CCH-6  chunk bytes plus free memory never exceed the limit plus CACHE_FREE_BYTES_MAX, except
+ *          for one batch when nothing can be evicted
+ *   CCH-7  only the last chunk of a log can be empty, so chunks are evicted in offset order
  *
- * Threads: the shard's owner. A reader that holds a reference may read bytes below the committed
- * end without it.   Memory: large chunks from arenas, with descriptors that are kept; small ones
- * from io_alloc.
+ * Threads: the shard's thread. Any thread that holds a reference may read committed bytes.
  */
 #ifndef CACHE_CACHE_H
 #define CACHE_CACHE_H
@@ -61,130 +44,127 @@
 
 struct cache;
 
-/* Places that a chunk remembers, so that a search walks over a small part of it only. */
+/* Maximum number of sparse index entries per chunk. */
 #define CACHE_MARKS_MAX 32
 
-/* Where a batch begins in a chunk. */
+/* Sparse index entry: the start of a batch in a chunk. */
 struct cache_mark {
     uint32_t position;
-    uint32_t records; /* From the chunk's first offset to the batch's. */
+    uint32_t records; /* The batch's offset relative to the chunk's first. */
 };
 
 /* One piece of a partition's tail. */
 struct cache_chunk {
     struct cache *cache;
-    uint64_t serial;                /* Another one after a cut: what places go by. */
-    atomic_uint references;         /* The list holds one while the chunk is in it. */
-    struct cache_chunk *next;       /* Next of the same partition, or of the spare ones. */
-    struct cache_chunk *prev;       /* Of the same partition. */
-    struct arena_block *block;      /* Its memory; NULL: from the heap. */
-    struct cache_chunk *evict_prev; /* Neighbours in the list of evictable chunks. */
+    uint64_t serial;          /* Changes on truncation, which invalidates cursors. */
+    atomic_uint references;   /* The list holds one while the chunk is in it. */
+    struct cache_chunk *next; /* Next chunk of the log, or next spare descriptor. */
+    struct cache_chunk *prev;
+    struct arena_block *block;      /* NULL if the data is on the heap. */
+    struct cache_chunk *evict_prev; /* Links in the eviction list. */
     struct cache_chunk *evict_next;
-    bool is_evictable; /* It stands in that list. */
-    bool is_reserved;  /* Someone is building a batch at its end. */
+    bool is_evictable; /* The chunk is in the eviction list. */
+    bool is_reserved;  /* A batch is being built at the end. */
     uint8_t *data;
     size_t bytes_max;
-    size_t bytes_used;    /* Whole batches. */
-    size_t bytes_written; /* Of those, in the segment file. */
-    size_t bytes_touched; /* The most that were used before a cut. */
-    int64_t offset_first; /* First offset in it. */
-    int64_t offset_end;   /* One past its last. */
+    size_t bytes_used;    /* Always a whole number of batches. */
+    size_t bytes_written; /* Prefix that has been flushed to a segment. */
+    size_t bytes_touched; /* Peak of bytes_used before a truncation. */
+    int64_t offset_first;
+    int64_t offset_end; /* Exclusive. */
     struct cache_log *log;
     uint32_t mark_count;
-    struct cache_mark marks[CACHE_MARKS_MAX]; /* In order. */
+    struct cache_mark marks[CACHE_MARKS_MAX]; /* In offset order. */
 };
 
-/* Where a batch begins, or will: what a reader keeps, so that it need not walk there again. It may
- * be kept for any time, whatever becomes of the chunk. Zeroed is nowhere. */
+/* A reader's cached position at a batch boundary, which avoids rescanning the chunk. It is safe to
+ * keep after the chunk is freed. A zeroed cursor is unset. */
 struct cache_place {
-    uint64_t serial; /* Of the chunk; 0: nowhere. */
-    size_t position; /* In it, between two batches... */
-    int64_t offset;  /* ...of which the one before ends here. */
+    uint64_t serial; /* Serial number of the chunk; 0 if unset. */
+    size_t position; /* Byte position in the chunk. */
+    int64_t offset;  /* End offset of the preceding batch. */
 };
 
-/* The cached tail of one partition. Zeroed is empty. */
+/* The cached tail of one partition. A zeroed struct is empty. */
 struct cache_log {
     struct cache_chunk *first;
     struct cache_chunk *last;
-    size_t bytes;           /* Of its chunks. */
-    size_t bytes_unwritten; /* Of its batches not yet in a segment. */
-    size_t chunk_bytes;     /* What the next chunk is made of. */
+    size_t bytes;
+    size_t bytes_unwritten; /* Bytes not yet flushed to a segment. */
+    size_t chunk_bytes;     /* Preferred size of the next chunk. */
 };
 
 /* The chunks of one shard. */
 struct cache {
     struct io *io;
     uint64_t bytes_max;
-    uint64_t bytes;                      /* Of all chunks that belong to a partition or a reader. */
-    uint64_t bytes_of_logs;              /* Of those that belong to a partition. */
-    uint64_t bytes_unwritten;            /* Of all batches not yet in a segment. */
-    uint64_t evictions;                  /* Chunks dropped to make room. */
-    uint64_t serial_last;                /* Of its chunks. */
-    struct cache_chunk *evictable_first; /* Written chunks, oldest first. */
+    uint64_t bytes;           /* Size of all chunks held by a log or a reader. */
+    uint64_t bytes_of_logs;   /* Size of the chunks held by a log. */
+    uint64_t bytes_unwritten; /* Bytes not yet flushed to a segment. */
+    uint64_t evictions;
+    uint64_t serial_last;
+    struct cache_chunk *evictable_first; /* Flushed chunks, oldest first. */
     struct cache_chunk *evictable_last;
-    struct cache_chunk *spare_first; /* Descriptors of large chunks to come. */
+    struct cache_chunk *spare_first; /* Spare descriptors for large chunks. */
     struct arenas arenas;
-    size_t next_bytes; /* What the next large chunk is likely to be; 0: none is to be expected. */
+    size_t next_bytes; /* Expected size of the next large chunk; 0 if none is expected. */
 };
 
-/** Set up @cache with room for @bytes_max. */
+/** Initialize @cache with a limit of @bytes_max. */
 void cache_init(struct cache *cache, struct io *io, uint64_t bytes_max);
 
-/** Free what @cache keeps for reuse. All logs are cleared before, and no reader holds a reference.
- */
+/** Free the pooled memory of @cache. All logs must be cleared and all references released. */
 void cache_deinit(struct cache *cache);
 
-/**
- * Return room for a batch of @bytes at the tail of @log, or NULL: then the cache is full of
- * unwritten bytes (*@ret_err is PYR_ERR_BUSY) or an allocation failed (PYR_ERR_NO_MEMORY). The room
- * is as large as
- * *@ret_bytes, at least @bytes. It stays the caller's until cache_commit or cache_unreserve.
- */
+/** Reserve at least @bytes for a batch at the tail of @log, and store the available size in
+ * *@ret_bytes. The caller must finish with cache_commit() or cache_unreserve(). Returns NULL with
+ * *@ret_err set to PYR_ERR_BUSY (the cache is full of unflushed data) or PYR_ERR_NO_MEMORY. */
 uint8_t *cache_reserve(struct cache *cache,
                        struct cache_log *log,
                        size_t bytes,
                        size_t *ret_bytes,
                        enum pyr_err *ret_err);
 
-/** Return the bytes of the least chunk that a batch of @bytes needs. */
+/** Return the size of the smallest chunk that holds a batch of @bytes. */
 size_t cache_chunk_needed(size_t bytes);
 
-/** Take the first @bytes of what cache_reserve returned: a batch of offsets [@first, @end). */
+/** Add the first @bytes of the reservation to @log as a batch with offsets [@offset_first,
+ * @offset_end). */
 void cache_commit(struct cache *cache,
                   struct cache_log *log,
                   size_t bytes,
                   int64_t offset_first,
                   int64_t offset_end);
 
-/** Give the room back unused. Without a reservation it does nothing. */
+/** Cancel the reservation of @log, if any. */
 void cache_unreserve(struct cache *cache, struct cache_log *log);
 
-/** Note that the first @bytes of the unwritten bytes of @log stand in its segments now. */
+/** Mark the next @bytes unflushed bytes of @log as written to its segments. */
 void cache_written(struct cache *cache, struct cache_log *log, size_t bytes);
 
-/** Drop everything of @log at or past @offset, which is a batch's first offset or the end. */
+/** Drop the batches of @log from @offset onward. @offset must be a batch boundary. */
 void cache_truncate(struct cache *cache, struct cache_log *log, int64_t offset);
 
-/** Drop everything of @log, written or not. */
+/** Drop all chunks of @log, flushed or not. */
 void cache_clear(struct cache *cache, struct cache_log *log);
 
-/** Evict the oldest written chunk; false if there is none. */
+/** Evict the oldest flushed chunk. Returns false if there is none. */
 bool cache_evict_one(struct cache *cache);
 
-/** Return memory that the next chunks will need and that was never touched, for a job to touch, or
- * NULL. Allocates an arena where too little is free. Gives: cache_warm_end. */
+/** Return an untouched block for a job to prefault, or NULL if none is needed. May allocate an
+ * arena. The caller must return it with cache_warm_end(). */
 struct arena_block *cache_warm_begin(struct cache *cache);
 
-/** Note that @block is touched. Takes it. */
+/** Return the prefaulted @block to the cache. */
 void cache_warm_end(struct cache *cache, struct arena_block *block);
 
-/** Return the bytes of memory kept that no chunk uses. */
+/** Return the number of pooled bytes that no chunk uses. */
 static inline uint64_t cache_free_bytes(const struct cache *cache)
 {
     return arena_free_bytes(&cache->arenas);
 }
 
-/** Return the bytes of all memory of @cache but its descriptors (CCH-6). */
+/** Return the total memory of @cache, excluding descriptors (CCH-6). */
 static inline uint64_t cache_footprint(const struct cache *cache)
 {
     return cache->bytes + cache_free_bytes(cache);
@@ -199,35 +179,35 @@ static inline bool cache_is_reserved(const struct cache_log *log)
     return log->last && log->last->is_reserved;
 }
 
-/** Return the chunk of @log that holds @offset with a reference, or NULL. Gives:
- * cache_chunk_release. */
+/** Return a new reference to the chunk that holds @offset, or NULL. The caller must release it with
+ * cache_chunk_release(). */
 struct cache_chunk *cache_acquire(struct cache_log *log, int64_t offset);
 
 /**
- * Return the batches of @chunk from the one that holds @offset to the last that ends at or below
- * @offset_end.
+ * Return the batches of @chunk from the one that holds @offset through the last that ends at or
+ * below @offset_end. The result may be empty, and points into the chunk.
  *
- * Begins at @place if that is of this chunk and not behind @offset, and else walks from the front;
- * it leaves @place behind the last batch returned. Empty if there are none. Borrows.
+ * The search starts at @place if it is valid and not past @offset. @place is left after the last
+ * batch returned.
  */
 struct bytes cache_chunk_part(const struct cache_chunk *chunk,
                               int64_t offset,
                               int64_t offset_end,
                               struct cache_place *place);
 
-/** Return where the batch of @chunk begins that holds @offset, which the chunk does. @place is as
- * for cache_chunk_part, and ends there. */
+/** Return the base offset of the batch that holds @offset, which must be in @chunk. @place is used
+ * as in cache_chunk_part() and left at that batch. */
 int64_t cache_chunk_floor(const struct cache_chunk *chunk,
                           int64_t offset,
                           struct cache_place *place);
 
-/** Return the first chunk of @log with unwritten bytes, or NULL. Borrows. */
+/** Return the first chunk of @log with unflushed bytes, or NULL. Takes no reference. */
 struct cache_chunk *cache_unwritten(struct cache_log *log);
 
-/** Take one more reference of @chunk. Any thread that holds one. */
+/** Take another reference to @chunk. Safe on any thread that already holds one. */
 void cache_chunk_acquire(struct cache_chunk *chunk);
 
-/** Give a reference of @chunk back. The shard's owner. */
+/** Release a reference to @chunk. Call only on the shard's thread. */
 void cache_chunk_release(struct cache_chunk *chunk);
 
 #endif /* CACHE_CACHE_H */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * partition/cache/prefault - a large page at a time.
- */
 #include "partition/cache/prefault.h"
 
 #include "base/assert.h"

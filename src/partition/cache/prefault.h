@@ -1,44 +1,37 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/cache/prefault - memory for the cache's large chunks, touched before an append needs it.
+ * Touches the cache's free memory in a background job, so that appends do not take page faults.
  *
- * Part of the path:  [warm] -> cache -> append
+ * The first touch of a huge page clears 2 MiB and, in a virtual machine, faults on the host too,
+ * which can take milliseconds. While the arenas have untouched free memory, a job touches it one
+ * huge page at a time. If too little is free, an arena is added even when the cache is full,
+ * because the next chunk may be larger than what eviction frees.
  *
- * The first touch of a large page clears 2 MiB, and on a virtual machine the host has to find them
- * besides: milliseconds, in the middle of an append. A job does that beside the appends: as long as
- * the arenas have free memory that was never touched, it takes a step of a large page out of them,
- * touches it, and gives it back. If too little is free, an arena is made for it, also beside a full
- * cache, whose next chunk may be larger than what eviction sets free.
+ * This is only an optimization: if memory is short or the job falls behind, appends use untouched
+ * memory.
  *
- *      arena     [chunk|chunk|touched      |touching     |.............]
- *                             ^ free: the    ^ the job's,   ^ its next steps
- *                               next chunk     2 MiB
- *
- * Failure modes: no memory -> nothing is ahead, and the append that needs an arena makes it itself
- *                the appender is faster -> it takes what was not touched, and is slow as without
- *
- * Threads: the shard's owner; the job touches its own block only.   Memory: the cache's.
+ * Threads: the shard's thread; the job touches only its own block.
  */
 #ifndef CACHE_PREFAULT_H
 #define CACHE_PREFAULT_H
 
 #include "partition/cache/cache.h"
 
-/* The step under way. Zeroed is none. */
+/* Prefault job state. A zeroed struct is idle. */
 struct warm {
     struct io_loop *loop;
     struct cache *cache;
     struct io_job job;
-    struct arena_block *block; /* The job's; NULL: none runs. */
+    struct arena_block *block; /* The block being touched; NULL if no job is running. */
 };
 
-/** Set up @warm to touch memory of @cache by jobs on @loop. Borrows both. */
+/** Initialize @warm to prefault @cache with jobs on @loop. Both must outlive it. */
 void warm_init(struct warm *warm, struct io_loop *loop, struct cache *cache);
 
-/** Begin the next step if the cache will want it. */
+/** Start the next job if the cache needs more touched memory. */
 void warm_step(struct warm *warm);
 
-/** Wait for the step under way. Accepts a zeroed @warm. */
+/** Wait for the running job, if any. Accepts a zeroed @warm. */
 void warm_end(struct warm *warm);
 
 #endif /* CACHE_PREFAULT_H */

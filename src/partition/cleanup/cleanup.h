@@ -9,33 +9,33 @@
 
 #include "partition/shard/shard.h"
 
-/** Fill @ret_report with what the scrub did. */
+/** Fill @ret_report with the scrub's statistics. */
 void shard_scrub_report(const struct shard *shard, struct shard_scrub_report *ret_report);
 
-/**
- * Make @offset the log's first: nothing below is read any more, and whole segments below it are
- * removed once a checkpoint says so. PYR_ERR_OUT_OF_RANGE past the commit point.
- */
+/** Advance the log start offset to @offset. Reads below it fail at once, and whole segments below
+ * it are removed after the next checkpoint. Returns PYR_ERR_OUT_OF_RANGE if @offset is past the
+ * commit offset. */
 MUST_CHECK enum pyr_err partition_delete_before(struct partition *partition,
                                                 int64_t offset,
                                                 struct pyr_error *reterr);
 
-/** Say that nobody needs the records of the compacted @partition below @offset that only say that a
- * key is deleted. They go once older records of their keys are gone. */
+/** Allow compaction to drop tombstones below @offset, once the older records of their keys are
+ * gone. */
 void partition_purge_below(struct partition *partition, int64_t offset);
 
-/** Say that nobody needs the records of the compacted @partition below @offset that have no key.
- * They go with the next compactions until the partition is closed. */
+/** Allow compaction to drop records without a key below @offset. The setting lasts until the
+ * partition is closed. */
 void partition_drop_keyless(struct partition *partition, int64_t offset);
 
-/** Return what a reader that begins at @offset brings to partition_purge_check. */
+/** Return the purge round that a reader starting at @offset must pass to
+ * partition_purge_check(). */
 uint64_t partition_purge_round(const struct partition *partition, int64_t offset);
 
 /**
- * Return whether a reader that began in @round has missed no deletion when it goes on at @offset.
+ * Check that a reader that started in @round and continues at @offset has not missed a tombstone.
  *
- * PYR_ERR_OUT_OF_RANGE: it may have read records of keys that were deleted since, and nothing from
- * @offset on would say so. It has to begin anew, at the log's start (CMP-1).
+ * Returns PYR_ERR_OUT_OF_RANGE if it may have read keys whose tombstones have since been purged.
+ * The reader must then restart from the log start (CMP-1).
  */
 MUST_CHECK enum pyr_err partition_purge_check(const struct partition *partition,
                                               uint64_t round,

@@ -1,31 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/cleanup/compaction - when a compacted log is rewritten to the newest record of each key.
+ * Schedules compaction of unreplicated logs. For replicated logs, see copy_forward.h.
  *
- * The segment room does the work in steps (segment/compact.h); here is when it begins and who runs
- * the steps: a slot of background work, one step at a time, so that appends and reads go on. All
- * logs are looked at together with their starts (retention.c), also in a shard that is idle. A
- * compaction begins when half of the log's bytes came after the last one, and touches only segments
- * below the one that a durable checkpoint ends in: recovery never meets a rewritten batch in the
- * journal's range, and never puts the checkpoint's tail into a file that was rewritten.
+ * segment/compact.h does the work, one background job at a time, so appends and reads continue.
+ * Logs are checked together with retention (retention.c). A compaction starts when half of a log's
+ * bytes are new since the last one. It touches only segments before the one in which the durable
+ * checkpoint ends, so recovery never replays into a rewritten file. After a failure, segments
+ * already replaced stay, and compaction is retried when more data has arrived.
  *
- *      IDLE --half is new--> [next: RUN -> WORK_COMPACT -> apply] ... [next: DONE] --> IDLE
+ * A tombstone is needed while an older record of its key exists in the log, in the application's
+ * snapshot, or in a reader's memory. It is therefore purged in three steps:
  *
- * A replicated log is compacted by its leader, in another way: copy_forward.h.
+ *   1. Compaction drops the older records, and the cache evicts them.
+ *   2. The application declares that it needs no tombstones below an offset. A checkpoint
+ *      records the offset below which both conditions hold (purge_durable).
+ *   3. The next compaction drops the tombstones below that offset (purged_to).
  *
- * A failure leaves what was swapped in; the compaction is tried again when more has come.
- *
- * A record that only says that its key is deleted is needed as long as an older record of the key
- * is anywhere: in the log, in what its owner saved beside it, in the memory of who reads it. So it
- * goes in the last of three steps, and who is overtaken by that is told:
- *
- *     1. older records go: compaction drops them, and the cache has them no more
- *     2. the owner says that it needs no deletion below an offset. A checkpoint notes the line
- * below which both is so, and a start knows it as well (purge_durable)
- *     3. a compaction that begins then drops the deletions below the line (purged_to)
- *
- * A reader that begins at the log's start when the line is drawn meets none of those older records
- * any more, so it misses nothing. Any other one that stands below the line has to begin anew.
+ * A reader that started at the log start after step 2 cannot have seen the older records. Any other
+ * reader below the purge offset gets an error and must restart.
  */
 #include <inttypes.h>
 
@@ -35,7 +27,6 @@
 #include "partition/replica/copy_forward.h"
 #include "segment/compact.h"
 
-/* Return whether enough is new in @partition. */
 static bool compaction_is_worth_it(const struct partition *partition)
 {
     ASSERT(partition->segments);
@@ -47,7 +38,7 @@ static bool compaction_is_worth_it(const struct partition *partition)
            2 * (bytes - partition->compacted_bytes) >= bytes;
 }
 
-/* Return up to where a compaction may go: what a durable checkpoint names as synced. */
+/* Return the offset up to which the log is committed and covered by a durable checkpoint. */
 static int64_t compaction_limit(const struct partition *partition)
 {
     ASSERT(partition->claim_durable <= partition->claim_written);
@@ -57,9 +48,8 @@ static int64_t compaction_limit(const struct partition *partition)
     return partition->claim_durable < committed ? partition->claim_durable : committed;
 }
 
-/* Return whether nobody needs half of the records that @partition has any more, and those lie below
- * @end, where the last compaction had to leave them: then the log is worth it although nothing is
- * new. */
+/* Return whether at least half of the log consists of droppable keyless records below @end. That
+ * justifies a compaction even without new data. */
 static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
 {
     ASSERT(partition->keyless_end <= partition->offset_committed);
@@ -69,12 +59,13 @@ static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
     int64_t before = partition->keyless_done > partition->offset_start ? partition->keyless_done
                                                                        : partition->offset_start;
     int64_t had = partition->offset_end - partition->offset_start;
-    int64_t held = had - (int64_t)partition->records_compacted; /* Those of earlier runs count. */
+    /* Overestimates if records were dropped before the last restart. */
+    int64_t held = had - (int64_t)partition->records_compacted;
     return partition->options.is_compacted && done > before && 2 * (done - before) >= held;
 }
 
-/* Have a checkpoint made if it would let more of @partition be compacted, and nobody appends: in a
- * busy shard one comes by itself, in another it may never. */
+/* Request a checkpoint if it would let more of @partition be compacted and the shard is idle. A
+ * busy shard takes checkpoints anyway. */
 static void compaction_ask(struct partition *partition)
 {
     ASSERT(partition->claim_durable <= partition->claim_written);
@@ -91,8 +82,8 @@ static void compaction_ask(struct partition *partition)
     }
 }
 
-/* Return the memory for the keys of @partition: a small log needs little, and clearing it takes the
- * owner's time. A record takes at least eight bytes, and a key in the map at most 32. */
+/* Return the size of the key map. Clearing it costs time on the shard's thread, so a small log gets
+ * a small map. A record takes at least 8 bytes in the log and at most 32 in the map. */
 static uint64_t map_bytes(const struct partition *partition)
 {
     uint64_t bytes = COMPACT_MAP_BYTES_MIN + 4 * segment_log_bytes(partition->segments);
@@ -140,8 +131,8 @@ enum pyr_err partition_purge_check(const struct partition *partition,
         return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                   "log '%s': of keys that were deleted nothing is left below offset %" PRId64
-                   ", and %" PRId64 " is: begin anew at its start",
+                   "log '%s': tombstones were purged below offset %" PRId64
+                   ", so a reader at %" PRId64 " may miss deletions; restart from the log start",
                    partition->name, partition->purged_to, offset);
 }
 
@@ -176,7 +167,7 @@ static void compaction_begin(struct partition *partition)
     }
 }
 
-/* The compaction is over, one way or the other. */
+/* Clean up after a compaction that finished (@is_done) or failed. */
 static void compaction_end(struct partition *partition, bool is_done)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
@@ -193,8 +184,7 @@ static void compaction_end(struct partition *partition, bool is_done)
     partition->shard->progress++;
 }
 
-/* Plan the next step of @partition's compaction in the free slot @work; false if none is to be
- * run. */
+/* Prepare the next compaction step in the free slot @work. Returns false if there is none. */
 static bool compaction_plan(struct partition *partition, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FREE);
@@ -234,7 +224,7 @@ void compaction_stop(struct partition *partition)
     }
 }
 
-/* Begin the compactions that are due, and count those that run. */
+/* Start the compactions that are due, and count the running ones. */
 static void compactions_look(struct shard *shard)
 {
     ASSERT(!shard->is_stopping);

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/cleanup/hints - writing and reading the notes.
+ * Layout of the hints file, with sizes in bytes:
  *
- *      "PNOT"  version (2)  has a place (2)  rows (4)  place: log id (16), offset (8)
- *      rows: log id (16), time it has waited in milliseconds (8)          CRC32C of all that (4)
+ *   header          "PNOT", version (2), has scrub position (2), entry count (4)
+ *   scrub position  log id (16), offset (8)
+ *   each entry      log id (16), elapsed grace period in milliseconds (8)
+ *   trailer         CRC32C of all the above (4)
  */
 #include "partition/cleanup/hints.h"
 
@@ -38,7 +40,7 @@ static void notes_folder(const struct shard *shard, char *ret_path)
 
 /* -- Reading -- */
 
-/* Take what the sound @body says. */
+/* Apply the validated @body to the shard. */
 static void notes_take(struct shard *shard, struct bytes body)
 {
     ASSERT(body.count >= HEAD_BYTES + PLACE_BYTES);
@@ -93,7 +95,7 @@ void notes_load(struct shard *shard)
     }
     int error = io_open(io, path, IO_OPEN_READ, &file);
     shard->notes.may_exist = error != ENOENT;
-    shard->notes.is_doubtful = shard->notes.may_exist; /* Until it is read. */
+    shard->notes.is_doubtful = shard->notes.may_exist; /* Until it has been read successfully. */
     if (error != 0) {
         return;
     }
@@ -115,7 +117,8 @@ void notes_load(struct shard *shard)
 
 /* -- Writing -- */
 
-/* Build what is to be said now. NULL without memory. Gives: io_free. */
+/* Encode the current hints. The caller must free the result with io_free(). Returns NULL if out of
+ * memory. */
 static uint8_t *notes_build(struct shard *shard, size_t *ret_count)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -123,7 +126,7 @@ static uint8_t *notes_build(struct shard *shard, size_t *ret_count)
 
     struct shard_notes *notes = &shard->notes;
     uint32_t rows = shard->deleted_count;
-    rows = rows < NOTES_ROWS_MAX ? rows : NOTES_ROWS_MAX; /* The others wait longer. */
+    rows = rows < NOTES_ROWS_MAX ? rows : NOTES_ROWS_MAX; /* Omitted logs just wait longer. */
     size_t count = LEAST_BYTES + (size_t)rows * ROW_BYTES;
     uint8_t *data = io_alloc(shard->io, count, 1);
     if (!data) {
@@ -152,7 +155,7 @@ static uint8_t *notes_build(struct shard *shard, size_t *ret_count)
     return data;
 }
 
-/* Prepare the writing of what is to be said now; false without memory. */
+/* Prepare a write of the current hints. Returns false if out of memory. */
 static bool notes_plan(struct shard *shard, struct notes_write *write)
 {
     ASSERT(!shard->notes.is_running);
@@ -169,7 +172,7 @@ static bool notes_plan(struct shard *shard, struct notes_write *write)
     return true;
 }
 
-/* Write the file. On the pool; blocks. */
+/* Write the file. Blocks; normally runs on the thread pool. */
 static void notes_run(struct notes_write *write)
 {
     ASSERT(write->data);
@@ -200,9 +203,8 @@ static void notes_apply(struct shard *shard, struct work *work)
     work->state = WORK_STATE_FREE;
 }
 
-/* -- When -- */
+/* -- Scheduling -- */
 
-/* Return whether there is anything to say, or to take back. */
 static bool notes_has_news(const struct shard *shard)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -220,7 +222,7 @@ static uint64_t notes_wait_ns(const struct shard *shard)
     return is_slow ? grace_ns : NOTES_WAIT_NS;
 }
 
-/* Waking is all the timer is for: the step after the dispatch looks at what is due. */
+/* The timer only wakes the event loop; shard_step() does the work. */
 static void notes_timer_fire(struct io_timer *timer)
 {
     ASSERT(timer);
@@ -283,7 +285,7 @@ enum pyr_err notes_forget(struct shard *shard, struct pyr_error *reterr)
     char folder[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     if (notes->is_running) {
-        return err_set(reterr, PYR_ERR_BUSY, "the shard's notes are being written");
+        return err_set(reterr, PYR_ERR_BUSY, "the shard's hints file is being written; retry");
     }
     notes_folder(shard, folder);
     if (!notes->may_exist || !segment_path_join(path, folder, NOTES_FILE_NAME)) {
@@ -299,7 +301,7 @@ enum pyr_err notes_forget(struct shard *shard, struct pyr_error *reterr)
     }
     notes->may_exist = false;
     notes->is_doubtful = false;
-    /* The waits of the others went with it: they are written soon, however long the grace. */
+    /* The other logs' elapsed times were removed too, so rewrite the file soon. */
     uint64_t soon_ns = io_now_mono_ns(shard->io) + NOTES_WAIT_NS;
     notes->due_ns = notes->due_ns == 0 || notes->due_ns > soon_ns ? soon_ns : notes->due_ns;
     return PYR_OK;

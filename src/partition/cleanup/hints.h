@@ -1,32 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/cleanup/hints - what a shard would like to know again after a start, and can do without.
+ * The hints file: optional state that a shard keeps across restarts.
  *
- * Part of the path:  deleted, scrub -> [notes] -> a small file beside the journal -> the next start
+ * It records how much of each deleted log's grace period has elapsed, and the scrub position. If
+ * the file is missing, damaged or of another version, grace periods and the scrub start over. A job
+ * writes it at most once a minute, and it is written again on close.
  *
- * How long each deleted log has waited for its grace to end, and where the scrub is. The file is
- * advice: one that is missing, damaged or of another format says nothing, and then graces and the
- * pass begin anew. It is written by a job while there is something to say, once a minute or less
- * often, and when the shard is closed; who is killed loses that much.
+ * Grace periods count monotonic time while the store is open. Wall time is not used, because a
+ * clock set forward would end a grace period early and destroy data. Monotonic time can only err on
+ * the late side.
  *
- *      wait of a log = time that stores were open since it was deleted, by their monotonic clocks
- *
- * Why not the wall time of the deletion, which needs no file kept up to date: a clock set forward
- * while the store is closed would end a grace that has just begun, and what is removed stays
- * removed. Time that a process has counted itself is never too long; it errs late. It is also what
- * the grace is for: a log can only be restored in a store that is open.
- *
- * A log that is deleted, restored and deleted again waits anew, under the same log id. So the file
- * goes, durably, before the rename of a restore: what it says of an id is of its present deletion.
- * So it does before a deletion if it may say something of a log that is not deleted, as when a
- * folder was given its name back by hand.
- * It lies beside the journal, whose folder's name is never used again when the number of shards is
- * changed, and so cannot come back years later with the same number.
+ * A log that is deleted, restored and deleted again starts a new grace period under the same log
+ * id. The file is therefore removed durably before a restore, and before a deletion if it may
+ * mention a live log (for example, one whose directory was renamed back by hand). It is stored in
+ * the WAL directory, whose name is never reused after a reshard, so a stale file cannot reappear.
  *
  * Invariants:
- *   NTE-1  no wait in the file is longer than the log has been deleted
+ *   NTE-1  no elapsed time in the hints file exceeds the time since that log was deleted
  *
- * Threads: the shard's owner; notes_run on the pool.
+ * Threads: the shard's thread; notes_run runs on the thread pool.
  */
 #ifndef CLEANUP_HINTS_H
 #define CLEANUP_HINTS_H
@@ -38,23 +30,23 @@
 struct shard;
 
 #define NOTES_FILE_NAME     "notes"
-#define NOTES_NEW_FILE_NAME "notes.new" /* While it is being written. */
+#define NOTES_NEW_FILE_NAME "notes.new" /* Temporary name during a write. */
 
-/** Read the notes of @shard, whose deleted logs are known. Blocks. What is not there, or cannot be
- * read, is passed over. */
+/** Load the hints of @shard, after its deleted logs have been found. A missing or unreadable file
+ * is ignored. Blocks. */
 void notes_load(struct shard *shard);
 
-/** Write them if it is time and there is something to say. */
+/** Start writing the hints file if it is due and out of date. */
 void shard_notes_step(struct shard *shard);
 
-/** Write them here and now, for closing. Blocks. A failure loses them, no more. */
+/** Write the hints file synchronously, on close. Errors are ignored. */
 void notes_save(struct shard *shard);
 
 /**
- * Remove the file, on stable storage, before a log is restored, or deleted while it is doubtful
- * (NTE-1). Blocks.
+ * Durably remove the hints file. Call before restoring a log, and before deleting one if the file
+ * may be stale (NTE-1). Blocks.
  *
- * PYR_ERR_BUSY while it is being written.
+ * Returns PYR_ERR_BUSY while the file is being written.
  */
 MUST_CHECK enum pyr_err notes_forget(struct shard *shard, struct pyr_error *reterr);
 

@@ -10,30 +10,28 @@
 #include "partition/cleanup/cleanup.h"
 #include "partition/shard/internal.h"
 
-/** Look at the log starts if it is time, and start removals. */
+/** Apply retention if a check is due, and start removing expired segments. */
 void shard_retention_step(struct shard *shard);
 
-/** Return @limit, of age or bytes, as segments take it: signed, and the highest for what is above.
- */
+/** Convert an age or byte @limit to a signed value, saturating at INT64_MAX. */
 int64_t retention_limit(uint64_t limit);
 
-/** Begin compactions that are due, if it is time to look, and run the next steps of those under
- * way. */
+/** Run the next steps of running compactions and, if @is_look_due, start new ones. */
 void shard_compaction_step(struct shard *shard, bool is_look_due);
 
-/** Give up the compaction of @partition, if there is one. None of its steps is running. */
+/** Abort the compaction of @partition, if any. No step of it may be running. */
 void compaction_stop(struct partition *partition);
 
-/** Let the first pass of the scrub be due, if there are to be any. */
+/** Schedule the first scrub pass, if scrubbing is enabled. */
 void shard_scrub_begin(struct shard *shard);
 
-/** Give up the pass under way, and free what it holds. No step is running. */
+/** Abort the current scrub pass and free its memory. No step may be running. */
 void shard_scrub_end(struct shard *shard);
 
 /** Take the next step of the scrub, if it is due. */
 void shard_scrub_step(struct shard *shard);
 
-/** Let the scrub go on with the log behind @partition, which is taken out of the shard. */
+/** Move the scrub past @partition, which is being removed from the shard. */
 void scrub_forget(struct partition *partition);
 
 #endif /* CLEANUP_INTERNAL_H */

@@ -1,21 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/cleanup/retention - moving the log start, and removing what lies below it.
+ * Retention: advances the log start offset and removes the segments below it.
  *
- * All logs are looked at when the shard is turned, at most once a second; partition/shard/idle_timer.c has it turned when
- * nobody does.
+ * All logs are checked from shard_step(), at most once a second; partition/shard/idle_timer.c wakes
+ * an idle shard for this.
  *
- *     1. the new start is decided: by age or bytes, or by a caller (delete before)
- *     2. a checkpoint that says so is made durable; readers are refused below it from the first
- * moment
- *     3. whole segments below it are renamed to *.deleted, and removed after a grace time
+ *   1. A new start offset is chosen by age, by size, or by partition_delete_before().
+ *      Reads below it fail from then on.
+ *   2. A checkpoint makes the new start offset durable.
+ *   3. Whole segments below it are renamed to *.deleted and removed after a grace period.
  *
- * A crash between the steps leaves files that the next open removes, because the durable start says
- * so: nothing is ever deleted on a guess. A start that never became durable is forgotten, and the
- * files are still there.
+ * After a crash before step 2, the old start offset and all files remain. After a later crash, the
+ * next open removes the files.
  *
- * The start of a replicated log is decided by its leader alone, and stands in the log
- * (partition/replica/log_start.c); steps 2 and 3 are each replica's own.
+ * For a replicated log the leader performs step 1 and records it in the log
+ * (partition/replica/log_start.c). Each replica performs steps 2 and 3 itself.
  */
 #include <inttypes.h>
 
@@ -39,7 +38,7 @@ enum pyr_err partition_delete_before(struct partition *partition,
     }
     if (partition->is_replicated) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "log '%s': a replica does not move the start of its log alone",
+                       "log '%s': only the leader can advance the start of a replicated log",
                        partition->name);
     }
     if (offset > partition->offset_committed) {
@@ -69,13 +68,14 @@ static int64_t retention_age_ms(const struct partition *partition)
     ASSERT(partition->segments);
     ASSERT(partition->offset_written <= partition->offset_end);
 
-    /* A record passes for as old as the stamp before it, and may be younger by so much. */
+    /* A record is dated by the preceding clock record, so it may be up to CLOCK_STAMP_MS
+     * younger. */
     int64_t age_ms = retention_limit(partition->options.retention_ms);
     bool has_room = age_ms < INT64_MAX - CLOCK_STAMP_MS && !MUTANT(expires_by_stamp_alone);
     return age_ms > 0 && has_room ? age_ms + CLOCK_STAMP_MS : age_ms;
 }
 
-/* Return whether nothing but stamps lies from @offset on. */
+/* Return whether the log has only clock records from @offset onward. */
 static bool is_stamps(const struct partition *partition, int64_t offset)
 {
     ASSERT(partition->stamps_start <= partition->stamps_end);
@@ -84,8 +84,8 @@ static bool is_stamps(const struct partition *partition, int64_t offset)
     return partition->stamps_end == partition->offset_end && offset >= partition->stamps_start;
 }
 
-/* Return what the log's clock has to show for something of @partition to expire, or to be rolled
- * by age; INT64_MAX: nothing will by time alone. */
+/* Return the log time at which a segment will next expire or roll by age, or INT64_MAX if none
+ * will. */
 static int64_t clock_wanted_ms(const struct partition *partition)
 {
     ASSERT(partition->clock_ms >= 0);
@@ -101,7 +101,7 @@ static int64_t clock_wanted_ms(const struct partition *partition)
         return INT64_MAX;
     }
     if (options->retention_ms > 0) {
-        /* Without a stamp nothing has an age: it begins with the first one. */
+        /* Records have no age until the first clock record, so write one now. */
         wanted_ms = partition->clock_ms == 0
                         ? 0
                         : segment_retention_due_ms(partition->segments, partition->offset_start,
@@ -109,14 +109,14 @@ static int64_t clock_wanted_ms(const struct partition *partition)
     }
     int64_t base = 0;
     int64_t roll_ms = segment_roll_due_ms(partition->segments, &base);
-    /* What is not written yet rolls by its own stamp, or is looked at when it is written. */
+    /* Unflushed data triggers its own roll, or is checked after it is flushed. */
     bool may_roll =
         partition->offset_written == partition->offset_end && !is_stamps(partition, base);
     return may_roll && roll_ms < wanted_ms ? roll_ms : wanted_ms;
 }
 
-/* Append a stamp if by what it says something expires or rolls, and what is there does not say so
- * already. Nobody appends, or a stamp would come by itself. */
+/* Append a clock record if advancing the log's clock would expire or roll a segment. Only an idle
+ * log needs this, since appends write clock records themselves. */
 static void retention_stamp(struct partition *partition)
 {
     ASSERT(partition->segments);
@@ -130,10 +130,10 @@ static void retention_stamp(struct partition *partition)
     if (clock_stamp(partition, NULL) == PYR_OK) {
         shard_kick(partition->shard);
         shard_tell_member(partition);
-    } /* Else there is no room: at the next look. */
+    } /* On failure, the next check retries. */
 }
 
-/* Return where @partition should start by age and bytes, at @limit at most. */
+/* Return the log start offset that age and size retention call for, capped at @limit. */
 static int64_t wanted_start(const struct partition *partition, int64_t limit)
 {
     ASSERT(limit <= partition->offset_committed);
@@ -146,8 +146,8 @@ static int64_t wanted_start(const struct partition *partition, int64_t limit)
     return segment_retention_start(partition->segments, &retention);
 }
 
-/* Move the start of the replicated @partition, if it is led from here, to @start or as far as its
- * voters allow. What cannot be said in the log now is tried at the next look. */
+/* On the leader, propose @start as the log start offset, or as much of it as the voters allow. On
+ * failure, the next check retries. */
 static void start_propose(struct partition *partition, int64_t start)
 {
     ASSERT(partition->is_replicated);
@@ -163,7 +163,6 @@ static void start_propose(struct partition *partition, int64_t start)
     }
 }
 
-/* Decide whether age or bytes move the start of @partition. */
 static void retention_decide(struct partition *partition)
 {
     ASSERT(partition->segments);
@@ -186,8 +185,8 @@ static void retention_decide(struct partition *partition)
     }
 }
 
-/* Return when @partition may want a look again, at @now_ns; IO_TIME_NEVER: not before something
- * happens to it. */
+/* Return when @partition next needs a retention check, or IO_TIME_NEVER if time alone changes
+ * nothing. */
 static uint64_t look_due_ns(struct partition *partition, uint64_t now_ns)
 {
     ASSERT(partition->segments);
@@ -203,7 +202,8 @@ static uint64_t look_due_ns(struct partition *partition, uint64_t now_ns)
                                                      : now_ns + RETENTION_LOOK_MAX_NS;
 }
 
-/* Plan to remove segments below @partition's durable start; false if there is nothing to do. */
+/* Prepare a job that removes the segments below the durable start offset. Returns false if there
+ * are none. */
 static bool retention_plan_removal(struct partition *partition, struct work *work)
 {
     ASSERT(partition->segments);

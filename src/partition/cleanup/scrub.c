@@ -1,25 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/cleanup/scrub - when the logs are looked over for damage, and how fast.
+ * The scrub: periodically reads all logs of a shard to detect silent corruption.
  *
- * A disk forgets in silence: what nobody reads is lost long before somebody asks for it. So a pass
- * over all logs of the shard begins from time to time, and reads what is on stable storage in small
- * steps, each a piece of background work. The step says how many bytes it read, and the next one is
- * due when so many have been paid for at the given rate. A step that is due waits while others need
- * the disk or the slots: for room in the cache, for a checkpoint, for a disk that is full.
+ * A pass reads synced data in small background jobs, spaced out to match the configured byte rate.
+ * It yields while flushes or checkpoints need the disk or the job slots, and while the disk is
+ * full.
  *
- *      IDLE --pass is due--> [step] ..bytes / rate.. [step] ..  log after log  .. --> IDLE
+ * Corruption and read errors are counted, the first message is kept, and the pass continues with
+ * the next segment. The scrub changes nothing, because the damaged data may be the only copy; a
+ * replica repairs it from its peers (partition/replica/repair.c).
  *
- * Damage is counted, and the first of it is kept as a sentence; readers meet it with the same
- * error. Nothing is changed, since what is damaged may be all there is; only a replica fetches from
- * others what has stood there (partition/replica/repair.c).
- *
- * The logs of a pass follow each other by their ids, an order that a start does not change. So a
- * place in a pass outlives one (partition/cleanup/hints.h), and a store that is never open for long gets through its
- * logs all the same. A pass that was not under way begins a minute after the start.
- *
- * Failure modes:   damage, read error -> counted; on with the next segment
- *                  no memory          -> tried again later
+ * Logs are visited in log id order, so a pass can resume after a restart
+ * (partition/cleanup/hints.h) and finishes even if the store is never open for long. The scrub
+ * starts a minute after startup.
  */
 #include <stdio.h>
 
@@ -27,7 +20,7 @@
 #include "partition/cleanup/internal.h"
 #include "partition/replica/replica.h"
 
-/* Waking is all the timer is for: the step after the dispatch looks at what is due. */
+/* The timer only wakes the event loop; shard_step() does the work. */
 static void scrub_timer_fire(struct io_timer *timer)
 {
     ASSERT(timer);
@@ -35,7 +28,6 @@ static void scrub_timer_fire(struct io_timer *timer)
     (void)timer;
 }
 
-/* Let the next step, or the next pass, be due at @due_ns. */
 static void scrub_due(struct shard *shard, uint64_t due_ns)
 {
     ASSERT(shard->options.scrub_bytes_per_s > 0);
@@ -82,8 +74,8 @@ void shard_scrub_report(const struct shard *shard, struct shard_scrub_report *re
 
 /* -- A pass -- */
 
-/* Return the log whose id comes first behind @id, or @id's own if @is_from; of all, if @id is NULL.
- * Logs that never held anything are passed over. NULL: there is none. */
+/* Return the log with the smallest id above @id (or equal to it, if @is_from), or the first log if
+ * @id is NULL. Skips logs that never held data. Returns NULL if there is none. */
 static struct partition *log_behind(struct shard *shard, const struct log_id *id, bool is_from)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -101,7 +93,7 @@ static struct partition *log_behind(struct shard *shard, const struct log_id *id
     return first;
 }
 
-/* Note where the pass is. No step is running. */
+/* Save the scrub position for the hints file. No step may be running. */
 static void place_note(struct shard *shard)
 {
     ASSERT(shard->scrub.partition);
@@ -146,12 +138,12 @@ static void pass_end(struct shard *shard, uint64_t now_ns)
     scrub->report.passes++;
     shard->notes.has_place = false;
     shard->notes.is_stale = shard->notes.may_exist;
-    /* Passes that find nothing to read follow each other no faster than this. */
+    /* Keep passes that find nothing to read from spinning. */
     uint64_t soonest_ns = now_ns + SCRUB_YIELD_NS;
     scrub_due(shard, scrub->pass_due_ns > soonest_ns ? scrub->pass_due_ns : soonest_ns);
 }
 
-/* The log under the scrub is through: go on with the next. */
+/* Finish the current log and move to the next. */
 static void pass_next(struct shard *shard)
 {
     struct shard_scrub *scrub = &shard->scrub;
@@ -167,7 +159,7 @@ static void pass_next(struct shard *shard)
     }
 }
 
-/* Return whether others need what a step would take. */
+/* Return whether more important work needs the disk or the job slots. */
 static bool scrub_must_yield(const struct shard *shard)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -205,7 +197,7 @@ static void scrub_note(struct partition *partition, enum pyr_err err, const stru
     }
 }
 
-/* Fold in a step over the log of @work, and let the next one be due. */
+/* Record the result of a scrub step and schedule the next one. */
 static void scrub_apply(struct shard *shard, struct work *work)
 {
     struct partition *partition = work->partition;
@@ -226,7 +218,7 @@ static void scrub_apply(struct shard *shard, struct work *work)
     if (shard->is_stopping) {
         return;
     }
-    /* Opening files costs as well: a folder of a million small ones is no reason to hurry. */
+    /* Charge a minimum per step, because opening many small files has a cost too. */
     uint64_t paid = bytes > SCRUB_COST_BYTES_MIN ? bytes : SCRUB_COST_BYTES_MIN;
     uint64_t wait_ns = paid * UINT64_C(1000000000) / shard->options.scrub_bytes_per_s;
     wait_ns = err == PYR_ERR_NO_MEMORY && wait_ns < SCRUB_YIELD_NS ? SCRUB_YIELD_NS : wait_ns;
@@ -285,5 +277,3 @@ void scrub_forget(struct partition *partition)
         pass_next(partition->shard);
     }
 }
-
-/* -- What a step found -- */

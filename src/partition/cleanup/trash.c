@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/cleanup/trash - names and states of deleted logs, and the clearing of their folders.
- *
- * The grace is reckoned by the monotonic clock, from the deletion, or from the start of the store
- * that found the folder and what the notes say of the time before: a wall clock that steps takes
- * nothing away too early.
+ * The grace period uses the monotonic clock plus the elapsed time in the hints file, so a wall
+ * clock step never removes data early.
  */
 #include "partition/cleanup/trash.h"
 
@@ -25,14 +22,13 @@
 enum {
     ID_DIGITS = 2 * LOG_ID_BYTES,
     SUFFIX_BYTES = sizeof DELETED_SUFFIX - 1,
-    TAIL_BYTES = 1 + ID_DIGITS + SUFFIX_BYTES, /* Behind the log's name. */
+    TAIL_BYTES = 1 + ID_DIGITS + SUFFIX_BYTES, /* The part after the log name. */
     CRC_BYTES = 4,
-    CUT_BYTES = 200, /* Of a name too long for its folder's. */
+    CUT_BYTES = 200, /* Length of a shortened log name. */
     KEY_DIGITS = 8,
 };
 
-/* An epoch table of the largest kind, a block, and what a replica may have that is not committed.
- */
+/* Enough for the largest epoch table, one block, and a replica's uncommitted batches. */
 #define STATE_FILE_BYTES_MAX ((int64_t)(4 * MIB + UNCOMMITTED_BYTES_MAX + BATCH_BYTES_MAX))
 
 /* -- Names -- */
@@ -55,7 +51,7 @@ void deleted_name_put(const char *name, const struct log_id *id, char *ret_name)
                    CUT_BYTES, name, folder_shard_key(name), digits);
 }
 
-/* Return the number that @name's shard is drawn from, which a cut name says itself. */
+/* Return the shard key of @name. A shortened name contains it. */
 static uint32_t key_of(const char *name)
 {
     ASSERT(name[0] != '\0');
@@ -117,7 +113,7 @@ bool deleted_name_get(const char *entry, char *ret_name, struct log_id *ret_id)
     return true;
 }
 
-/* -- States -- */
+/* -- deleted.state -- */
 
 enum pyr_err deleted_state_put(const struct partition *partition,
                                const char *path,
@@ -145,7 +141,7 @@ enum pyr_err deleted_state_put(const struct partition *partition,
     return err;
 }
 
-/* Read the file at @path whole into memory for io_free. */
+/* Read a whole file. The caller must free the result with io_free(). */
 static int load(struct io *io, const char *path, struct bytes_mut *ret_body)
 {
     ASSERT(path);
@@ -194,7 +190,7 @@ enum pyr_err deleted_state_get(struct io *io,
     }
     int error = load(io, file, &body);
     if (error == ENOENT) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is not there", file);
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' does not exist", file);
     }
     if (error != 0) {
         return err_set_errno(reterr, error, "read '%s'", file);
@@ -237,7 +233,7 @@ struct deleted *deleted_add(struct shard *shard, const char *name, const struct 
     (void)snprintf(deleted->name, sizeof deleted->name, "%s", name);
     deleted->since_ns = io_now_mono_ns(shard->io);
     deleted->checkpoint = shard->checkpoints + 1;
-    deleted->position = shard->position_end; /* All its entries lie below. */
+    deleted->position = shard->position_end; /* All its WAL entries precede this position. */
     deleted->next = shard->deleted;
     shard->deleted = deleted;
     shard->deleted_count++;
@@ -279,11 +275,11 @@ uint64_t deleted_waited_ns(const struct deleted *deleted, uint64_t now_ns)
     ASSERT(deleted->name[0] != '\0');
     ASSERT(deleted->waited_ns <= UINT64_MAX - now_ns);
 
-    /* A clearing that is to be tried again begins in the future. */
+    /* since_ns is in the future while a removal waits to be retried. */
     return deleted->waited_ns + (now_ns > deleted->since_ns ? now_ns - deleted->since_ns : 0);
 }
 
-/* Return when the grace of @deleted is over. */
+/* Return when the grace period of @deleted ends. */
 static uint64_t deleted_due_ns(const struct shard *shard, const struct deleted *deleted)
 {
     uint64_t grace_ns = shard->options.delete_grace_ns;
@@ -320,9 +316,9 @@ bool deleted_has(const struct shard *shard, const struct log_id *id)
     return false;
 }
 
-/* Put the whole name of the deleted log in the folder @entry, at @path, to @name, which is cut. It
- * stays so if the state is gone or says another: then there is nothing to restore. One that cannot
- * be read now may be read by the next start, so this one fails. */
+/* Replace the shortened @name with the full name from deleted.state. If that file is missing or
+ * does not match, the log cannot be restored and @name is unchanged. A possibly transient read
+ * error fails the startup. */
 static enum pyr_err name_complete(struct shard *shard,
                                   const char *entry,
                                   const char *path,
@@ -347,8 +343,8 @@ static enum pyr_err name_complete(struct shard *shard,
     return err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO ? err : PYR_OK;
 }
 
-/* Note the folder @entry as that of the deleted log @name, if it is that: it says so itself, or
- * nothing is left in it. Anything else is moved away. */
+/* Register the directory @entry as the deleted log @name if its metadata matches or it is empty.
+ * Otherwise quarantine it. */
 static enum pyr_err deleted_look(struct shard *shard,
                                  const char *entry,
                                  char *name,
@@ -368,7 +364,7 @@ static enum pyr_err deleted_look(struct shard *shard,
     if (err == PYR_ERR_NOT_FOUND) {
         int error = io_list(shard->io, path, &entries);
         if (error != 0) {
-            return err_set_errno(reterr, error, "list folder '%s'", path);
+            return err_set_errno(reterr, error, "list directory '%s'", path);
         }
         is_it = entries.count == 0;
         io_entries_free(shard->io, &entries);
@@ -406,7 +402,7 @@ enum pyr_err deleted_find(struct shard *shard,
     struct io_entries entries;
     int error = io_list(shard->io, shard->folder->path, &entries);
     if (error != 0) {
-        return err_set_errno(reterr, error, "list folder '%s'", shard->folder->path);
+        return err_set_errno(reterr, error, "list directory '%s'", shard->folder->path);
     }
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; err == PYR_OK && index < entries.count; index++) {
@@ -423,9 +419,9 @@ enum pyr_err deleted_find(struct shard *shard,
     return err;
 }
 
-/* -- Clearing -- */
+/* -- Removal -- */
 
-/* Remove the files of the folder at @path but the metadata, and its quarantine if it is empty. */
+/* Remove the regular files in @path, keeping the metadata file unless @is_inner. */
 static int clear_files(struct io *io, const char *path, bool is_inner)
 {
     ASSERT(path);
@@ -448,8 +444,7 @@ static int clear_files(struct io *io, const char *path, bool is_inner)
     return error;
 }
 
-/* Remove the file or the empty folder @name of the folder at @path; one that is not there is no
- * error. */
+/* Remove the file or empty directory @name in @path, if it exists. */
 static int clear_one(struct io *io, const char *path, const char *name)
 {
     ASSERT(path);
@@ -460,7 +455,7 @@ static int clear_one(struct io *io, const char *path, const char *name)
     return error == ENOENT ? 0 : error;
 }
 
-/* Clear the folder. On the pool; blocks. */
+/* Remove the directory. Runs on the thread pool. */
 static void deleted_clear_run(struct work *work)
 {
     struct deleted_clear *clear = &work->as.clear;
@@ -495,7 +490,6 @@ static void deleted_clear_run(struct work *work)
     clear->error = error != 0 ? error : io_sync_folder(io, clear->parent);
 }
 
-/* Fold a clearing in. */
 static void deleted_clear_apply(struct shard *shard, struct work *work)
 {
     struct deleted *deleted = work->as.clear.deleted;
@@ -511,10 +505,10 @@ static void deleted_clear_apply(struct shard *shard, struct work *work)
     }
     uint64_t now_ns = io_now_mono_ns(shard->io);
     deleted->waited_ns = deleted_waited_ns(deleted, now_ns);
-    deleted->since_ns = now_ns + DELETED_RETRY_NS; /* Or at the next start. */
+    deleted->since_ns = now_ns + DELETED_RETRY_NS; /* The next startup also retries. */
 }
 
-/* Waking is all the timer is for: the step after the dispatch looks at what is due. */
+/* The timer only wakes the event loop; shard_step() does the work. */
 static void deleted_timer_fire(struct io_timer *timer)
 {
     ASSERT(timer);
@@ -522,7 +516,7 @@ static void deleted_timer_fire(struct io_timer *timer)
     (void)timer;
 }
 
-/* Return whether a start would find nothing of the log in checkpoint and journal. */
+/* Return whether the checkpoint and the WAL no longer mention the log. */
 static bool deleted_is_forgotten(struct shard *shard, const struct deleted *deleted)
 {
     ASSERT(shard->deleted_count > 0);
@@ -532,7 +526,7 @@ static bool deleted_is_forgotten(struct shard *shard, const struct deleted *dele
     return shard->checkpoints >= deleted->checkpoint && usage.position_oldest >= deleted->position;
 }
 
-/* Return the row whose grace ends first, and is not being cleared. */
+/* Return the entry whose grace period ends first, or NULL while a removal is running. */
 static struct deleted *deleted_first(struct shard *shard)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -540,7 +534,7 @@ static struct deleted *deleted_first(struct shard *shard)
     struct deleted *first = NULL;
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         if (at->is_clearing) {
-            return NULL; /* One at a time. */
+            return NULL;
         }
         bool is_sooner = !first || deleted_due_ns(shard, at) < deleted_due_ns(shard, first);
         first = is_sooner ? at : first;

@@ -1,33 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/cleanup/trash - the folders of deleted logs: their names, what is in them, and their end.
+ * Directories of deleted logs: naming, the saved state, and removal after the grace period.
  *
- * Part of the path:  shard_partition_delete -> [deleted] -> shard_partition_restore, or nothing
+ * A log is deleted by renaming its directory. By then its data is in synced segments, and the file
+ * deleted.state holds its checkpoint entry (a one-entry checkpoint body, see
+ * partition/datadir/checkpoint_format.h, followed by a CRC32C).
  *
- * A log is deleted by the rename of its folder, which is whole by then: the file deleted.state has
- * the row that a checkpoint would have of it, and all else that it holds is in synced segments.
+ *   orders-0/  <-->  orders-0.00112233445566778899aabbccddeeff-deleted/
  *
- *      orders-0/  --delete-->  orders-0.00112233445566778899aabbccddeeff-deleted/  --grace--> gone
- *                 <--restore--
+ * If that name would exceed 255 bytes, the log name is shortened and followed by '~' and its shard
+ * key in hexadecimal. The full name is in deleted.state.
  *
- * Where that would be over 255 bytes, the log's name is cut, and the number that its shard is drawn
- * from stands behind it (in hexadecimal; no log has a '~' in its name). The name is in the state.
- *
- *      xxxxx...xxx~0123abcd.00112233445566778899aabbccddeeff-deleted/
- *
- * The name decides, and nothing else: what checkpoint and journal still say of the log id in it is
- * passed over at the next start. So the folder goes only after a checkpoint that began after the
- * rename, behind which neither has anything of it to say; and then what names it goes last: first
- * deleted.state, without which it cannot be restored, then the segments, then the metadata.
- *
- *      deleted.state:   the body of a checkpoint with one row (partition/datadir/checkpoint_format.h), then its CRC32C
+ * Recovery ignores checkpoint and WAL entries for the log id in such a name. The directory is
+ * therefore removed only after a checkpoint that started after the rename. Removal deletes
+ * deleted.state first, then the segments, then the metadata file.
  *
  * Invariants:
- *   DEL-1  a log whose folder has been renamed durably comes back by a restore only
- *   DEL-2  a deleted folder is cleared only when no start would find its log in checkpoint or
- * journal
+ *   DEL-1  once a log's directory has been durably renamed, only a restore brings the log back
+ *   DEL-2  a deleted directory is removed only when neither the checkpoint nor the WAL mentions its
+ *          log
  *
- * Threads: the shard's owner; deleted_clear_run on the pool.
+ * Threads: the shard's thread; deleted_clear_run runs on the thread pool.
  */
 #ifndef CLEANUP_TRASH_H
 #define CLEANUP_TRASH_H
@@ -41,41 +34,43 @@ struct shard_report;
 
 #define DELETED_STATE_FILE_NAME SEGMENT_DELETED_FILE_NAME
 
-/* The longest name of a folder that file systems take, with its closing zero. */
+/* Maximum size of a directory name, including the terminating NUL. */
 #define DELETED_NAME_BYTES_MAX 256
 
 /* One deleted log of a shard. */
 struct deleted {
     struct log_id id;
-    uint32_t stay;                 /* As struct partition has it. */
-    char name[LOG_NAME_BYTES_MAX]; /* It had; or the cut one, if its state is gone. */
-    uint64_t since_ns;             /* When it was deleted, or found deleted at the start. */
-    uint64_t waited_ns;            /* What it had waited by then; see hints.h. */
-    uint64_t checkpoint;           /* It may go once so many checkpoints were made, */
-    uint64_t position;             /* and the journal is replayed from behind this on (DEL-2). */
-    bool is_expired;               /* Its owner says that it will not be restored. */
+    uint32_t stay; /* Assignment epoch, as in struct partition. */
+    /* The original name, or the shortened one if deleted.state is missing. */
+    char name[LOG_NAME_BYTES_MAX];
+    uint64_t since_ns;   /* Time of deletion, or of the startup that found it. */
+    uint64_t waited_ns;  /* Grace period elapsed before since_ns; see hints.h. */
+    uint64_t checkpoint; /* Removable once this many checkpoints have completed... */
+    uint64_t position;   /* ...and WAL replay starts at or after this position (DEL-2). */
+    bool is_expired;     /* The grace period was ended early. */
     bool is_clearing;
     struct deleted *next;
 };
 
-/** Write the name of the deleted folder of log @name, cut or not, with @id to @ret_name, which has
+/** Format the directory name of the deleted log @name with @id into @ret_name, which holds
  * DELETED_NAME_BYTES_MAX bytes. */
 void deleted_name_put(const char *name, const struct log_id *id, char *ret_name);
 
-/** Read a log id of 32 hexadecimal digits; false if @text is none. */
+/** Parse a log id of 32 hexadecimal digits. Returns false if @text is invalid. */
 bool deleted_id_get(const char *text, struct log_id *ret_id);
 
-/** Take the name of a deleted folder apart; false if @entry is none. @ret_name may be cut. */
+/** Parse a deleted log's directory name. Returns false if @entry is not one. @ret_name may be a
+ * shortened name. */
 bool deleted_name_get(const char *entry, char *ret_name, struct log_id *ret_id);
 
-/** Write the state of @partition, which is at rest, into its folder at @path, on stable storage.
- * Blocks. */
+/** Durably write deleted.state for the quiesced @partition into the directory @path. Blocks. */
 MUST_CHECK enum pyr_err deleted_state_put(const struct partition *partition,
                                           const char *path,
                                           struct pyr_error *reterr);
 
-/** Read the state of the log with @id from its folder at @path. It borrows from *@ret_body, which
- * is for io_free. Blocks. PYR_ERR_NOT_FOUND, PYR_ERR_CORRUPT, PYR_ERR_FOREIGN. */
+/** Read deleted.state of the log @id from the directory @path. *@ret_state points into *@ret_body,
+ * which the caller must free with io_free(). Blocks. Errors: PYR_ERR_NOT_FOUND, PYR_ERR_CORRUPT,
+ * PYR_ERR_FOREIGN. */
 MUST_CHECK enum pyr_err deleted_state_get(struct io *io,
                                           const char *path,
                                           const struct log_id *id,
@@ -83,31 +78,32 @@ MUST_CHECK enum pyr_err deleted_state_get(struct io *io,
                                           struct log_state *ret_state,
                                           struct pyr_error *reterr);
 
-/** Note the folders of @shard's deleted logs, and move away what only looks like one. Blocks. */
+/** Find the deleted logs of @shard, and quarantine directories whose contents do not match their
+ * name. Blocks. */
 MUST_CHECK enum pyr_err deleted_find(struct shard *shard,
                                      struct shard_report *report,
                                      struct pyr_error *reterr);
 
-/** Add a row for the log @name with @id; NULL without memory. */
+/** Add an entry for the deleted log @name with @id. Returns NULL if out of memory. */
 struct deleted *deleted_add(struct shard *shard, const char *name, const struct log_id *id);
 
-/** Take @deleted, which is @shard's and is not being cleared, out of the list and free it. */
+/** Unlink and free @deleted. Its directory must not be in the middle of removal. */
 void deleted_remove(struct shard *shard, struct deleted *deleted);
 
-/** Note that the deleted log with @id waited for @waited_ns in earlier lives; false if it is none.
- */
+/** Record that @waited_ns of the grace period of log @id elapsed before this startup. Returns false
+ * if no such log is deleted. */
 bool deleted_set_waited(struct shard *shard, const struct log_id *id, uint64_t waited_ns);
 
-/** Return how long @deleted has waited at @now_ns. */
+/** Return how much of the grace period of @deleted has elapsed at @now_ns. */
 uint64_t deleted_waited_ns(const struct deleted *deleted, uint64_t now_ns);
 
-/** Free all rows. */
+/** Free all entries for deleted logs. */
 void deleted_free(struct shard *shard);
 
 /** Return whether the log with @id is deleted. */
 bool deleted_has(const struct shard *shard, const struct log_id *id);
 
-/** Begin to clear a folder whose grace is over, if there is one. */
+/** Start removing a directory whose grace period has expired, if any. */
 void shard_deleted_step(struct shard *shard);
 
 #endif /* CLEANUP_TRASH_H */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * partition/datadir/checkpoint_format - putting and getting the rows of a checkpoint body.
- */
 #include "partition/datadir/checkpoint_format.h"
 
 #include "base/assert.h"
@@ -11,7 +8,7 @@ enum {
     STATE_VERSION = 4,
     STATE_HEADER_BYTES = 16,
     ROW_FIXED_BYTES = 96, /* Without the epochs, the name and the tail. */
-    ROW_END_BYTES = 32,   /* Behind the tail, without what follows; */
+    ROW_END_BYTES = 32,   /* The fixed-size fields after the tail. */
     ROW_FLAG_REPLICATED = 1,
     ROW_FLAG_HASTY = 2,
     ROW_EPOCH_BYTES = 12,
@@ -19,7 +16,7 @@ enum {
 };
 
 static const uint8_t state_magic[4] = {'P', 'S', 'T', 'A'};
-static const size_t row_end_bytes[] = {0, 0, 8, 16, ROW_END_BYTES}; /* by version. */
+static const size_t row_end_bytes[] = {0, 0, 8, 16, ROW_END_BYTES}; /* Indexed by version. */
 
 size_t state_header_bytes(void)
 {
@@ -102,19 +99,20 @@ enum pyr_err state_header_get(struct bytes body, uint32_t *ret_count, struct pyr
     bool is_ours =
         body.count >= STATE_HEADER_BYTES && memcmp(body.data, state_magic, sizeof state_magic) == 0;
     if (!is_ours) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "the checkpoint's body is not a state table");
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "the checkpoint body is not a state table (bad magic)");
     }
     uint16_t version = get_le16(body.data + 4);
     if (version > STATE_VERSION) {
         return err_set(reterr, PYR_ERR_VERSION,
-                       "the checkpoint has state version %u, this program knows %d", version,
-                       STATE_VERSION);
+                       "the checkpoint has state version %u, but this program supports only up to "
+                       "%d; upgrade it",
+                       version, STATE_VERSION);
     }
     *ret_count = get_le32(body.data + 8);
     return PYR_OK;
 }
 
-/* Fill the fixed fields of the row at @data. */
 static void row_fixed_get(const uint8_t *data, struct log_state *state)
 {
     ASSERT(data);
@@ -134,7 +132,7 @@ static void row_fixed_get(const uint8_t *data, struct log_state *state)
     state->epoch_count = get_le32(data + 88);
 }
 
-/* Read @end, what follows on a row's tail. */
+/* Decode @end, the part of an entry after its tail. */
 static bool row_end_get(struct bytes body, struct bytes end, struct log_state *state)
 {
     ASSERT(body.count >= STATE_HEADER_BYTES);
@@ -178,13 +176,16 @@ enum pyr_err state_row_get(struct bytes body,
     size_t left = body.count - *position;
     size_t bytes = left >= ROW_FIXED_BYTES ? get_le32(data) : 0;
     if (bytes < ROW_FIXED_BYTES || bytes > left) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "state table cut at byte %zu", *position);
+        return err_set(reterr, PYR_ERR_CORRUPT, "checkpoint state table is truncated at byte %zu",
+                       *position);
     }
     struct log_state state = {0};
     row_fixed_get(data, &state);
     size_t epoch_bytes = (size_t)ROW_EPOCH_BYTES * state.epoch_count;
     if (epoch_bytes > bytes - ROW_FIXED_BYTES) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "state table: epochs at byte %zu", *position);
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "checkpoint state table: invalid epochs in the entry at byte %zu",
+                       *position);
     }
     const uint8_t *name = data + ROW_EPOCHS_POSITION + epoch_bytes;
     size_t name_bytes = get_le16(name);
@@ -197,14 +198,17 @@ enum pyr_err state_row_get(struct bytes body,
     bool is_whole = has_tail && tail_bytes < BLOCK_BYTES && used <= bytes &&
                     row_end_get(body, (struct bytes){data + used, bytes - used}, &state);
     if (!is_whole || name_bytes == 0 || name_bytes >= LOG_NAME_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "state table: name at byte %zu", *position);
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "checkpoint state table: invalid name or tail in the entry at byte %zu",
+                       *position);
     }
     memcpy(state.name, name + 2, name_bytes);
     state.tail = (struct bytes){name + 2 + name_bytes + 2, tail_bytes};
     bool is_bounded = state.offset_start >= 0 && state.offset_start <= state.offset_end &&
                       state.segment_base >= 0 && state.segment_position >= tail_bytes;
     if (!is_bounded) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "state table: bounds of log '%s'", state.name);
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "checkpoint state table: invalid bounds for log '%s'", state.name);
     }
     state.epoch_bytes = (struct bytes){data + ROW_EPOCHS_POSITION, epoch_bytes};
     *ret_state = state;

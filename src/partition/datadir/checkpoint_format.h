@@ -1,47 +1,46 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/datadir/checkpoint_format - what a checkpoint says of each log: the bytes of the journal's checkpoint body.
+ * Encoding of a checkpoint body: one entry per log.
  *
- * Part of the path:  shard -> [state] -> wal's checkpoint -> [state] -> recovery
+ * Integers are little-endian. The WAL's checkpoint file provides the checksum. The 16-byte header
+ * is "PSTA", version (2 bytes, currently 4), zero (2), entry count (4), zero (4). Each entry is:
  *
- * All numbers little-endian. The journal's checkpoint file carries the checksum over all of it.
+ *   at  bytes
+ *    0   4  size of this entry
+ *    4  16  log id
+ *   20   4  promised epoch
+ *   24   4  epoch of the last batch in segments, or -1
+ *   28   8  log start offset
+ *   36   8  recovery point: end offset of the synced segments
+ *   44   8  base offset of the segment that holds the recovery point
+ *   52   4  byte position of the recovery point in that segment
+ *   56   8  running digest at the recovery point
+ *   64   8  WAL entry number
+ *   72   8  log clock, in milliseconds
+ *   80   8  offset up to which the log is compacted
+ *   88   4  epoch count, then for each: epoch (4), start offset (8)
+ *    .   2  name size, then the name
+ *    .   2  tail size, then the tail
+ *    .   4  flags: 1 replicated, 2 relaxed acks (partition/replica/relaxed_ack.c)
+ *    .   4  size of the cached batches
+ *    .   8  offset below which tombstones may have been purged
+ *    .   4  size of the peer acknowledgements (partition/replica/peer_acks.c)
+ *    .  12  epoch and end offset before a tail was lost (partition/log/lost_tail.c), or zeros
+ *    .      the peer acknowledgements, then the cached batches
  *
- *   0   4  "PSTA"                       each log, one row after the other:
- *   4   2  version, 4                    0   4  bytes of this row
- *   6   2  zero                          4  16  log id
- *   8   4  rows                         20   4  promise: the highest epoch agreed to
- *   12  4  zero                         24   4  epoch of the last batch in segments, -1 if none
- *                                       28   8  log start
- *                                       36   8  end of what stands in synced segments
- *                                       44   8  base offset of the segment it ends in
- *                                       52   4  position in that segment's file
- *                                       56   8  running digest there
- *                                       64   8  running entry number in the journal
- *                                       72   8  the log's clock, milliseconds
- *                                       80   8  compaction has been below here
- *                                       88   4  epochs, then as many of: epoch (4), start (8)
- *                                       92   2  bytes of the name, then the name
- *                                        .   2  bytes of the tail, then the tail
- *                                        .   4  flags: 1 replicated, 2 hasty (partition/replica/relaxed_ack.c)
- *                                        .   4  bytes of cached batches
- *                                        .   8  deletions may have gone below here
- *                                        .   4  bytes of what others told of their disks
- *                                        .   4  and how far the log reached before its newest
- *                                        .   8  segment was lost: epoch, end (partition/log/lost_tail.c); or zeros
- *                                        .      those bytes (partition/replica/peer_acks.c), and the cached batches
+ * The tail is the partial block before the recovery point. A later append rewrites that block and a
+ * power failure may tear it after the WAL has dropped its entries, so the checkpoint holds a copy.
  *
- * The tail is the part of the last block below the claimed end. A later append rewrites that block,
- * and a power cut may then tear it; the journal may have forgotten its entries by then, so the
- * checkpoint holds the bytes itself, and recovery puts them back.
+ * The cached batches are the uncommitted batches after the recovery point. They are in no segment
+ * (PAR-9), and the WAL is about to drop them.
  *
- * The cached batches are what follows on the claimed end and is not committed yet: segments hold
- * none of it (PAR-9), and the journal is about to forget it. A row of version 1 ends with its
- * tail, one of version 2 has no word of deletions, one of version 3 none of others' disks.
+ * A version 1 entry ends after the tail, version 2 lacks the purge offset, and version 3 lacks the
+ * peer acknowledgements and the lost tail.
  *
  * Invariants:
- *   STA-1  what state_encode wrote, state_decode gives back; a body of a newer version is refused
+ *   STA-1  decoding returns exactly what was encoded, and a body of a newer version is rejected
  *
- * Threads: pure functions.   Reference: docs/reference/formats/checkpoint.md.
+ * All functions are pure. See docs/reference/formats/checkpoint.md.
  */
 #ifndef DATADIR_CHECKPOINT_FORMAT_H
 #define DATADIR_CHECKPOINT_FORMAT_H
@@ -53,7 +52,7 @@
 #include "quorum/log_position.h"
 #include "segment/format.h"
 
-/* One log, as a checkpoint remembers it. */
+/* The checkpoint entry of one log. */
 struct log_state {
     struct log_id id;
     char name[LOG_NAME_BYTES_MAX];
@@ -69,44 +68,46 @@ struct log_state {
     int64_t cleaned_to;
     int64_t purged_to;
     const struct segment_epoch
-        *epochs; /* Encoding: borrowed. Decoding: NULL, see state_epoch_get. */
+        *epochs; /* Borrowed when encoding. NULL after decoding; use state_epoch_get(). */
     uint32_t epoch_count;
     struct bytes tail;        /* From the last block boundary to segment_position. Borrowed. */
-    struct bytes epoch_bytes; /* Decoding: where the rows lie. */
-    bool is_hasty;            /* It may have told from memory more than a start finds. */
+    struct bytes epoch_bytes; /* After decoding: the encoded epoch table. */
+    bool is_hasty; /* The replica may have acknowledged unsynced writes that a crash loses. */
     bool is_replicated;
-    uint32_t stay;      /* Of a log to be made; others have it in their folder. */
-    struct bytes heard; /* Of other replicas' disks, see partition/replica/peer_acks.c. Borrowed. */
-    struct quorum_position had; /* See partition/log/lost_tail.c. */
-    size_t cached_bytes; /* Encoding: of batches that the caller puts at the end of the row. */
-    struct bytes cached; /* Decoding: those. Borrowed. */
+    uint32_t stay; /* Set only for a log being created; others store it in their directory. */
+    /* Encoded peer acknowledgements (partition/replica/peer_acks.c). Borrowed. */
+    struct bytes heard;
+    struct quorum_position had; /* Log end before a tail was lost; see partition/log/lost_tail.c. */
+    /* When encoding: size of the batches that the caller appends to the entry. */
+    size_t cached_bytes;
+    struct bytes cached; /* After decoding: those batches. Borrowed. */
 };
 
-/** Return the bytes that @state takes in a body. */
+/** Return the encoded size of @state. */
 size_t state_row_bytes(const struct log_state *state);
 
-/** Return the bytes of a body before its first row. */
+/** Return the size of the body's header. */
 size_t state_header_bytes(void);
 
-/** Put the header for @count rows at @data. */
+/** Encode the header for @count entries at @data. */
 void state_header_put(uint8_t *data, uint32_t count);
 
-/** Put @state at @data, which has state_row_bytes of room; return those bytes. The last
- * cached_bytes of them are left for the caller to fill. */
+/** Encode @state at @data and return its size, state_row_bytes(). The caller must fill in the last
+ * cached_bytes bytes. */
 size_t state_row_put(uint8_t *data, const struct log_state *state);
 
-/** Read the header of @body: PYR_ERR_CORRUPT, PYR_ERR_VERSION. */
+/** Decode the header of @body. Errors: PYR_ERR_CORRUPT, PYR_ERR_VERSION. */
 MUST_CHECK enum pyr_err state_header_get(struct bytes body,
                                          uint32_t *ret_count,
                                          struct pyr_error *reterr);
 
-/** Read the row at *@position of @body and move *@position behind it. Borrows from @body. */
+/** Decode the entry at *@position and advance *@position past it. The result points into @body. */
 MUST_CHECK enum pyr_err state_row_get(struct bytes body,
                                       size_t *position,
                                       struct log_state *ret_state,
                                       struct pyr_error *reterr);
 
-/** Return row @index of the epochs of a decoded @state. */
+/** Return entry @index of the epoch table of a decoded @state. */
 struct segment_epoch state_epoch_get(const struct log_state *state, uint32_t index);
 
 #endif /* DATADIR_CHECKPOINT_FORMAT_H */

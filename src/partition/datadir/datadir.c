@@ -1,16 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/datadir/datadir - opening a data folder without ever harming one that is not ours.
- *
- * The marker is a short text, so that a person who finds the folder knows what it is:
- *
- *     pyralog-store 1
- *     storage 00112233445566778899aabbccddeeff
- *     shards 1
- *     journals 1
- *     state ready               `new` until the journals are made for the first time
- *     created-by 0.1.0
- *     check 1a2b3c4d            CRC32C of all lines above
+ * The marker file is plain text, so that a person who finds the directory can tell what it is. Its
+ * lines are, in order: the format version, the storage id, the shard count, the WAL generation, the
+ * state (`new` until the WALs exist, then `ready`), the creating version, and a CRC32C of the lines
+ * above. See marker_print().
  */
 #include "partition/datadir/datadir.h"
 
@@ -66,11 +59,12 @@ uint32_t folder_shard_key(const char *name)
         if (*at < '0' || *at > '9') {
             return 0;
         }
-        partition = partition * 10 + (uint32_t)(*at - '0'); /* A sum that wraps is as good. */
+        partition = partition * 10 + (uint32_t)(*at - '0'); /* Overflow is harmless. */
     }
     ASSERT(dash >= name);
     struct bytes topic = {(const uint8_t *)name, (size_t)(dash - name)};
-    static const char metadata[] = "__meta"; /* A node reads it before it knows any other log. */
+    /* Always on shard 0: a node reads it before any other log. */
+    static const char metadata[] = "__meta";
     bool is_metadata =
         bytes_equal(topic, (struct bytes){(const uint8_t *)metadata, strlen(metadata)});
     return (is_metadata ? 0 : checksum_crc32c(0, topic)) + partition;
@@ -84,7 +78,7 @@ uint32_t folder_shard_of(const char *name, uint32_t shards)
     return folder_shard_key(name) % shards;
 }
 
-/* What stands in the folder before anything is done to it. */
+/* What the directory contains before it is modified. */
 enum folder_content {
     CONTENT_EMPTY, /* Nothing, or only what an interrupted first open left. */
     CONTENT_STORE,
@@ -100,7 +94,7 @@ static enum pyr_err content_read(struct folder *folder,
     struct io_entries entries;
     int error = io_list(folder->io, folder->path, &entries);
     if (error != 0) {
-        return err_set_errno(reterr, error, "list folder '%s'", folder->path);
+        return err_set_errno(reterr, error, "list directory '%s'", folder->path);
     }
 
     enum folder_content content = CONTENT_EMPTY;
@@ -119,7 +113,8 @@ static enum pyr_err content_read(struct folder *folder,
     return PYR_OK;
 }
 
-/* Make the folder, and its name durable: without that a power cut takes the whole store with it. */
+/* Create the directory and sync its parent; otherwise a power failure could lose the whole
+ * store. */
 static enum pyr_err folder_make(struct folder *folder, struct pyr_error *reterr)
 {
     ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
@@ -142,12 +137,12 @@ static enum pyr_err folder_make(struct folder *folder, struct pyr_error *reterr)
         error = io_sync_folder(folder->io, parent);
     }
     if (error != 0) {
-        return err_set_errno(reterr, error, "make folder '%s'", folder->path);
+        return err_set_errno(reterr, error, "create directory '%s'", folder->path);
     }
     return PYR_OK;
 }
 
-/* Make the folder if it is missing and may be made; say plainly what is wrong with it otherwise. */
+/* Check that the directory is usable, creating it unless @must_exist is set. */
 static enum pyr_err folder_find(struct folder *folder, bool must_exist, struct pyr_error *reterr)
 {
     ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
@@ -155,21 +150,21 @@ static enum pyr_err folder_find(struct folder *folder, bool must_exist, struct p
     struct io_stat stat;
     int error = io_stat(folder->io, folder->path, &stat);
     if (error == ENOENT && must_exist) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "no folder at '%s'", folder->path);
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "no directory at '%s'", folder->path);
     }
     if (error == ENOENT) {
         return folder_make(folder, reterr);
     }
     if (error != 0) {
-        return err_set_errno(reterr, error, "look at '%s'", folder->path);
+        return err_set_errno(reterr, error, "stat '%s'", folder->path);
     }
     if (stat.kind != IO_KIND_FOLDER) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a folder", folder->path);
+        return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a directory", folder->path);
     }
     if (!stat.is_own) {
         return err_set(
             reterr, PYR_ERR_FOREIGN,
-            "folder '%s' belongs to another user; run as that user or choose another folder",
+            "directory '%s' belongs to another user; run as that user or choose another directory",
             folder->path);
     }
     return PYR_OK;
@@ -190,7 +185,7 @@ static enum pyr_err lock_take(struct folder *folder, struct io_loop *loop, struc
         error = io_lock(folder->io, path, &holder, &folder->lock);
     }
     if (error == EWOULDBLOCK) {
-        return err_set(reterr, PYR_ERR_LOCKED, "folder '%s' is open in process %" PRId64,
+        return err_set(reterr, PYR_ERR_LOCKED, "directory '%s' is open in process %" PRId64,
                        folder->path, holder);
     }
     if (error != 0) {
@@ -218,7 +213,7 @@ static int marker_print(const struct folder *folder, char *text)
     return written + check;
 }
 
-/* Write the marker as a whole: new file, sync, rename, sync of the folder. */
+/* Replace the marker file atomically and durably. */
 static enum pyr_err marker_write(struct folder *folder, struct pyr_error *reterr)
 {
     ASSERT(folder->lock);
@@ -354,7 +349,8 @@ static enum pyr_err marker_parse(struct folder *folder,
     bool has_version = number_parse(line_value(&cursor, "pyralog-store"), &version);
     if (has_version && version > FORMAT_VERSION) {
         return err_set(reterr, PYR_ERR_VERSION,
-                       "folder '%s' has format %" PRIu32 ", this program knows %d; use a newer one",
+                       "directory '%s' has format %" PRIu32
+                       ", but this program supports only up to %d; use a newer version",
                        folder->path, version, FORMAT_VERSION);
     }
     bool is_good = is_whole && has_version &&
@@ -364,12 +360,12 @@ static enum pyr_err marker_parse(struct folder *folder,
                    state_parse(line_value(&cursor, "state"), &folder->is_new);
     if (!is_good || shards == 0) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "marker '%s/%s' is damaged; restore it from a copy of this folder",
+                       "marker file '%s/%s' is damaged; restore it from a backup of this directory",
                        folder->path, FOLDER_MARKER_NAME);
     }
     if (shards > FOLDER_SHARDS_MAX) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "folder '%s' has %" PRIu32 " shards; this program opens at most %d",
+                       "directory '%s' has %" PRIu32 " shards; this program opens at most %d",
                        folder->path, shards, FOLDER_SHARDS_MAX);
     }
     folder->shards = shards;
@@ -398,7 +394,7 @@ static enum pyr_err marker_read(struct folder *folder, struct pyr_error *reterr)
     }
     io_close(folder->io, file);
     if (error == 0) {
-        /* Whoever put it there may have been killed before its name was durable (FLD-4). */
+        /* The process that wrote it may have been killed before syncing the directory (FLD-4). */
         error = io_sync_folder(folder->io, folder->path);
     }
     if (error != 0) {
@@ -421,8 +417,7 @@ enum pyr_err folder_begin(struct folder *folder, uint32_t shards, struct pyr_err
     return marker_write(folder, reterr);
 }
 
-/* Make the folder of the journals, after the marker: a folder with the marker is ours whatever else
- * is there. */
+/* Create wal/. This must follow the marker file, which identifies the directory as a store. */
 static enum pyr_err journals_make(struct folder *folder, struct pyr_error *reterr)
 {
     ASSERT(folder->is_new);
@@ -438,7 +433,7 @@ static enum pyr_err journals_make(struct folder *folder, struct pyr_error *reter
         error = io_sync_folder(folder->io, folder->path);
     }
     if (error != 0) {
-        return err_set_errno(reterr, error, "make folder '%s'", path);
+        return err_set_errno(reterr, error, "create directory '%s'", path);
     }
     return PYR_OK;
 }
@@ -456,7 +451,7 @@ enum pyr_err folder_open(struct io_loop *loop,
     size_t path_bytes = strlen(options->path);
     if (path_bytes == 0 || path_bytes > FOLDER_PATH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "the folder's path has %zu bytes; 1 to %d are allowed", path_bytes,
+                       "the data directory path has %zu bytes; 1 to %d are allowed", path_bytes,
                        FOLDER_PATH_BYTES_MAX);
     }
     memcpy(folder.path, options->path, path_bytes + 1);
@@ -472,7 +467,7 @@ enum pyr_err folder_open(struct io_loop *loop,
     }
     if (content == CONTENT_FOREIGN) {
         return err_set(reterr, PYR_ERR_FOREIGN,
-                       "folder '%s' is not empty and is not a Pyralog store; choose another",
+                       "directory '%s' is not empty and is not a Pyralog store; choose another",
                        folder.path); /* FLD-1 */
     }
     if (content == CONTENT_EMPTY && options->must_exist) {
@@ -483,7 +478,7 @@ enum pyr_err folder_open(struct io_loop *loop,
         return err; /* FLD-2 */
     }
 
-    /* Another opener may have made the store while this one waited for the lock. */
+    /* Another process may have created the store while this one waited for the lock. */
     err = content_read(&folder, &content, reterr);
     if (err == PYR_OK) {
         err = content == CONTENT_STORE ? marker_read(&folder, reterr)
@@ -557,18 +552,17 @@ enum pyr_err folder_set_shards(struct folder *folder,
 /* -- Quarantine -- */
 
 /*
- * What must not stay in a data folder is moved, and never removed.
+ * Unexpected entries are moved, never removed:
  *
- *     <data>/odd                       -->  <data>/quarantine/odd.0
- *     <data>/{pyralog.store,wal,...}   -->  <data>/quarantine/store.0/
+ *   <data>/odd                       -->  <data>/quarantine/odd.0
+ *   <data>/{pyralog.store,wal,...}   -->  <data>/quarantine/store.0/
  *
- * Nothing is overwritten: the number is the first that is free. A store that was set aside is one
- * like any other, and the offline tools read it where it lies.
+ * The suffix is the first unused number. Offline tools can read a quarantined store in place.
  */
 
 enum { QUARANTINE_TRIES = 10000 };
 
-/* Write a path in quarantine/ that begins with @name, and is free, to @ret_path. */
+/* Write an unused path in quarantine/ that starts with @name to @ret_path. */
 static enum pyr_err place_find(struct folder *folder,
                                const char *name,
                                char *ret_path,
@@ -581,7 +575,7 @@ static enum pyr_err place_find(struct folder *folder,
     folder_path(folder, FOLDER_QUARANTINE_NAME, to);
     int error = io_make_folder(folder->io, to);
     if (error != 0 && error != EEXIST) {
-        return err_set_errno(reterr, error, "make folder '%s'", to);
+        return err_set_errno(reterr, error, "create directory '%s'", to);
     }
     struct io_stat stat;
     for (int number = 0; number < QUARANTINE_TRIES; number++) {
@@ -593,7 +587,7 @@ static enum pyr_err place_find(struct folder *folder,
     return err_set(reterr, PYR_ERR_IO, "no free name for '%s' in '%s'", name, to);
 }
 
-/* Make durable what was moved from @folder into the folder at @path. */
+/* Sync both directories after moving entries from @folder to @path. */
 static int moves_sync(struct folder *folder, const char *path)
 {
     ASSERT(folder->lock);
@@ -628,7 +622,6 @@ enum pyr_err folder_quarantine(struct folder *folder, const char *name, struct p
     return PYR_OK;
 }
 
-/* Move the entry @name of @folder into the folder at @path. */
 static int entry_move(struct folder *folder, const char *name, const char *path)
 {
     char from[PATH_BYTES_MAX];
@@ -641,8 +634,8 @@ static int entry_move(struct folder *folder, const char *name, const char *path)
     return bytes < (int)sizeof to ? io_rename(folder->io, from, to) : ENAMETOOLONG;
 }
 
-/* Move the store into the new folder at @path. Its marker goes first: a folder without one is not
- * opened, unless it is empty, and this one has quarantine/ (FLD-5). */
+/* Move the store into the new directory @path. The marker file goes first: without it the old
+ * directory cannot be opened, since quarantine/ makes it non-empty (FLD-5). */
 static int store_move(struct folder *folder, const char *path)
 {
     char quarantine[PATH_BYTES_MAX];

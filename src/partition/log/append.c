@@ -1,16 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/log/append - the way of a batch: room in the cache, offsets, journal.
+ * The local append path:
  *
- *     partition_reserve   room at the tail of the cache; the batch is built there, in place
- *     partition_append    offsets and epoch patched in, journal entry gathered, room taken
- *     shard_kick          the journal's flush goes to the device
+ *   partition_reserve   reserves space in the cache, where the caller builds the batch
+ *   partition_append    sets the offset and epoch, adds the WAL entry, commits the space
+ *   shard_kick          submits the WAL write
  *
- * The journal comes before the cache: if it refuses, the room is given back and nothing happened.
- * The entry's own checksum covers the batch's header, in which stands the checksum of the rest, so
- * that no byte is summed twice.
+ * The WAL entry is added before the cache is updated, so a rejected append changes nothing. The
+ * entry's checksum covers only the batch header, which contains the checksum of the rest.
  *
- * When you change what an append leaves behind, also change partition/recovery/recovery.c, which has to rebuild it.
+ * Keep this in step with partition/recovery/recovery.c, which must rebuild the same state.
  */
 #include <inttypes.h>
 
@@ -64,7 +63,7 @@ enum pyr_err partition_reserve(struct partition *partition,
         partition->appends_waited++;
         shard_flush_urge(shard);
         return err_set(reterr, err, "log '%s': %s", partition->name,
-                       err == PYR_ERR_BUSY ? "the write cache is full of unwritten appends"
+                       err == PYR_ERR_BUSY ? "the write cache is full of unflushed appends"
                                            : err_text(err));
     }
     *ret_room = (struct bytes_mut){room, room_bytes};
@@ -93,7 +92,8 @@ struct wal_need append_need(const struct partition *partition, int32_t epoch, ui
     ASSERT(partition->offset_written <= partition->offset_end);
 
     if (partition->is_replicated && epoch != partition->epoch_last) {
-        return (struct wal_need){.kind = WAL_NEED_DURABLE_NOW}; /* Its leader waits for that. */
+        /* The new leader is waiting for this sync. */
+        return (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
     }
     const struct partition_options *options = &partition->options;
     uint64_t from_ns = since_ns;
@@ -130,7 +130,8 @@ enum pyr_err partition_append(struct partition *partition,
 
     if (shard->pending_count == SHARD_PENDING_MAX) {
         partition->appends_waited++;
-        return err_set(reterr, PYR_ERR_BUSY, "%d appends wait for the journal", SHARD_PENDING_MAX);
+        return err_set(reterr, PYR_ERR_BUSY, "%d appends are waiting for the WAL; retry",
+                       SHARD_PENDING_MAX);
     }
     struct bytes_mut batch = {chunk->data + chunk->bytes_used, bytes};
     struct batch_header header;
@@ -167,7 +168,7 @@ enum pyr_err partition_append(struct partition *partition,
     cache_commit(&shard->cache, &partition->cached, bytes, offset, offset_end);
     shard_pending_push(shard, partition, position, offset_end);
     if (!partition->is_replicated) {
-        shard_dirty(shard, partition); /* Else when it is committed. */
+        shard_dirty(shard, partition); /* A replicated log is flushed only after commit. */
     }
     partition->appends++;
     partition->appends_bytes += bytes;

@@ -1,20 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/log/append_follower - a leader's batches go into the log as they are.
+ * Appends a leader's batches, unchanged, to a follower's log.
  *
- * An append gives a batch its offset and epoch; a follower takes both from the leader, and so must
- * look first. What a message brings is looked at as a whole, before anybody acts on what it says
- * (partition_follow_check): each batch is good by its own checksum, they follow each other, and
- * they are of the epoch and end where the message says. What is taken begins where the log ends,
- * and its epoch is not above the promise and not below that of the batch before (PAR-8).
+ * partition_follow_check() validates a whole message before anything acts on it: checksums,
+ * contiguous offsets, and the declared epoch and end offset. Each appended batch must start at the
+ * log end, with an epoch between the previous batch's and the promised epoch (PAR-8).
  *
- *      log      |... 40 epoch 3|
- *      batches                 |40 epoch 5|52 epoch 5|60 epoch 5|
+ * Each batch gets its own WAL entry, so if space runs out, the earlier batches remain appended.
  *
- * They are taken one by one, each with its own journal entry, so that where there is no room for
- * the next one, those before it stand.
- *
- * When you change what an append leaves behind (append.c), also change this.
+ * Keep this in step with append.c.
  */
 #include <inttypes.h>
 
@@ -25,7 +19,7 @@
 #include "partition/state/state.h"
 #include "record/batch.h"
 
-/* Return whether the batch at the front of @data may come next. */
+/* Check that the first batch of @data can be appended next. */
 static enum pyr_err follow_check(const struct partition *partition,
                                  struct bytes data,
                                  struct batch_header *ret_header,
@@ -48,7 +42,7 @@ static enum pyr_err follow_check(const struct partition *partition,
         ret_header->epoch < 0) { /* PAR-8 */
         return err_set(reterr, PYR_ERR_CONDITION,
                        "log '%s': epoch %" PRId32 " is not between that of the last batch, %" PRId32
-                       ", and the promise %" PRId32,
+                       ", and the promised epoch %" PRId32,
                        partition->name, ret_header->epoch, partition->epoch_last, partition->epoch);
     }
     return PYR_OK;
@@ -80,7 +74,7 @@ enum pyr_err partition_follow_check(const struct partition *partition,
         if (header.base_offset != offset || header.epoch != stretch->epoch) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "log '%s': a leader's batch of epoch %" PRId32 " at offset %" PRId64
-                           " where epoch %" PRId32 " and offset %" PRId64 " were told",
+                           " where epoch %" PRId32 " and offset %" PRId64 " were expected",
                            partition->name, header.epoch, header.base_offset, stretch->epoch,
                            offset);
         }
@@ -90,13 +84,13 @@ enum pyr_err partition_follow_check(const struct partition *partition,
     if (offset != stretch->offset_end || batches.count > 0) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "log '%s': a leader's batches end at offset %" PRId64 " where %" PRId64
-                       " was told",
+                       " was expected",
                        partition->name, offset, stretch->offset_end);
     }
     return PYR_OK;
 }
 
-/* Take @batch, which was looked at, into cache and journal. */
+/* Append the validated @batch to the cache and the WAL. */
 static enum pyr_err follow_take(struct partition *partition,
                                 struct bytes batch,
                                 const struct batch_header *header,
@@ -119,7 +113,7 @@ static enum pyr_err follow_take(struct partition *partition,
     if (!room) {
         partition->appends_waited++;
         shard_flush_urge(shard);
-        return err_set(reterr, err, "log '%s': the write cache has no room", partition->name);
+        return err_set(reterr, err, "log '%s': the write cache is full", partition->name);
     }
     memcpy(room, batch.data, batch.count);
     const struct wal_entry entry = {
@@ -188,7 +182,7 @@ enum pyr_err partition_follow(struct partition *partition,
         struct batch_header header;
         if (shard->pending_count == SHARD_PENDING_MAX) {
             partition->appends_waited++;
-            return err_set(reterr, PYR_ERR_BUSY, "%d appends wait for the journal",
+            return err_set(reterr, PYR_ERR_BUSY, "%d appends are waiting for the WAL; retry",
                            SHARD_PENDING_MAX);
         }
         err = follow_check(partition, rest, &header, reterr);

@@ -1,31 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/log/clock - time in a log is a fact of the log: stamps in control batches.
+ * The log's clock: time is stored in the log as clock records (record/control.h).
  *
- * Expiry is judged only by the log's clock, never by a client's timestamp and never by a wall clock
- * that jumps. The clock is the newest stamp; a stamp is a control batch, written just ahead of an
- * append when the newest is over a second old, and alone when by what it would say a segment
- * expires or is too old to be written to. Stamps never go back. Stamps alone are no reason for a
- * stamp: a log that holds nothing else rests.
+ * Retention uses only this clock, never client timestamps or the raw wall clock. The clock is the
+ * newest clock record and never goes backward. A record is written before an append if the newest
+ * is over a second old, and on its own when that would expire or roll a segment. A log that holds
+ * only clock records gets no more.
  *
- *      wall clock near (stamp + monotonic time since)?   yes: the stamp is the wall clock
- *                                                        no, over an hour off: it is held back, and
- * time goes on from the last stamp by the monotonic clock
+ * A new record takes the wall clock's value, unless that is over an hour away from the last record
+ * plus elapsed monotonic time; then the latter is used. A badly wrong wall clock therefore only
+ * delays expiry. The operator can accept such a step when opening the store.
  *
- * So a machine at plus or minus ten years deletes nothing: expiry is at worst late. Opening with
- * the operator's confirmation accepts the step. A log that neither expires by time nor
- * rolls by age needs no stamps; once it has had one it goes on, or what is appended without would
- * pass for as old as that one.
+ * A log without time-based retention or rolling needs no clock records. Once it has one it keeps
+ * getting them, because later batches would otherwise appear as old as that record.
  *
- * A replica that follows goes by the stamps of its leader, and by no clock of its own: if it leads
- * next, its wall clock is held against the last of them. What is cut takes its stamps with it. Else
- * two replicas with the same batches would not let the same things expire.
- *
- *      | segments, stamp 100 | cache, stamp 107 | stamp 3600107 |      cut here: the clock is at
- * 107
- *                                               ^
- *
- * The stamp's batch: record/control.h.
+ * A follower uses only its leader's clock records, and truncation sets the clock back to the last
+ * remaining one. Replicas with the same batches thus expire the same data.
  */
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -33,8 +23,8 @@
 #include "partition/state/clock_record.h"
 #include "record/control.h"
 
-/* Return whether the last segment, which ends at @end, holds one stamp and nothing else. It is so
- * short that its only block is the one kept for checkpoints. */
+/* Return whether the last segment, which ends at @end, holds just one clock record. Such a segment
+ * fits entirely in partition->tail. */
 static bool is_one_stamp(const struct partition *partition, const struct segment_end *end)
 {
     ASSERT(partition->tail_bytes < BLOCK_BYTES);
@@ -50,8 +40,8 @@ static bool is_one_stamp(const struct partition *partition, const struct segment
            clock_read(batch, &header, &clock_ms);
 }
 
-/* Let time go on from the newest stamp; without one, or if the step to it is accepted, from the
- * wall clock. */
+/* Base the clock on the newest clock record, or on the wall clock if there is none or @accepts_step
+ * is set. */
 static void clock_set_base(struct partition *partition, bool accepts_step)
 {
     struct io *io = partition->shard->io;
@@ -69,7 +59,8 @@ void clock_begin(struct partition *partition, bool accepts_step)
     ASSERT(partition->offset_written <= partition->offset_end);
 
     clock_set_base(partition, accepts_step);
-    /* What a start cannot tell for a stamp counts as more: at worst one more stamp is written. */
+    /* Anything not recognized as a clock record counts as data, which costs at most one extra
+     * record. */
     struct segment_end end = segment_log_end(partition->segments);
     if (partition->stamps_end == 0 && partition->clock_ms > 0 &&
         end.offset == partition->offset_end && is_one_stamp(partition, &end)) {
@@ -130,7 +121,7 @@ enum pyr_err clock_stamp(struct partition *partition, struct pyr_error *reterr)
     uint8_t *room = cache_reserve(&shard->cache, &partition->cached, CONTROL_BATCH_BYTES_MAX,
                                   &room_bytes, &err);
     if (!room) {
-        return err_set(reterr, err, "log '%s': no room for a clock batch", partition->name);
+        return err_set(reterr, err, "log '%s': no cache space for a clock record", partition->name);
     }
 
     int64_t now_ms = clock_now_ms(partition);

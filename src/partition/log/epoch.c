@@ -1,18 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/log/epoch - the entries of state of a replicated log, and when they are durable.
+ * Persists the promised epoch (Raft's currentTerm) of a replicated log.
  *
- * A replica promises an epoch before it grants a vote or takes anything of that epoch, and may say
- * so only once the promise is on stable storage. The journal has one order for promises, cuts and
- * batches, and so has the shard's ring of what is not durable yet: each row carries the promise
- * that stood when it was made.
+ * A replica must make its promise durable before it grants a vote or acknowledges batches of that
+ * epoch. Promises, truncations and batches share one order in the WAL and in the shard's pending
+ * queue, where each entry records the log end and promised epoch that become durable with it.
  *
- *      journal   append | promise 5 | cut at 7 | append       row: (position, log's end, promise)
- *                                  ^ durable up to here: promise 5, and the log as it was there
- *
- * At a start the promise is the highest epoch that the checkpoint's row and the journal name. A new
- * log's first entry is a promise of nothing: from it a start knows that the log is there, and
- * replicated.
+ * At startup the promised epoch is the highest in the checkpoint and the WAL. A new log's first WAL
+ * entry is an initial promise, which tells recovery that the log exists and is replicated.
  */
 #include <inttypes.h>
 
@@ -29,7 +24,8 @@ enum pyr_err promise_journal(struct partition *partition,
 
     struct shard *shard = partition->shard;
     if (shard->pending_count == SHARD_PENDING_MAX) {
-        return err_set(reterr, PYR_ERR_BUSY, "%d appends wait for the journal", SHARD_PENDING_MAX);
+        return err_set(reterr, PYR_ERR_BUSY, "%d appends are waiting for the WAL; retry",
+                       SHARD_PENDING_MAX);
     }
     const struct wal_need need = {.kind = WAL_NEED_DURABLE_NOW};
     uint64_t position = 0;
@@ -60,8 +56,8 @@ enum pyr_err partition_promise(struct partition *partition, int32_t epoch, struc
     }
     if (epoch < partition->epoch) {
         return err_set(reterr, PYR_ERR_CONDITION,
-                       "log '%s': epoch %" PRId32 " is below the promise %" PRId32, partition->name,
-                       epoch, partition->epoch);
+                       "log '%s': epoch %" PRId32 " is below the promised epoch %" PRId32,
+                       partition->name, epoch, partition->epoch);
     }
     const struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,
                                     .log = partition->id,
@@ -79,8 +75,8 @@ enum pyr_err promise_first(struct partition *partition, struct pyr_error *reterr
     if (partition->entry_number > 0) {
         return PYR_OK;
     }
-    /* A checkpoint has the promise of the moment it is written, but only the entries from before it
-     * began: the first entry may repeat a promise, and must not take it back. */
+    /* A checkpoint records the current promise but only the entries from before it started. The
+     * first entry may thus repeat a promise, and must not lower it. */
     const struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,
                                     .log = partition->id,
                                     .epoch = partition->epoch,

@@ -10,81 +10,83 @@
 #include "partition/log/partition.h"
 #include "partition/shard/internal.h"
 
-/** Return what the journal's entry about @offset says of the commit point. */
+/** Return the commit lag to store in the WAL entry for @offset. */
 uint32_t append_commit_lag(const struct partition *partition, int64_t offset);
 
-/** Begin to note how far the log of @state reached, which @partition is opened without the end of;
- * false without memory. */
+/** Start tracking the previous log end of @partition, which was opened without the tail that @state
+ * describes. Returns false if out of memory. */
 bool lack_begin(struct partition *partition, const struct log_state *state);
 
-/** Note that a batch stood there, which @partition may not have. */
+/** Record a replayed batch that @partition may have lost. */
 void lack_append(struct partition *partition, int32_t epoch, int64_t offset, int64_t offset_end);
 
-/** Note that the log was cut at @offset. */
+/** Record a replayed truncation at @offset. */
 void lack_cut(struct partition *partition, int64_t offset);
 
-/** Note that the log was emptied, and went on at @place. */
+/** Record a replayed reset of the log to @place. */
 void lack_restart(struct partition *partition, struct quorum_position place);
 
-/** Say what @partition lacks, now that all is replayed. */
+/** Compute the previous log end of @partition once replay is complete. */
 void lack_settle(struct partition *partition);
 
-/** Give the memory back. */
+/** Free the tracking state. */
 void lack_end(struct partition *partition);
 
-/** Tell the journal, with the first entry of a new replicated log, that it is there. */
+/** Write the first WAL entry of a new replicated log, so that recovery finds the log. */
 MUST_CHECK enum pyr_err promise_first(struct partition *partition, struct pyr_error *reterr);
 
-/** Translate the log's policy into what the journal is asked for, for a batch of @epoch that came
- * at
- * @since_ns (0: now). The first of an epoch in a replicated log is synced at once: nothing is
- * committed before it is, and its leader would be replaced meanwhile. */
+/** Return the WAL durability requirement for a batch of @epoch that arrived at @since_ns (0 means
+ * now). The first batch of an epoch in a replicated log is synced at once, because nothing commits
+ * until then and the leader could lose its leadership meanwhile. */
 struct wal_need append_need(const struct partition *partition, int32_t epoch, uint64_t since_ns);
 
-/** Put an entry of state, a promise or a cut, into the journal, with a row in the ring that tells
- * when it is durable. @offset_end is the log's end behind it, @epoch the promise. PYR_ERR_BUSY,
- * PYR_ERR_DISK_FULL, PYR_ERR_FAILED: nothing has changed. */
+/** Append a promise or truncation entry to the WAL and to the pending queue. @offset_end is the log
+ * end after the entry. On PYR_ERR_BUSY, PYR_ERR_DISK_FULL or PYR_ERR_FAILED nothing has changed. */
 MUST_CHECK enum pyr_err promise_journal(struct partition *partition,
                                         const struct wal_entry *entry,
                                         int64_t offset_end,
                                         struct pyr_error *reterr);
 
-/** Cut the cache of @partition back to @offset, and all that goes by its end. Nothing at or past it
- * stands in a segment, or is being written. */
+/** Truncate the cache of @partition, and all state derived from its end, to @offset. No data from
+ * @offset onward may be in a segment or being flushed. */
 void truncate_cache(struct partition *partition, int64_t offset);
 
-/** As partition_restart, for what a start finds of it in the journal. */
+/** Replay a WAL entry written by partition_restart(). */
 MUST_CHECK enum pyr_err restart_recover(struct partition *partition,
                                         const struct wal_entry *entry,
                                         struct pyr_error *reterr);
 
-/** Begin @partition's clock at its newest stamp; @accepts_step: at the wall clock instead. */
+/** Start the log's clock at its newest clock record, or at the wall clock if @accepts_step is
+ * set. */
 void clock_begin(struct partition *partition, bool accepts_step);
 
-/** Return what a stamp would say now: never below the newest. */
+/** Return the value that a clock record written now would have. It is never below the newest
+ * record. */
 int64_t clock_now_ms(struct partition *partition);
 
-/** Return whether @partition expires by time and its newest stamp is over a second old. */
+/** Return whether @partition uses clock records and its newest is over a second old. */
 bool clock_is_due(struct partition *partition);
 
-/** Append a stamp. Nobody has room reserved. Errors as partition_append. */
+/** Append a clock record. There must be no open reservation. Errors are those of
+ * partition_append(). */
 MUST_CHECK enum pyr_err clock_stamp(struct partition *partition, struct pyr_error *reterr);
 
-/** Note that what was appended last, from @offset on, is no reason for another stamp: a stamp, or
- * the word that the log begins later. */
+/** Mark the batch just appended at @offset, a clock or log start record, as not requiring another
+ * clock record. */
 void clock_note_idle(struct partition *partition, int64_t offset);
 
-/** Let @partition go by the stamp @clock_ms, which came with a leader's batch. */
+/** Advance the clock to @clock_ms, from a leader's clock record. */
 void clock_follow(struct partition *partition, int64_t clock_ms);
 
-/** Let replicated @partition, whose tail was cut, go by the newest stamp that is left. */
+/** Set the clock back to the newest clock record that remains after a truncation. */
 void clock_cut(struct partition *partition);
 
-/** Go by the clock @clock_ms, of the newest stamp that the log has, if @partition is ahead of it: a
- * segment may know a stamp that stands in the next one, which a start had to leave out (partition/log/lost_tail.c). */
+/** Set the clock back to @clock_ms, the newest clock record in the log, if it is ahead. A segment
+ * may carry the time of a record in the next segment, which recovery dropped
+ * (partition/log/lost_tail.c). */
 void clock_settle(struct partition *partition, int64_t clock_ms);
 
-/** Let replicated @partition, which was emptied, go by the stamp @clock_ms. */
+/** Set the clock of a log that was just reset to @clock_ms. */
 void clock_restart(struct partition *partition, int64_t clock_ms);
 
 #endif /* LOG_INTERNAL_H */

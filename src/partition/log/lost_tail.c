@@ -1,29 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/log/lost_tail - a replica whose newest segment is damaged starts without it, and knows what it
- * had.
+ * Lets a replica start without its damaged newest segment, while remembering how long its log was.
  *
- *      segments   ...=====|====x==|                  the last one goes to quarantine/
- *      journal                 |------|------|       brings back what follows on the rest, if it
- * does had                                   ^       so far the log reached: (epoch, offset)
+ * The segment is moved to quarantine/. Other replicas may have committed data based on this
+ * replica's acknowledgements. Until the leader has replicated that much again, it does not campaign
+ * or vote for a candidate with a shorter log, and it reports its previous log end to quorum reads
+ * (replication/rollback_check.c). Its promised epoch is intact in the WAL and the checkpoint, so it
+ * can keep its identity, unlike a disk that lost an unknown amount.
  *
- * Others counted on it: what it acknowledged may be committed, and on as few disks as W wants. So
- * until it has that much again, which its leader sends like to any follower, it helps nobody into
- * the lead who has less, does not stand, and tells quorum reads how far it was
- * (replication/rollback_check.c). Its promise stands in the journal and the checkpoint, and is whole: that
- * is why it may go on under its name, unlike a disk that does not know what it has forgotten.
- *
- * Where the log reached is what claim and journal say, cuts included: the epochs of that other log
- * are kept in a table while the journal is replayed. Then a checkpoint has to say so before the
- * replica takes part; else a second start would mix the journal of the log that was with that of
- * the one that is (config_open).
+ * The previous log end is computed from the checkpoint and the WAL, including truncations, using a
+ * separate epoch table during replay. It must be checkpointed before the replica participates
+ * (config_open); otherwise a second restart would mix WAL entries of the old log and the new one.
  */
 #include "partition/log/internal.h"
 #include "replication/epoch_cache.h"
 
 enum { ROWS = 16 };
 
-/* The log as it was, while the journal is replayed. */
+/* The epochs of the log before the loss, tracked during WAL replay. */
 struct lack {
     struct epoch_table epochs;
     struct epoch_row rows[ROWS];
@@ -54,9 +48,10 @@ void lack_append(struct partition *partition, int32_t epoch, int64_t offset, int
 
     int32_t last = epochs_last(epochs)->epoch;
     if (offset != epochs->offset_end || epoch < last) {
-        return; /* It stands there already. */
+        return; /* Already accounted for. */
     }
-    if (epoch > last && !epochs_has_room(epochs)) { /* The older counts as of the newer. */
+    /* Table full: merge the two oldest epochs into the newer one. */
+    if (epoch > last && !epochs_has_room(epochs)) {
         epochs->rows[0].epoch = epochs->rows[1].epoch;
         memmove(&epochs->rows[1], &epochs->rows[2], (ROWS - 2) * sizeof epochs->rows[0]);
         epochs->count--;
@@ -69,7 +64,7 @@ void lack_cut(struct partition *partition, int64_t offset)
     ASSERT(partition->is_replicated);
     ASSERT(offset >= 0);
 
-    if (!partition->lack) { /* It was cut for a leader that had all that counts. */
+    if (!partition->lack) { /* The leader that ordered the truncation had all committed data. */
         partition->had = (struct quorum_position){0};
     } else if (offset > 0 && offset < partition->lack->epochs.offset_end) {
         epochs_truncate(&partition->lack->epochs, offset);
@@ -106,7 +101,7 @@ void lack_settle(struct partition *partition)
     partition->had = epochs_position(&partition->lack->epochs);
     lack_end(partition);
     if (quorum_position_compare(partition->had, has) <= 0) {
-        partition->had = (struct quorum_position){0}; /* The journal had all of it. */
+        partition->had = (struct quorum_position){0}; /* The WAL restored everything. */
     }
     partition->is_had_unsaved = true;
     shard_checkpoint_request(partition->shard);

@@ -1,59 +1,47 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/log/partition - one log put together: cache, journal, segments and the commit line.
+ * Operations on one log: append, follow a leader, truncate, reset and read.
  *
- * Part of the path:  server, embed -> [partition] -> wal, segment, cache
- *
- * An append takes one offset range, one journal entry and a place in the cache; the journal makes
- * it durable, the commit rule moves the commit point, the flush brings it to its segment later.
- * There is one file per path, so that none of them becomes the place where everything meets:
- *
- *     append.c     reserve room, take offsets, journal, cache
- *     commit.c     the one rule that says what is committed
- *     epoch.c    replicated: no epoch below this one
- *     append_follower.c     replicated: a leader's batches as they are
- *     truncate.c   replicated: the tail that gives way
- *     reset.c    replicated: a log that lacks what is gone elsewhere goes on behind it
- *     read.c       where an offset's bytes are: in the cache or in a segment
- *     partition/shard/flush.c      cache to segments, in big writes, as background jobs
- *     partition/cleanup/retention.c  log start, deletion, compaction, the log's clock
- *     partition/recovery/recovery.c   what a start does with checkpoint, segments and journal
+ * An append takes an offset range, a WAL entry and space in the write cache. The WAL makes it
+ * durable, the commit offset then advances (partition/shard/commit.c), and a later flush writes it
+ * to a segment (partition/shard/flush.c).
  *
  *     log start      written        durable       committed          end
  *        |-- segments --|----------- write cache ----------------------|
- *                       |-- journal covers from the checkpoint on -----|
+ *                       |-- the WAL covers all since the checkpoint ---|
  *
  * Invariants:
  *   PAR-1  offset_start <= offset_written <= offset_end, and no offset is used twice in an epoch
- *   PAR-2  a reader sees nothing at or past the commit point
- *   PAR-3  the commit point never moves back
- *   PAR-4  under the policy `always` the commit point of a log alone never passes what the journal
- *          has durable; that of a replica may: its quorum was others
- *   PAR-5  behind the checkpoint, the running numbers of a log's journal entries have no gap
- *   PAR-6  no two logs of a shard have the same id, or the same name
- *   PAR-8  a replicated log takes no batch of an epoch above its promise, or below its last batch's
- *   CMP-1  who reads a compacted log from its start to its end, or goes on from there, comes to the
- *          same keys as a fold over all that was ever appended, or is told that it does not
- *   PAR-9  the segments of a replicated log hold nothing that is not committed; so no cut, which is
- *          never below the commit point, touches a segment
+ *   PAR-2  a reader sees nothing at or past the commit offset
+ *   PAR-3  the commit offset never decreases
+ *   PAR-4  under sync policy `always`, an unreplicated log commits only what is durable in the WAL;
+ *          a replica may commit more, because its quorum may consist of other nodes
+ *   PAR-5  after the checkpoint, a log's WAL entry numbers have no gaps
+ *   PAR-6  no two logs of a shard have the same id or the same name
+ *   PAR-8  a replicated log accepts no batch whose epoch is above its promised epoch or below its
+ *          last batch's
+ *   CMP-1  a reader that consumes a compacted log from its start either ends up with the same keys
+ *          as if it had applied every record ever appended, or gets an error
+ *   PAR-9  the segments of a replicated log hold only committed batches, so truncation never
+ *          touches a segment
  *
- * Threads: the shard's owner.   Memory: allocated when the log is opened, freed with the shard.
+ * Threads: only the thread that owns the shard.
  */
 #ifndef LOG_PARTITION_H
 #define LOG_PARTITION_H
 
 #include "partition/shard/shard.h"
 
-/** Return the time by the log's clock: what a stamp would say now, never below the newest. */
+/** Return the current time by the log's clock. It is never below the newest clock record. */
 int64_t partition_now_ms(struct partition *partition);
 
 /* -- Append -- */
 
 /**
- * Return room to build a batch of up to @bytes at the tail of @partition, at least that large.
+ * Reserve at least @bytes at the tail of @partition for building a batch.
  *
- * The room stays the caller's until partition_append or partition_unreserve. PYR_ERR_BUSY: wait for
- * the shard to make progress; PYR_ERR_DISK_FULL; PYR_ERR_FAILED; PYR_ERR_NO_MEMORY;
+ * The caller must finish with partition_append() or partition_unreserve(). Errors: PYR_ERR_BUSY
+ * (retry after the shard makes progress), PYR_ERR_DISK_FULL, PYR_ERR_FAILED, PYR_ERR_NO_MEMORY,
  * PYR_ERR_TOO_LARGE.
  */
 MUST_CHECK enum pyr_err partition_reserve(struct partition *partition,
@@ -61,16 +49,16 @@ MUST_CHECK enum pyr_err partition_reserve(struct partition *partition,
                                           struct bytes_mut *ret_room,
                                           struct pyr_error *reterr);
 
-/** Give the room back unused. */
+/** Cancel the reservation. */
 void partition_unreserve(struct partition *partition);
 
 /**
- * Append the batch of @bytes that was built in the reserved room: give it offsets and the epoch,
- * journal it.
+ * Append the sealed batch of @bytes that was built in the reserved space: assign its offsets and
+ * epoch, and add it to the WAL. *@ret_offset receives its first offset.
  *
- * The batch is whole and sealed; @since_ns is when its first record came by the monotonic clock (0:
- * now), which the policy's interval counts from. *@ret_offset is its first offset. After an error
- * the room is still the caller's, and nothing was appended. PYR_ERR_BUSY as above.
+ * @since_ns is the monotonic arrival time of its first record (0 means now); the sync interval
+ * counts from then. On error nothing is appended and the reservation remains. PYR_ERR_BUSY is as
+ * for partition_reserve().
  */
 MUST_CHECK enum pyr_err partition_append(struct partition *partition,
                                          size_t bytes,
@@ -78,23 +66,23 @@ MUST_CHECK enum pyr_err partition_append(struct partition *partition,
                                          int64_t *ret_offset,
                                          struct pyr_error *reterr);
 
-/* -- Replicated: what a replica is told to do with its log -- */
+/* -- Replicated logs -- */
 
 /**
- * Promise that no epoch below @epoch is followed any more. Durable under every policy once
- * partition_promise_durable() says so. A promise that stands already is none.
+ * Promise not to follow any epoch below @epoch. The promise is synced under every policy; see
+ * partition_promise_durable(). Repeating the current promise does nothing.
  *
- * PYR_ERR_CONDITION below the promise that stands; PYR_ERR_BUSY: turn the wheel and call again;
- * PYR_ERR_DISK_FULL, PYR_ERR_FAILED, PYR_ERR_NOT_FOUND. After an error nothing has changed.
+ * Errors, which change nothing: PYR_ERR_CONDITION (below the current promise), PYR_ERR_BUSY (run
+ * the event loop and retry), PYR_ERR_DISK_FULL, PYR_ERR_FAILED, PYR_ERR_NOT_FOUND.
  */
 MUST_CHECK enum pyr_err partition_promise(struct partition *partition,
                                           int32_t epoch,
                                           struct pyr_error *reterr);
 
-/** Return the highest promise of @partition that is on stable storage. */
+/** Return the highest promised epoch that is on stable storage. */
 int32_t partition_promise_durable(const struct partition *partition);
 
-/* A part of a log that one leader wrote. */
+/* An offset range written in one epoch. */
 struct partition_stretch {
     int32_t epoch;
     int64_t offset;
@@ -102,9 +90,9 @@ struct partition_stretch {
 };
 
 /**
- * Hold @batches, which came from outside, against @stretch, which they are said to be.
+ * Check that the untrusted @batches cover exactly @stretch.
  *
- * PYR_ERR_CORRUPT: one is damaged; PYR_ERR_INVALID: they are something else.
+ * Returns PYR_ERR_CORRUPT for a damaged batch and PYR_ERR_INVALID for a wrong epoch or offset.
  */
 MUST_CHECK enum pyr_err partition_follow_check(const struct partition *partition,
                                                struct bytes batches,
@@ -112,12 +100,12 @@ MUST_CHECK enum pyr_err partition_follow_check(const struct partition *partition
                                                struct pyr_error *reterr);
 
 /**
- * Append the batches of a leader, which partition_follow_check has accepted, as they are.
+ * Append a leader's batches unchanged. They must have passed partition_follow_check().
  *
- * They begin at the log's end and follow each other; their epochs are not above the promise and do
- * not fall (PAR-8). @since_ns as for partition_append. *@ret_bytes says, after an error too, how
- * many of the first bytes were taken: whole batches, each as if it had come alone.
- * PYR_ERR_CONDITION: the next does not belong here; else as partition_reserve and partition_append.
+ * They must start at the log end, with non-decreasing epochs no higher than the promised epoch
+ * (PAR-8); otherwise this returns PYR_ERR_CONDITION. *@ret_bytes receives the size of the whole
+ * batches appended, even on error. @since_ns and other errors are as for partition_reserve() and
+ * partition_append().
  */
 MUST_CHECK enum pyr_err partition_follow(struct partition *partition,
                                          struct bytes batches,
@@ -126,71 +114,69 @@ MUST_CHECK enum pyr_err partition_follow(struct partition *partition,
                                          struct pyr_error *reterr);
 
 /**
- * Cut @partition back to @offset, which is where a batch begins, or the end.
+ * Truncate @partition to @offset, which must be a batch boundary. The truncation precedes later
+ * appends in the WAL.
  *
- * The cut is in the journal before what is appended next. PYR_ERR_CONDITION: @offset is below the
- * commit point; PYR_ERR_OUT_OF_RANGE: past the end; PYR_ERR_INVALID: inside a batch;
- * PYR_ERR_BUSY: turn the wheel and call again; else as
- * partition_promise. After an error nothing has changed.
+ * Errors, which change nothing: PYR_ERR_CONDITION (below the commit offset), PYR_ERR_OUT_OF_RANGE
+ * (past the end), PYR_ERR_INVALID (inside a batch), and those of partition_promise().
  */
 MUST_CHECK enum pyr_err partition_truncate(struct partition *partition,
                                            int64_t offset,
                                            struct pyr_error *reterr);
 
-/* Where a log goes on that was emptied, and what is known of what came before. */
+/* The offset at which a reset log continues, and a summary of the batches before it. */
 struct partition_head {
     int64_t offset;
-    int32_t epoch;    /* Of the batch before. */
-    uint64_t digest;  /* Of all batches before. */
+    int32_t epoch;    /* Epoch of the preceding batch. */
+    uint64_t digest;  /* Digest of all preceding batches. */
     int64_t clock_ms; /* The log's clock. */
 };
 
-/** Return PYR_OK if @partition can be emptied now. Errors as partition_truncate. */
+/** Return PYR_OK if @partition can be reset now. Errors are those of partition_truncate(). */
 MUST_CHECK enum pyr_err partition_restart_check(struct partition *partition,
                                                 struct pyr_error *reterr);
 
-/** Empty @partition, and let it go on where @head says, above its commit point, as committed up to
- * there. Errors as partition_truncate: nothing has changed. */
+/** Empty @partition and restart it at head->offset, which must be above its commit offset and
+ * becomes the new one. Errors are those of partition_truncate() and change nothing. */
 MUST_CHECK enum pyr_err partition_restart(struct partition *partition,
                                           const struct partition_head *head,
                                           struct pyr_error *reterr);
 
-/** Let the replicated @partition begin at @start, above its start so far and committed, as its
- * batches say: as partition_delete_before for others. */
+/** Advance the start offset of the replicated @partition to the committed offset @start. This is
+ * the replicated counterpart of partition_delete_before(). */
 void partition_begin_at(struct partition *partition, int64_t start);
 
-/** Return up to where what @partition holds now is on stable storage. */
+/** Return the offset up to which the log's current contents are on stable storage. */
 int64_t partition_durable_end(const struct partition *partition);
 
 /* -- Read -- */
 
 enum partition_view_kind {
-    PARTITION_VIEW_NONE,    /* Nothing: the offset is the commit point. */
+    PARTITION_VIEW_NONE,    /* No data: the offset equals the commit offset. */
     PARTITION_VIEW_CACHE,   /* `data` holds the batches. */
-    PARTITION_VIEW_SEGMENT, /* `segment` is for segment_view_read, on any thread. */
+    PARTITION_VIEW_SEGMENT, /* Pass `segment` to segment_view_read(), on any thread. */
 };
 
-/* What a reader takes with it. */
+/* A reference to log data that a reader can use on its own thread. */
 struct partition_view {
     enum partition_view_kind kind;
-    int64_t offset_end; /* The commit point: read no batch that ends past it (PAR-2). */
+    int64_t offset_end; /* The commit offset. Read no batch that ends past it (PAR-2). */
 
-    /* Cache. */
+    /* For PARTITION_VIEW_CACHE. */
     struct cache_chunk *chunk;
     struct bytes data;   /* Whole batches; the first holds the offset. */
-    int64_t offset_next; /* Where to go on. */
+    int64_t offset_next; /* The offset to read next. */
 
-    /* Segment. */
+    /* For PARTITION_VIEW_SEGMENT. */
     struct segment_view segment;
 };
 
 /**
- * Take a view of @partition from @offset on. Gives: partition_view_release.
+ * Acquire a view of @partition starting at @offset. The caller must release it with
+ * partition_view_release().
  *
- * @place is the reader's, zeroed at first: with it a read that goes on where the last one ended
- * finds its place in the cache at once.
- *
- * PYR_ERR_OUT_OF_RANGE below the log start or past the commit point.
+ * @place is the reader's cursor, initially zeroed, which makes sequential cache reads fast. Returns
+ * PYR_ERR_OUT_OF_RANGE below the log start or past the commit offset.
  */
 MUST_CHECK enum pyr_err partition_view_take(struct partition *partition,
                                             int64_t offset,
@@ -198,7 +184,7 @@ MUST_CHECK enum pyr_err partition_view_take(struct partition *partition,
                                             struct partition_view *ret_view,
                                             struct pyr_error *reterr);
 
-/** Give @view back; a view of kind NONE is accepted. */
+/** Release @view. Accepts a view of kind PARTITION_VIEW_NONE. */
 void partition_view_release(struct partition *partition, struct partition_view *view);
 
 #endif /* LOG_PARTITION_H */

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/log/read - where an offset's bytes are: in a chunk of the cache, or in a segment.
+ * Locates an offset in the cache or, failing that, in a segment.
  *
- * The owner takes a view, which is a reference and some numbers; the reader uses it on its own
- * thread and without the owner, and the owner takes it back. The cache is asked first, because it
- * holds the tail. Nothing at or past the commit point is ever in a view (PAR-2).
+ * The shard's thread acquires and releases a view; in between, the reader may use it on any thread.
+ * A view never extends past the commit offset (PAR-2).
  */
 #include <inttypes.h>
 

@@ -1,17 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/log/reset - a replicated log is emptied, and goes on at a later offset.
+ * Empties a replicated log and restarts it at a later offset.
  *
- *      journal    ... append 790..800 | restart at 4711 | append 4711.. | ...
- *      segments   |0 ..... 800|                          |4711 ....
- *                  stay until a checkpoint says that the log starts at 4711
+ * One WAL entry is the commit point: recovery repeats the reset if it finds the entry, and
+ * otherwise keeps the old log. The previous checkpoint still refers to the old segments, so they
+ * stay until the next checkpoint is durable.
  *
- * One entry of the journal is the moment: a start that finds it empties the log as this did, one
- * that does not has the log as it was. The checkpoint before it claims the old segments, so they
- * are there until the next one is durable.
- *
- * Of the rows of the ring those of old bytes tell nothing any more; the entry's own says that the
- * log is durable up to the place where it goes on.
+ * Earlier entries in the pending queue no longer advance the durable offset. The reset's own entry
+ * advances it to the new start.
  */
 #include <inttypes.h>
 
@@ -22,9 +18,9 @@
 
 enum { RESTART_BYTES = 16 };
 
-/* -- Both: at work, and at a start -- */
+/* -- Shared with recovery -- */
 
-/* Drop what the cache has of @partition, and let it stand, empty, where @head says. */
+/* Drop the cached data of @partition and position the empty log at @head. */
 static void restart_now(struct partition *partition, const struct partition_head *head)
 {
     struct shard *shard = partition->shard;
@@ -57,7 +53,7 @@ static void restart_now(struct partition *partition, const struct partition_head
     clock_restart(partition, head->clock_ms);
 }
 
-/* -- At work -- */
+/* -- Normal operation -- */
 
 enum pyr_err partition_restart_check(struct partition *partition, struct pyr_error *reterr)
 {
@@ -74,7 +70,8 @@ enum pyr_err partition_restart_check(struct partition *partition, struct pyr_err
     return err == PYR_OK ? segment_log_restart_check(partition->segments, reterr) : err;
 }
 
-/* Let the rows of @partition, but for the last if that @is_new, tell of nothing but promises. */
+/* Clear the end offsets in the pending entries of @partition, keeping their promises. If @is_new,
+ * the last entry is the reset's own and is skipped. */
 static void pending_forget(struct partition *partition, bool is_new)
 {
     struct shard *shard = partition->shard;
@@ -131,7 +128,7 @@ enum pyr_err partition_restart(struct partition *partition,
     return PYR_OK;
 }
 
-/* -- At a start -- */
+/* -- Recovery -- */
 
 enum pyr_err restart_recover(struct partition *partition,
                              const struct wal_entry *entry,
@@ -143,8 +140,8 @@ enum pyr_err restart_recover(struct partition *partition,
     struct bytes payload = entry->parts[0];
     if (payload.count != RESTART_BYTES || entry->offset < partition->offset_committed) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "log '%s': the journal restarts it at offset %" PRId64
-                       ", and it is committed up to %" PRId64,
+                       "log '%s': the WAL resets it to offset %" PRId64
+                       ", but it is committed up to %" PRId64,
                        partition->name, entry->offset, partition->offset_committed);
     }
     enum pyr_err err = segment_log_restart_check(partition->segments, reterr);

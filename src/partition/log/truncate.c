@@ -1,18 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/log/truncate - the tail of a replicated log gives way to what its leader has.
+ * Truncates the diverged tail of a replicated log.
  *
- *      journal   append 0..40 epoch 3 | cut at 20 | append 20..30 epoch 5
- *      cache     |0 .... 20|20 ... 40|             what is behind the cut goes, and its memory is
- *                          ^ offset                 taken again: no view reaches past the commit
- *      ring      rows that end above 20 end at 20  point, which is below
+ * The truncation is written to the WAL and applied to the cache. The memory can be reused at once,
+ * because no view extends past the commit offset.
  *
- * The rows of the ring are clipped because a later append may use the same offsets: that the old
- * bytes are durable says nothing of the new ones. The row of the cut itself comes before theirs.
+ * Entries in the pending queue are clipped to the new end, because later appends reuse the offsets
+ * and the old bytes becoming durable says nothing about the new ones.
  *
- * A checkpoint that is being prepared now wants the log up to the cut, wherever that is, and covers
- * the entries up to the cut's. Else a start would append again what was cut; or find what was cut
- * behind a claim that reaches beyond the cut, and take it for a hole (partition/recovery/recovery.c).
+ * A checkpoint in progress is retargeted to the truncation offset and made to cover the
+ * truncation's WAL entry. Otherwise recovery would re-append truncated batches, or mistake them for
+ * a gap (partition/recovery/recovery.c).
  */
 #include <inttypes.h>
 
@@ -21,7 +19,7 @@
 #include "partition/log/internal.h"
 #include "partition/state/state.h"
 
-/* Return the epoch of the last batch below the log's end: in the cache, or else in a segment. */
+/* Return the epoch of the log's last batch, from the cache or else the segments. */
 static int32_t epoch_before_end(const struct partition *partition)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
@@ -44,7 +42,6 @@ static int32_t epoch_before_end(const struct partition *partition)
     return epoch;
 }
 
-/* Return whether a batch of the cache begins at @offset, or the log ends there. */
 static bool is_between_batches(struct partition *partition, int64_t offset)
 {
     ASSERT(offset >= partition->offset_written);
@@ -64,7 +61,7 @@ static bool is_between_batches(struct partition *partition, int64_t offset)
     return header.base_offset == offset;
 }
 
-/* Let no row of @partition that is not durable yet claim anything at or past @offset. */
+/* Clip the pending entries of @partition to end at @offset. */
 static void pending_clip(struct partition *partition, int64_t offset)
 {
     struct shard *shard = partition->shard;
@@ -91,7 +88,7 @@ void truncate_cache(struct partition *partition, int64_t offset)
     if (partition->offset_durable > offset) {
         partition->offset_durable = offset;
     }
-    if (partition->stamps_end > offset) { /* One more stamp at worst. */
+    if (partition->stamps_end > offset) { /* Costs at most one extra clock record. */
         partition->stamps_start = 0;
         partition->stamps_end = 0;
     }
@@ -99,7 +96,6 @@ void truncate_cache(struct partition *partition, int64_t offset)
     clock_cut(partition);
 }
 
-/* Return why @partition cannot be cut at @offset now. */
 static enum pyr_err truncate_check(struct partition *partition,
                                    int64_t offset,
                                    struct pyr_error *reterr)
@@ -121,7 +117,8 @@ static enum pyr_err truncate_check(struct partition *partition,
     }
     if (offset < partition->offset_committed) { /* PAR-9 */
         return err_set(reterr, PYR_ERR_CONDITION,
-                       "log '%s' is committed up to %" PRId64 ", and was to be cut at %" PRId64,
+                       "log '%s' is committed up to %" PRId64
+                       ", so it cannot be truncated to %" PRId64,
                        partition->name, partition->offset_committed, offset);
     }
     if (cache_is_reserved(&partition->cached)) {

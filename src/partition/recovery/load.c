@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * partition/recovery/load - a log is opened by its claim; many are, side by side.
- */
 #include "partition/recovery/load.h"
 
 #include <errno.h>
@@ -14,8 +11,7 @@
 #include "partition/replica/internal.h"
 #include "segment/repair.h"
 
-/* What was cut from a segment behind its claim is not counted as cut: the journal brings it again.
- */
+/* Bytes truncated past the recovery point are not reported, because WAL replay restores them. */
 static void report_add(struct shard_report *report, const struct segment_report *found)
 {
     ASSERT(report);
@@ -29,8 +25,8 @@ static void report_add(struct shard_report *report, const struct segment_report 
     report->quarantined += found->quarantined;
 }
 
-/* Put the claimed tail back: the block it lies in may have been rewritten, and torn, after the
- * checkpoint. Or it was mended since, and the claim has a copy of the damage. */
+/* Restore the partial last block from the checkpoint, since a later append may have torn it. If the
+ * block was instead repaired after the checkpoint, keep the file's version. */
 static enum pyr_err partition_tail_restore(struct partition *partition,
                                            const struct log_state *state,
                                            struct pyr_error *reterr)
@@ -55,7 +51,7 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
     struct io_file *file = NULL;
     int error = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file);
     if (error == ENOENT) {
-        return PYR_OK; /* Opening the log says what that means. */
+        return PYR_OK; /* segment_log_open() reports the missing file. */
     }
     uint8_t found[BLOCK_BYTES];
     size_t count = 0;
@@ -88,8 +84,8 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
     return PYR_OK;
 }
 
-/* Open the segments of @partition as the claim of @state says. Does @partition lack its newest one,
- * that goes to quarantine. */
+/* Open the segments of @partition up to the recovery point in @state. If the tail is lost, the
+ * newest segment is quarantined. */
 static enum pyr_err partition_segments_open(struct partition *partition,
                                             const struct log_state *state,
                                             struct segment_report *ret_found,
@@ -131,7 +127,7 @@ static enum pyr_err partition_segments_open(struct partition *partition,
     return err;
 }
 
-/* Make the log that @state describes, in no list, as one that stands where its segments end. */
+/* Allocate a partition from its checkpoint entry @state. */
 static struct partition *partition_make(struct shard *shard, const struct log_state *state)
 {
     ASSERT(state->offset_start <= state->offset_end);
@@ -152,7 +148,7 @@ static struct partition *partition_make(struct shard *shard, const struct log_st
     partition->options = (struct partition_options){.is_cached = true};
     partition->is_replicated = state->is_replicated;
     partition->epoch = state->promise;
-    partition->epoch_durable = state->promise; /* Whoever says it has it on stable storage. */
+    partition->epoch_durable = state->promise; /* It was read from stable storage. */
     partition->entry_number = state->entry_number;
     partition->entry_claimed = state->entry_number;
     partition->clock_ms = state->clock_ms;
@@ -176,13 +172,13 @@ static struct partition *partition_make(struct shard *shard, const struct log_st
     partition->haste = (struct partition_haste){.is_wanted = state->is_hasty,
                                                 .is_written = state->is_hasty,
                                                 .is_saved = state->is_hasty};
-    partition->has_removal = true; /* Of what opening put aside, if it did. */
+    partition->has_removal = true; /* Opening may have marked segments for removal. */
     partition->scrub.damage_segment = -1;
     partition->scrub.damage_offset = -1;
     return partition;
 }
 
-/* Read the last, unfinished block of @partition's segments, which a checkpoint carries. */
+/* Read the partial last block of the segments, which checkpoints include. */
 static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_error *reterr)
 {
     struct io *io = partition->shard->io;
@@ -213,8 +209,8 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
     return PYR_OK;
 }
 
-/* Open @partition without its newest segment, which is not what @state claims; see lost_tail.c. Without
- * any, if the log begins in there: its leader says where it does. */
+/* Open @partition without its damaged newest segment; see lost_tail.c. If the log starts in that
+ * segment, open it empty; the leader supplies the start offset. */
 static enum pyr_err partition_open_lacking(struct partition *partition,
                                            const struct log_state *state,
                                            struct segment_report *ret_found,
@@ -238,7 +234,7 @@ static enum pyr_err partition_open_lacking(struct partition *partition,
     partition->start_durable = left.offset_start;
     partition->claim_written = left.offset_end;
     partition->claim_durable = left.offset_end;
-    struct pyr_error ignored; /* The first failure says more. */
+    struct pyr_error ignored; /* The original error is more informative. */
     enum pyr_err err = partition_segments_open(partition, &left, ret_found, &ignored);
     if (err != PYR_OK) {
         return err;
@@ -249,7 +245,7 @@ static enum pyr_err partition_open_lacking(struct partition *partition,
     return partition_tail_read(partition, reterr);
 }
 
-/* Look, then open: what takes long. Any thread (PAR-7). */
+/* Do the blocking part of opening a log. Safe on any thread (PAR-7). */
 static void opening_run(struct opening *opening)
 {
     ASSERT(opening->shard);
@@ -293,7 +289,6 @@ static void opening_run(struct opening *opening)
     opening->partition = partition;
 }
 
-/* Hand on an error that was kept. */
 static enum pyr_err err_hand(enum pyr_err err,
                              const struct pyr_error *error,
                              struct pyr_error *reterr)
@@ -357,14 +352,16 @@ enum pyr_err opening_take(struct opening *opening,
     }
     const struct partition *other = logs_find(shard, &partition->id);
     if (other) {
-        return err_set(reterr, PYR_ERR_EXISTS, "the folders of logs '%s' and '%s' have one log id",
-                       other->name, partition->name);
+        return err_set(reterr, PYR_ERR_EXISTS,
+                       "the directories of logs '%s' and '%s' have the same log id", other->name,
+                       partition->name);
     }
     enum pyr_err err = recovery_cached(partition, opening->state.cached, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    partition->offset_durable = partition->offset_end; /* As the state was, in which it stands. */
+    /* The cached batches came from a durable checkpoint entry. */
+    partition->offset_durable = partition->offset_end;
     logs_add(shard, partition);
     opening->partition = NULL;
     report_add(report, &opening->found);
@@ -396,9 +393,9 @@ enum pyr_err opening_add(struct shard *shard,
     return err;
 }
 
-/* -- Several at once -- */
+/* -- Parallel loading -- */
 
-/* Wait for the oldest and take it, or close it if something failed before. */
+/* Wait for the oldest job and add its log, or close it if an earlier job failed. */
 static void openings_settle(struct openings *openings)
 {
     ASSERT(openings->count > 0);

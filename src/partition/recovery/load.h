@@ -1,102 +1,98 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/recovery/load - logs opened in their folders, one alone or many side by side.
+ * Opens logs from their directories, singly or in parallel.
  *
- * Part of the path:  checkpoint's rows, folders, new logs -> [opening] -> the shard's logs
+ * Opening a log mostly waits for the disk: it lists the directory, reads the ends of the newest
+ * files, and truncates anything past the recovery point. Logs are independent, so startup opens
+ * several at once on the thread pool and adds them to the shard in request order.
  *
- * To open a log is to wait for the disk: its folder is listed, the ends of its newest files are
- * read, and what its claim does not cover is cut. None of that concerns another log, so a start
- * runs a few at once on the pool, and takes them into the shard in the order in which they were
- * asked for:
+ * For each log, call openings_next(), fill in the slot, and call openings_start(). Finish with
+ * openings_end().
  *
- *      openings_next -> fill in -> openings_start    job: opening_run (look, then open)
- *      ...                                           job: ...
- *      ring full, or openings_end:  wait for the oldest -> take -> its slot is free
- *
- * The first error stands, as it would one by one: what was opened behind it is closed again and not
- * reported. What a start leaves on the disk may differ by logs behind the failed one that were
- * brought in line with their claims already; the next start finds nothing left to do in those.
+ * Only the first error is reported, and logs opened after it are closed again. They may already
+ * have been truncated to their recovery points, which is harmless.
  *
  * Invariants:
- *   PAR-7  a job touches one folder and its own struct opening; logs enter the shard on its owner,
- *          in the order asked for
+ *   PAR-7  a load job touches only one directory and its own struct opening; logs are added to the
+ *          shard on its thread, in request order
  *
- * Threads: the shard's owner; opening_run on the pool.   Memory: one ring while opening.
+ * Threads: the shard's thread; opening_run runs on the thread pool.
  */
 #ifndef RECOVERY_LOAD_H
 #define RECOVERY_LOAD_H
 
 #include "partition/shard/internal.h"
 
-/* One log on its way into the shard. */
+/* One log being opened. */
 struct opening {
     struct shard *shard;
-    struct log_state state; /* What it is opened as; its tail is borrowed. */
-    /* Called before the log is opened, on the pool: may fill in what is still missing of `state`;
-     * returns whether to open it. NULL: it is. */
+    struct log_state state; /* The checkpoint entry to open it with; its tail is borrowed. */
+    /* Optional. Runs on the thread pool before the log is opened, may complete `state`, and returns
+     * whether to open it. */
     bool (*look)(struct opening *opening);
     void *ctx; /* For the caller. */
 
-    struct partition *partition; /* Out: made and opened, in no list; NULL: left shut, or failed. */
-    struct segment_report found; /* Out. */
-    enum pyr_err err;            /* Out. */
-    struct pyr_error error;      /* Out, if err is not PYR_OK. */
+    /* Output: the opened log, not yet in the shard; NULL if skipped or failed. */
+    struct partition *partition;
+    struct segment_report found; /* Output. */
+    enum pyr_err err;            /* Output. */
+    struct pyr_error error;      /* Output, if err is not PYR_OK. */
     struct io_job job;
     bool is_running;
 };
 
-/* Several at once. */
+/* Opens several logs in parallel. */
 struct openings {
     struct shard *shard;
     struct shard_report *report;
-    /* Called in the order of openings_start, on the owner, for what went well. It brings a
-     * partition into the shard by opening_take, or leaves it to be closed. */
+    /* Called on the shard's thread, in request order, for each successful job. It either adds the
+     * partition with opening_take() or leaves it to be closed. */
     enum pyr_err (*take)(struct openings *openings,
                          struct opening *opening,
                          struct pyr_error *reterr);
     struct opening *slots; /* A ring of SHARD_OPENINGS_MAX. */
     uint32_t first;
     uint32_t count;
-    enum pyr_err err;       /* The first one, */
-    struct pyr_error error; /* and what it says. */
+    enum pyr_err err; /* The first error. */
+    struct pyr_error error;
 };
 
 /** Open the log that @state describes and add it to @shard. Blocks. @ret_partition may be NULL.
- * PYR_ERR_EXISTS: the shard has a log of that id or name. */
+ * Returns PYR_ERR_EXISTS if the shard has a log with that id or name. */
 MUST_CHECK enum pyr_err opening_add(struct shard *shard,
                                     const struct log_state *state,
                                     struct shard_report *report,
                                     struct partition **ret_partition,
                                     struct pyr_error *reterr);
 
-/** Open what @opening says on the pool; its shard, state and look are set. It stays where it is
- * until is_running is false again. */
+/** Start @opening on the thread pool. Its shard, state and look fields must be set, and it must not
+ * move while is_running is true. */
 void opening_start(struct opening *opening);
 
-/** Free what @opening, which is not running, still holds. */
+/** Free the resources of @opening, which must not be running. */
 void opening_deinit(struct opening *opening);
 
-/** Add the log that @opening has opened to the shard, and what was found to @report. Errors as
- * opening_add. */
+/** Add the log that @opening opened to the shard, and its statistics to @report. Errors are those
+ * of opening_add(). */
 MUST_CHECK enum pyr_err opening_take(struct opening *opening,
                                      struct shard_report *report,
                                      struct pyr_error *reterr);
 
-/** Set up @openings, whose shard, report and take are filled in. Undone by openings_end. */
+/** Initialize @openings, whose shard, report and take fields must be set. Finish with
+ * openings_end(). */
 MUST_CHECK enum pyr_err openings_begin(struct openings *openings, struct pyr_error *reterr);
 
-/** Return a zeroed slot for the caller to fill in and start, with its shard set; NULL once
- * something failed. Waits for room. */
+/** Return a free slot with only its shard set, waiting for one if necessary. Returns NULL once a
+ * job has failed. */
 struct opening *openings_next(struct openings *openings);
 
 /** Start the slot that openings_next returned. */
 void openings_start(struct openings *openings);
 
-/** Wait for all, and return the first error. */
+/** Wait for all jobs and return the first error. */
 MUST_CHECK enum pyr_err openings_end(struct openings *openings, struct pyr_error *reterr);
 
-/** Close the segments of @partition, which is out of the shard, and free it. Nothing of it is
- * written. Blocks. */
+/** Close and free @partition, which is no longer in the shard, without flushing it. Blocks. */
 void logs_close(struct shard *shard, struct partition *partition);
 
 #endif /* RECOVERY_LOAD_H */

@@ -1,17 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/recovery/orphans - the folders that no checkpoint names.
+ * Handles orphans: log directories that the checkpoint does not list.
  *
- * A log is made in three steps: its folder with its metadata, a journal entry that names it, and
- * from the next checkpoint on a row. A crash between them leaves a folder that the checkpoint does
- * not know:
+ * Creating a log writes its directory and metadata, then a WAL entry, and later a checkpoint entry.
+ * A crash in between leaves an orphan, which is handled as follows:
  *
- *     it has a deleted.state    it was restored (partition/delete.c): opened as that says
- *     it holds no segments      a log being made, or all of it is in the journal: opened, empty
- *     the journal names it      its entries bring everything back; opened when the first one comes
- *     nothing names it, and it holds segments, or no metadata
- *                               nobody can say what it is: moved to quarantine, never removed
- * (FLD-3)
+ *   has deleted.state       it was being restored (partition/delete.c): opened from that file
+ *   has no segments         it is new, or entirely in the WAL: opened empty
+ *   appears in the WAL      opened at its first entry and rebuilt by replay
+ *   anything else           moved to quarantine, never removed (FLD-3)
  */
 #include <stdio.h>
 
@@ -20,7 +17,6 @@
 #include "partition/recovery/load.h"
 #include "partition/recovery/recovery.h"
 
-/* Names in the data folder that are not logs. */
 static bool name_is_reserved(const char *name)
 {
     ASSERT(name);
@@ -28,7 +24,7 @@ static bool name_is_reserved(const char *name)
     return strcmp(name, "wal") == 0 || strcmp(name, FOLDER_QUARANTINE_NAME) == 0;
 }
 
-/* Return whether the entry @name of the data folder is this shard's to look after. */
+/* Return whether the directory entry @name maps to this shard. */
 static bool name_is_ours(const struct shard *shard, const char *name)
 {
     ASSERT(shard->options.index < shard->folder->shards);
@@ -36,7 +32,6 @@ static bool name_is_ours(const struct shard *shard, const char *name)
     return folder_shard_of(name, shard->folder->shards) == shard->options.index;
 }
 
-/* Return whether the log's folder at @path holds any segment. */
 static enum pyr_err folder_has_segments(struct io *io,
                                         const char *path,
                                         bool *ret_has,
@@ -47,7 +42,7 @@ static enum pyr_err folder_has_segments(struct io *io,
     struct io_entries entries;
     int error = io_list(io, path, &entries);
     if (error != 0) {
-        return err_set_errno(reterr, error, "list folder '%s'", path);
+        return err_set_errno(reterr, error, "list directory '%s'", path);
     }
     bool has = false;
     for (size_t index = 0; index < entries.count; index++) {
@@ -61,7 +56,7 @@ static enum pyr_err folder_has_segments(struct io *io,
     return PYR_OK;
 }
 
-/* Return whether the folder at @path says what its log holds, as that of a restored one does. */
+/* Check whether the directory @path has a valid deleted.state, as a restored log does. */
 static enum pyr_err folder_has_state(struct io *io,
                                      const char *path,
                                      const struct log_id *id,
@@ -82,9 +77,8 @@ static enum pyr_err folder_has_state(struct io *io,
     return PYR_OK;
 }
 
-/* Look what the folder of a stranger is, on the pool; return whether to open it, which is so if its
- * log is empty: whoever opens another cuts what is behind its claim, and must not do that to a
- * copy. */
+/* Inspect an orphan on the thread pool and return whether to open it. Only an empty log is opened
+ * here, because opening truncates segments and the directory might be a user's backup copy. */
 static bool stranger_look(struct opening *opening)
 {
     struct shard_stranger *stranger = opening->ctx;
@@ -113,8 +107,8 @@ static bool stranger_look(struct opening *opening)
     return err == PYR_OK && !stranger->has_state && !stranger->has_segments;
 }
 
-/* Decide on a stranger that has been looked at. One that has a state is left for later, and one
- * that holds what only the journal can explain to the journal. */
+/* Quarantine or add an inspected orphan. One with deleted.state is handled afterward, and one with
+ * segments during WAL replay. */
 static enum pyr_err stranger_take(struct openings *openings,
                                   struct opening *opening,
                                   struct pyr_error *reterr)
@@ -133,7 +127,7 @@ static enum pyr_err stranger_take(struct openings *openings,
     return partition ? opening_take(opening, openings->report, reterr) : PYR_OK;
 }
 
-/* Open the log of @stranger by the state in its folder, or put it away if it is a copy. */
+/* Open @stranger from its deleted.state, or quarantine it if it duplicates another log. */
 static enum pyr_err stranger_restore(struct shard *shard,
                                      struct shard_stranger *stranger,
                                      struct shard_report *report,
@@ -165,11 +159,10 @@ static enum pyr_err stranger_restore(struct shard *shard,
     return err;
 }
 
-/* Start to look at the folder @name. */
 static bool stranger_start(struct openings *openings, const char *name)
 {
     ASSERT(openings->shard->strangers.rows);
-    ASSERT(strlen(name) < LOG_NAME_BYTES_MAX); /* Names of files are shorter still. */
+    ASSERT(strlen(name) < LOG_NAME_BYTES_MAX); /* File names are always shorter. */
 
     struct opening *opening = openings_next(openings);
     if (!opening) {
@@ -185,7 +178,7 @@ static bool stranger_start(struct openings *openings, const char *name)
     return true;
 }
 
-/* Start to look at those of @entries that may be strangers. */
+/* Start inspecting the entries that may be orphans. */
 static void strangers_start(struct openings *openings, const struct io_entries *entries)
 {
     ASSERT(openings->shard->strangers.rows);
@@ -216,13 +209,13 @@ enum pyr_err strangers_find(struct shard *shard,
     struct io_entries entries;
     int error = io_list(shard->io, shard->folder->path, &entries);
     if (error != 0) {
-        return err_set_errno(reterr, error, "list folder '%s'", shard->folder->path);
+        return err_set_errno(reterr, error, "list directory '%s'", shard->folder->path);
     }
     enum pyr_err err = PYR_OK;
     size_t bytes = (entries.count + 1) * sizeof *shard->strangers.rows;
     shard->strangers.rows = io_alloc(shard->io, bytes, _Alignof(struct shard_stranger));
     if (!shard->strangers.rows) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "list folder '%s'", shard->folder->path);
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "list directory '%s'", shard->folder->path);
     }
     struct openings openings = {.shard = shard, .report = report, .take = stranger_take};
     if (err == PYR_OK) {

@@ -1,27 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/recovery/recovery - what a start does with checkpoint, segments and journal.
+ * Recovery has three steps.
  *
- *     1. the checkpoint's rows: each log is opened in its folder and held against its claim, which
- * says how far its synced segments reach; what lies beyond is cut, because the journal brings it
- * again. Several are opened side by side, and so are the empty folders of step 3 (load.h)
- *     2. the journal, in its order: each append is held against the log's end
- *            offset == end                  it goes into the cache, as if appended now
- *            offset <  end, same epoch      the claim covers it already: skipped
- *            offset <  end, higher epoch    it replaces the tail: the log is cut back first
- *            offset >  end                  a hole: corruption, nothing is guessed
- *     In a replicated log nothing that segments hold gives way (PAR-9), so there an append below
- * the end, or of an epoch below the last batch's, is of what was cut or stands already, and a cut
- *     goes no deeper than the segments. One that was emptied is emptied again (partition/log/reset.c).
- *        and so is its running number, which follows the one before or is covered by the checkpoint
- *     3. folders that neither rows nor journal know: a log made in the moment of the crash is empty
- * and is taken; anything that holds batches goes to quarantine (FLD-3)
- *     4. the run number is raised, appends are taken
+ * Step 1 opens each log in the checkpoint, in parallel (load.h), and truncates its segments to the
+ * recovery point. The WAL has everything after that.
  *
- * Work is proportional to what was not checkpointed: a claim is checked by its last points, not by
- * reading the log.
+ * Step 2 replays the WAL. Each entry number must follow the previous one or be covered by the
+ * checkpoint. Each append is compared with the log end:
  *
- * When you change what an append leaves behind (partition/log/append.c), also change step 2.
+ *   offset == end                 appended to the cache
+ *   offset <  end, same epoch     already in a segment: skipped
+ *   offset <  end, higher epoch   replaces the tail: the log is truncated first
+ *   offset >  end                 a gap: reported as corruption
+ *
+ * A replicated log's segments are never truncated (PAR-9). For such a log, an append below the end
+ * or with an older epoch is skipped, a truncation stops at the segments, and a reset is repeated
+ * (partition/log/reset.c).
+ *
+ * Step 3 quarantines directories with data that neither the checkpoint nor the WAL mentions
+ * (FLD-3).
+ *
+ * The work is proportional to the data since the checkpoint: a recovery point is verified from the
+ * last digest entries, without reading the log. Keep step 2 in line with partition/log/append.c.
  */
 #include "partition/recovery/recovery.h"
 
@@ -40,9 +40,9 @@
 
 /* -- The cache -- */
 
-/* Reserve @bytes for @partition in a cache that is made larger if it has to be: what is not
- * committed may not be written (PAR-9), and has to be kept. A cache that was larger before, or
- * whose notes of commits came late, was no promise. */
+/* Reserve @bytes, raising the cache limit if necessary. Uncommitted batches cannot be flushed
+ * (PAR-9), and they may exceed the limit if the cache was larger before the restart or commits were
+ * logged late. */
 static uint8_t *room_insist(struct partition *partition, size_t bytes, enum pyr_err *ret_err)
 {
     ASSERT(bytes > 0);
@@ -57,7 +57,7 @@ static uint8_t *room_insist(struct partition *partition, size_t bytes, enum pyr_
     return room;
 }
 
-/* Put @batch, which comes next in @partition, into its @room in the cache. */
+/* Copy the next @batch of @partition into the reserved @room. */
 static void recover_batch(struct partition *partition, struct bytes batch, uint8_t *room)
 {
     struct shard *shard = partition->shard;
@@ -66,7 +66,7 @@ static void recover_batch(struct partition *partition, struct bytes batch, uint8
     ASSERT(partition->offset_written <= partition->offset_end);
 
     enum pyr_err err = batch_header_read(batch, &header, NULL);
-    ASSERT(err == PYR_OK); /* Whoever read it has looked. */
+    ASSERT(err == PYR_OK); /* The caller has validated it. */
     ASSERT(header.bytes == batch.count);
 
     memcpy(room, batch.data, batch.count);
@@ -83,9 +83,9 @@ static void recover_batch(struct partition *partition, struct bytes batch, uint8
     }
 }
 
-/* Put the batch of @entry into the cache, writing others to their segments if it is full. Where the
- * disk is full, too, the cache grows by what the journal holds, at most: who cannot start frees no
- * disk. */
+/* Put the batch of @entry into the cache, flushing others if it is full. If the disk is full too,
+ * grow the cache (by at most the WAL's size), because the store must start before it can free disk
+ * space. */
 static enum pyr_err recover_cache(struct partition *partition,
                                   const struct wal_entry *entry,
                                   struct pyr_error *reterr)
@@ -113,7 +113,7 @@ static enum pyr_err recover_cache(struct partition *partition,
         room = room_insist(partition, batch.count, &err);
     }
     if (!room) {
-        return err_set(reterr, err, "log '%s': no memory for the journal's appends",
+        return err_set(reterr, err, "log '%s': out of memory while replaying the WAL",
                        partition->name);
     }
     recover_batch(partition, batch, room);
@@ -145,7 +145,7 @@ enum pyr_err recovery_cached(struct partition *partition,
         }
         uint8_t *room = room_insist(partition, header.bytes, &err);
         if (!room) {
-            return err_set(reterr, err, "log '%s': no memory for what is not committed",
+            return err_set(reterr, err, "log '%s': out of memory for uncommitted batches",
                            partition->name);
         }
         recover_batch(partition, (struct bytes){batches.data, header.bytes}, room);
@@ -156,7 +156,7 @@ enum pyr_err recovery_cached(struct partition *partition,
 
 /* -- Step 1: the checkpoint -- */
 
-/* Refuse a row of another shard's, which would give one log two journals. */
+/* Reject an entry that belongs to another shard, which would give one log two WALs. */
 static enum pyr_err row_check(const struct shard *shard,
                               const struct log_state *state,
                               struct pyr_error *reterr)
@@ -183,7 +183,7 @@ static enum pyr_err row_take(struct openings *openings,
     return opening_take(opening, openings->report, reterr);
 }
 
-/* Open the logs of the rows of @body, @count from @position on. */
+/* Open the logs of the @count entries in @body. */
 static enum pyr_err rows_open(struct openings *openings,
                               struct bytes body,
                               uint32_t count,
@@ -210,7 +210,7 @@ static enum pyr_err rows_open(struct openings *openings,
         }
         struct opening *opening = openings_next(openings);
         if (!opening) {
-            return PYR_OK; /* openings_end says why. */
+            return PYR_OK; /* openings_end() reports the error. */
         }
         opening->state = state;
         openings_start(openings);
@@ -240,13 +240,13 @@ static enum pyr_err recover_rows(struct shard *shard,
     }
     err = rows_open(&openings, body, count, reterr);
     enum pyr_err end_err = openings_end(&openings, reterr);
-    err = end_err != PYR_OK ? end_err : err; /* It was met first. */
-    /* A log that is not there was there when the row was written. */
+    err = end_err != PYR_OK ? end_err : err; /* That error happened first. */
+    /* The log existed when the checkpoint was written, so this is corruption. */
     bool is_broken = err == PYR_ERR_NOT_FOUND || err == PYR_ERR_EXISTS;
     return is_broken ? err_recode(reterr, PYR_ERR_CORRUPT) : err;
 }
 
-/* -- Step 2: the journal -- */
+/* -- Step 2: the WAL -- */
 
 bool recovery_verify(void *ctx, const struct wal_replay_entry *entry)
 {
@@ -261,7 +261,7 @@ bool recovery_verify(void *ctx, const struct wal_replay_entry *entry)
     return batch_verify(batch, &header, NULL) == PYR_OK;
 }
 
-/* Find the log of a journal entry, in the shard or among the folders that no row names. */
+/* Find the log of a WAL entry, in the shard or among the orphans. */
 static enum pyr_err recover_log(struct shard *shard,
                                 const struct wal_replay_entry *entry,
                                 struct shard_report *report,
@@ -287,14 +287,13 @@ static enum pyr_err recover_log(struct shard *shard,
     for (size_t index = 0; index < LOG_ID_BYTES; index++) {
         (void)snprintf(text + 2 * index, 3, "%02x", entry->entry.log.value[index]);
     }
-    return err_set(
-        reterr, PYR_ERR_CORRUPT,
-        "the journal holds entries of log %s, whose folder is missing in '%s'; restore it, or "
-        "run 'pyralog log repair'",
-        text, shard->folder->path);
+    return err_set(reterr, PYR_ERR_CORRUPT,
+                   "the WAL holds entries of log %s, whose directory is missing in '%s'; restore "
+                   "it, or run 'pyralog log repair'",
+                   text, shard->folder->path);
 }
 
-/* Cut @partition back to @offset, in cache and segments. */
+/* Truncate the cache and segments of @partition to @offset. */
 static enum pyr_err recover_truncate(struct partition *partition,
                                      int64_t offset,
                                      struct pyr_error *reterr)
@@ -309,7 +308,8 @@ static enum pyr_err recover_truncate(struct partition *partition,
     }
     struct shard *shard = partition->shard;
     if (partition->is_replicated) {
-        bool is_below = offset < partition->offset_committed; /* It was cut before that was. */
+        /* The truncation predates that commit. */
+        bool is_below = offset < partition->offset_committed;
         truncate_cache(partition, is_below ? partition->offset_committed : offset);
         return PYR_OK;
     }
@@ -325,7 +325,7 @@ static enum pyr_err recover_truncate(struct partition *partition,
         err = segment_truncate_apply(partition->segments, &job, reterr);
     }
     if (err != PYR_OK) {
-        err_wrap(reterr, "log '%s': cut to offset %" PRId64, partition->name, offset);
+        err_wrap(reterr, "log '%s': truncate to offset %" PRId64, partition->name, offset);
         return err;
     }
     partition->offset_end = offset;
@@ -335,9 +335,9 @@ static enum pyr_err recover_truncate(struct partition *partition,
     return PYR_OK;
 }
 
-/* Hold the running number of @entry against the one before (PAR-5). Those up to the checkpoint's
- * may have gaps: what a policy left to the kernel may be lost in a crash although segments have it,
- * and numbers go on behind the checkpoint's then. */
+/* Check that the number of @entry follows the previous one (PAR-5). Numbers covered by the
+ * checkpoint may have gaps: a crash can lose unsynced WAL entries whose data is already in
+ * segments. */
 static enum pyr_err recover_number(struct partition *partition,
                                    const struct wal_entry *entry,
                                    struct pyr_error *reterr)
@@ -349,8 +349,8 @@ static enum pyr_err recover_number(struct partition *partition,
         entry->number > partition->entry_seen && entry->number <= partition->entry_number;
     if (!is_next && !is_covered && !MUTANT(entry_gap_accepted)) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "log '%s': the journal gives entry %" PRIu64 " behind entry %" PRIu64
-                       "; 'pyralog log verify' says what is there",
+                       "log '%s': the WAL has entry %" PRIu64 " after entry %" PRIu64
+                       "; run 'pyralog log verify' for details",
                        partition->name, entry->number,
                        entry->number > partition->entry_number ? partition->entry_number
                                                                : partition->entry_seen);
@@ -381,18 +381,18 @@ static enum pyr_err recover_append(struct partition *partition,
         return PYR_OK;
     }
     if (entry->offset > partition->offset_end && partition->lack) {
-        return PYR_OK; /* What is before it, others have. */
+        return PYR_OK; /* The gap will be refetched from the leader. */
     }
     if (entry->offset > partition->offset_end) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "log '%s': the journal goes on at offset %" PRId64
+                       "log '%s': the WAL continues at offset %" PRId64
                        ", but the log ends at %" PRId64,
                        partition->name, entry->offset, partition->offset_end);
     }
     if (entry->offset < partition->offset_end) {
         struct segment_end end = segment_log_end(partition->segments);
         if (entry->epoch <= end.epoch || entry->epoch <= partition->epoch_replayed) {
-            return PYR_OK; /* The claim covers it. */
+            return PYR_OK; /* Already in a segment. */
         }
         enum pyr_err err = recover_truncate(partition, entry->offset, reterr);
         if (err != PYR_OK) {
@@ -403,7 +403,7 @@ static enum pyr_err recover_append(struct partition *partition,
     return recover_cache(partition, entry, reterr);
 }
 
-/* Take from @entry how far its replicated log was committed when it was journalled. */
+/* Advance the commit offset of a replicated log to the value recorded in @entry. */
 static void recover_commit(struct partition *partition, const struct wal_entry *entry)
 {
     ASSERT(partition->offset_committed <= partition->offset_end || !partition->is_replicated);
@@ -421,7 +421,6 @@ static void recover_commit(struct partition *partition, const struct wal_entry *
     }
 }
 
-/* Return the records of the batch that @entry carries. */
 static uint64_t entry_records(const struct wal_entry *entry)
 {
     ASSERT(entry->epoch >= 0);
@@ -458,7 +457,8 @@ static enum pyr_err recover_entry(struct shard *shard,
     }
     if (partition->is_replicated && entry->entry.number <= partition->entry_claimed &&
         !MUTANT(covered_entries_replayed)) {
-        return PYR_OK; /* What was cut since must not be appended, nor what came since be cut. */
+        /* The checkpoint covers it. Replaying it could undo a later truncation or append. */
+        return PYR_OK;
     }
     if (entry->entry.kind == WAL_ENTRY_RESTART) {
         return restart_recover(partition, &entry->entry, reterr);
@@ -472,8 +472,9 @@ static enum pyr_err recover_entry(struct shard *shard,
     case WAL_ENTRY_TRUNCATE:
         return recover_truncate(partition, entry->entry.offset, reterr);
     case WAL_ENTRY_APPEND_INDIRECT:
-        return err_set(reterr, PYR_ERR_UNSUPPORTED, "the journal holds an indirect append");
-    case WAL_ENTRY_COMMIT: /* recover_commit took it. */
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "the WAL holds an indirect append, which this version does not support");
+    case WAL_ENTRY_COMMIT: /* recover_commit() has applied the offset. */
         heard_keep(partition, entry->entry.parts[0]);
         break;
     case WAL_ENTRY_PROMISE:

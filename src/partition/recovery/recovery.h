@@ -9,42 +9,41 @@
 
 #include "partition/shard/internal.h"
 
-/** Bring the logs of @shard back from checkpoint, segments and journal. Blocks. */
+/** Recover the logs of @shard from the checkpoint, the segments and the WAL. Blocks. */
 MUST_CHECK enum pyr_err recovery_run(struct shard *shard,
                                      struct shard_report *report,
                                      struct pyr_error *reterr);
 
-/** Return whether the payload of a journal entry is a whole batch; see wal_verify_fn. */
+/** Return whether the payload of a WAL entry is an intact batch; see wal_verify_fn. */
 bool recovery_verify(void *ctx, const struct wal_replay_entry *entry);
 
-/** Look at the folders that no row names: open those of logs that are empty or were restored, move
- * away what is no log, and note the rest. Blocks. */
+/** Inspect the directories that the checkpoint does not list: open empty and restored logs,
+ * quarantine non-logs, and remember the rest. Blocks. */
 MUST_CHECK enum pyr_err strangers_find(struct shard *shard,
                                        struct shard_report *report,
                                        struct pyr_error *reterr);
 
-/** Add the log of @stranger, whose segments the journal brings again, to the shard as an empty one.
- * Blocks. @ret_partition may be NULL. */
+/** Add @stranger to the shard as an empty log, for WAL replay to rebuild. Blocks. @ret_partition
+ * may be NULL. */
 MUST_CHECK enum pyr_err strangers_add(struct shard *shard,
                                       struct shard_stranger *stranger,
                                       struct shard_report *report,
                                       struct partition **ret_partition,
                                       struct pyr_error *reterr);
 
-/** Decide on those that the journal did not name either. Blocks. */
+/** Quarantine the orphans that the WAL did not mention either. Blocks. */
 MUST_CHECK enum pyr_err strangers_settle(struct shard *shard,
                                          struct shard_report *report,
                                          struct pyr_error *reterr);
 
-/** Put @batches, which a row has of the replicated @partition beyond its segments, into the cache,
- * which becomes larger if it has to. PYR_ERR_CORRUPT: they do not follow on those;
- * PYR_ERR_NO_MEMORY. */
+/** Load the uncommitted @batches of a checkpoint entry into the cache, raising its limit if
+ * necessary. Returns PYR_ERR_CORRUPT if they do not continue the segments, or PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err recovery_cached(struct partition *partition,
                                         struct bytes batches,
                                         struct pyr_error *reterr);
 
-/** Leave room in a cache that recovery_cached, or a start, has made larger: who leads a log has to
- * append to it before anything in it can be committed, and so leave. */
+/** Add headroom to a cache whose limit recovery has raised. A new leader must append before the
+ * cached batches can be committed and flushed. */
 void recovery_settle_cache(struct shard *shard);
 
 #endif /* RECOVERY_RECOVERY_H */

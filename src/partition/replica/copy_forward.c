@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/copy_forward - the steps, one job or one append at a time.
- *
- * Jobs read a stretch of what is committed, out of the cache or a segment, and learn it or take
- * from it. What is not committed, and what came since, is in the cache: the owner learns that
- * itself in the moment of the append, so that nothing comes between.
+ * Jobs scan committed data from the cache or a segment. The shard's thread scans the remaining
+ * cached tail itself, immediately before each append, so that no write can slip in between.
  */
 #include "partition/replica/copy_forward.h"
 
@@ -15,11 +12,11 @@
 
 enum {
     CARRY_READ_BYTES = 256 * 1024,
-    CARRY_RECORDS_MIN = 250,     /* A log with fewer is left as it is. */
-    CARRY_INLINE_RECORDS = 1000, /* The owner learns no more of what is committed by itself. */
-    CARRY_MAP_ROW_BYTES = 64,    /* The map is no larger than asked for, and never quite full. */
-    CARRIES_MAX = 2,        /* Of a shard at once: each has a map. The others come in their turn. */
-    CARRY_GROWTH_SHARE = 4, /* One of which too much counts has to grow by so much of itself. */
+    CARRY_RECORDS_MIN = 250,     /* Smaller logs are not compacted. */
+    CARRY_INLINE_RECORDS = 1000, /* Maximum committed records to scan on the shard's thread. */
+    CARRY_MAP_ROW_BYTES = 64,    /* Includes slack, so that the map never fills. */
+    CARRIES_MAX = 2,             /* Concurrent compactions per shard; each has a key map. */
+    CARRY_GROWTH_SHARE = 4,      /* A mostly live log is rechecked after growing by a quarter. */
 };
 
 enum carry_phase {
@@ -33,17 +30,17 @@ enum carry_phase {
 struct carry {
     struct member *member;
     enum carry_phase phase;
-    int32_t epoch; /* Of the leader that began it. */
-    bool has_map;  /* The next one is there. */
+    int32_t epoch; /* The leader epoch in which it started. */
+    bool has_map;  /* `gather` is initialized. */
     struct segment_gather gather;
     struct bytes batch; /* To be appended. */
-    int64_t end;        /* The log is to begin here. */
+    int64_t end;        /* The new log start offset. */
 
     /* The job. */
     struct io_job job;
     bool is_working;
     bool has_view;
-    int64_t offset; /* It reads from here on. */
+    int64_t offset; /* Where the job starts reading. */
     struct partition_view view;
     struct log_reader reader;
     enum pyr_err err;
@@ -94,7 +91,7 @@ static void view_release(struct carry *carry)
     }
 }
 
-/* Have a job do what the phase is about with what stands at @offset, which is committed. */
+/* Start a job that runs the current phase on the committed data at @offset. */
 static void job_begin(struct carry *carry, int64_t offset)
 {
     struct partition *partition = carry->member->partition;
@@ -104,7 +101,7 @@ static void job_begin(struct carry *carry, int64_t offset)
 
     carry->err = partition_view_take(partition, offset, &place, &carry->view, NULL);
     if (carry->err != PYR_OK) {
-        return; /* It may have lost its begin meanwhile. */
+        return; /* The log start may have advanced meanwhile. */
     }
     carry->has_view = true;
     carry->offset = offset;
@@ -113,9 +110,9 @@ static void job_begin(struct carry *carry, int64_t offset)
     io_job_start(partition->shard->loop, &carry->job);
 }
 
-/* -- The phases, the owner's part -- */
+/* -- The phases, on the shard's thread -- */
 
-/* Learn, here and now, what the cache has behind what was learnt; false if it has not all of it. */
+/* Add the rest of the log to the key map, from the cache. Returns false if it is not all cached. */
 static bool catch_up(struct carry *carry)
 {
     struct partition *partition = carry->member->partition;
@@ -135,7 +132,6 @@ static bool catch_up(struct carry *carry)
     return true;
 }
 
-/* Let go of the map: what is left to do needs none. */
 static void map_free(struct carry *carry)
 {
     struct shard *shard = carry->member->partition->shard;
@@ -182,7 +178,8 @@ static void take_step(struct carry *carry)
         return;
     }
     carry->err = segment_gather_seal(gather, &carry->batch);
-    bool is_all = gather->offset >= gather->end; /* CMP-3: else a record fits into no batch. */
+    /* CMP-3: otherwise some record fits in no batch. */
+    bool is_all = gather->offset >= gather->end;
     carry->phase = is_all ? CARRY_MOVE : CARRY_OVER;
     carry->phase = carry->batch.count > 0 ? CARRY_APPEND : carry->phase;
     if (carry->phase == CARRY_MOVE) {
@@ -191,7 +188,7 @@ static void take_step(struct carry *carry)
     }
 }
 
-/* Append what was taken, unless something of it was replaced since: then it is taken again. */
+/* Append the collected batch. If any of its keys was overwritten meanwhile, collect it again. */
 static void append_step(struct carry *carry)
 {
     struct member *member = carry->member;
@@ -226,13 +223,13 @@ static void append_step(struct carry *carry)
     if (carry->phase == CARRY_TAKE) {
         segment_gather_begin(gather, gather->offset);
     } else if (err == PYR_OK) {
-        member_note(member); /* A stamp came with the room. */
+        member_note(member); /* Reserving space appended a clock record. */
     } else if (err != PYR_ERR_BUSY) {
         carry->err = err;
-    } /* Else something that is committed, or the next look, brings it on. */
+    } /* On PYR_ERR_BUSY, the next commit or poll retries. */
 }
 
-/* Let the log begin behind what was carried, as soon as its voters allow. */
+/* Advance the log start past the copied range, as soon as the voters allow. */
 static void move_step(struct carry *carry)
 {
     struct member *member = carry->member;
@@ -248,7 +245,7 @@ static void move_step(struct carry *carry)
     }
 }
 
-/* Take one step; false if it has to be waited for something. */
+/* Run one step. Returns false if the compaction must wait. */
 static bool step(struct carry *carry)
 {
     enum carry_phase phase = carry->phase;
@@ -294,9 +291,9 @@ void carry_step(struct member *member)
     }
 }
 
-/* -- Begin and end -- */
+/* -- Starting and stopping -- */
 
-/* Return the memory for the keys of @records, if each has its own. */
+/* Return the key map size for @records distinct keys. */
 static uint64_t map_bytes(int64_t records)
 {
     uint64_t bytes = (uint64_t)records * CARRY_MAP_ROW_BYTES;
@@ -316,7 +313,7 @@ static void carry_begin(struct member *member, int64_t records)
 
     struct carry *carry = io_alloc(io, sizeof *carry, _Alignof(struct carry));
     if (!carry) {
-        return; /* At the next look. */
+        return; /* The next poll retries. */
     }
     *carry = (struct carry){.member = member, .epoch = member->replica.promise};
     member->carry = carry;

@@ -1,29 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/effects - carrying out what the core of a member asks for.
+ * Carries out the effects that the consensus state machine returns, in order and before its next
+ * step.
  *
- *      PROMISE    partition_promise       TRUNCATE   partition_truncate
- *      APPEND     partition_follow        OPEN       a stamp of the log's clock, of the new epoch
- *      COMMIT     partition_commit_to     SEND       the letter; a HEAD: install_snapshot.c
- *      BATCHES    replicator.c                  CONFIG     reconfigure.c
- *      RESTART    install_snapshot.c           STOP       nothing any more
- *                                         FORGOTTEN  likewise
+ * Promises, truncations, appends and epoch starts need space in the cache or the WAL. If there is
+ * none, the remaining effects are deferred, with a copy of their batches:
  *
- * In their order, and all of them before the next step. The first four need room in the log. Where
- * there is none the rest waits, with a copy of the batches that it is about:
+ *      step:  [promise] [truncate] [append a b c] [commit 70] [send]
+ *                                            ^ no space for b: defer [append b c] [commit 70]
+ *                                            [send]
  *
- *      step:  [promise] [cut] [append a b c] [commit 70] [send]
- *                                  ^ no room for b: the rest is [append b c] [commit 70] [send]
+ * Only committed data can leave the cache. A deferred append therefore applies as much of the
+ * following commit as it can, and also accepts commits from heartbeats; otherwise a lagging
+ * follower would deadlock. The leader may fail before it sends that commit, so a deferred append is
+ * abandoned after a timeout or when a newer epoch appears. The message then counts as a shorter
+ * one, and the rest is resent.
  *
- * Only what is committed can leave the cache, so an append that waits takes from the commit behind
- * it as much as is here already: else a follower far behind would wait for room that only this very
- * commit makes. The leader's beats are heard for the same reason. But a leader may fall before it
- * tells of that commit, and then who waits must not wait for ever, nor keep its vote from the next:
- * an append that waits for a timeout, or past whom a newer epoch speaks, is left as it is. It was a
- * shorter letter then, and what was not taken comes again.
- *
- * And there is what no commit can make room for, since every commit waits for it: the batches up to
- * the one that opens the leader's epoch. For them the cache becomes larger (partition/shard/backpressure.c).
+ * No commit is possible before the leader's epoch start batch, so the cache limit is raised for the
+ * batches up to it (partition/shard/backpressure.c).
  */
 #include <inttypes.h>
 
@@ -44,7 +38,7 @@ void member_send_to(struct member *member,
                                          .message = *message,
                                          .batches = batches};
     bool is_former =
-        node_id_equal(to->node, member->options.self.node); /* Of a disk that is lost. */
+        node_id_equal(to->node, member->options.self.node); /* This node's previous, lost disk. */
     if (!member->is_stopping && !is_former) {
         member->options.send(member->options.ctx, to, &letter);
     }
@@ -63,7 +57,7 @@ void member_send(struct member *member,
 
 /* -- One effect -- */
 
-/* Whether an error is one that room, or time, may mend. */
+/* Return whether retrying later may succeed. */
 static bool may_pass(enum pyr_err err)
 {
     ASSERT(err != PYR_OK);
@@ -71,7 +65,7 @@ static bool may_pass(enum pyr_err err)
     return err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY;
 }
 
-/* Append those of @batches that begin at or past @offset; leave in it what was not taken. */
+/* Append the batches that extend the log, leaving those not yet appended in *@batches. */
 static enum pyr_err run_append(struct member *member,
                                int64_t offset,
                                struct bytes *batches,
@@ -91,7 +85,7 @@ static enum pyr_err run_append(struct member *member,
     if (header.base_offset != member->partition->offset_end) {
         return err_set(reterr, PYR_ERR_FAILED,
                        "log '%s': the leader's batches of epoch %" PRId32
-                       " do not end at offset %" PRId64 " as those here do",
+                       " do not end at offset %" PRId64 " like the local ones",
                        member->partition->name, header.epoch, member->partition->offset_end);
     }
     size_t taken = 0;
@@ -105,7 +99,7 @@ static enum pyr_err run_cut(struct member *member, int64_t offset, struct pyr_er
     ASSERT(offset >= 0);
     ASSERT(member->partition->is_replicated);
 
-    member_unreserve(member); /* Who builds a batch there is told when it comes with it. */
+    member_unreserve(member); /* A caller that is building a batch gets an error when it appends. */
     uint64_t records = 0;
     enum pyr_err err = aside_keep(member, offset, &records, reterr);
     if (err == PYR_OK) {
@@ -115,7 +109,7 @@ static enum pyr_err run_cut(struct member *member, int64_t offset, struct pyr_er
     return err;
 }
 
-/* Say what the disk has forgotten, and who remembers it. */
+/* Build the error for a rolled-back disk, naming the peer that detected it. */
 static enum pyr_err forgotten(const struct member *member,
                               const struct replica_effect *effect,
                               struct pyr_error *reterr)
@@ -128,17 +122,16 @@ static enum pyr_err forgotten(const struct member *member,
 
     if (effect->epoch > replica->remembered.epoch) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "log '%s': this disk has forgotten something: node %" PRId32
-                       " knows that it promised epoch %" PRId32 ", and it knows of %" PRId32,
+                       "log '%s': this disk has lost acknowledged writes: node %" PRId32
+                       " saw it promise epoch %" PRId32 ", but it has only epoch %" PRId32,
                        name, node, effect->epoch, replica->remembered.epoch);
     }
     return err_set(reterr, PYR_ERR_CORRUPT,
-                   "log '%s': this disk has forgotten something: node %" PRId32
-                   " knows that it had all up to offset %" PRId64 ", and it ends at %" PRId64,
+                   "log '%s': this disk has lost acknowledged writes: node %" PRId32
+                   " saw it acknowledge offset %" PRId64 ", but its log ends at %" PRId64,
                    name, node, effect->offset, replica->remembered.end);
 }
 
-/* Carry out @effect, of a step with @batches. */
 static enum pyr_err effect_run(struct member *member,
                                const struct replica_effect *effect,
                                struct bytes *batches,
@@ -154,7 +147,7 @@ static enum pyr_err effect_run(struct member *member,
     case REPLICA_EFFECT_PROMISE:
         err = partition_promise(partition, effect->epoch, reterr);
         counts->promises += err == PYR_OK;
-        member_show(member); /* Before anything leaves that depends on it. */
+        member_show(member); /* Before sending anything that depends on the promise. */
         break;
     case REPLICA_EFFECT_TRUNCATE:
         err = run_cut(member, effect->offset, reterr);
@@ -194,12 +187,12 @@ static enum pyr_err effect_run(struct member *member,
         config_end(member);
         break;
     case REPLICA_EFFECT_ROLE:
-        partition->shard->progress++; /* Who waits to append looks again. */
+        partition->shard->progress++; /* Wake blocked appenders. */
         break;
     case REPLICA_EFFECT_STOP:
         err = err_set(reterr, PYR_ERR_FAILED,
                       "log '%s' is committed up to %" PRId64 ", and the leader of epoch %" PRId32
-                      " wants it cut at %" PRId64 ": one of them has lost what it had",
+                      " wants it truncated to %" PRId64 ": one of the two has lost committed data",
                       partition->name, partition->offset_committed, effect->epoch, effect->offset);
         break;
     case REPLICA_EFFECT_FORGOTTEN:
@@ -209,9 +202,9 @@ static enum pyr_err effect_run(struct member *member,
     return err;
 }
 
-/* -- Waiting -- */
+/* -- Deferred effects -- */
 
-/* Take for an append that waits, the first of the rest, what it may of the commit behind it. */
+/* If an append is deferred, apply the commit that follows it, up to the current log end. */
 static void commit_early(struct member *member)
 {
     struct partition *partition = member->partition;
@@ -240,8 +233,7 @@ void effects_commit(struct member *member, int32_t number, int32_t epoch, int64_
     ASSERT(member_waits(member));
     ASSERT(partition->offset_committed <= partition->offset_end);
 
-    /* What stands in the log while an append to it waits was found alike in this very epoch
-     * (RPL-5). */
+    /* While an append is deferred, the log is known to match the leader's in this epoch (RPL-5). */
     bool is_known = member->rest[member->rest_first].kind == REPLICA_EFFECT_APPEND &&
                     epoch == replica->promise && number == replica->leader;
     if (is_known) {
@@ -251,8 +243,8 @@ void effects_commit(struct member *member, int32_t number, int32_t epoch, int64_
     }
 }
 
-/* Return whether there is room now for what waits because of @err: nothing is committed without it.
- */
+/* Raise the cache limit if all commits depend on the effect that failed with @err. Returns whether
+ * to retry it. */
 static bool room_insist(struct member *member, enum pyr_err err)
 {
     struct partition *partition = member->partition;
@@ -276,8 +268,8 @@ static bool room_insist(struct member *member, enum pyr_err err)
     return !is_open && uncommitted_widen(partition, header.bytes);
 }
 
-/* Keep the effects from @index on, and @batches. Without memory for these the letter is as good as
- * lost on the way, which only a failure can say by now. */
+/* Defer the effects from @index onward, with a copy of @batches. If the copy cannot be allocated
+ * the replica fails, because the state machine has already accepted the message. */
 static void rest_keep(struct member *member, uint32_t index, struct bytes batches)
 {
     struct replica *replica = &member->replica;
@@ -294,7 +286,8 @@ static void rest_keep(struct member *member, uint32_t index, struct bytes batche
         member->held = io_alloc(member->partition->shard->io, batches.count, 16);
         if (!member->held) {
             struct pyr_error error;
-            (void)err_set(&error, PYR_ERR_NO_MEMORY, "log '%s': no memory for a leader's batches",
+            (void)err_set(&error, PYR_ERR_NO_MEMORY,
+                          "log '%s': out of memory for a leader's batches",
                           member->partition->name);
             member_fail(member, &error);
             return;
@@ -305,7 +298,7 @@ static void rest_keep(struct member *member, uint32_t index, struct bytes batche
     commit_early(member);
 }
 
-/* Go on with what waits because of @err, if nothing is committed without it. */
+/* Resume the deferred effects at once if all commits depend on them. */
 static void rest_insist(struct member *member, enum pyr_err err)
 {
     ASSERT(may_pass(err));
@@ -402,6 +395,7 @@ bool effects_allow_durable(const struct member *member)
 {
     ASSERT(member->rest_count <= MEMBER_REST_MAX);
 
-    /* MEM-2: what an append leaves out is not in the log; what a cut leaves in, is. */
+    /* MEM-2: a deferred append leaves the log merely short, but a deferred truncation leaves wrong
+     * data in it. */
     return !member_waits(member) || member->rest[member->rest_first].kind == REPLICA_EFFECT_APPEND;
 }

@@ -1,14 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/epoch_cache - the core's table of epochs: where it comes from, and room for it.
+ * Builds and grows the epoch table of the consensus state machine (Kafka's leader epoch cache).
  *
- *      segments' table  |0 epoch 1|40 epoch 2|        what is committed and written
- *      cache                          |47 epoch 2|90 epoch 5|    the rest, batch by batch
- *
- * A step begins a stretch or two; before it the table grows if it has to.
- *
- * Where the log has lost its begin, the table has the epoch of the batch before what is left, since
- * others ask for that place: as a stretch that ends there, of which one offset is known.
+ * The table is built from the segments' epoch table plus the batches in the cache. If the start of
+ * the log has been deleted, the table also holds the epoch of the batch just before the first
+ * remaining one, because peers ask about that position.
  */
 #include <inttypes.h>
 
@@ -18,11 +14,9 @@
 
 enum {
     ROWS_FIRST = 16,
-    ROWS_SPARE = 2, /* A step begins at most so many stretches. */
+    ROWS_SPARE = 2, /* The most entries that one step can add. */
 };
 
-/* See that the next step finds room in the table; false: it never will. Without memory the core
- * takes no appends and does not stand. */
 bool member_epochs_grow(struct member *member)
 {
     struct epoch_table *table = &member->replica.epochs;
@@ -38,7 +32,7 @@ bool member_epochs_grow(struct member *member)
     if (table->count_max >= SEGMENT_EPOCHS_MAX && table->count_max - table->count < ROWS_SPARE) {
         struct pyr_error error;
         (void)err_set(&error, PYR_ERR_FAILED,
-                      "log '%s' was led in %" PRIu32 " epochs, and holds no more",
+                      "log '%s' has %" PRIu32 " leader epochs, which fills its epoch table",
                       member->partition->name, table->count);
         member_fail(member, &error);
         return false;
@@ -58,7 +52,8 @@ bool member_epochs_grow(struct member *member)
     return true;
 }
 
-/* Read the header of the batch at *@position of @chunk and move behind it; false at its end. */
+/* Read the batch header at *@position and advance past the batch. Returns false at the end of
+ * @chunk. */
 static bool chunk_next(const struct cache_chunk *chunk,
                        size_t *position,
                        struct batch_header *ret_header)
@@ -107,7 +102,6 @@ static uint32_t chunk_epochs(const struct cache_chunk *chunk)
     return count;
 }
 
-/* Return how many rows the table of @partition may need at first. */
 uint32_t member_epochs_count(const struct partition *partition)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
@@ -131,7 +125,6 @@ struct quorum_position member_floor(const struct partition *partition)
                            : (struct quorum_position){EPOCH_NONE, 0};
 }
 
-/* Fill @table, whose rows are enough, with the epochs of @partition. */
 void member_epochs_fill(const struct partition *partition, struct epoch_table *table)
 {
     size_t count = 0;

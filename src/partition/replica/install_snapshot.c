@@ -1,22 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/install_snapshot - a follower that lacks what its leader has no more begins anew.
+ * Resets a follower that needs data the leader has already deleted (Raft's InstallSnapshot).
  *
- *      leader     |floor 4711 ........ committed 9000 .. end|
- *      follower   |0 .. 800|
- *                            HEAD: place 4711, its digest; the fold as of 9000
- *      follower            4711|                     emptied, and sent the rest like any other
- *                                        9000        from here on it knows what the log says
+ * The leader sends its first segment offset, the digest there, and a state snapshot as of its
+ * commit offset. The follower empties its log, restarts at that first offset, and then replicates
+ * normally.
  *
- * What the log says of producers, its token, its members and its start cannot be folded from what
- * is left. So it comes along, as of the leader's commit point, and waits on the disk until the log
- * has got there: before that this replica cannot lead, since it lacks what is committed, and nobody
- * asks it (decisions/0010). But by its members it goes at once: by older ones, whom others have
- * struck off, it might be elected.
+ * The snapshot is needed because the producer state, fencing token, configuration and log start
+ * cannot be rebuilt from the remaining log. It stays on disk until the log reaches its offset;
+ * until then the replica lacks committed data and cannot lead (decisions/0010). Its configuration
+ * applies at once, because removed voters of an older one could elect this replica.
  *
- *     1. the snapshot replaces the file `fold`     a crash here: the log as before, which waits for
- *                                                  that place if it cannot be folded from 0
- *     2. the journal's entry                       this is the moment
+ * The follower first replaces its snapshot file and then writes the WAL entry, which is the commit
+ * point. After a crash in between, the old log remains, and waits for the snapshot's offset unless
+ * it can be replayed from 0.
  */
 #include <inttypes.h>
 
@@ -38,7 +35,7 @@ void head_send(struct member *member, int32_t number, const struct replica_messa
     if (member->fold.is_known && base.offset == place) {
         data = fold_encode(&member->fold, &partition->id, &member->replica.epochs, &count);
     }
-    if (data) { /* Else it will be asked again, and not have the place. */
+    if (data) { /* Otherwise the follower's next rejection triggers a retry. */
         head.as.head.digest = base.digest;
         member->counts.heads++;
         member_send(member, number, &head, (struct bytes){data, count});
@@ -60,8 +57,8 @@ enum pyr_err head_check(const struct member *member,
         return PYR_OK;
     }
     return err_set(reterr, err == PYR_OK ? PYR_ERR_INVALID : err,
-                   "log '%s': what it says up to offset %" PRId64
-                   " came damaged, or is of something else",
+                   "log '%s': the leader's snapshot for offset %" PRId64
+                   " is damaged or does not match",
                    member->partition->name, head->place.end);
 }
 
@@ -78,7 +75,8 @@ enum pyr_err head_take(struct member *member,
     member_unreserve(member);
     enum pyr_err err = partition_restart_check(partition, reterr);
     if (err == PYR_OK && !member_fold_is_quiet(member)) {
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': its fold is being saved", partition->name);
+        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': a snapshot is being saved; retry",
+                      partition->name);
     }
     if (err == PYR_OK) {
         err = fold_inspect(payload, &partition->id, &place);

@@ -1,38 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/log_start - the start of a replicated log: decided by its leader, moved everywhere.
+ * Advances the start offset of a replicated log.
  *
- *      leader      retention, or somebody who deletes --> how far? --> a control batch: start 4711
- *                                                          |
- *                               no further than the slowest voter has, for a while
+ * The leader appends a control batch with the new start offset. Once that is committed, each
+ * replica saves a snapshot, rejects reads below the offset, checkpoints it, and deletes segments.
  *
- *      everybody   that batch is committed --> what the log says up to there is saved (the fold)
- *                  --> readers are refused below --> a checkpoint says so --> segments go
+ * An uncommitted start offset could be truncated, so replicas wait for the commit (STR-1). The
+ * remaining log cannot reproduce the producer state and fencing token of the deleted part, so the
+ * snapshot comes first (STR-2).
  *
- * A start that is not committed may be cut, and what lay below would be missing; so nobody moves
- * its own before (STR-1). And a fold over what is left would not know the producers and the token
- * of what is gone; so a snapshot from behind the start is on the disk before anything is (STR-2).
+ * A follower that needs deleted data must be reset (install_snapshot.c), which copies the whole
+ * log. The leader therefore waits for the slowest voter, but at most START_WAIT_NS, so that a dead
+ * node cannot fill the other disks.
  *
- * Who is so slow, or so long away, that what it lacks is gone is told to begin anew where the log
- * does (install_snapshot.c). That costs a copy of the whole log, so the start waits for it; but no
- * longer than START_WAIT_NS, or a node that never comes back would fill the disks of the others.
- *
- * Each replica removes whole segments, which end elsewhere than those of others. So logs may be
- * longer than their start says; what is sent to others begins at the segment that holds it, the
- * floor.
+ * Each replica deletes whole segments, whose boundaries differ between replicas. Replication starts
+ * at the first offset of the segment that holds the log start (`floor`).
  *
  * Invariants:
- *   STR-1  A replica's start is one that a committed batch of its log names
- *   STR-2  A start is in a checkpoint only behind a saved fold that reaches it
+ *   STR-1  a replica's start offset always comes from a committed batch of its log
+ *   STR-2  a start offset is checkpointed only after a saved snapshot covers it
  */
 #include <inttypes.h>
 
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 
-/* -- The leader's part -- */
+/* -- On the leader -- */
 
-/* Return whether @member may say something of its own in the log now. */
 bool member_may_speak(const struct member *member)
 {
     if (!member || !member_listens(member) || member->has_reserved) {
@@ -44,7 +38,7 @@ bool member_may_speak(const struct member *member)
            member->partition->offset_committed > replica->opening;
 }
 
-/* Return up to where every voter has the log; what is not known of one is nothing. */
+/* Return the offset that all voters have reached. A voter with unknown progress counts as 0. */
 static int64_t slowest_end(const struct member *member)
 {
     const struct replica *replica = &member->replica;
@@ -89,7 +83,7 @@ enum pyr_err member_delete_before(struct member *member,
 
     enum pyr_err err = propose_check(member, reterr);
     if (err == PYR_OK && !member_may_speak(member)) {
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': its leader has other things to say first",
+        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': the leader is not ready; retry",
                       partition->name);
     }
     if (err == PYR_OK && (offset < 0 || offset > partition->offset_committed)) {
@@ -114,16 +108,16 @@ enum pyr_err member_delete_before(struct member *member,
     return err;
 }
 
-/* -- Everybody's part -- */
+/* -- On every replica -- */
 
-/* Tell the core where the log begins, if that has moved: a segment may have gone later than the
- * start that let it go, since the one behind it was yet to be written. */
+/* Report a new first segment offset to the core. It can move later than the log start, because a
+ * segment is removed only after its successor has been written. */
 static void floor_tell(struct member *member)
 {
     const struct partition *partition = member->partition;
     struct replica *replica = &member->replica;
     ASSERT(partition->offset_start <= partition->offset_committed);
-    /* While it waits for room to begin anew, the core is there already. */
+    /* While a reset is deferred, the core is already at the new position. */
     ASSERT(member_waits(member) || replica->floor.end <= partition->offset_committed);
 
     if (replica->floor.end < partition->offset_start && !member_waits(member)) {

@@ -1,24 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/peer_acks - what others told of their disks survives a crash of this one.
+ * Persists the positions that peers have acknowledged, to detect a rolled-back disk.
  *
- *      B: durable up to 900 --> core of A --note, once a second--> journal of A --> checkpoint's
- * row all lose power, and the disk of B its last writes B: what did I tell you? --> A, which has
- * started, too: 900
+ * At startup a replica asks its peers what it had acknowledged to them
+ * (replication/rollback_check.c). If they kept that only in memory, a cluster-wide power failure
+ * would hide one disk's lost writes. The positions are added to the WAL commit entry that
+ * accompanies a flush, at most once a second per log (commit_note), and to checkpoints.
  *
- * Whoever starts asks others what it had told them (replication/rollback_check.c). Were that in their
- * memory only, a power cut of all nodes would hide what one disk has lost. It costs no write of its
- * own: the journal gets a note with each write to a segment, at most once a second for a log, for
- * which nobody waits (commit_note). What was told is in there.
+ * The saved positions can be a second or two old. That detects a restored backup or a larger loss;
+ * more recent losses are detected from the peers' own logs (see `furthest` in
+ * replication/rollback_check.c).
  *
- * So what is known after a crash is up to a second or two old. An older copy of a disk is found out
- * by it, and so is one that lost more than that. For what was lost in the last moments, the others'
- * own logs have to do: see `furthest` in replication/rollback_check.c.
+ * The positions are valid only under the configuration in which they were saved, because a replica
+ * may since have been removed, wiped and added again.
  *
- * Rows are only believed under the configuration that they were noted under. Between two of them a
- * replica may have left, been removed with all its data, and come back to the same disk.
- *
- *      offset where the configuration ends (8); each: node (4), promise (4), end (8), storage (16)
+ * Encoding: the configuration's end offset (8 bytes), then for each peer: node id (4), promised
+ * epoch (4), end offset (8), storage id (16).
  */
 #include "base/endian.h"
 #include "partition/replica/internal.h"
@@ -42,7 +39,8 @@ void heard_keep(struct partition *partition, struct bytes heard)
         partition->heard = is_ours ? io_alloc(io, heard.count, 1) : NULL;
         partition->heard_bytes = partition->heard ? (uint32_t)heard.count : 0;
     }
-    if (partition->heard_bytes > 0) { /* Else there is no memory: it is advice. */
+    /* The data is advisory, so running out of memory is harmless. */
+    if (partition->heard_bytes > 0) {
         memcpy(partition->heard, heard.data, partition->heard_bytes);
     }
 }
@@ -54,7 +52,7 @@ void heard_gather(struct member *member)
     ASSERT(partition->heard || partition->heard_bytes == 0);
 
     if (member->is_blind) {
-        return; /* What was known before is still true. */
+        return; /* The saved positions are still valid. */
     }
     const struct replica *replica = &member->replica;
     uint8_t heard[HEARD_BYTES_MAX];

@@ -1,20 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/propose - appends of a leader, and what becomes of them.
+ * Appends on the leader, and their commit status.
  *
- * An append goes into the own journal, and at the end of the shard's turn to the followers,
- * together with all others of that turn; it is committed when W of them, this one or others, have
- * it on stable storage. Nobody has to be remembered for that: an append is an epoch and an end, and
- * the table of epochs says of any such pair whether it stands in the log.
+ * An append goes to the local WAL and, at the end of the event loop iteration, to the followers. It
+ * is committed once W replicas have it on stable storage. No per-append state is kept: a proposal
+ * is an epoch and an offset range, which the epoch table can check at any time.
  *
- *      epoch at that end    commit point
- *      the same             past it           committed
- *      the same             below it          open; or acknowledged, where W hold it
- *      another, or none     past its offset   lost: something else stands there for good
- *      another, or none     below             open: it was cut here, but another leader may have it
+ *      epoch at its end    commit offset       status
+ *      the same            at or past its end  committed
+ *      the same            below its end       open, or acknowledged if W replicas hold it
+ *      other or none       past its offset     lost: other data was committed there
+ *      other or none       below               open: truncated here, but a later leader may have it
  *
- * Of what lies before the table begins nothing is known but that it is over. That is so of old
- * appends only where the log was emptied since (install_snapshot.c).
+ * The status of a proposal before the start of the table, as after a log reset
+ * (install_snapshot.c), is unknown.
  */
 #include <inttypes.h>
 
@@ -34,16 +33,17 @@ enum pyr_err propose_check(const struct member *member, struct pyr_error *reterr
     uint32_t awaited = replica_awaited(&member->replica);
     if (awaited != 0) {
         return err_set(reterr, PYR_ERR_NOT_LEADER,
-                       "log '%s' is not led from here: after a crash it waits for node %" PRId32
-                       " to say what was acknowledged from memory",
+                       "log '%s' is not led by this node: after a crash it waits for node %" PRId32
+                       " to report which unsynced writes were acknowledged",
                        member->partition->name,
                        member->replica.set.members[__builtin_ctz(awaited)].node.value);
     }
     if (member->is_stopping || !replica_takes_proposals(&member->replica)) {
-        return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s' is not led from here",
+        return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s' is not led by this node",
                        member->partition->name);
     }
-    ASSERT(!member_waits(member)); /* Who leads, and has opened its epoch, is asked for nothing. */
+    /* A leader that has started its epoch has no deferred effects. */
+    ASSERT(!member_waits(member));
     return PYR_OK;
 }
 
@@ -55,7 +55,7 @@ enum pyr_err member_reserve(struct member *member,
     ASSERT(!member->has_reserved);
     ASSERT(bytes > 0);
 
-    /* What stands for an append that is refused finds room where that was to be. */
+    /* Leave enough space for the control batch that replaces a rejected append. */
     size_t least = CONTROL_BATCH_BYTES_MAX;
     enum pyr_err err = propose_check(member, reterr);
     if (err == PYR_OK) {
@@ -80,8 +80,9 @@ enum pyr_err propose_reserved(struct member *member, struct pyr_error *reterr)
     ASSERT(member->partition);
 
     enum pyr_err err = propose_check(member, reterr);
-    if (err == PYR_OK && !member->has_reserved) { /* It was led by somebody else meanwhile. */
-        err = err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s' was not led from here for a while",
+    if (err == PYR_OK && !member->has_reserved) { /* Leadership was lost and regained meanwhile. */
+        err = err_set(reterr, PYR_ERR_NOT_LEADER,
+                      "log '%s': leadership changed while the batch was being built",
                       member->partition->name);
     }
     if (err != PYR_OK) {
@@ -113,7 +114,7 @@ enum pyr_err member_append(struct member *member,
     *ret_proposal = (struct member_proposal){.epoch = member->partition->epoch,
                                              .offset = offset,
                                              .offset_end = member->partition->offset_end};
-    member_note(member); /* It goes out with all that this turn appends. */
+    member_note(member); /* It is sent with the other appends of this loop iteration. */
     return PYR_OK;
 }
 
@@ -140,8 +141,8 @@ enum pyr_err propose_control(struct member *member,
     return err;
 }
 
-/* Return whether @proposal stands in the log. The core may not have been told yet of what its
- * leader appended in this turn. */
+/* Return whether @proposal is in the log. The core may not know yet about the appends of this loop
+ * iteration. */
 static bool is_there(const struct member *member, const struct member_proposal *proposal)
 {
     const struct replica *replica = &member->replica;
@@ -178,7 +179,7 @@ enum member_fate member_fate(const struct member *member, const struct member_pr
     int64_t committed = member->partition->offset_committed;
     ASSERT(committed <= member->partition->offset_end);
 
-    /* Behind what is committed of a newer epoch nothing older can ever stand. */
+    /* An older epoch's batch can never follow a committed batch of a newer epoch. */
     bool is_overtaken =
         committed > proposal->offset || epochs_before(epochs, committed) > proposal->epoch;
     if (!is_there(member, proposal)) {
@@ -205,12 +206,12 @@ enum pyr_err member_receipt(const struct member *member,
     ASSERT(proposal->offset < proposal->offset_end);
 
     if (replica->role != REPLICA_LEADER || member->failure.code != PYR_OK) {
-        return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s': only its leader knows who has what",
+        return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s': only the leader can issue a receipt",
                        member->partition->name);
     }
     if (!is_there(member, proposal)) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
-                       "log '%s': what was appended at offset %" PRId64 " is not there",
+                       "log '%s': the batch appended at offset %" PRId64 " is no longer in the log",
                        member->partition->name, proposal->offset);
     }
     struct member_receipt receipt = {.epoch = proposal->epoch, .offset = proposal->offset};

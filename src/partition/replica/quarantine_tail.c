@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/quarantine_tail - what an unclean election has missed is put aside before it gives way.
+ * Saves the records that an unclean election truncates.
  *
- *      <log>/quarantine/00000000000000004711.2051.log      from offset 4711 on, cut for epoch 2051
+ *      <log>/quarantine/00000000000000004711.2051.log      from offset 4711, truncated in epoch
+ *     2051
  *
- * Where elections may miss what was acknowledged (quorum/commit.h), the tail that a replica has to
- * cut may hold records that somebody believes to be kept. They are in no other log any more, so the
- * replica that has them writes them down, as whole batches like those of a segment, and counts
- * them. All of it is in the cache: what is not committed never leaves that (PAR-9).
+ * If the quorum settings allow elections to lose acknowledged writes (quorum/commit.h), a truncated
+ * tail may hold the only copy of acknowledged records. The replica writes them to a file in segment
+ * format and counts them. The tail is uncommitted, so all of it is in the cache (PAR-9).
  *
- * A cut that waits for room and comes again writes the same once more, over itself.
+ * A truncation that is deferred and retried overwrites the same file.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -20,7 +20,7 @@
 #include "segment/format.h"
 #include "segment/writer.h"
 
-/* Return how many records of users are in @batches. */
+/* Return the number of data records in @batches. */
 static uint64_t records_of(struct bytes batches)
 {
     uint64_t records = 0;
@@ -35,7 +35,7 @@ static uint64_t records_of(struct bytes batches)
     return records;
 }
 
-/* Write @batches, which begin at @offset, to the quarantine of the log of @member. */
+/* Write @batches, which start at @offset, to the log's quarantine directory. */
 static enum pyr_err write_down(const struct member *member,
                                int64_t offset,
                                struct bytes batches,
@@ -57,7 +57,7 @@ static enum pyr_err write_down(const struct member *member,
                    member->replica.promise);
     int error = io_make_folder(io, place);
     if (error != 0 && error != EEXIST) {
-        return err_set_errno(reterr, error, "make folder '%s'", place);
+        return err_set_errno(reterr, error, "create directory '%s'", place);
     }
     (void)snprintf(path, sizeof path, "%s/%s", place, name);
     bool is_new = io_stat(io, path, &before) != 0;

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/read_index - linearizable reads at a member.
+ * Linearizable reads on a replica.
  *
- * A quorum read is a question to all voters, asked again of who is silent, and a target that the
- * own commit point has to reach (replication/quorum_read.h). The reads under way stand in a list, and an
- * answer is shown to all of them: each takes what answers its own question. A read that finds the
- * configuration changed begins anew by itself. The core may know of a commit before the log has
- * room for it (effects.c): a read is done when the log shows it.
+ * A quorum read asks all voters for their log ends, retrying those that do not respond, and then
+ * waits until the local commit offset reaches the resulting target (replication/quorum_read.h).
+ * Each response is offered to every read in progress. A read restarts if the configuration changes.
+ * The core can learn of a commit before the log has applied it (effects.c), so a read also waits
+ * for the log.
  */
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 
-/* Whether the log shows what the core knows to be committed: not while that waits for room. */
+/* Return whether the log's commit offset has caught up with the core's. */
 static bool log_is_level(const struct member *member)
 {
     ASSERT(member->partition);
@@ -29,7 +29,7 @@ bool member_barrier_holds(struct member *member, uint64_t since_ns)
            replica_barrier_holds(&member->replica, since_ns);
 }
 
-/* Ask all who have not answered. */
+/* Send the request to every voter that has not responded. */
 static void read_ask(struct member *member, struct member_read *read)
 {
     const struct replica *replica = &member->replica;
@@ -58,7 +58,8 @@ enum pyr_err member_read_begin(struct member *member,
     }
     if (!quorum_set_reads_allowed(&member->replica.set)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "log '%s': its quorums do not meet, so no quorum can tell what is committed",
+                       "log '%s': quorum reads are not supported because its read and write "
+                       "quorums do not overlap",
                        member->partition->name);
     }
     *read = (struct member_read){.next = member->asking};
@@ -73,10 +74,10 @@ enum reads_state member_read_step(struct member *member, struct member_read *rea
     ASSERT(member->asking);
     ASSERT(read->inner.number > 0);
 
-    bool is_allowed = quorum_set_reads_allowed(&member->replica.set); /* The quorums may be others
-                                                                         by now. */
+    /* The quorum sizes may have changed. */
+    bool is_allowed = quorum_set_reads_allowed(&member->replica.set);
     if (member->failure.code != PYR_OK || member->is_stopping || !is_allowed) {
-        return READS_ASKING; /* It never will. */
+        return READS_ASKING; /* The read will never complete. */
     }
     enum reads_state state = reads_state(&read->inner, &member->replica);
     uint64_t now_ns = io_now_mono_ns(member->partition->shard->io);

@@ -1,15 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/receive - letters, and who in a member hears of them.
- *
- *      letter --> held against its batches --> mending (repair.c)
- *                                          --> quorum reads (read_index.c)
- *                                          --> the core
+ * Validates peer messages and routes them to repair (repair.c), quorum reads (read_index.c) and the
+ * consensus state machine.
  */
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 
-/* Hold the batches of @letter against what its message says of them (MEM-3). */
+/* Check that the batches of @letter match its message (MEM-3). */
 static enum pyr_err letter_check(const struct member *member,
                                  const struct member_letter *letter,
                                  struct pyr_error *reterr)
@@ -17,7 +14,7 @@ static enum pyr_err letter_check(const struct member *member,
     const struct replica_batches *said = &letter->message.as.batches;
     ASSERT(member->partition);
     if (letter->message.kind == REPLICA_MEND_ANSWER) {
-        return PYR_OK; /* The segment's points judge it. */
+        return PYR_OK; /* Verified later against the segment's digests. */
     }
     if (letter->message.kind == REPLICA_HEAD) {
         return head_check(member, letter, reterr);
@@ -27,7 +24,8 @@ static enum pyr_err letter_check(const struct member *member,
     if (!has_batches) {
         return letter->batches.count == 0
                    ? PYR_OK
-                   : err_set(reterr, PYR_ERR_INVALID, "log '%s': batches that no message speaks of",
+                   : err_set(reterr, PYR_ERR_INVALID,
+                             "log '%s': unexpected batches in a peer message",
                              member->partition->name);
     }
     ASSERT(said->offset_end > said->before.end);
@@ -38,7 +36,7 @@ static enum pyr_err letter_check(const struct member *member,
                                   reterr);
 }
 
-/* Note how far there is to go, if @message is a piece for somebody who is behind. */
+/* Record the catch-up target if @message shows that this follower is behind. */
 static void behind_note(struct partition *partition, const struct replica_message *message)
 {
     const struct replica_batches *said = &message->as.batches;
@@ -69,11 +67,12 @@ enum pyr_err member_receive(struct member *member,
     }
     enum pyr_err err = member_health(member, reterr);
     if (err == PYR_OK && letter->message.epoch > member->replica.promise) {
-        effects_shorten(member); /* Somebody newer speaks. */
+        effects_shorten(member); /* A newer epoch has appeared. */
     }
     if (err == PYR_OK && (member_waits(member) || member->is_stopping)) {
         member->counts.letters_busy++;
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s' waits for room", member->partition->name);
+        err = err_set(reterr, PYR_ERR_BUSY, "log '%s' is waiting for cache or WAL space",
+                      member->partition->name);
     }
     if (err != PYR_OK || letter->message.kind == REPLICA_MESSAGE_NONE) {
         return err;
@@ -93,11 +92,11 @@ enum pyr_err member_receive(struct member *member,
         bool leads = is_our_log && letter->message.kind == REPLICA_APPEND;
         member->caller = leads ? letter->envelope.from : member->caller;
         member_note(member);
-        return PYR_OK; /* The rest will come again. */
+        return PYR_OK; /* The sender will retry. */
     }
+    /* These payloads add no configuration batches to the log. */
     bool has_own =
-        letter->message.kind == REPLICA_HEAD ||
-        letter->message.kind == REPLICA_MEND_ANSWER; /* Batches that are in it already. */
+        letter->message.kind == REPLICA_HEAD || letter->message.kind == REPLICA_MEND_ANSWER;
     err = has_own ? PYR_OK : config_admit(member, letter->batches, reterr);
     if (err != PYR_OK) {
         member->counts.letters_busy++;

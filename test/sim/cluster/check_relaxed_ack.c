@@ -62,7 +62,7 @@ void haste_receipt(struct storm *storm,
     if (!storm->options->is_hasty) {
         storm_violate(storm, "stream %u was answered from memory", stream->number);
     }
-    storm_count(storm, STORM_COUNT_early);
+    storm_count(storm, STORM_COUNT_relaxed_acks);
     expose(storm, stream);
 }
 

@@ -1,18 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/town - whole nodes in one process: their stations under one virtual time, and the frames
- * between them.
+ * The cluster simulator: complete nodes in one process, in virtual time.
  *
- *      town_run:   what is first? --> a node's loop: dispatch, station_step
- *                                 --> a frame arrives: station_take_peer, station_take_client
+ * Unlike test/sim/replica, which runs only the replicas of a few logs, this runs whole nodes from
+ * bootstrap on. Each node has a data directory on a simulated disk and a broker for each shard.
+ * Links carry encoded frames and behave like connections: frames arrive in order or not at all, and
+ * each reconnect starts with a handshake.
  *
- * Where test/sim/cluster has the replicas of some logs, a town has nodes as they are, from their
- * formation on: each with a folder on a simulated disk, a station for each of its shards, and links
- * that carry encoded frames. A link is a connection: frames come in their order or not at all, and
- * who is connected anew is greeted anew. What a client would say is said by town_ask, or by
- * town_post for many clients at once.
+ * town_run() repeatedly runs the earliest event: an iteration of a node's event loop, or the
+ * arrival of a frame. Tests act as a client with town_ask(), or as many concurrent clients with
+ * town_post().
  *
- * Threads: one.   Memory: of the heap; town_destroy frees it.
+ * Single-threaded.
  */
 #ifndef SIM_CLUSTER_CLUSTER_H
 #define SIM_CLUSTER_CLUSTER_H
@@ -27,49 +26,50 @@ enum { TOWN_NODES_MAX = 7, TOWN_STATIONS_MAX = 4 };
 struct town;
 struct town_frame;
 
-/* Links of a client, and its questions by town_post: the lower half of numbers is town_ask's. */
+/* Correlation IDs above this belong to town_post(); the lower ones belong to town_ask(). */
 #define TOWN_POSTED (UINT64_C(1) << 63)
 
 struct town_options {
     int32_t nodes;
     uint64_t seed;
-    uint64_t link_ns;          /* How long a frame is on its way, at least; at most twice that. */
-    uint64_t timeout_ns;       /* Of elections; 0: a virtual second. */
-    uint64_t grace_ns;         /* In which a deleted topic can be restored; 0: an hour. */
-    uint64_t replace_after_ns; /* As in struct station_node. */
-    uint32_t stations[TOWN_NODES_MAX]; /* Of each node; 0: one. */
-    uint32_t notes_max;                /* Room of a station's mailbox; 0: plenty. */
-    uint64_t cache_bytes;              /* Of a station; 0: 4 MiB. */
-    uint64_t metadata_segment_bytes;   /* As in struct station_node, likewise the next one. */
+    uint64_t link_ns;                  /* Minimum latency; the maximum is twice this. */
+    uint64_t timeout_ns;               /* Election timeout; 0: one virtual second. */
+    uint64_t grace_ns;                 /* How long a deleted topic can be restored; 0: one hour. */
+    uint64_t replace_after_ns;         /* As in struct station_node. */
+    uint32_t stations[TOWN_NODES_MAX]; /* Shards per node; 0: one. */
+    uint32_t notes_max;                /* Mailbox capacity per shard; 0: ample. */
+    uint64_t cache_bytes;              /* Per shard; 0: 4 MiB. */
+    uint64_t metadata_segment_bytes;   /* This and the next: see struct station_node. */
     uint32_t requests_max;
-    bool is_loud; /* Print what nodes tell. */
+    bool is_loud; /* Print the nodes' log messages. */
 
-    /** Take @answer to a question of town_post; borrowed. Calls nothing that runs the town. */
+    /** Receives the response to a town_post() request, valid only during the call. Must not run the
+     * simulation. */
     void (*answered)(void *ctx, const struct wire_message *answer);
-    /** Hear what a node tells people. May be NULL. */
+    /** Receives the nodes' log messages. May be NULL. */
     void (*told)(void *ctx, int32_t number, const char *event, const char *text);
     void *ctx;
 };
 
-/** Build a town whose nodes are blank and down. Gives: town_destroy. */
+/** Create a cluster whose nodes are empty and down. Free it with town_destroy(). */
 struct town *town_create(const struct town_options *options);
 
 void town_destroy(struct town *town);
 
-/** Let node @number, from 0, start. */
+/** Start node @number (0-based). */
 void town_start(struct town *town, int32_t number);
 
-/** Let node @number fall, with what its disk had of it. */
+/** Crash node @number. Its disk keeps only what would survive a power failure. */
 void town_crash(struct town *town, int32_t number);
 
 /** Give node @number, which is down, an empty disk. */
 void town_disk_replace(struct town *town, int32_t number);
 
-/** Let node @number stop as it does when it is told to: it is up until it has handed over. */
+/** Shut node @number down cleanly. It stays up until it has transferred its leaderships. */
 void town_stop(struct town *town, int32_t number);
 
-/** Stop node @number, which is up, as SIGSTOP does, or let it go on: what was sent to it meanwhile
- * comes then. */
+/** Pause the running node @number, as SIGSTOP does, or resume it. Frames sent during the pause
+ * arrive on resume. */
 void town_pause(struct town *town, int32_t number, bool is_paused);
 
 /** Return whether node @number is up. */
@@ -78,43 +78,42 @@ bool town_is_up(const struct town *town, int32_t number);
 /** Return whether node @number, which is up, belongs to a formed cluster. */
 bool town_has_formed(const struct town *town, int32_t number);
 
-/** Cut the links between nodes @left and @right, or mend them. */
+/** Cut or restore the links between nodes @left and @right. */
 void town_cut(struct town *town, int32_t left, int32_t right, bool is_cut);
 
-/** Let frames from and to node @number take @ns longer from now on. */
+/** Add @ns of latency to frames from and to node @number. */
 void town_slow(struct town *town, int32_t number, uint64_t ns);
 
-/** Let each operation of the disk of node @number, which is up, take up to @ns, until it falls. */
+/** Raise the disk latency of the running node @number to up to @ns, until it crashes. */
 void town_slow_disk(struct town *town, int32_t number, uint64_t ns);
 
-/** Let the disk of node @number be full but for @blocks of 4 KiB; UINT64_MAX: it has
- * plenty of room, as after a crash. */
+/** Leave only @blocks of 4 KiB free on the disk of node @number. UINT64_MAX, or a crash, removes
+ * the limit. */
 void town_fill_disk(struct town *town, int32_t number, uint64_t blocks);
 
-/** Step the wall clock of node @number by @ms, forwards or backwards, for good. */
+/** Step the wall clock of node @number permanently by @ms, which may be negative. */
 void town_step_clock(struct town *town, int32_t number, int64_t ms);
 
-/** Let node @number, which is down, speak no version of the protocol above @version with other
- * nodes. */
+/** Limit node @number, which is down, to peer protocol versions up to @version. */
 void town_set_version(struct town *town, int32_t number, uint8_t version);
 
 /** Return the virtual time. */
 uint64_t town_now_ns(const struct town *town);
 
-/** Return a hash over all frames that came, and when. */
+/** Return a hash of all delivered frames and their arrival times. */
 uint64_t town_hash(const struct town *town);
 
-/** Go on for @ns. */
+/** Run the simulation for @ns of virtual time. */
 void town_run(struct town *town, uint64_t ns);
 
-/** Start @nodes with one to three stations, and let them form a cluster. PYRALOG_TOWN_LOUD: with
- * all that they say. Gives: town_destroy. */
+/** Start @nodes nodes of one to three shards and wait for them to form a cluster. Set
+ * PYRALOG_TOWN_LOUD to print their logs. Free the result with town_destroy(). */
 struct town *town_of(int32_t nodes, uint64_t seed);
 
 /**
- * Ask node @number what @question says, and go on until it answers, for @wait_ns at most.
+ * Send @question to node @number and run the simulation until it responds, for at most @wait_ns.
  *
- * The answer lives until the next call. False: there was none.
+ * Returns false on timeout. The response is valid until the next call.
  */
 bool town_ask(struct town *town,
               int32_t number,
@@ -122,14 +121,14 @@ bool town_ask(struct town *town,
               uint64_t wait_ns,
               struct wire_message *ret_answer);
 
-/** Send @question, whose correlation is set and above TOWN_POSTED, to node @number; what it answers
- * is given to `answered`, if it ever does. */
+/** Send @question to node @number without waiting. Its correlation ID must be above TOWN_POSTED.
+ * The response, if any, goes to the `answered` callback. */
 void town_post(struct town *town, int32_t number, struct wire_message *question);
 
-/** Return how many stations node @number has. */
+/** Return the number of shards of node @number. */
 uint32_t town_stations(const struct town *town, int32_t number);
 
-/** Return station @index of node @number, which is up. */
+/** Return the broker of shard @index on node @number, which is up. */
 struct station *town_station(struct town *town, int32_t number, uint32_t index);
 
 #endif /* SIM_CLUSTER_CLUSTER_H */

@@ -109,7 +109,7 @@ static void order_give(struct storm *storm, int32_t number, const struct residen
         .as.voters_bury = {.log = resident->partition->id, .nodes = nodes, .node_count = count}};
     storm_tell(storm, "log '%s' at node %d shall go on without %u disks, the first of node %d",
                resident->partition->name, number + 1, count, nodes[0].node.value);
-    storm_count(storm, STORM_COUNT_orders);
+    storm_count(storm, STORM_COUNT_forced_reconfigs);
     town_post(storm->town, number, &order);
 }
 

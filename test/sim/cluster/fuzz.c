@@ -257,7 +257,7 @@ static void fault_begin(struct storm *storm,
     case STORM_FAULT_crash_controller:
         fall(storm, number, end_ns);
         break;
-    case STORM_FAULT_blink:
+    case STORM_FAULT_quick_restart:
         fall(storm, number, town_now_ns(storm->town));
         break;
     case STORM_FAULT_crash_all:
@@ -398,7 +398,7 @@ static void storm_tick(struct storm *storm)
     int32_t controller = storm_controller(storm);
     if (controller != NOBODY && controller != storm->controller) {
         storm->controller = controller;
-        storm_count(storm, STORM_COUNT_controllers);
+        storm_count(storm, STORM_COUNT_controller_changes);
         storm_tell(storm, "node %d decides about topics", controller + 1);
     }
 }
@@ -483,7 +483,7 @@ static void storm_ruin(struct storm *storm, uint32_t victims)
         }
     }
     storm->is_ruined = true;
-    storm_count(storm, STORM_COUNT_ruins);
+    storm_count(storm, STORM_COUNT_quorum_losses);
     storm_weather(storm, now_ns + storm->options->trouble_ns);
 }
 

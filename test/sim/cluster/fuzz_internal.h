@@ -1,18 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/storm_parts - the structs of a storm, and what its files say to each other.
- *
- *      fuzz.c          phases, faults
- *      retry.c    questions that are asked until they are answered
- *      workload_admin.c   clients that change topics
- *      workload_produce.c  clients that write and read
- *      check_relaxed_ack.c    topics that answer from memory
- *      fault_quorum_loss.c     too many disks go, and an operator says so
- *      workload_reassign.c    an operator who gives partitions to other nodes
- *      check_final.c    is all as it should be, and was it always?
- *      model_metadata.c    the metadata log as a plain list
- *
- * Threads: one.
+ * Structs and functions shared by the files of the cluster fuzzer; README.md lists the files.
+ * Single-threaded.
  */
 #ifndef SIM_CLUSTER_FUZZ_INTERNAL_H
 #define SIM_CLUSTER_FUZZ_INTERNAL_H
@@ -24,8 +13,8 @@
 enum {
     ADMINS_MAX = 3,
     WRITERS_MAX = 4,
-    NAMES_MAX = 4,    /* Of an admin, at a time. */
-    DELETED_MAX = 16, /* Topics of one name that can be restored, as far as is remembered. */
+    NAMES_MAX = 4,    /* Topic names per admin at a time. */
+    DELETED_MAX = 16, /* Restorable topics tracked per name. */
     REQUESTS_MADE_MAX = 1024,
     STREAMS_MAX = 64,
     BATCH_RECORDS_MAX = 3,
@@ -33,32 +22,32 @@ enum {
     NOBODY = -1,
 };
 
-/* A question, asked again and again until there is an answer that says something. */
+/* A request that is retried until it gets a definite response. */
 struct storm_call {
     bool is_open;
-    uint32_t asker;    /* Admins first, then writers: */
-    uint64_t number;   /* the two tell its answers from others'. */
-    uint32_t sent;     /* Times, */
-    uint32_t answered; /* and how many of these were answered. */
-    uint64_t since_ns; /* When it was first asked, */
-    uint64_t again_ns; /* and when it will be again. */
+    uint32_t asker;    /* Client index: admins first, then writers. */
+    uint64_t number;   /* With asker, identifies the responses to this call. */
+    uint32_t sent;     /* Attempts sent. */
+    uint32_t answered; /* Attempts that got a response. */
+    uint64_t since_ns; /* Time of the first attempt. */
+    uint64_t again_ns; /* Time of the next attempt. */
     uint64_t patience_ns;
-    int32_t node; /* That is asked next; NOBODY: any. */
+    int32_t node; /* Target of the next attempt; NOBODY: any node. */
 };
 
-/* A change of a topic that was asked for, for the judge. */
+/* The outcome of a topic change, recorded for the checker. */
 enum request_end {
     REQUEST_OPEN,
     REQUEST_DONE,
     REQUEST_DECLINED,
-    REQUEST_UNKNOWN, /* Declined, but it may have been asked twice, and done later. */
+    REQUEST_UNKNOWN, /* Rejected, but a duplicate may have been applied later. */
 };
 
 struct storm_request {
     struct request_id id;
     enum cluster_action action;
     enum request_end end;
-    struct topic_id topic; /* Of DONE. */
+    struct topic_id topic; /* Set for REQUEST_DONE. */
     uint32_t admin;
     uint64_t since_ns;
 };
@@ -66,22 +55,22 @@ struct storm_request {
 /* A deleted topic. */
 struct storm_grave {
     struct topic_id id;
-    uint64_t since_ns; /* It was deleted after this. */
+    uint64_t since_ns; /* The deletion happened after this time. */
 };
 
-/* A name that belongs to one admin, so that it knows what must be there. */
+/* A topic name that only one admin uses, so that this admin knows its expected state. */
 struct storm_name {
     char name[NAME_BYTES];
     bool is_alive;
-    struct topic_id id; /* Of what is alive. */
+    struct topic_id id; /* ID of the live topic. */
     int32_t partition_count;
     uint32_t grave_count;
-    struct storm_grave graves[DELETED_MAX]; /* The newest last. */
+    struct storm_grave graves[DELETED_MAX]; /* Newest last. */
 };
 
-/* A change that is asked for, word for word. */
+/* The parameters of a topic change, kept so that retries are identical. */
 struct storm_question {
-    struct storm_request *request; /* NULL: there is none. */
+    struct storm_request *request; /* NULL: no request. */
     char name[NAME_BYTES];
     struct topic_id topic;
     int32_t partition_count;
@@ -92,16 +81,16 @@ struct storm_question {
 
 struct storm_admin {
     struct storm_call call;
-    uint64_t next_ns; /* When it asks next. */
+    uint64_t next_ns; /* Time of the next request. */
     uint32_t name_count;
     struct storm_name names[NAMES_MAX];
 
-    struct storm_name *name; /* That the question under way is about. */
+    struct storm_name *name; /* Subject of the pending request. */
     struct storm_question question;
-    struct storm_question echo; /* One that was carried out, and may come once more. */
+    struct storm_question echo; /* A completed request that may be resent. */
 };
 
-/* What one producer writes to one partition. */
+/* The records that one producer writes to one partition. */
 struct storm_stream {
     uint32_t number;
     char name[NAME_BYTES];
@@ -110,22 +99,22 @@ struct storm_stream {
     struct log_id log;
     int64_t producer;
     int32_t epoch;
-    uint32_t acknowledged; /* Records, */
-    uint32_t sent;         /* and those that may be there. */
-    int64_t offset_end;    /* Behind the last one acknowledged. */
-    bool is_placed;        /* Else that one was not told where it stands: further on. */
-    struct node_id leader; /* Who may lead; 0: anybody. */
+    uint32_t acknowledged; /* Records acknowledged. */
+    uint32_t sent;         /* Records sent, which may be in the log. */
+    int64_t offset_end;    /* End of the last acknowledged record. */
+    bool is_placed;        /* False: the true end is unknown and above offset_end. */
+    struct node_id leader; /* Presumed leader; 0: unknown. */
 
-    uint32_t safe;    /* Records that are on enough disks, */
-    int64_t safe_end; /* and where they end at least. */
-    uint32_t holders; /* Nodes that had the others, at least. */
-    uint32_t fallen;  /* A bit for each that fell since those were sent. */
-    bool is_exposed;  /* They may be lost. */
-    bool is_over;     /* They were. */
+    uint32_t safe;    /* Records that are durable on a quorum. */
+    int64_t safe_end; /* Lower bound of their end offset. */
+    uint32_t holders; /* Minimum number of nodes that held the unsynced records. */
+    uint32_t fallen;  /* Bitmask of nodes that crashed since those were sent. */
+    bool is_exposed;  /* The unsynced records may have been lost. */
+    bool is_over;     /* They are known to be lost. */
 };
 
 enum writer_task {
-    WRITER_LOOKS, /* For a partition. */
+    WRITER_LOOKS, /* Looking up a partition. */
     WRITER_BEGINS,
     WRITER_WRITES,
     WRITER_READS,
@@ -136,25 +125,25 @@ struct storm_writer {
     struct storm_call call;
     uint64_t next_ns;
     enum writer_task task;
-    struct storm_stream *stream; /* NULL: it has none. */
-    char name[NAME_BYTES];       /* That it looks for. */
-    int64_t offset_least;        /* What a read has to see. */
-    uint64_t exposed;            /* Unless there are more such streams than these by its end. */
-    int32_t target;              /* Of a move. */
+    struct storm_stream *stream; /* NULL: none yet. */
+    char name[NAME_BYTES];       /* The topic being looked up. */
+    int64_t offset_least;        /* The end offset that a read must reach. */
+    uint64_t exposed; /* Exposed streams at the read's start; an increase waives offset_least. */
+    int32_t target;   /* Target of a leadership transfer. */
 };
 
-/* Who gives partitions to other nodes. */
+/* A simulated operator who reassigns partitions. */
 struct storm_mover {
     struct storm_call call;
-    struct prng prng; /* Its own, so that other storms stay what they were. */
+    struct prng prng; /* Separate, so that other random draws are unaffected. */
     uint64_t next_ns;
-    bool has_found; /* A partition: */
+    bool has_found; /* `log` identifies a partition. */
     struct log_id log;
     uint32_t moves;
     uint32_t node_count;
-    struct wire_replica_node nodes[TOWN_NODES_MAX]; /* Where it shall go. */
-    struct node_id leaving; /* Or a node that shall leave: 0: it is the partition. */
-    bool is_back;           /* Or stay. */
+    struct wire_replica_node nodes[TOWN_NODES_MAX]; /* Target replicas. */
+    struct node_id leaving; /* Node to decommission; 0: reassign the partition. */
+    bool is_back;           /* Cancel the decommissioning instead. */
 };
 
 struct storm {
@@ -162,8 +151,8 @@ struct storm {
     struct storm_result *result;
     struct town *town;
     struct prng prng;
-    bool is_calm;   /* Nothing new is begun but what the end wants. */
-    bool is_ruined; /* Too many disks have gone. */
+    bool is_calm;   /* Clients start only the work needed to finish the run. */
+    bool is_ruined; /* More disks were lost than the quorums tolerate. */
 
     struct storm_admin admins[ADMINS_MAX];
     struct storm_writer writers[WRITERS_MAX];
@@ -174,24 +163,24 @@ struct storm {
     struct storm_stream streams[STREAMS_MAX];
     uint32_t names_made;
 
-    /* Faults: when each ends; 0: it is none. */
-    bool is_old[TOWN_NODES_MAX]; /* It speaks an older version. */
+    /* Fault state. The times are when each fault ends; 0: not active. */
+    bool is_old[TOWN_NODES_MAX]; /* The node runs an older protocol version. */
     uint64_t down_ns[TOWN_NODES_MAX];
     uint64_t slow_ns[TOWN_NODES_MAX];
     uint64_t disk_ns[TOWN_NODES_MAX];
     uint64_t full_ns[TOWN_NODES_MAX];
-    uint64_t start_ns[TOWN_NODES_MAX]; /* How slow the disk is from the next start on. */
+    uint64_t start_ns[TOWN_NODES_MAX]; /* Disk latency from the next start on. */
     uint64_t cut_ns[TOWN_NODES_MAX][TOWN_NODES_MAX];
-    uint64_t fault_ns; /* When the next one comes. */
-    uint64_t order_ns; /* When the operator looks next for who waits in vain. */
+    uint64_t fault_ns; /* Time of the next fault. */
+    uint64_t order_ns; /* When the operator next checks for stuck replicas. */
     int32_t controller;
 };
 
-/** Say that something is not as was promised; the first time counts. */
+/** Report a violation. Only the first one is kept. */
 void storm_violate(struct storm *storm, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/** Add a line to the history, if there is one. */
+/** Add a line to the history, if enabled. */
 void storm_tell(const struct storm *storm, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
@@ -200,24 +189,24 @@ static inline void storm_count(struct storm *storm, enum storm_count count)
     storm->result->counts[count]++;
 }
 
-/** Return the node that leads the metadata log, as far as it knows itself; NOBODY: none does. */
+/** Return a node that considers itself leader of the metadata log, or NOBODY. */
 int32_t storm_controller(const struct storm *storm);
 
 /* -- retry.c -- */
 
-/** Open @call, to be asked from now on. */
+/** Start @call; its first attempt is due now. */
 void call_open(struct storm *storm, struct storm_call *call, uint64_t patience_ns);
 
-/** Ask @question, the one of @call, if it is time to; now and then of two nodes. */
+/** Send @question for @call if an attempt is due, occasionally to two nodes. */
 void call_ask(struct storm *storm, struct storm_call *call, struct wire_message *question);
 
-/** Return whether @answer belongs to @call, which is open, and count it. */
+/** Return whether @answer belongs to the open @call, and count it if so. */
 bool call_takes(struct storm_call *call, const struct wire_message *answer);
 
-/** Ask again soon, at @hint if it is a node. */
+/** Schedule a retry, on node @hint if that is set. */
 void call_again(struct storm *storm, struct storm_call *call, struct node_id hint);
 
-/** Return whether @error says only that another node or another time may do. */
+/** Return whether a retry, later or on another node, may resolve @error. */
 bool call_is_vague(enum pyr_err error);
 
 /* -- workload_admin.c -- */
@@ -225,13 +214,13 @@ bool call_is_vague(enum pyr_err error);
 /** Set up the admins. */
 void admins_init(struct storm *storm);
 
-/** Let all admins do what is due. */
+/** Run all admin actions that are due. */
 void admins_step(struct storm *storm);
 
-/** Give @message, an answer, to admin @index. */
+/** Deliver the response @message to admin @index. */
 void admin_take(struct storm *storm, uint32_t index, const struct wire_message *message);
 
-/** Return whether no admin waits or wants anything. */
+/** Return whether no admin has pending work. */
 bool admins_are_done(const struct storm *storm);
 
 /* -- workload_produce.c -- */
@@ -243,21 +232,21 @@ bool writers_are_done(const struct storm *storm);
 
 /* -- check_relaxed_ack.c -- */
 
-/** Choose the policy that @question wants for its topic. */
+/** Choose a random sync policy for the topic in @question. */
 void haste_draw(struct storm *storm, struct storm_question *question);
 
-/** Note that node @number has lost its memory. */
+/** Record that node @number crashed and lost its unsynced writes. */
 void haste_fell(struct storm *storm, int32_t number);
 
-/** Note of how many disks @receipt tells, which has acknowledged all of @stream. */
+/** Record the durability reported by @receipt, which acknowledges all of @stream. */
 void haste_receipt(struct storm *storm,
                    struct storm_stream *stream,
                    const struct wire_produce_answer *receipt);
 
-/** Look what has become safe. */
+/** Update which records have become durable. */
 void haste_step(struct storm *storm);
 
-/** Return an offset that the log of @stream reaches for ever. */
+/** Return an offset that the log of @stream is guaranteed to keep reaching. */
 static inline int64_t haste_end(const struct storm_stream *stream)
 {
     return stream->is_exposed ? stream->safe_end : stream->offset_end;
@@ -265,11 +254,11 @@ static inline int64_t haste_end(const struct storm_stream *stream)
 
 /* -- fault_quorum_loss.c -- */
 
-/** Return a bit for each node that loses its disk now that all is whole; 0: a log would lose all.
- */
+/** Choose the nodes that lose their disks, as a bitmask. Returns 0 if a log would lose every
+ * replica. */
 uint32_t ruin_draw(struct storm *storm);
 
-/** Give the orders that are due. */
+/** Send the forced reconfigurations that are due. */
 void ruin_step(struct storm *storm);
 
 /* -- workload_reassign.c -- */
@@ -281,31 +270,31 @@ bool mover_is_done(const struct storm *storm);
 
 /* -- fault_disk_loss.c -- */
 
-/** Return whether a node may lose its disk now: it is the only one that has since all was whole. */
+/** Return whether a disk may be lost now: only one may be lost until the cluster has fully
+ * recovered. */
 bool disks_may_be_lost(struct storm *storm);
 
-/** Return whether the node of @member is up, and has another disk than that. */
+/** Return whether the node of @member is up with a different disk. */
 bool disks_is_gone(struct storm *storm, const struct quorum_member *member);
 
 /* -- check_final.c -- */
 
-/** Return what is not yet as it should be, or NULL; the text lives until the next call. Leaders
- * need not be the preferred ones unless @is_late. */
+/** Return why the cluster has not converged yet, or NULL. The text is valid until the next call.
+ * Preferred leaders are required only if @is_late. */
 const char *judge_unrest(struct storm *storm, bool is_late);
 
-/** Look at the metadata log, all folds, all replicas and all records. */
+/** Check the metadata log, all metadata images, all replicas and all records. */
 void judge_all(struct storm *storm);
 
-/** Look at the metadata log alone; NULL if it is as it should be. See model_metadata.c. */
+/** Check the metadata log against the model in model_metadata.c. */
 void judge_metadata(struct storm *storm);
 
-/** Tell the history how each replica stands. */
+/** Print the state of every replica to the history. */
 void judge_tell(struct storm *storm);
 
-/** Read the committed batches of the log @log, of which @key is the shard, at node @number, from
- * @offset on into *@ret_batches, which is to be freed. False: it cannot be read, and that was said;
- * or it is the metadata, whose begin has gone meanwhile.
- */
+/** Read the committed batches of @log (shard key @key) on node @number from @offset on. The caller
+ * must free *@ret_batches. Returns false after reporting a read error, or if the metadata log's
+ * start has moved past @offset. */
 bool judge_read(struct storm *storm,
                 int32_t number,
                 const struct log_id *log,

@@ -1,15 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/readers - members of one group of consumers in a town, each with one question at a time.
+ * Simulated members of one consumer group, each with one request in flight.
  *
- * A reader joins, shares out if it is the chief, hears what it was given, and commits how far it
- * has read. What it is given are the bits of a number, one for each partition.
+ * A member joins, computes the assignment if it is the group leader, receives its assignment (a
+ * bitmask of partitions), and commits offsets. After every response, these properties are checked:
  *
- * What has to hold is checked with each answer:
- *      a partition has one owner in each generation
- *      what was committed for a partition never goes back
+ *   - A partition has at most one owner per generation.
+ *   - A partition's committed offset never decreases.
  *
- * Threads: one.   Memory: the caller's.
+ * Single-threaded.
  */
 #ifndef SIM_CLUSTER_GROUP_CLIENTS_H
 #define SIM_CLUSTER_GROUP_CLIENTS_H
@@ -23,57 +22,57 @@ enum reader_state { READER_OUT, READER_JOINING, READER_SYNCING, READER_IN };
 struct reader {
     enum reader_state state;
     char id[24];
-    char instance[24]; /* Empty: none. */
-    uint32_t ids;      /* How many it has had. */
+    char instance[24]; /* Static member ID; empty: none. */
+    uint32_t ids;      /* Number of member IDs it has had. */
     bool is_new;
     int32_t generation;
-    int32_t generation_old; /* One that it was in before. */
+    int32_t generation_old; /* An earlier generation that it was in. */
     bool is_chief;
     bool is_shared;
-    uint32_t members; /* The chief: how many there are, */
+    uint32_t members; /* Group size, known to the group leader. */
     char member_ids[READERS_MAX * 2][24];
-    uint8_t owned; /* A bit for each partition. */
-    uint32_t turn; /* Counts them, in turn. */
+    uint8_t owned; /* Bitmask of assigned partitions. */
+    uint32_t turn; /* Round-robin counter over the partitions. */
 };
 
 struct readers {
     struct town *town;
     int32_t nodes;
     const char *group;
-    struct log_id log; /* That keeps the group. */
+    struct log_id log; /* The log that stores the group. */
     uint32_t shard;
-    int32_t coordinator; /* Whom to ask. */
+    int32_t coordinator; /* Presumed coordinator node. */
     struct reader all[READERS_MAX];
-    size_t beside_bytes; /* What commits of nobody have beside their offset. */
-    uint32_t places;     /* Of so many partitions commits are posted; 0: of one. */
+    size_t beside_bytes; /* Metadata bytes in commits by non-members. */
+    uint32_t places;     /* Partitions per posted commit; 0: one. */
 
-    /* What is known of it all. */
+    /* The checker's state. */
     int32_t generation_most;
-    uint8_t owners[GENERATIONS_MAX][READER_PARTITIONS]; /* A reader's number and 1; 0: nobody. */
-    int64_t committed[READER_PARTITIONS];               /* At least this. */
-    uint32_t shared_count; /* Generations in which somebody was given something. */
+    uint8_t owners[GENERATIONS_MAX][READER_PARTITIONS]; /* Member index + 1; 0: none. */
+    int64_t committed[READER_PARTITIONS];               /* Lower bounds. */
+    uint32_t shared_count; /* Generations with a non-empty assignment. */
     uint32_t commit_count;
-    uint32_t refused_count; /* Commits of older generations. */
+    uint32_t refused_count; /* Rejected commits from old generations. */
 };
 
-/** Make the topic of offsets in @town, of @nodes nodes, and let @readers be the group @group. */
+/** Create the offsets topic in @town, which has @nodes nodes, and set up @readers as @group. */
 void readers_begin(struct readers *readers, struct town *town, int32_t nodes, const char *group);
 
-/** Ask, in whatever state reader @number is, its next question. Return the verdict; WAIT also where
- * no answer came. */
+/** Send the next request of member @number and return its verdict, or WAIT if no response came. */
 enum wire_verdict reader_step(struct readers *readers, uint32_t number);
 
-/** Let reader @number leave, if it is in. */
+/** Make member @number leave the group, if it is in it. */
 void reader_leave(struct readers *readers, uint32_t number);
 
-/** Let reader @number say once more what it committed in a generation before. */
+/** Make member @number resend a commit from an earlier generation. */
 void reader_echo(struct readers *readers, uint32_t number);
 
-/** Return how far the group has read @partition; -1: nothing was committed; -2: nobody says. */
+/** Return the group's committed offset for @partition, -1 if it has none, or -2 if no node
+ * responds. */
 int64_t readers_offset(struct readers *readers, uint32_t partition);
 
-/** Ask the group's coordinator; false: none has answered. Fills in who is asked, and for what log
- * @question has to say itself. */
+/** Send @question to the group's coordinator, and return false if no node responds. The caller must
+ * set the log in @question. */
 bool readers_ask(struct readers *readers,
                  struct wire_message *question,
                  struct wire_message *ret_answer);

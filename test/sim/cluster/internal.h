@@ -1,11 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/town_parts - the structs of a town, for its own files.
- *
- *      cluster.c        nodes: start, stop, fall; what happens next
- *      network.c  frames on their way, and clients
- *
- * Threads: one.
+ * Structs and functions shared by cluster.c (nodes and scheduling) and network.c (frames and
+ * clients). Single-threaded.
  */
 #ifndef SIM_CLUSTER_INTERNAL_H
 #define SIM_CLUSTER_INTERNAL_H
@@ -15,10 +11,10 @@
 
 enum { TOWN_CLIENT = -1, TOWN_CONNECTION = 1, TOWN_FRAMES_MAX = 65536 };
 
-/* A frame on its way. */
+/* A frame in transit. */
 struct town_frame {
     uint64_t time_ns;
-    uint64_t order; /* Frames of one time come in the order in which they were sent. */
+    uint64_t order; /* Send order; breaks ties in time_ns. */
     int32_t from;   /* TOWN_CLIENT, or a node. */
     int32_t to;
     size_t count;
@@ -27,13 +23,13 @@ struct town_frame {
 
 struct town_node;
 
-/* One of a node's stations, with its mailbox. */
+/* One shard of a node, with its mailbox. */
 struct town_station {
     struct town_node *node;
     uint32_t index;
     struct io_loop *loop;
     struct station *station;
-    struct station_note *notes; /* That were posted to it, the oldest first. */
+    struct station_note *notes; /* Queued messages, oldest first. */
     struct station_note *notes_last;
     uint32_t note_count;
 };
@@ -44,20 +40,20 @@ struct town_node {
     uint32_t station_count;
     bool is_up;
     bool is_stopping;
-    bool is_fallen; /* What it says on its way down nobody hears. */
-    bool is_paused; /* It is not run, and what is sent to it waits. */
+    bool is_fallen; /* Crashed: frames sent during teardown are dropped. */
+    bool is_paused; /* Not scheduled; incoming frames are held. */
     struct sim_disk *disk;
     struct sim *sim;
-    uint8_t versions_behind; /* Of the protocol between nodes. */
-    int64_t wall_ms;         /* By so much its wall clock is wrong. */
+    uint8_t versions_behind; /* Peer protocol versions behind the newest. */
+    int64_t wall_ms;         /* Wall clock offset. */
     struct folder folder;
     struct identity identity;
     struct station_node node;
     struct town_station stations[TOWN_STATIONS_MAX];
     char address[32];
-    uint64_t slow_ns; /* Frames take so much longer. */
+    uint64_t slow_ns; /* Extra network latency. */
 
-    /* Which station does something next, and when; to be reckoned anew once one was touched. */
+    /* The shard with the earliest event, and its time. Recomputed when is_stale is set. */
     bool is_stale;
     uint32_t next;
     uint64_t next_ns;
@@ -75,45 +71,45 @@ struct town {
     size_t frame_count;
     struct town_frame *frames[TOWN_FRAMES_MAX]; /* A binary heap, by time. */
     uint64_t frame_order;
-    uint64_t burst_ns;                                        /* Since then so many came: */
-    uint32_t burst;                                           /* nodes must not talk without end. */
-    uint64_t last_ns[TOWN_NODES_MAX + 1][TOWN_NODES_MAX + 1]; /* Of each link, the last arrival. */
+    uint64_t burst_ns; /* Start of the current burst of frames. */
+    uint32_t burst;    /* Frames in the burst, to detect message loops. */
+    uint64_t last_ns[TOWN_NODES_MAX + 1][TOWN_NODES_MAX + 1]; /* Last arrival time per link. */
 
     uint64_t questions;
-    struct town_frame *answer; /* Of the last question of town_ask, */
-    uint64_t correlation;      /* which this tells from older ones. */
-    uint8_t *room;             /* Rows of the answer, */
-    uint8_t *posted_room;      /* and of one to town_post. */
+    struct town_frame *answer; /* Response to the last town_ask(). */
+    uint64_t correlation;      /* Its correlation ID. */
+    uint8_t *room;             /* Decode buffer for town_ask(). */
+    uint8_t *posted_room;      /* Decode buffer for town_post(). */
 };
 
-/** Let the next thing happen, if it does by @end_ns; else the clock is moved there. */
+/** Run the next event if it is due by @end_ns; otherwise advance the clock to @end_ns. */
 bool town_step(struct town *town, uint64_t end_ns);
 
-/** Make room for answers. */
+/** Allocate the response buffers. */
 void links_init(struct town *town);
 
-/** Free all that is on its way. */
+/** Free all frames in transit. */
 void links_deinit(struct town *town);
 
-/** Send @data on the link from @from to @to; takes it. Frames of one link keep their order. */
+/** Send @data from @from to @to, taking ownership of it. Each link delivers in order. */
 void links_send(struct town *town, int32_t from, int32_t to, uint8_t *data, size_t count);
 
-/** Let node @from greet @to, as on a new connection, if both are up. */
+/** Send a handshake from @from to @to, as on a new connection, if both are up. */
 void links_greet(struct town *town, int32_t from, int32_t to);
 
-/** Lose what is on its way from @from to @to, as the end of a connection does. */
+/** Drop the frames in transit from @from to @to, as a closed connection would. */
 void links_drop(struct town *town, int32_t from, int32_t to);
 
-/** Let what waited for node @number, which was paused, come now. */
+/** Deliver the frames that were held while node @number was paused. */
 void links_resume(struct town *town, int32_t number);
 
-/** Return when the next frame comes; UINT64_MAX: none does. */
+/** Return the arrival time of the next frame, or UINT64_MAX if there is none. */
 uint64_t links_next_ns(const struct town *town);
 
-/** Hand the next frame to whom it is for. */
+/** Deliver the next frame. */
 void links_arrive(struct town *town);
 
-/** Free @frame (NULL does nothing). */
+/** Free @frame, which may be NULL. */
 void links_free(struct town_frame *frame);
 
 #endif /* SIM_CLUSTER_INTERNAL_H */

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Whole nodes in one process, and storms over them.
+# The cluster simulator (complete nodes in one process) and its fuzzer.
 cluster_sim_lib = static_library('cluster_sim', 'cluster.c', 'network.c',
   implicit_include_directories: false, dependencies: [node_dep, sim_dep])
 cluster_sim_dep = declare_dependency(link_with: cluster_sim_lib, dependencies: [node_dep, sim_dep])

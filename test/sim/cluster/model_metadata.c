@@ -191,7 +191,7 @@ static void record_take(struct model *model, const struct record_view *record)
                       (long long)record->offset);
         return;
     }
-    storm_count(model->storm, STORM_COUNT_facts);
+    storm_count(model->storm, STORM_COUNT_metadata_records);
     if (row.fact.kind == CLUSTER_KIND_TOPIC) {
         topic_judge(model, &row);
     } else if (row.fact.kind == CLUSTER_KIND_REQUEST && !row.fact.is_retracted) {

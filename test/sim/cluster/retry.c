@@ -48,12 +48,12 @@ void call_ask(struct storm *storm, struct storm_call *call, struct wire_message 
     question->correlation = correlation_of(call);
     town_post(storm->town, node, question);
     if (call->sent > 0) {
-        storm_count(storm, STORM_COUNT_again);
+        storm_count(storm, STORM_COUNT_retries);
     }
     call->sent++;
     if (prng_below(&storm->prng, 100) < TWICE_PERCENT) {
         town_post(storm->town, node_any(storm), question);
-        storm_count(storm, STORM_COUNT_twice);
+        storm_count(storm, STORM_COUNT_sent_twice);
         call->sent++;
     }
     call->node = NOBODY; /* Who does not answer is not asked again at once. */

@@ -202,7 +202,7 @@ static void echo_send(struct storm *storm, const struct storm_admin *admin)
         for (int32_t number = 0; number < storm->options->nodes; number++) {
             town_post(storm->town, number, &question);
         }
-        storm_count(storm, STORM_COUNT_echoes);
+        storm_count(storm, STORM_COUNT_late_duplicates);
     }
 }
 

@@ -311,7 +311,7 @@ static bool task_take(struct storm *storm,
     case WRITER_READS:
         return reading_take(storm, writer, &message->as.fetch_answer);
     case WRITER_MOVES:
-        storm_count(storm, STORM_COUNT_moves);
+        storm_count(storm, STORM_COUNT_leader_transfers);
         return true;
     }
     return true;

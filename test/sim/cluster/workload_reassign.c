@@ -102,11 +102,11 @@ void mover_take(struct storm *storm, const struct wire_message *message)
     } else if (message->kind != WIRE_METADATA_ANSWER) {
         const struct wire_topic_answer *answer = &message->as.topic_answer;
         if (answer->error == PYR_OK && mover->leaving.value > 0) {
-            storm_count(storm, STORM_COUNT_left);
+            storm_count(storm, STORM_COUNT_decommissions);
             storm_tell(storm, "node %d shall %s", mover->leaving.value,
                        mover->is_back ? "stay" : "leave");
         } else if (answer->error == PYR_OK) {
-            storm_count(storm, STORM_COUNT_given);
+            storm_count(storm, STORM_COUNT_reassignments);
             storm_tell(storm, "a partition goes to nodes %d, %d, %d", mover->nodes[0].node.value,
                        mover->nodes[1].node.value, mover->nodes[2].node.value);
         } else if (answer->error == PYR_ERR_NOT_LEADER) {

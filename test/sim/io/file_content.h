@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/content - the bytes of one simulated file, shared by all copies of it that are alike.
+ * The copy-on-write contents of a simulated file.
  *
- * A file's content is a tree of three levels with a count of users at each: content, chunks of 64
- * blocks, blocks of 4 KiB. A copy is one more user; a change copies only the path to what it
- * changes. So each event of a workload can keep a whole image of the disk, and a hundred thousand
- * crash images cost only what differs in them.
+ * Contents are a reference-counted tree of three levels. A copy adds a reference, and a write
+ * copies only the path to the changed block. This makes it cheap to snapshot the disk at every
+ * event and to build many crash images.
  *
  *      content  [bytes | chunk 0 | chunk 1 | ...]
  *                          |
@@ -13,10 +12,10 @@
  *                          |
  *      block            [4096 bytes]
  *
- * A missing block is a hole: it reads as zeros and takes no space. A reserved block (io_allocate)
- * reads as zeros and takes space: one block of zeros stands for all of them.
+ * A missing block is a hole: it reads as zeros and takes no space. A block reserved by
+ * io_allocate() reads as zeros but takes space; all such blocks share one zero block.
  *
- * Threads: one.   Memory: content_unref and block_unref free what has no user left.
+ * Single-threaded.
  */
 #ifndef SIM_IO_FILE_CONTENT_H
 #define SIM_IO_FILE_CONTENT_H
@@ -37,13 +36,13 @@ struct sim_block {
 
 struct sim_content;
 
-/** Return an empty content with one user. Gives: content_unref. */
+/** Create empty contents. Release them with content_unref(). */
 struct sim_content *content_create(void);
 
-/** Add a user to @content and return it. */
+/** Add a reference to @content and return it. */
 struct sim_content *content_ref(struct sim_content *content);
 
-/** Take a user from @content. */
+/** Drop a reference to @content, freeing it with the last one. */
 void content_unref(struct sim_content *content);
 
 /** Return the length of @content. */
@@ -52,42 +51,42 @@ int64_t content_bytes(const struct sim_content *content);
 /** Return how many blocks of @content take space. */
 uint64_t content_blocks_used(const struct sim_content *content);
 
-/** Return how many blocks of the half-open byte range take no space yet. */
+/** Return how many blocks in the byte range [@begin, @end) are holes. */
 uint64_t content_blocks_missing(const struct sim_content *content, int64_t begin, int64_t end);
 
-/** Return the block with number @index, NULL for a hole. Borrows. */
+/** Return block @index without adding a reference, or NULL for a hole. */
 struct sim_block *content_block(const struct sim_content *content, uint64_t index);
 
 /** Copy up to @span.count bytes at @position, not past the length, to @span. Return how many. */
 size_t content_read(const struct sim_content *content, int64_t position, struct bytes_mut span);
 
-/** Set the length of *@place, dropping what is above. Replaces *@place if it has other users,
- * like the next three. */
+/** Set the length of *@place, dropping data beyond it. Like the next three functions, this replaces
+ * *@place with a copy if it is shared. */
 void content_set_bytes(struct sim_content **place, int64_t bytes);
 
-/** Drop what *@place holds above its length, which content_put_sectors may have put there. */
+/** Drop any data that content_put_sectors() stored beyond the length of *@place. */
 void content_trim(struct sim_content **place);
 
-/** Reserve space for all of *@place below @bytes; its length becomes at least that. */
+/** Allocate the first @bytes of *@place, extending it if necessary. */
 void content_reserve(struct sim_content **place, int64_t bytes);
 
 /** Write @span at @position into *@place and extend its length if need be. */
 void content_write(struct sim_content **place, int64_t position, struct bytes span);
 
-/** Put the sectors of @mask of @block into block @index of *@place; the length stays. Borrows
- * @block, or keeps a use of it if the mask is full. */
+/** Copy the sectors in @mask from @block to block @index of *@place, without changing the length.
+ * If the mask is full, @block is shared instead of copied. */
 void content_put_sectors(struct sim_content **place,
                          uint64_t index,
                          uint32_t mask,
                          struct sim_block *block);
 
-/** Return a block with @data, or zeros for NULL. Gives: block_unref. */
+/** Create a block from @data, or zeros if NULL. Release it with block_unref(). */
 struct sim_block *block_create(const uint8_t *data);
 
-/** Add a user to @block and return it. */
+/** Add a reference to @block and return it. */
 struct sim_block *block_ref(struct sim_block *block);
 
-/** Take a user from @block (NULL does nothing). */
+/** Drop a reference to @block, which may be NULL. */
 void block_unref(struct sim_block *block);
 
 #endif /* SIM_IO_FILE_CONTENT_H */

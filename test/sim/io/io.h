@@ -1,29 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/io - the third implementation of the seam: a virtual disk and a virtual clock, from a seed.
- *
- * Part of the path:  wal, segment, partition -> io.h -> [sim_io] -> sim_disk
+ * The simulated I/O backend: a virtual disk and a virtual clock, driven by a seed.
  *
  *      struct sim_disk *disk = sim_disk_create();
  *      struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 7});
- *      ... everything that takes a struct io takes sim_io(sim); paths begin at "/" ...
+ *      ... pass sim_io(sim) wherever a struct io is needed; paths start at "/" ...
  *      sim_destroy(sim);
  *
- * Operations and jobs become events at a virtual time; io_loop_wait moves the clock to the next one
- * and carries it out, so that a run takes no real time and the same seed gives the same run.
- * Latency is drawn from the seed, hence completions come in any order. Blocking calls take no
- * virtual time, unless a fault makes them slow. A wait that nothing can ever end aborts: the
- * program hangs.
+ * Operations and jobs become events in virtual time. io_loop_wait() advances the clock to the next
+ * event and runs it, so a run never sleeps and is deterministic. Latencies are random, so
+ * completions arrive in any order. Blocking calls take no virtual time unless a fault slows them. A
+ * wait that can never end aborts the program.
  *
- * Faults are rules ("the 3rd write of a file whose path holds 'wal' fails with EIO", see struct
- * sim_fault) or chances per million operations. Every operation is counted by kind, so that a test
- * can fail the n-th of a kind for every n. Memory fails by io/testing.h, space by
- * sim_disk_set_space. What a crash leaves is disk.h's business.
+ * Faults are either rules (struct sim_fault: "fail the third write to a path containing 'wal' with
+ * EIO") or probabilities per million operations. Operations are counted by kind, so a test can fail
+ * the nth one for every n. See io/testing.h for allocation failures, and disk.h for full disks and
+ * crashes.
  *
- * The buffer of a write is compared at completion with what it was at submission: changing it
- * before is a mistake that a real device punishes rarely, and this one always.
+ * When a write completes, its buffer is compared with the contents at submission. This always
+ * catches a buffer modified in flight, which a real device exposes only rarely.
  *
- * Threads: one.   Memory: the disk belongs to the caller and outlives the environment.
+ * Single-threaded. The caller owns the disk, which must outlive the environment.
  */
 #ifndef SIM_IO_IO_H
 #define SIM_IO_IO_H
@@ -33,7 +30,7 @@
 
 struct sim;
 
-/* Kinds of operations, for counting and for faults; on a loop or blocking alike. */
+/* Operation kinds for counters and faults, covering both async and blocking calls. */
 enum sim_kind {
     SIM_OPEN,
     SIM_READ,
@@ -54,31 +51,32 @@ enum sim_kind {
 };
 
 enum sim_effect {
-    SIM_FAIL,  /* With the rule's error. A failed write may have stored any first part; a failed
-                  sync forgets what it should have flushed, and the next one succeeds; reads through
-                  the page cache still see it, direct ones do not. */
-    SIM_SHORT, /* A transfer moves only a first part. */
-    SIM_LOST,  /* A write is reported as done and was never stored. */
+    /* Fail with the rule's error. A failed write may store any prefix. A failed sync drops the
+     * dirty data, and the next sync succeeds; cached reads still see the data, but direct reads do
+     * not. */
+    SIM_FAIL,
+    SIM_SHORT,       /* A short read or write. */
+    SIM_LOST,        /* A write reports success but is not stored. */
     SIM_MISDIRECTED, /* A write lands on another block of its file. */
     SIM_FLIP,        /* A write lands with one bit flipped. */
-    SIM_SLOW,        /* It takes delay_ns longer. */
-    SIM_HANG,        /* It takes a day. */
+    SIM_SLOW,        /* The operation takes delay_ns longer. */
+    SIM_HANG,        /* The operation takes a day. */
 };
 
-/* A rule: from the @nth matching operation from now on, @times of them. */
+/* A fault rule: affects @times matching operations, starting with the @nth from now. */
 struct sim_fault {
     enum sim_kind kind;
-    const char *name; /* Only paths that hold this text; NULL is any. Borrowed until cleared. */
-    int64_t position_first; /* Only transfers that touch this range of bytes ... */
-    int64_t position_end;   /* ... 0 is no limit. */
-    uint64_t nth;           /* 0 and 1 are the next one. */
-    uint64_t times;         /* 0 is once; UINT64_MAX for ever. */
+    const char *name;       /* Path substring, or NULL for any. Must stay valid until cleared. */
+    int64_t position_first; /* Match only transfers that overlap this byte range. */
+    int64_t position_end;   /* 0: no limit. */
+    uint64_t nth;           /* 0 and 1 both mean the next operation. */
+    uint64_t times;         /* 0: once; UINT64_MAX: forever. */
     enum sim_effect effect;
     int error; /* For SIM_FAIL; 0 is EIO. */
     uint64_t delay_ns;
 };
 
-/* Chances per million operations. */
+/* Fault probabilities, per million operations. */
 struct sim_chances {
     uint32_t read_error;
     uint32_t write_error;
@@ -91,46 +89,46 @@ struct sim_chances {
 };
 
 struct sim_options {
-    struct sim_disk *disk; /* Keeps. */
+    struct sim_disk *disk; /* Must outlive the environment. */
     uint64_t seed;
     bool without_direct;     /* As in struct io_options. */
-    uint32_t block_bytes;    /* Likewise. */
-    uint64_t latency_ns_min; /* Of an operation on a loop; both 0 is 50 to 150 us. */
+    uint32_t block_bytes;    /* As in struct io_options. */
+    uint64_t latency_ns_min; /* For async operations; both 0: 50 to 150 us. */
     uint64_t latency_ns_max;
     int64_t wall_ms; /* The wall clock at the start; 0 is a day in 2026. */
     uint64_t now_ns; /* The virtual clock at the start; 0 is one second. */
     struct sim_chances chances;
 };
 
-/** Create an environment. Gives: sim_destroy. */
+/** Create an environment. Free it with sim_destroy(). */
 struct sim *sim_create(const struct sim_options *options);
 
-/** Destroy @sim (NULL does nothing). Files and loops are closed before. */
+/** Free @sim, which may be NULL. Close its files and loops first. */
 void sim_destroy(struct sim *sim);
 
-/** Return the environment as the rest of the program sees it. io_destroy on it is sim_destroy. */
+/** Return the I/O interface of @sim. Calling io_destroy() on it equals sim_destroy(). */
 struct io *sim_io(struct sim *sim);
 
-/** Return the environment around @io, which is a simulated one. */
+/** Return the environment that implements @io, which must be simulated. */
 struct sim *sim_of(struct io *io);
 
 /** Add the rule @fault; at most 16. */
 void sim_fault_add(struct sim *sim, const struct sim_fault *fault);
 
-/** Take all rules back; chances stay. */
+/** Remove all fault rules. Fault probabilities are unchanged. */
 void sim_faults_clear(struct sim *sim);
 
-/** Return how many operations of @kind there were. */
+/** Return the number of operations of @kind so far. */
 uint64_t sim_count(const struct sim *sim, enum sim_kind kind);
 
 /** Return how many faults were injected. */
 uint64_t sim_fault_count(const struct sim *sim);
 
-/** Move the virtual clock on by @ns. What is due then happens at the next wait or dispatch. */
+/** Advance the virtual clock by @ns. Events that become due run at the next wait or dispatch. */
 void sim_advance(struct sim *sim, uint64_t ns);
 
-/* Several environments under one clock: whoever has it asks each when something happens there next,
- * moves the environment's clock to that time, and dispatches. */
+/* To run several environments on one clock, ask each for its next event time, move the earliest
+ * one's clock to that time, and dispatch it. */
 
 /** Return the virtual clock. */
 uint64_t sim_now_ns(const struct sim *sim);
@@ -138,27 +136,26 @@ uint64_t sim_now_ns(const struct sim *sim);
 /** Move the virtual clock to @now_ns, or leave it if it is past that. */
 void sim_set_now(struct sim *sim, uint64_t now_ns);
 
-/** Return when a dispatch of @loop, the only one of @sim, would next find something to do: 0 for at
- * once, IO_TIME_NEVER for never. */
+/** Return when @loop, the only loop of @sim, next has work: 0 for now, or IO_TIME_NEVER. */
 uint64_t sim_next_ns(struct sim *sim, struct io_loop *loop);
 
-/** Let operations take from @ns_min to @ns_max from now on. */
+/** Set the latency range of later operations to @ns_min through @ns_max. */
 void sim_set_latency(struct sim *sim, uint64_t ns_min, uint64_t ns_max);
 
-/** Suspend the machine for @ns: its monotonic clock stands still, the wall clock goes on. */
+/** Suspend the machine for @ns: the wall clock advances but the monotonic clock does not. */
 void sim_suspend(struct sim *sim, uint64_t ns);
 
-/** Step the wall clock by @ms, forwards or backwards. */
+/** Step the wall clock by @ms, which may be negative. */
 void sim_step_wall(struct sim *sim, int64_t ms);
 
-/** Let io_map_is_resident answer false, as for a file that is not in memory. */
+/** Make io_map_is_resident() return false, as for a file that is not in the page cache. */
 void sim_set_cold(struct sim *sim, bool is_cold);
 
-/** Let reads through the page cache of files whose path holds @name give zeros, as if it had missed
- * what was written past it; NULL: of none. Borrows @name until the next call. */
+/** Make cached reads return zeros for paths containing @name, as if the page cache had missed
+ * direct writes. NULL turns this off. @name must stay valid until the next call. */
 void sim_set_stale(struct sim *sim, const char *name);
 
-/** Return a hash over all that happened: the same seed and program give the same. */
+/** Return a hash of all events. The same seed and program produce the same hash. */
 uint64_t sim_trace(const struct sim *sim);
 
 #endif /* SIM_IO_IO_H */

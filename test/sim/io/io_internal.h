@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/io_parts - the structs of the simulated environment, for its own files.
+ * Internal structs and functions of the simulated I/O backend.
  */
 #ifndef SIM_IO_IO_INTERNAL_H
 #define SIM_IO_IO_INTERNAL_H
@@ -17,7 +17,7 @@ struct fault {
     uint64_t seen; /* Matching operations so far. */
 };
 
-/* What is to happen to one operation. */
+/* The fault, if any, chosen for one operation. */
 struct outcome {
     bool is_fault;
     enum sim_effect effect;
@@ -25,16 +25,16 @@ struct outcome {
     uint64_t delay_ns;
 };
 
-/* Something that happens at a virtual time: an operation completes, or a job runs. */
+/* An operation completion or a job, scheduled at a virtual time. */
 struct event {
     uint64_t time_ns;
-    uint64_t order; /* Events of one time happen in the order in which they were made. */
+    uint64_t order; /* Creation order; breaks ties in time_ns. */
     struct io_loop *loop;
     struct io_op *op;        /* Or NULL. */
     struct io_job *job;      /* Or NULL. */
-    struct sim_write *write; /* Of a write. */
+    struct sim_write *write; /* For writes. */
     size_t count;            /* Bytes that a write may store. */
-    uint64_t sync_point;     /* Of a sync. */
+    uint64_t sync_point;     /* For syncs. */
     struct outcome outcome;
 };
 
@@ -53,7 +53,7 @@ struct sim {
     int64_t wall_step_ms;
     uint64_t slept_ns;
     bool is_cold;
-    const char *stale_name; /* Of files whose cached pages are stale; NULL: of none. */
+    const char *stale_name; /* See sim_set_stale(). */
 
     struct sim_random latency_random; /* One generator per subsystem. */
     struct sim_random fault_random;
@@ -84,27 +84,27 @@ struct sim_loop {
     struct io_loop base;
     uint32_t ops_max;
     uint32_t ops_in_flight;
-    struct io_op *waiting_first; /* Above ops_max, oldest first. */
+    struct io_op *waiting_first; /* Queued beyond ops_max, oldest first. */
     struct io_op *waiting_last;
 };
 
-/** Return the file around @file. */
+/** Return the simulated file that contains @file. */
 struct sim_file *sim_file_of(struct io_file *file);
 
-/** Count an operation and decide what happens to it. */
+/** Count an operation and choose its fault, if any. */
 struct outcome sim_decide(struct sim *sim,
                           enum sim_kind kind,
                           const char *path,
                           int64_t position,
                           size_t count);
 
-/** Mix @value into the trace. */
+/** Mix @value into the trace hash. */
 void sim_note(struct sim *sim, uint64_t value);
 
 /** Return how much of @count bytes a short transfer moves. */
 size_t sim_short_count(struct sim *sim, size_t count);
 
-/** Return 0 if a transfer on @file is allowed, with how many bytes there is space for. */
+/** Validate a transfer on @file. Return an errno value, or 0 and the number of bytes that fit. */
 int sim_transfer_check(struct sim *sim,
                        struct sim_file *file,
                        bool is_write,
@@ -112,7 +112,7 @@ int sim_transfer_check(struct sim *sim,
                        int64_t position,
                        size_t *ret_count);
 
-/** End a write with its outcome. Return the error and the count to report. */
+/** Complete a write according to @outcome. Return the error, and store the byte count to report. */
 int sim_write_finish(struct sim *sim,
                      uint32_t number,
                      struct sim_write *write,
@@ -120,10 +120,10 @@ int sim_write_finish(struct sim *sim,
                      const struct outcome *outcome,
                      size_t *ret_count);
 
-/** Show mappings of file @number the bytes as they are now. */
+/** Update the memory mappings of file @number with its current contents. */
 void sim_mappings_refresh(struct sim *sim, uint32_t number, int64_t position, size_t count);
 
-/* The slots of the table. */
+/* The backend's implementations of the I/O interface. */
 int sim_file_open(struct io *io, const char *path, uint32_t flags, struct io_file **ret_file);
 void sim_file_close(struct io *io, struct io_file *base);
 int sim_file_read_at(struct io *io,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/random - the simulator's own generator (splitmix64): one per subsystem, so that one more draw
- * in one does not shift the others.
+ * The simulator's random generator (splitmix64). Each subsystem has its own, so an extra draw in
+ * one does not affect the others.
  */
 #ifndef SIM_IO_RANDOM_H
 #define SIM_IO_RANDOM_H
@@ -12,7 +12,7 @@ struct sim_random {
     uint64_t state;
 };
 
-/** Return a generator that follows from @seed. */
+/** Return a generator seeded with @seed. */
 static inline struct sim_random sim_random_of(uint64_t seed)
 {
     return (struct sim_random){.state = seed};

@@ -68,7 +68,7 @@ void image_check(struct world *world, uint32_t log, const struct world_batch *ba
     struct world_holders holders =
         judge_holders(world, log, batch->epoch, batch->offset_end); /* For disks that are lost. */
     holders.nodes = 0;
-    world_count(world, WORLD_COUNT_images);
+    world_count(world, WORLD_COUNT_crash_images);
     for (int32_t number = 0; number < world->options->nodes; number++) {
         bool has_it = image_has(world, &world->nodes[number], log, batch);
         holders.nodes |= (uint32_t)has_it << number;

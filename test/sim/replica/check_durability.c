@@ -143,7 +143,7 @@ static void opening_note(struct world *world, struct world_replica *replica, int
     }
     log->openings[log->opening_count++] =
         (struct world_opening){epoch, replica->node, node->incarnation};
-    world_count(world, WORLD_COUNT_openings);
+    world_count(world, WORLD_COUNT_epoch_starts);
     if (log->leader_last != replica->node) {
         world_count(world, WORLD_COUNT_leader_changes);
     }
@@ -162,7 +162,7 @@ static void rivals_check(struct world *world, const struct world_replica *replic
         if (core->role != REPLICA_LEADER) {
             continue;
         }
-        world_count(world, WORLD_COUNT_rivals);
+        world_count(world, WORLD_COUNT_concurrent_leaders);
         node_clock_set(world, node);
         if (core->promise < replica->promise && member_lease_holds(member)) {
             world_violate(world, "log %u: node %d opens an epoch under the lease of node %d",

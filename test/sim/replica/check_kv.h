@@ -1,26 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_table - what the judge says to the tables of replicas.
+ * Checks the key-value table on each replica against a model built from the committed history.
  */
 #ifndef SIM_REPLICA_CHECK_KV_H
 #define SIM_REPLICA_CHECK_KV_H
 
 #include "sim/replica/internal.h"
 
-/** Begin, if the logs have keys. */
+/** Set up the tables, if the logs have keys. */
 void tables_init(struct world *world);
 void tables_deinit(struct world *world);
 
-/** Fold in @batch with @header, the newest of the history of log @index. */
+/** Apply @batch, the newest committed batch of log @index, to the model. */
 void tables_note(struct world *world,
                  uint32_t index,
                  const struct batch_header *header,
                  struct bytes batch);
 
-/** Let the table of @replica follow what is committed there, and look at what it says. */
+/** Advance the table of @replica to its high watermark, and check its contents. */
 void tables_look(struct world *world, struct world_replica *replica);
 
-/** Hold all of the table of @replica, which has all that is committed, against the history. */
+/** Compare the whole table of @replica, which must be caught up, with the model. */
 void tables_compare(struct world *world, const struct world_replica *replica);
 
 #endif /* SIM_REPLICA_CHECK_KV_H */

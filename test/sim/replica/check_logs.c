@@ -229,12 +229,12 @@ static void look_start(struct world *world, struct world_replica *replica)
     int64_t start = replica->partition->offset_start;
     uint64_t restarts = member_counts(replica->member)->restarts;
     world->result->counts[WORLD_COUNT_log_starts] += start > replica->start;
-    world->result->counts[WORLD_COUNT_restarts] += restarts - replica->restarts;
+    world->result->counts[WORLD_COUNT_log_resets] += restarts - replica->restarts;
     if (restarts > replica->restarts) {
         HISTORY(world, replica->node, replica->log, "begins anew at %" PRId64, start);
     }
     uint64_t told = member_counts(replica->member)->blind_told;
-    world->result->counts[WORLD_COUNT_members_told] += told - replica->told;
+    world->result->counts[WORLD_COUNT_configs_repaired] += told - replica->told;
     replica->told = told;
     replica->restarts = restarts;
     replica->start = start;
@@ -310,7 +310,7 @@ void judge_look(struct world *world, struct world_replica *replica)
     look_health(world, replica);
     look_clock(world, replica);
     tables_look(world, replica);
-    uint32_t walks = world->options->walks;
+    uint32_t walks = world->options->log_scans;
     if (walks > 0 && prng_below(&world->judge_prng, MILLION) < walks && !world->is_over) {
         judge_walk(world, replica, false);
     }
@@ -363,7 +363,7 @@ static void acknowledged_note(struct world *world, uint32_t index, struct world_
         known->offset_end > log->acknowledged_end ? known->offset_end : log->acknowledged_end;
     world_count(world, WORLD_COUNT_acknowledged);
     world_mix(world, (uint64_t)known->offset_end);
-    bool is_looked_for = prng_below(&world->judge_prng, THOUSAND) < world->options->images;
+    bool is_looked_for = prng_below(&world->judge_prng, THOUSAND) < world->options->crash_images;
     if (is_looked_for && known->offset >= log->fold.start) {
         image_check(world, index, known);
     }
@@ -454,7 +454,7 @@ void judge_walk(struct world *world, struct world_replica *replica, bool is_fina
                               .is_committed = true,
                               .is_verified = is_final,
                               .fold = start == 0 ? &fold : NULL}; /* What is left is not all. */
-    world_count(world, WORLD_COUNT_walks);
+    world_count(world, WORLD_COUNT_log_scans);
     fold_init(&fold, sim_io(world->nodes[replica->node].sim));
     fold_begin(&fold, partition->offset_start, partition->offset_committed);
     bool is_good =

@@ -144,7 +144,7 @@ void haste_judge(struct world *world, struct world_replica *replica)
     replica->calm_ns = world->now_ns;
     if (gone.value > 0 && order_give(world, replica, gone)) {
         HISTORY(world, replica->node, replica->log, "is told not to wait for node %d", gone.value);
-        world_count(world, WORLD_COUNT_suspects_ordered);
+        world_count(world, WORLD_COUNT_recovering_forced);
         holders_strike(&world->logs[replica->log].haste, UINT32_C(1) << (gone.value - 1));
     }
 }
@@ -155,7 +155,7 @@ void haste_start(struct world *world, struct world_replica *replica)
     const struct world_node *node = &world->nodes[replica->node];
     uint32_t bit = UINT32_C(1) << replica->node;
     replica->calm_ns = world->now_ns;
-    world->result->counts[WORLD_COUNT_suspects] +=
+    world->result->counts[WORLD_COUNT_recovering] +=
         replica_is_suspect(member_replica(replica->member));
     if (node->is_rolled_back || node->is_damaged) {
         excuse(haste);

@@ -249,7 +249,7 @@ void clients_happen(struct world *world)
     if (is_over || world->now_ns < world->lull_ns) {
         return;
     }
-    bool is_stray = world->phase == PHASE_TROUBLE && prng_below(prng, THOUSAND) < options->strays;
+    bool is_stray = world->phase == PHASE_TROUBLE && prng_below(prng, THOUSAND) < options->misrouted;
     bool reads = prng_below(prng, THOUSAND) < options->reads;
     int32_t number = is_stray ? (int32_t)prng_below(prng, (uint64_t)options->nodes) : log->guess;
     uint64_t burst = prng_below(prng, BURST_ONE_IN) == 0 ? 1 + prng_below(prng, BURST_MAX) : 1;
@@ -281,7 +281,7 @@ static void early_note(struct world *world, struct world_replica *replica)
                       replica->node + 1, replica->log, (long long)oldest->answer.rests_on.offset);
         return;
     }
-    world->result->counts[WORLD_COUNT_early] += !oldest->is_early;
+    world->result->counts[WORLD_COUNT_early_acks] += !oldest->is_early;
     oldest->is_early = true;
 }
 
@@ -299,7 +299,7 @@ void clients_look(struct world *world, struct world_replica *replica)
         }
         if (fate == MEMBER_FATE_LOST) {
             world_count(world, WORLD_COUNT_lost);
-            world->result->counts[WORLD_COUNT_early_lost] += oldest->is_early;
+            world->result->counts[WORLD_COUNT_early_acks_lost] += oldest->is_early;
         }
         take(world, replica, fate == MEMBER_FATE_COMMITTED);
     }

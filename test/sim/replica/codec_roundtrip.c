@@ -22,9 +22,9 @@ enum { ROOM_FIRST = 1024, HEAD_BYTES_MAX = 256 };
 static bool suits_old_nodes(const struct world_options *options)
 {
     const uint32_t *weights = options->weights;
-    bool forgets = weights[WORLD_FAULT_roll_back] > 0 || weights[WORLD_FAULT_damage] > 0 ||
+    bool forgets = weights[WORLD_FAULT_roll_back] > 0 || weights[WORLD_FAULT_bit_flip] > 0 ||
                    weights[WORLD_FAULT_empty_disk] > 0 || weights[WORLD_FAULT_lost_write] > 0 ||
-                   weights[WORLD_FAULT_stray_write] > 0 || weights[WORLD_FAULT_helix] > 0;
+                   weights[WORLD_FAULT_misdirected_write] > 0 || weights[WORLD_FAULT_disjoint_corruption] > 0;
     bool loses_begin = options->retention_bytes > 0 || options->retention_ns > 0 ||
                        options->deletes > 0 || options->keys > 0;
     return !forgets && !loses_begin && options->sync_ns == 0;

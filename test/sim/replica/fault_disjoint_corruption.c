@@ -108,7 +108,7 @@ static void log_damage(struct world *world, uint32_t index)
         }
     }
     if (helix.count == voters) {
-        world_count(world, WORLD_COUNT_helices);
+        world_count(world, WORLD_COUNT_disjoint_corruptions);
     }
 }
 

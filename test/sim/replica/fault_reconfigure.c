@@ -254,11 +254,11 @@ void members_happen(struct world *world)
 void members_begin(struct world *world)
 {
     const uint32_t *weights = world->options->weights;
-    world->has_changes = weights[WORLD_FAULT_members] > 0 || weights[WORLD_FAULT_lost_disk] > 0 ||
-                         weights[WORLD_FAULT_roll_back] > 0 || weights[WORLD_FAULT_damage] > 0 ||
+    world->has_changes = weights[WORLD_FAULT_reconfigure] > 0 || weights[WORLD_FAULT_lost_disk] > 0 ||
+                         weights[WORLD_FAULT_roll_back] > 0 || weights[WORLD_FAULT_bit_flip] > 0 ||
                          weights[WORLD_FAULT_empty_disk] > 0 ||
                          weights[WORLD_FAULT_lost_write] > 0 ||
-                         weights[WORLD_FAULT_stray_write] > 0;
+                         weights[WORLD_FAULT_misdirected_write] > 0;
     world->next_ns[ACTOR_MEMBERS] = world->has_changes ? world->now_ns : NEVER;
     for (uint32_t index = 0; index < world->options->logs; index++) {
         world->logs[index].config = (struct membership_row){.config = world->config};

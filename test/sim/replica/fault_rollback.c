@@ -104,11 +104,11 @@ static void disk_keep(struct world_node *node)
 bool rollback_begin(struct world *world, struct world_node *node, enum world_fault fault)
 {
     static const enum world_rollback_depth depths[WORLD_FAULT_END] = {
-        [WORLD_FAULT_damage] = ROLLBACK_DAMAGED,
+        [WORLD_FAULT_bit_flip] = ROLLBACK_DAMAGED,
         [WORLD_FAULT_empty_disk] = ROLLBACK_TO_NOTHING,
         [WORLD_FAULT_lost_write] = ROLLBACK_WRITE_LOST,
-        [WORLD_FAULT_stray_write] = ROLLBACK_WRITE_ASTRAY,
-        [WORLD_FAULT_helix] = ROLLBACK_HELIX,
+        [WORLD_FAULT_misdirected_write] = ROLLBACK_WRITE_ASTRAY,
+        [WORLD_FAULT_disjoint_corruption] = ROLLBACK_HELIX,
     };
 
     if (rollback_is_on(world) || !members_may_lose(world) || node->state != NODE_UP) {
@@ -125,7 +125,7 @@ bool rollback_begin(struct world *world, struct world_node *node, enum world_fau
     world->rollback.is_power_cut = prng_below(&world->fault_prng, 2) == 0;
     struct prng prng = prng_of(world->options->seed + world->now_ns, 9);
     world->rollback.at_farewell = world->rollback.depth < ROLLBACK_WRITE_LOST &&
-                                  world->options->weights[WORLD_FAULT_members] > 0 &&
+                                  world->options->weights[WORLD_FAULT_reconfigure] > 0 &&
                                   world->options->nodes > 3 && prng_below(&prng, FAREWELLS) == 0;
     if (world->rollback.depth != ROLLBACK_TO_START || !node->disk_before) {
         disk_keep(node);
@@ -275,7 +275,7 @@ static void erring_look(struct world *world, struct world_node *node)
         return;
     }
     if (is_up && sim_fault_count(node->sim) > rollback->faults) {
-        world_count(world, WORLD_COUNT_writes_wrong);
+        world_count(world, WORLD_COUNT_bad_writes);
     }
     put_back(world, node);
 }
@@ -363,7 +363,7 @@ static void back_look(struct world *world, struct world_node *node)
         has_failed = has_failed || member_health(node->replicas[index].member, NULL) != PYR_OK;
     }
     if (has_failed) {
-        world_count(world, WORLD_COUNT_forgotten);
+        world_count(world, WORLD_COUNT_rollbacks_lossy);
         node_crash(world, node, world->now_ns + world->options->timeout_ns / 4);
         members_lose(world, node);
         node_plan(world, node);
@@ -430,7 +430,7 @@ static void mending_look(struct world *world)
 void rollback_refused(struct world *world, struct world_node *node, const struct pyr_error *error)
 {
     HISTORY(world, node->number, WORLD_LOGS_MAX, "does not start: %.120s", error->message);
-    world_count(world, WORLD_COUNT_stops);
+    world_count(world, WORLD_COUNT_failed_starts);
     world_disk_leave(node);
     node->state = NODE_DOWN;
     members_lose(world, node);

@@ -140,20 +140,20 @@ static void lasting(struct world *world, const struct world_active *active, bool
         return;
     case WORLD_FAULT_cut_link:
     case WORLD_FAULT_cut_leader:
-    case WORLD_FAULT_siege:
+    case WORLD_FAULT_stale_election:
         link_cut(world, active->node, active->other, is_begin);
         return;
     case WORLD_FAULT_split:
         group_cut(world, active, is_begin);
         return;
-    case WORLD_FAULT_stall:
+    case WORLD_FAULT_follower_stall:
         stall(world, active, is_begin);
         return;
-    case WORLD_FAULT_exchange:
+    case WORLD_FAULT_swap_disks:
         disk_move(world, active->node, is_begin ? active->other : active->node);
         disk_move(world, active->other, is_begin ? active->node : active->other);
         return;
-    case WORLD_FAULT_storm:
+    case WORLD_FAULT_packet_loss:
         count = &world->network.storms;
         break;
     case WORLD_FAULT_slow_link:
@@ -179,13 +179,13 @@ static void lasting(struct world *world, const struct world_active *active, bool
 static uint64_t end_draw(struct world *world, enum world_fault fault)
 {
     uint64_t timeout_ns = world->options->timeout_ns;
-    if (fault == WORLD_FAULT_siege) { /* About when who is deaf stands. */
+    if (fault == WORLD_FAULT_stale_election) { /* About when who is deaf stands. */
         return world->now_ns + timeout_ns + prng_below(&world->fault_prng, timeout_ns);
     }
-    if (fault == WORLD_FAULT_exchange) { /* Also longer than they wait for answers after a start. */
+    if (fault == WORLD_FAULT_swap_disks) { /* Also longer than they wait for answers after a start. */
         return world->now_ns + prng_below(&world->fault_prng, EXCHANGE_TIMEOUTS * timeout_ns);
     }
-    if (fault == WORLD_FAULT_stall) { /* When others lead. */
+    if (fault == WORLD_FAULT_follower_stall) { /* When others lead. */
         return world->now_ns + STALL_TIMEOUTS * timeout_ns;
     }
     return world->now_ns + world_around(&world->fault_prng, world->options->fault_life_ns);
@@ -205,16 +205,16 @@ static bool lasting_begin(struct world *world, enum world_fault fault, int32_t n
     active.end_ns = end_draw(world, fault);
     active.group = (uint32_t)prng_below(&world->fault_prng, UINT64_C(1) << world->options->nodes);
     bool is_link = fault == WORLD_FAULT_cut_link || fault == WORLD_FAULT_cut_leader ||
-                   fault == WORLD_FAULT_siege || fault == WORLD_FAULT_stall;
+                   fault == WORLD_FAULT_stale_election || fault == WORLD_FAULT_follower_stall;
     if (is_link && active.other == node) {
         return false;
     }
     bool are_at_home =
         world->nodes[node].machine == node && world->nodes[active.other].machine == active.other;
-    if (fault == WORLD_FAULT_exchange && (active.other == node || !are_at_home)) {
+    if (fault == WORLD_FAULT_swap_disks && (active.other == node || !are_at_home)) {
         return false;
     }
-    if (fault == WORLD_FAULT_siege) { /* Who is deaf must not fall behind. */
+    if (fault == WORLD_FAULT_stale_election) { /* Who is deaf must not fall behind. */
         world->lull_ns = world->now_ns + LULL_TIMEOUTS * world->options->timeout_ns;
     }
     world->actives[world->active_count++] = active;
@@ -243,7 +243,7 @@ static void lasting_end(struct world *world, uint32_t index)
     world->actives[index] = world->actives[--world->active_count];
     lasting(world, &active, false);
     HISTORY(world, active.node, WORLD_LOGS_MAX, "ends: %s", world_fault_name(active.fault));
-    if (active.fault == WORLD_FAULT_siege && world->phase == PHASE_TROUBLE && !world->is_ending) {
+    if (active.fault == WORLD_FAULT_stale_election && world->phase == PHASE_TROUBLE && !world->is_ending) {
         siege_on(world, &active);
     }
 }
@@ -282,7 +282,7 @@ static bool crash_armed(struct world *world, struct world_node *node, enum world
     }
     if (fault == WORLD_FAULT_crash_promise) {
         node->crash_at_promise = true;
-    } else if (fault == WORLD_FAULT_crash_lead) {
+    } else if (fault == WORLD_FAULT_crash_new_leader) {
         node->crash_at_lead = true;
     } else {
         node->crash_after = 1 + (uint32_t)prng_below(&world->fault_prng, CRASH_LATER_MAX);
@@ -318,7 +318,7 @@ static bool sync_fail(struct world *world, struct world_node *node)
 static bool wall_jump(struct world *world, struct world_node *node, enum world_fault fault)
 {
     int64_t step_ms = prng_between(&world->fault_prng, -JUMP_HOURS_MAX, JUMP_HOURS_MAX) * HOUR_MS;
-    if (fault == WORLD_FAULT_wall_years) { /* Either way, or back to the present. */
+    if (fault == WORLD_FAULT_clock_jump_years) { /* Either way, or back to the present. */
         step_ms = step_ms > node->wall_ms ? TEN_YEARS_MS : -TEN_YEARS_MS;
     }
     node->wall_ms += step_ms;
@@ -365,49 +365,49 @@ static bool begin(struct world *world, enum world_fault fault)
         return crash(world, number, world->options->fault_life_ns);
     case WORLD_FAULT_crash_leader:
         return crash(world, draw_leader(world), world->options->fault_life_ns);
-    case WORLD_FAULT_blink:
+    case WORLD_FAULT_quick_restart:
         return crash(world, number, world->options->timeout_ns / BLINK_PARTS);
     case WORLD_FAULT_crash_later:
     case WORLD_FAULT_crash_promise:
-    case WORLD_FAULT_crash_lead:
+    case WORLD_FAULT_crash_new_leader:
         return crash_armed(world, node, fault);
     case WORLD_FAULT_crash_all:
         return crash_all(world);
     case WORLD_FAULT_isolate_leader:
     case WORLD_FAULT_cut_leader:
-    case WORLD_FAULT_siege:
-    case WORLD_FAULT_stall:
+    case WORLD_FAULT_stale_election:
+    case WORLD_FAULT_follower_stall:
         return lasting_begin(world, fault, draw_leader(world));
     case WORLD_FAULT_isolate:
     case WORLD_FAULT_cut_in:
     case WORLD_FAULT_cut_out:
     case WORLD_FAULT_cut_link:
     case WORLD_FAULT_split:
-    case WORLD_FAULT_storm:
+    case WORLD_FAULT_packet_loss:
     case WORLD_FAULT_slow_link:
     case WORLD_FAULT_slow_disk:
     case WORLD_FAULT_disk_full:
-    case WORLD_FAULT_exchange:
+    case WORLD_FAULT_swap_disks:
         return lasting_begin(world, fault, number);
     case WORLD_FAULT_pause:
         return pause_node(world, node);
     case WORLD_FAULT_sync_error:
         return sync_fail(world, node);
-    case WORLD_FAULT_wall_jump:
-    case WORLD_FAULT_wall_years:
+    case WORLD_FAULT_clock_jump:
+    case WORLD_FAULT_clock_jump_years:
         return wall_jump(world, node, fault);
-    case WORLD_FAULT_hand_over:
+    case WORLD_FAULT_transfer_leader:
         return hand_over(world);
-    case WORLD_FAULT_members:
+    case WORLD_FAULT_reconfigure:
         return members_change(world);
     case WORLD_FAULT_lost_disk:
         return disk_lose(world, node);
     case WORLD_FAULT_roll_back:
-    case WORLD_FAULT_damage:
+    case WORLD_FAULT_bit_flip:
     case WORLD_FAULT_empty_disk:
     case WORLD_FAULT_lost_write:
-    case WORLD_FAULT_stray_write:
-    case WORLD_FAULT_helix:
+    case WORLD_FAULT_misdirected_write:
+    case WORLD_FAULT_disjoint_corruption:
         return rollback_begin(world, node, fault);
     case WORLD_FAULT_END:
         return false;

@@ -243,7 +243,7 @@ static bool is_allowed(const struct world_proposal *proposal)
 static void count(struct world *world, const struct world_proposal *proposal)
 {
     static const enum world_count counts[] = {
-        [MEMBER_REPEATED] = WORLD_COUNT_repeats, [MEMBER_REFUSED] = WORLD_COUNT_declined,
+        [MEMBER_REPEATED] = WORLD_COUNT_duplicates, [MEMBER_REFUSED] = WORLD_COUNT_declined,
         [MEMBER_OLD] = WORLD_COUNT_stale,        [MEMBER_GAP] = WORLD_COUNT_gaps,
         [MEMBER_FENCED] = WORLD_COUNT_stale,
     };

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_parts - the structs of a world, and what its files say to each other.
+ * Structs and functions shared by the files of the replica simulator.
  */
 #ifndef SIM_REPLICA_INTERNAL_H
 #define SIM_REPLICA_INTERNAL_H
@@ -22,43 +22,43 @@
 #define NOBODY       (-1)
 #define WORLD_FOLDER "/data"
 
-/* Of so many seeds one has nodes of an older version among others. */
+/* One in this many seeds mixes protocol versions. */
 #define SEEDS_PER_MIXED 10
 
 enum {
     PROPOSALS_MAX = 64,  /* In flight at one replica. */
-    EPOCH_ROWS_MAX = 64, /* Kept of a node that is down; older ones are of committed batches. */
+    EPOCH_ROWS_MAX = 64, /* Saved for a node that is down; older rows cover committed batches. */
     LETTERS_MAX = 1024,
     ACTIVE_MAX = 32,
     READ_BYTES = 64 << 10,
     READS_MAX = 16,
     LOST_MAX = 32,
-    WINDOW_MAX = PRODUCER_BATCHES_REMEMBERED, /* Batches of a producer under way. */
+    WINDOW_MAX = PRODUCER_BATCHES_REMEMBERED, /* Batches in flight per producer. */
 };
 
 /* -- Producers -- */
 
-/* A batch of a client, which may be sent many times. */
+/* A client batch, which may be sent many times. */
 struct world_send {
-    uint64_t number;               /* Of its first value: all of its bytes follow from it. */
-    uint32_t records;              /* 0: it is no batch, but the wish to raise the log's token. */
-    int32_t sequence;              /* Of its first record. */
-    struct member_request request; /* The same each time. */
-    uint64_t tried_ns;             /* When it was last sent; 0: it is to be sent. */
-    bool is_done;                  /* Its outcome was told. */
+    uint64_t number;               /* Number of its first value; determines all its bytes. */
+    uint32_t records;              /* 0: a request to raise the fencing token instead. */
+    int32_t sequence;              /* Sequence number of its first record. */
+    struct member_request request; /* Identical for every retry. */
+    uint64_t tried_ns;             /* Time of the last attempt; 0: due now. */
+    bool is_done;                  /* The client has received its outcome. */
 };
 
-/* What is proposed, and by whom. */
+/* A proposal and its producer. */
 struct world_offer {
-    int32_t producer; /* NOBODY: by none. */
+    int32_t producer; /* NOBODY: no idempotent producer. */
     int16_t epoch;
-    bool is_judged; /* By the node's leader, before it appends. */
-    bool is_first;  /* All before it are known to be there. */
-    bool is_ghost;  /* An old one that comes again: its client has forgotten it. */
+    bool is_judged; /* The leader validates it before appending. */
+    bool is_first;  /* All earlier batches are known to be in the log. */
+    bool is_ghost;  /* A late duplicate that the client no longer tracks. */
     struct world_send send;
 };
 
-/* A client that numbers its records. */
+/* An idempotent producer. */
 struct world_producer {
     int16_t epoch;
     int32_t sequence_next;
@@ -66,10 +66,10 @@ struct world_producer {
     uint32_t send_count;
     struct world_send sends[WINDOW_MAX];
     int16_t ghost_epoch;
-    struct world_send ghost; /* Records 0: there is none. */
+    struct world_send ghost; /* Unused if its record count is 0. */
 };
 
-/* -- What the committed batches say, folded in the plainest way -- */
+/* -- A simple model of the state derived from committed batches -- */
 
 struct world_entry {
     int64_t offset;
@@ -79,48 +79,48 @@ struct world_entry {
     uint8_t refusal;
 };
 
-/* Of one producer. */
+/* The model's state for one producer. */
 struct world_known {
-    int32_t epoch;  /* -1: it has no batch. */
+    int32_t epoch;  /* -1: no batch yet. */
     uint32_t count; /* Batches of that epoch. */
     int32_t sequence_next;
-    struct world_entry entries[PRODUCER_BATCHES_REMEMBERED]; /* The last of them, a ring. */
+    struct world_entry entries[PRODUCER_BATCHES_REMEMBERED]; /* The latest batches, in a ring. */
 };
 
-/* What a condition, or a new start of the log, is held against. */
+/* The state against which append conditions and new log start offsets are validated. */
 struct world_ends {
     int64_t users_end;
     int64_t token;
-    int64_t users_ms; /* The log's clock when the last batch of users came. */
+    int64_t users_ms; /* The log's clock at the last data batch. */
 };
 
 enum { WORLD_SEEN_BYTES = 1 << 15 };
 
-/* Of a log with keys: the newest record of one. */
+/* The newest record for one key of a compacted log. */
 struct world_newest {
-    int64_t offset; /* 0: there is none. */
+    int64_t offset; /* 0: none. */
     uint64_t number;
     bool is_deletion;
 };
 
 struct world_fold {
     struct world_newest newest[WORLD_KEYS_MAX + 1];
-    uint8_t seen[WORLD_SEEN_BYTES]; /* A bit for each record's number that is in the log. */
+    uint8_t seen[WORLD_SEEN_BYTES]; /* Bitmap of the record numbers in the log. */
     struct world_ends ends;
-    int64_t start; /* Of the log, as they say. */
+    int64_t start; /* Log start offset. */
     int64_t clock_ms;
     struct world_known producers[WORLD_PRODUCERS_MAX];
 };
 
-/* -- The judge's memory -- */
+/* -- Checker state -- */
 
-/* One batch, as it was seen first. */
+/* A batch as first observed. */
 struct world_batch {
     int64_t offset;
     int64_t offset_end;
     int32_t epoch;
     uint32_t crc;
-    int32_t committed_epoch; /* Of whoever first called it committed. */
+    int32_t committed_epoch; /* Epoch of the replica that first reported it committed. */
     bool is_acknowledged;
 };
 
@@ -132,35 +132,35 @@ struct world_opening {
 
 enum { HASTE_ROWS = 16 };
 
-/* A place that was acknowledged from memory. */
+/* A log position that was acknowledged before fsync. */
 struct world_held {
     struct quorum_position place;
-    uint32_t holders; /* A bit for each node that had it then, and has not started without it. */
+    uint32_t holders; /* Bitmask of nodes that held it and have not lost it in a restart. */
 };
 
-/* The newest of those, in a ring. */
+/* The newest relaxed acknowledgements, in a ring. */
 struct world_haste {
     struct world_held rows[HASTE_ROWS];
     uint32_t last;
-    uint64_t excused; /* How often one was given up. */
+    uint64_t excused; /* Number that were legitimately lost. */
 };
 
-/* What was seen of one log. */
+/* The observed history of one log. */
 struct world_log {
     char name[16];
 
-    struct world_batch *committed; /* In their order, without a hole. */
-    struct world_ends *ends;       /* Of the log before each of them. */
+    struct world_batch *committed; /* In offset order, without gaps. */
+    struct world_ends *ends;       /* The state before each committed batch. */
     size_t committed_count;
     size_t committed_room;
-    uint32_t *places; /* By offset: which batch of these. */
+    uint32_t *places; /* Maps an offset to an index in `committed`. */
     size_t places_room;
     int64_t committed_end;
     int64_t acknowledged_end;
     uint64_t acknowledged;
 
     struct world_batch
-        *written; /* A hash table by epoch and offset: whatever was written anywhere. */
+        *written; /* Every batch written on any replica, hashed by epoch and offset. */
     size_t written_count;
     size_t written_room; /* A power of two. */
 
@@ -170,54 +170,54 @@ struct world_log {
 
     struct world_haste haste;
 
-    int32_t leader_last; /* Who opened the last epoch. */
-    int32_t guess;       /* Where clients go. */
+    int32_t leader_last; /* The node that started the last epoch. */
+    int32_t guess;       /* The node that clients believe is the leader. */
     uint64_t value_last;
     uint64_t phase_acknowledged; /* In this phase. */
-    int64_t token_last;          /* The highest that somebody wanted. */
+    int64_t token_last;          /* Highest fencing token requested. */
     struct world_producer producers[WORLD_PRODUCERS_MAX];
     struct world_fold fold;
 
-    struct membership_row config; /* The newest that is committed. */
+    struct membership_row config; /* Newest committed configuration. */
     struct quorum_config wanted;
-    bool is_settled; /* It has what is wanted. */
+    bool is_settled; /* The configuration equals `wanted`. */
 };
 
 /* -- Reads -- */
 
 enum world_read_kind { READ_NONE, READ_BARRIER, READ_QUORUM };
 
-/* One under way. */
+/* A read in progress. */
 struct world_read {
     enum world_read_kind kind;
     int32_t node;
     uint32_t log;
-    uint64_t begin_ns; /* World time. */
-    uint64_t since_ns; /* The node's. */
+    uint64_t begin_ns; /* Global time. */
+    uint64_t since_ns; /* The node's local time. */
     int64_t wanted_end;
-    int64_t held_end; /* What was acknowledged from memory then, */
-    uint64_t excused; /* and how often such things had been lost with right. */
+    int64_t held_end; /* End of the relaxed acknowledgements when the read started. */
+    uint64_t excused; /* The count of legitimate losses at that time. */
     struct member_read inner;
 };
 
 /* -- Nodes -- */
 
-/* What a client proposed, and what it will be told. */
+/* A client's proposal and its pending response. */
 struct world_proposal {
     struct world_offer offer;
     struct member_answer answer;
     uint32_t crc;
-    bool is_early; /* It was acknowledged, and is not committed yet. */
+    bool is_early; /* Acknowledged but not yet committed. */
 };
 
-/* The newest beat of another node about a log: heard from it, or confirmed by it. */
+/* The latest heartbeat for a log that was received from, or confirmed by, another node. */
 struct world_beat {
     struct quorum_member from;
     int32_t epoch;
-    uint64_t time_ns; /* By the own clock: when it came, or was sent. */
+    uint64_t time_ns; /* Local time of receipt or of sending. */
 };
 
-/* What was durable of a log on a disk. */
+/* The durable state of a log on one disk. */
 struct world_kept {
     int64_t durable_end;
     int32_t promise_durable;
@@ -225,26 +225,26 @@ struct world_kept {
     struct epoch_row rows[EPOCH_ROWS_MAX];
 };
 
-/* A disk that is no more. */
+/* A lost disk. */
 struct world_lost {
     struct quorum_member self;
     struct world_kept kept[WORLD_LOGS_MAX];
 };
 
-/* Who has a batch durable: a bit per node, and per lost disk. */
+/* The disks on which a batch is durable, as bitmasks of nodes and of lost disks. */
 struct world_holders {
     uint32_t nodes;
     uint32_t lost;
 };
 
-/* The furthest that others heard of a replica's disk, see replication/rollback_check.c. */
+/* The highest position that a replica has reported to a peer; see replication/rollback_check.c. */
 struct world_heard {
     struct quorum_position position;
     int32_t by;
     uint64_t incarnation;
 };
 
-/* What a node has of one log. */
+/* One node's replica of one log. */
 struct world_replica {
     struct world *world;
     int32_t node;
@@ -252,81 +252,80 @@ struct world_replica {
     struct partition *partition; /* NULL while the node is down. */
     struct member *member;
     struct cache_place place;
-    struct world_beat heard[WORLD_NODES_MAX]; /* Some members ask for these. */
+    struct world_beat heard[WORLD_NODES_MAX]; /* For replicas that poll for heartbeats. */
     struct world_beat confirmed[WORLD_NODES_MAX];
 
-    /* At the last look. */
+    /* State at the last check. */
     enum replica_role role;
     int32_t promise;
     struct quorum_position position;
-    int64_t committed; /* And held against the history. */
-    int64_t start;     /* Where the log began, */
-    uint64_t restarts; /* and how often it was emptied in this life, */
-    uint64_t told;     /* or was told who its members are. */
+    int64_t committed; /* Verified against the history up to here. */
+    int64_t start;     /* Log start offset. */
+    uint64_t restarts; /* Log resets since the node started. */
+    uint64_t told;     /* Configuration repairs since the node started. */
 
     uint32_t proposal_first; /* A ring. */
     uint32_t proposal_count;
     struct world_proposal proposals[PROPOSALS_MAX];
 
-    uint64_t calm_ns; /* When it was last not suspect, or had no reason to wait for an operator. */
-    int32_t promise_told; /* The highest that left the node, in any life. */
+    uint64_t calm_ns;     /* Last time that it did not need an operator to end its recovery. */
+    int32_t promise_told; /* Highest promised epoch ever sent, across restarts. */
 
-    struct world_kept kept; /* Of its last life, while the node is down. */
-    int64_t config_end;     /* The newest configuration that it went by at the last look. */
+    struct world_kept kept; /* Durable state at the crash, while the node is down. */
+    int64_t config_end;     /* End offset of its active configuration at the last check. */
 
     struct world_heard heard_most;
-    struct quorum_position heard_before; /* That, when its disk was put back. */
-    struct quorum_position started;      /* Promise and end at its last start. */
-    bool has_other;                      /* It then had another batch at the end of heard_before. */
-    int32_t hearer;                      /* Who had heard that, */
-    bool asks_hearer;                    /* and whether its disk knew that node. */
+    struct quorum_position heard_before; /* heard_most when the disk was rolled back. */
+    struct quorum_position started;      /* Promised epoch and log end at the last start. */
+    bool has_other;   /* At that start, it had a different batch at heard_before. */
+    int32_t hearer;   /* The peer that had seen heard_before. */
+    bool asks_hearer; /* That peer was in the configuration on the disk. */
 };
 
 enum world_node_state {
     NODE_DOWN,
-    NODE_OPENING, /* It recovers until its own clock, which ran ahead, is reached. */
+    NODE_OPENING, /* Recovering, until global time catches up with its clock. */
     NODE_UP,
 };
 
 struct world_node {
-    int32_t number;  /* From 0; its node id is one more. */
-    int32_t machine; /* In which its disk is: that of its own number, unless two are exchanged. */
+    int32_t number;  /* 0-based; the node ID is number + 1. */
+    int32_t machine; /* The machine that holds its disk; differs from number during a swap. */
     enum world_node_state state;
     struct quorum_member self;
     uint64_t incarnation;
     struct sim_disk *disk;
     struct sim_disk *disk_before; /* For roll_back. */
 
-    /* While it is not down. */
+    /* Valid unless the node is down. */
     struct sim *sim;
     struct io_loop *loop;
     struct folder folder;
     struct shard *shard;
     struct shard_report report;
 
-    /* Its monotonic clock: at world time `world_ns` it showed `local_ns`, and it goes on faster by
-     * drift_ppm. */
+    /* The monotonic clock read `local_ns` at global time `world_ns`, and runs fast by drift_ppm. */
     uint64_t world_ns;
     uint64_t local_ns;
     int32_t drift_ppm;
-    int64_t wall_ms; /* How far the wall clock is off. */
+    int64_t wall_ms; /* Wall clock offset. */
 
-    uint64_t beat_ns;     /* By its clock: when the next heartbeats go. */
-    uint64_t start_ns;    /* When it starts again, while down. */
-    uint64_t paused_ns;   /* It stands still until then. */
-    uint64_t ready_ns;    /* When it has recovered. */
-    uint32_t crash_after; /* So many events from now; 0: not. */
+    uint64_t beat_ns;     /* Local time of the next heartbeats. */
+    uint64_t start_ns;    /* Restart time, while down. */
+    uint64_t paused_ns;   /* Paused until this time. */
+    uint64_t ready_ns;    /* When recovery completes. */
+    uint32_t crash_after; /* Crash after this many more events; 0: never. */
     bool crash_at_promise;
     bool crash_at_lead;
     bool may_fail;       /* A failing sync was injected. */
-    bool is_damaged;     /* Bits of its disk have flipped, and may not have been found yet. */
-    bool was_damaged;    /* Some may be left where nobody reads, below a log's start. */
-    bool is_rolled_back; /* Likewise, and it was not told yet. */
+    bool is_damaged;     /* The disk may have undetected bit flips. */
+    bool was_damaged;    /* Bit flips may remain below a log's start offset. */
+    bool is_rolled_back; /* The disk was rolled back, and the node has not detected it yet. */
     uint32_t slow_disk;
-    uint32_t stalls; /* Its disk takes longer than an election. */
+    uint32_t stalls; /* Active faults that stall its disk beyond an election. */
     uint32_t full_disk;
-    uint32_t reads;    /* Under way here. */
-    uint32_t impaired; /* Faults that hold it back. */
+    uint32_t reads;    /* Reads in progress on this node. */
+    uint32_t impaired; /* Active faults that impair this node. */
 
     struct world_replica replicas[WORLD_LOGS_MAX];
 };
@@ -340,17 +339,17 @@ struct world_letter {
     int32_t from;
     int32_t to;
     uint32_t log;
-    struct member_letter inner; /* MESSAGE; its batches lie in `data`. */
-    struct quorum_member self;  /* LIVE, CONFIRM: its sender, down to the disk; likewise: */
+    struct member_letter inner; /* For LETTER_MESSAGE; its batches are in `data`. */
+    struct quorum_member self;  /* This and the next three: for LETTER_LIVE and LETTER_CONFIRM. */
     int32_t epoch;
     int64_t committed;
     uint64_t sent_ns;
 
     uint8_t *data;
     size_t room;
-    bool is_gone;    /* Its sender fell, and it was still there. */
-    bool is_spoiled; /* A bit of its batches was flipped on the way. */
-    uint32_t users;  /* Arrivals that are still to come. */
+    bool is_gone;    /* Dropped because its sender crashed. */
+    bool is_spoiled; /* A bit in its batches was flipped in transit. */
+    uint32_t users;  /* Pending deliveries. */
     uint32_t next_free;
 };
 
@@ -369,7 +368,8 @@ struct world_network {
     uint32_t arrival_count;
     uint64_t order;
     uint64_t last_ns[WORLD_NODES_MAX][WORLD_NODES_MAX]; /* The latest arrival, by link. */
-    uint32_t cuts[WORLD_NODES_MAX][WORLD_NODES_MAX];    /* How many faults cut a link. */
+    /* Number of active faults that cut each link. */
+    uint32_t cuts[WORLD_NODES_MAX][WORLD_NODES_MAX];
     uint32_t slow[WORLD_NODES_MAX];
     uint32_t storms;
 };
@@ -381,7 +381,7 @@ struct world_active {
     uint64_t end_ns;
     int32_t node;
     int32_t other;
-    uint32_t group; /* Of a split: a bit per node. */
+    uint32_t group; /* For a split: bitmask of the nodes on one side. */
 };
 
 enum world_rollback_state {
@@ -390,13 +390,12 @@ enum world_rollback_state {
     ROLLBACK_ERRING,
     ROLLBACK_AWAY,
     ROLLBACK_BACK,
-    ROLLBACK_MENDING, /* All are damaged. */
+    ROLLBACK_MENDING, /* All replicas are corrupted. */
 };
 
-/* What a disk comes back with: what it had at the node's last start, when this was thought of, or
- * a moment ago, as one does that calls durable what it still has in its memory; nothing, though the
- * node has its name; or all, with bits that have flipped, or but for a write. Or all disks have
- * such bits. */
+/* The state in which a disk comes back: as of the node's last start; as of when the fault was
+ * scheduled; as of a moment ago (a disk that ignores fsync); empty; with flipped bits; or with one
+ * lost or misdirected write. The last value corrupts all disks at different offsets. */
 enum world_rollback_depth {
     ROLLBACK_TO_START,
     ROLLBACK_TO_LATELY,
@@ -408,7 +407,7 @@ enum world_rollback_depth {
     ROLLBACK_HELIX,
 };
 
-/* Offsets of a log: from @first to before @end. */
+/* The offset range [first, end). */
 struct world_range {
     int64_t first;
     int64_t end;
@@ -417,15 +416,15 @@ struct world_range {
 struct world_rollback {
     enum world_rollback_state state;
     enum world_rollback_depth depth;
-    bool is_power_cut; /* All nodes fall with it, and none has in memory what it was told. */
-    bool at_farewell;  /* It is put back when who leads the first log is leaving that, */
-    bool is_struck;    /* which it was told to. */
+    bool is_power_cut; /* All nodes crash too, losing what they knew in memory. */
+    bool at_farewell;  /* Roll back while the first log's leader is being removed from it. */
+    bool is_struck;    /* That removal has been requested. */
     int32_t node;
     uint64_t since_ns;
-    uint64_t erring_ns;                   /* So long it goes on after it began to err. */
-    uint64_t faults;                      /* That its disk had had by then. */
-    int64_t acknowledged[WORLD_LOGS_MAX]; /* When the disk was put back. */
-    struct world_range damaged[WORLD_LOGS_MAX][WORLD_NODES_MAX]; /* By a helix, and still so. */
+    uint64_t erring_ns;                   /* How long the node runs after the first bad write. */
+    uint64_t faults;                      /* The disk's injected fault count before that. */
+    int64_t acknowledged[WORLD_LOGS_MAX]; /* At the time of the rollback. */
+    struct world_range damaged[WORLD_LOGS_MAX][WORLD_NODES_MAX]; /* Not yet repaired. */
 };
 
 enum world_phase { PHASE_TROUBLE, PHASE_CORE, PHASE_ALL, PHASE_REST, PHASE_RUIN };
@@ -436,10 +435,10 @@ struct world {
     struct quorum_config config;
     uint64_t now_ns;
     enum world_phase phase;
-    uint64_t phase_ns; /* When it began. */
+    uint64_t phase_ns; /* Start of the current phase. */
     bool is_over;
-    bool is_ending; /* All faults end. */
-    uint32_t core;  /* A bit per node. */
+    bool is_ending; /* All faults are being ended. */
+    uint32_t core;  /* Bitmask of the nodes that must converge first. */
 
     struct prng node_prng;
     struct prng client_prng;
@@ -450,91 +449,92 @@ struct world {
     struct world_log logs[WORLD_LOGS_MAX];
     struct world_network network;
 
-    /* When each next does something: the nodes, and behind them these. */
+    /* Next event time of each node, followed by the ACTOR_ entries. */
     uint64_t next_ns[WORLD_NODES_MAX + 4];
 
     uint32_t active_count;
     struct world_active actives[ACTIVE_MAX];
     uint64_t fault_total;
     uint64_t fault_next_ns;
-    uint64_t lull_ns; /* Clients are silent until then. */
+    uint64_t lull_ns; /* Clients pause until this time. */
     struct world_rollback rollback;
 
-    bool has_changes; /* Of members. */
+    bool has_changes; /* This run changes replica sets. */
     uint32_t lost_count;
     struct world_lost lost[LOST_MAX];
 
-    struct world_node image; /* Where crash images are opened. */
+    struct world_node image; /* A spare node for opening crash images. */
     uint8_t *buffer;         /* READ_BYTES. */
     struct world_read reads[READS_MAX];
     struct world_tables *tables; /* NULL: the logs have no keys. */
 };
 
-/* Behind the nodes in next_ns. */
+/* Indexes into next_ns, after the nodes. */
 enum { ACTOR_NETWORK = WORLD_NODES_MAX, ACTOR_CLIENTS, ACTOR_FAULTS, ACTOR_MEMBERS, ACTORS };
 
 /* -- sim.c -- */
 
-/** End the run: something that was promised was not kept. */
+/** Report a violation and end the run. */
 void world_violate(struct world *world, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
 /** Mix @value into the hash of the run. */
 void world_mix(struct world *world, uint64_t value);
 
-/** Count one of @count. */
+/** Increment the counter @count. */
 static inline void world_count(struct world *world, enum world_count count)
 {
     world->result->counts[count]++;
 }
 
-/** Return a time around @mean_ns: from a tenth to twice of it. */
+/** Return a random time between a tenth of @mean_ns and twice @mean_ns. */
 uint64_t world_around(struct prng *prng, uint64_t mean_ns);
 
-/** Return the node that leads @log and whose member says so, any of several, or NOBODY. */
+/** Return any node that considers itself leader of @log, or NOBODY. */
 int32_t world_leader(struct world *world, uint32_t log);
 
 /* -- disk.c -- */
 
-/** Return a disk with the folder, the journal and the @logs logs of a node that was never up. The
- * same for all nodes and runs. Gives: sim_disk_destroy. */
+/** Create the disk of a new node, with its data directory, WAL and logs. It is the same for all
+ * nodes and runs. Free it with sim_disk_destroy(). */
 struct sim_disk *world_disk_create(const struct world_options *options);
 
-/** Open folder, shard and logs of a node on node->sim. False: @reterr says why. */
+/** Open the node's data directory, shard and logs on node->sim. On failure, set @reterr and return
+ * false. */
 bool world_disk_open(const struct world_options *options,
                      struct world_node *node,
                      struct pyr_error *reterr);
 
-/** Close what world_disk_open opened, also where it failed half way, writing nothing. */
+/** Close everything that world_disk_open() opened, even after a failure, without writing. */
 void world_disk_leave(struct world_node *node);
 
 /* -- node.c -- */
 
-/** Set the clock of @node, which is not down, to the world's. */
+/** Advance the clock of @node, which is not down, to the global time. */
 void node_clock_set(struct world *world, struct world_node *node);
 
-/** Let the disk of @node, if it is up, be as slow as its faults say. */
+/** Set the disk latency of @node, if it is up, according to its active faults. */
 void node_latency_set(const struct world *world, const struct world_node *node);
 
-/** Return who @node takes itself for: the node of its machine, with the storage of its disk. */
+/** Return the replica ID of @node: its machine's node ID and its disk's storage ID. */
 struct quorum_member node_name(const struct world_node *node);
 
-/** Set up @node with a disk, down, to start at once. */
+/** Initialize node @number with @disk, and schedule it to start immediately. */
 void node_init(struct world *world, int32_t number, struct sim_disk *disk);
 
-/** Let @node fall, and come back at @start_ns. */
+/** Crash @node and schedule its restart for @start_ns. */
 void node_crash(struct world *world, struct world_node *node, uint64_t start_ns);
 
-/** Let the next thing happen at @node. */
+/** Run the next event of @node. */
 void node_happen(struct world *world, struct world_node *node);
 
-/** Do what follows after something came to @node, which is up: turn it, look at it, and plan. */
+/** Run the event loop of the running @node after an input, check it, and reschedule it. */
 void node_turn(struct world *world, struct world_node *node);
 
-/** Note when @node next has something to do. */
+/** Update the next event time of @node. */
 void node_plan(struct world *world, struct world_node *node);
 
-/** Free what @node holds, crashing it if it is up. */
+/** Free the resources of @node, crashing it if it is up. */
 void node_deinit(struct world *world, struct world_node *node);
 
 /* -- network.c -- */
@@ -545,105 +545,102 @@ void network_deinit(struct world *world);
 /** Send a copy of @letter on its link. */
 void network_send(struct world *world, const struct world_letter *letter);
 
-/** Let the next letter arrive. */
+/** Deliver the next message. */
 void network_happen(struct world *world);
 
-/** Return whether the members of @node ask who is alive, as those of a node with thousands do; else
- * they are told of each beat. */
+/** Return whether the replicas on @node poll for peer liveness, as on a node with thousands of
+ * partitions, instead of being notified of each heartbeat. */
 bool network_asks(const struct world *world, int32_t node);
 
-/** Lose what @node has sent and nobody has got yet: it falls. */
+/** Drop the undelivered messages from @node, which is crashing. */
 void network_forget(struct world *world, int32_t node);
 
-/** End all faults of links. */
+/** End all network faults. */
 void network_heal(struct world *world);
 
 /* -- codec_roundtrip.c -- */
 
-/** Return whether both ends of @letter speak a version that has it. */
+/** Return whether the protocol versions of both endpoints support @letter. */
 bool network_can_say(const struct world *world, const struct world_letter *letter);
 
-/** Write @letter as a frame into the memory of @copy, a copy of it, and what the frame says into
- * @copy. */
+/** Encode @letter into the buffer of its copy @copy, then decode the frame into @copy. */
 void network_write(struct world *world,
                    const struct world_letter *letter,
                    struct world_letter *copy);
 
 /* -- clients.c -- */
 
-/** Propose a batch to some log, perhaps more, perhaps read. */
+/** Run the next client event: propose one or more batches, and possibly read. */
 void clients_happen(struct world *world);
 
-/** Look at what became of the proposals at @replica. */
+/** Collect the outcomes of the proposals at @replica. */
 void clients_look(struct world *world, struct world_replica *replica);
 
-/** Forget the proposals at @replica, whose node falls: nobody knows what becomes of them. */
+/** Mark the proposals at @replica as unknown, because its node is crashing. */
 void clients_forget(struct world *world, struct world_replica *replica);
 
 /* -- idempotent_clients.c -- */
 
 void producers_begin(struct world *world);
 
-/** Choose in *@ret_offer what is proposed next to @log: of producer @who, or of none. A batch that
- * was never sent only if @may_begin. False: nothing. */
+/** Choose the next proposal to @log for producer @who (or none). New batches are allowed only if
+ * @may_begin. Returns false if there is nothing to send. */
 bool producers_next(struct world *world,
                     struct world_log *log,
                     int32_t who,
                     bool may_begin,
                     struct world_offer *ret_offer);
 
-/** Note that a node has taken @offer and will answer it. */
+/** Record that a node has accepted @offer. */
 void producers_sent(struct world *world, struct world_log *log, struct world_offer *offer);
 
-/** Note that @proposal, made at @replica, is answered; without @is_told nobody knows how. */
+/** Record that @proposal at @replica has completed. Its outcome is unknown unless @is_told. */
 void producers_told(struct world *world,
                     struct world_replica *replica,
                     const struct world_proposal *proposal,
                     bool is_told);
 
-/** Return whether no batch of a producer of @log is under way. */
+/** Return whether no producer of @log has a batch in flight. */
 bool producers_are_done(const struct world *world, const struct world_log *log);
 
 /* -- check_state.c -- */
 
 void fold_start(struct world *world, struct world_log *log);
 
-/** Fold in @batch with @header, the newest of the history of log @index. */
+/** Apply @batch, the newest committed batch of log @index, to the model. */
 void fold_note(struct world *world,
                uint32_t index,
                const struct batch_header *header,
                struct bytes batch);
 
-/** Hold what @replica, which has all that is committed and nothing else, knows of producers,
- * token and ends against what the history says. */
+/** Compare the producer state, token and end offsets of @replica with the model. The replica must
+ * hold exactly the committed batches. */
 void fold_compare(struct world *world, struct world_replica *replica);
 
 /* -- check_leaks.c -- */
 
-/** Return what @node, to which nothing comes any more, still holds on to; NULL: nothing. */
+/** Return a description of a resource that the idle @node has not released, or NULL. */
 const char *rest_missing(const struct world *world, const struct world_node *node);
 
 /* -- faults.c -- */
 
-/** Let the next fault begin, or end. */
+/** Start or end the next fault. */
 void faults_happen(struct world *world);
 
 /** End all faults. */
 void faults_end(struct world *world);
 
-/** Return whether one more node may be held back. */
+/** Return whether @node may be impaired without exceeding the limit. */
 bool faults_may_impair(const struct world *world, int32_t node);
 
 /* -- log_reader.c -- */
 
-/** What is told of each batch: false ends the walk. */
+/** Called for each batch. Returns false to stop the scan. */
 typedef bool (*read_visit_fn)(void *ctx, const struct batch_header *header, struct bytes batch);
 
-/**
- * Hand @visit the batches of @replica from @offset on that end at or below @offset_end, in the
- * cache and in segments. What is neither committed nor in the cache cannot be read and is left out.
- * False: the visit, or an error, ended it; an error is a violation.
- */
+/** Call @visit for each batch of @replica from @offset up to @offset_end. Uncommitted batches that
+ * are not cached cannot be read and are skipped. Returns false if @visit stopped the scan or a read
+ * failed, which is a violation. */
 bool read_walk(struct world *world,
                struct world_replica *replica,
                int64_t offset,
@@ -653,57 +650,57 @@ bool read_walk(struct world *world,
 
 /* -- check_linearizable.c -- */
 
-/** Begin a read of @log at node @number, which is up: behind a barrier or of a quorum. */
+/** Start a barrier or quorum read of @log on the running node @number. */
 void reads_begin_at(struct world *world, int32_t number, uint32_t log);
 
-/** Ask @node, which is up, for a read this very moment, as one that lay waiting for it would. */
+/** Read from the running @node immediately, as if a request had been queued for it. */
 void reads_at_once(struct world *world, struct world_node *node);
 
-/** Look how far the reads at @node are. */
+/** Poll the reads at @node and check those that have completed. */
 void reads_look(struct world *world, struct world_node *node);
 
-/** End the reads at @node, which falls. */
+/** Cancel the reads at @node, which is crashing. */
 void reads_forget(struct world *world, struct world_node *node);
 
 /* -- check_logs.c, check_durability.c -- */
 
-/** Look at @replica after its node was turned. */
+/** Check @replica after its node has run. */
 void judge_look(struct world *world, struct world_replica *replica);
 
-/** Note that @replica has another role, or promise. */
+/** Record a change in the role or promised epoch of @replica. */
 void judge_role(struct world *world, struct world_replica *replica);
 
-/** Note that @replica has started: hold what it brought back against what it told. */
+/** Check the state that @replica recovered at startup against what it had reported before. */
 void judge_start(struct world *world, struct world_replica *replica);
 
-/** Keep of @replica, whose node falls, what must still be on its disk. */
+/** Record the state of @replica that must survive its node's crash. */
 void judge_crash(struct world_replica *replica);
 
-/** Note what is said in @letter before it leaves. */
+/** Check and record the contents of @letter before it is sent. */
 void judge_send(struct world *world,
                 struct world_replica *replica,
                 const struct world_letter *letter);
 
-/** Note that the batch with @header was written. */
+/** Record that the batch with @header was written. */
 void judge_written(struct world *world, uint32_t index, const struct batch_header *header);
 
-/** Note that a client was told of @proposal, made at @replica, where it stands, or what stands for
- * it since it was refused. */
+/** Record that the client received the offset of @proposal, or of its refusal record, from
+ * @replica. */
 void judge_acknowledge(struct world *world,
                        struct world_replica *replica,
                        const struct world_proposal *proposal);
 
-/** Look at @replica as one that reads under a lease. */
+/** Check a lease read on @replica. */
 void judge_lease_read(struct world *world, struct world_replica *replica);
 
-/** Read some committed range of @replica. */
+/** Read and check a random committed range of @replica. */
 void judge_read(struct world *world, struct world_replica *replica);
 
-/** Hold all of @replica's log against the history; @is_final: and its checksums, and the history
- * against it. */
+/** Compare the whole log of @replica with the history. If @is_final, also verify checksums and
+ * completeness. */
 void judge_walk(struct world *world, struct world_replica *replica, bool is_final);
 
-/** Return who has the batch of @epoch that ends at @offset_end durable. */
+/** Return the disks on which the batch of @epoch that ends at @offset_end is durable. */
 struct world_holders judge_holders(struct world *world,
                                    uint32_t index,
                                    int32_t epoch,
@@ -714,107 +711,106 @@ void judge_deinit(struct world *world);
 
 /* -- check_relaxed_ack.c -- */
 
-/** Note what @replica has acknowledged from memory, and be its operator. */
+/** Record the relaxed acknowledgements of @replica, and act as its operator if it is stuck. */
 void haste_judge(struct world *world, struct world_replica *replica);
 
-/** Note what @replica, which has started, has no more. */
+/** Record which relaxed acknowledgements @replica lost in its restart. */
 void haste_start(struct world *world, struct world_replica *replica);
 
-/** Hold the log of @replica, which has begun to lead, against what was acknowledged. */
+/** Check the log of the new leader @replica against the relaxed acknowledgements. */
 void haste_opening(struct world *world, const struct world_replica *replica);
 
-/** Return the furthest end that was acknowledged from memory and may not be lost. */
+/** Return the highest relaxed-acknowledged end offset that must not be lost. */
 int64_t haste_end(const struct world_haste *haste);
 
 /* -- fault_reconfigure.c -- */
 
-/** Begin with the members that all logs were made with. */
+/** Set up the initial configuration of every log. */
 void members_begin(struct world *world);
 
-/** Let whoever leads go on towards the members that are wanted. */
+/** Make each leader take the next step toward its target configuration. */
 void members_happen(struct world *world);
 
-/** Look whether @batch, with @header and newest in the history of log @index, is a configuration.
- */
+/** Record the configuration in @batch, the newest committed batch of log @index, if it has one. */
 void members_note(struct world *world,
                   uint32_t index,
                   const struct batch_header *header,
                   struct bytes batch);
 
-/** Return how many of W lack the batch that ends at @offset_end, which @holders have; 0 or less:
- * none do. */
+/** Return by how many replicas @holders falls short of W for the batch ending at @offset_end; 0 or
+ * less if it does not. */
 int32_t members_missing(const struct world *world,
                         uint32_t index,
                         int64_t offset_end,
                         const struct world_holders *holders);
 
-/** Return whether @node is a voter of log @index by now: nobody remembers one that has left. */
+/** Return whether @node is currently a voter of log @index. Peers forget removed voters. */
 bool members_is_voter(const struct world *world, uint32_t index, int32_t node);
 
-/** Want other members for some log. */
+/** Choose a new target configuration for a random log. */
 bool members_change(struct world *world);
 
-/** Want all nodes as members of all logs. */
+/** Set the target configuration of every log to all nodes. */
 void members_restore(struct world *world);
 
-/** Want all nodes but @node for log @index. */
+/** Set the target configuration of log @index to all nodes except @node. */
 void members_strike(struct world *world, uint32_t index, int32_t node);
 
 /** Return whether one more disk may be lost. */
 bool members_may_lose(const struct world *world);
 
-/** Let @node, which is down, have an empty disk, and be wanted with that. */
+/** Give @node, which is down, an empty disk, and put that disk in the target configurations. */
 void members_lose(struct world *world, struct world_node *node);
 
 /* -- fault_rollback.c -- */
 
-/** Want the disk of @node to be put back. */
+/** Schedule the disk fault @fault for @node. */
 bool rollback_begin(struct world *world, struct world_node *node, enum world_fault fault);
 
-/** Give @node, which does not start with the disk that it has now, because of @error, an empty one.
- */
+/** Give @node an empty disk after it refused to start with @error. */
 void rollback_refused(struct world *world, struct world_node *node, const struct pyr_error *error);
 
-/** Let some bits of the disk of @node, which is down, flip. */
+/** Flip some bits on the disk of @node, which is down. */
 void rollback_damage(struct world *world, struct world_node *node);
 
-/** Return whether one is wanted, or was and its node was not told yet: nothing else goes wrong. */
+/** Return whether a rollback is scheduled or still undetected. No other fault starts meanwhile. */
 bool rollback_is_on(const struct world *world);
 
-/** Go on with it. */
+/** Advance the rollback in progress. */
 void rollback_look(struct world *world);
 
-/** Return when that is due. */
+/** Return when rollback_look() is next due. */
 uint64_t rollback_next_ns(const struct world *world);
 
-/** Note what @letter, which has arrived and was taken, says of its sender's disk. */
+/** Record what the accepted @letter reveals about its sender's durable state. */
 void rollback_heard(struct world *world, const struct world_letter *letter);
 
 /* -- fault_disjoint_corruption.c -- */
 
-/** Flip a bit in each voter's copy of each log, where it can be within the bound. All are up. */
+/** Flip a bit in each voter's replica of each log, keeping every batch recoverable. All nodes must
+ * be up. */
 void helix_damage(struct world *world);
 
-/** Return whether the disk of @replica, which is up, has again what helix_damage has spoiled there;
- * if not, tell it, as its scrub would. */
+/** Return whether the running @replica has repaired the corruption from helix_damage(). If not,
+ * report it to the replica as a scrub would. */
 bool helix_is_mended(struct world *world, struct world_replica *replica);
 
 /* -- check_crash_image.c -- */
 
-/** Look for @batch of @log in crash images of the nodes: W of them have it. */
+/** Check that @batch of @log is present in the crash images of at least W nodes. */
 void image_check(struct world *world, uint32_t log, const struct world_batch *batch);
 
 /* -- trace.c -- */
 
-/** Print a line, if anybody reads: what happened at @node about @log, and how all replicas of the
- * log stand. NOBODY and a log past the last: about all. */
+/** Print an event at @node for @log, with the state of all replicas, if history is enabled. Pass
+ * NOBODY or an out-of-range log for a global event. */
 void history_line(struct world *world, int32_t node, uint32_t log, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 
-/** Print a line about @letter, if anybody wants to read of letters. */
+/** Print a line for @letter, if message tracing is enabled. */
 void history_letter(struct world *world, const struct world_letter *letter, const char *what);
 
-/* Whether history_line would print: so that nothing is computed for nobody. */
+/* Calls history_line(), evaluating the arguments only if history is enabled. */
 #define HISTORY(world, ...) \
     ((world)->options->history ? history_line((world), __VA_ARGS__) : (void)0)
 

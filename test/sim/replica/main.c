@@ -22,7 +22,7 @@ struct wish {
     uint64_t seed_first;
     uint64_t seed_end; /* 0: one seed. */
     bool has_history;
-    bool has_letters;
+    bool has_messages;
     int change_count;
     char **changes; /* name=value, of numbers and of weights. */
 };
@@ -76,7 +76,7 @@ static void draw(const struct wish *wish, uint64_t seed, struct world_options *o
 {
     world_options_draw(seed, options);
     options->history = wish->has_history ? stderr : NULL;
-    options->has_letters = wish->has_letters;
+    options->has_messages = wish->has_messages;
     for (int index = 0; index < wish->change_count; index++) {
         const char *text = wish->changes[index];
         const char *equal = strchr(text, '=');
@@ -201,7 +201,7 @@ int main(int count, char **arguments)
     int at = 2;
     for (; at < count && !strchr(arguments[at], '='); at++) {
         wish.has_history |= strcmp(arguments[at], "-h") == 0;
-        wish.has_letters |= strcmp(arguments[at], "-l") == 0;
+        wish.has_messages |= strcmp(arguments[at], "-l") == 0;
         if (arguments[at][0] != '-') {
             wish.seed_end = strtoull(arguments[at], NULL, 10) + 1;
         }

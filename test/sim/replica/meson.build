@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Whole clusters in one process: the simulator's heart, a program to run seeds by hand, and a test.
+# The replica simulator: the library, a program for running seeds by hand, and its test.
 replica_sim_lib = static_library('replica_sim',
   'sim.c',
   'clients.c',

@@ -104,7 +104,7 @@ static void letter_spoil(struct world *world, struct world_letter *letter)
         uint8_t *batches = bytes_unconst(letter->inner.batches.data);
         batches[prng_below(prng, count)] ^= (uint8_t)(1U << prng_below(prng, 8));
         letter->is_spoiled = true;
-        world_count(world, WORLD_COUNT_letters_spoiled);
+        world_count(world, WORLD_COUNT_messages_corrupted);
     }
 }
 
@@ -131,7 +131,7 @@ static uint64_t arrival_ns(struct world *world, int32_t from, int32_t to)
                    prng_below(&network->prng, options->timeout_ns / SLOW_PARTS);
     }
     if (prng_below(&network->prng, THOUSAND) < options->delay && world->phase == PHASE_TROUBLE) {
-        world_count(world, WORLD_COUNT_letters_late);
+        world_count(world, WORLD_COUNT_messages_reordered);
         return time_ns + prng_below(&network->prng, options->timeout_ns / 2);
     }
     uint64_t *last_ns = &network->last_ns[from][to];
@@ -162,20 +162,20 @@ void network_send(struct world *world, const struct world_letter *letter)
     const struct world_options *options = world->options;
     struct world_network *network = &world->network;
     ASSERT(letter->to >= 0 && letter->to < options->nodes && letter->to != letter->from);
-    world_count(world, WORLD_COUNT_letters);
+    world_count(world, WORLD_COUNT_messages);
     if (network->cuts[letter->from][letter->to] > 0 || !network_can_say(world, letter)) {
-        world_count(world, WORLD_COUNT_letters_cut);
+        world_count(world, WORLD_COUNT_messages_blocked);
         history_letter(world, letter, "cut off");
         return;
     }
     bool is_troubled = world->phase == PHASE_TROUBLE;
     uint32_t loss = options->lose + (network->storms > 0 ? STORM_LOSS : 0);
-    loss += options->lose_openings > 0 && is_opening(letter) ? options->lose_openings : 0;
+    loss += options->lose_epoch_starts > 0 && is_opening(letter) ? options->lose_epoch_starts : 0;
     bool is_lost = is_troubled && prng_below(&network->prng, THOUSAND) < loss;
     bool is_repeated = is_troubled && prng_below(&network->prng, THOUSAND) < options->repeat;
     bool has_room = network->arrival_count + 2 <= LETTERS_MAX;
     if (is_lost || !has_room) {
-        world_count(world, WORLD_COUNT_letters_lost);
+        world_count(world, WORLD_COUNT_messages_lost);
         history_letter(world, letter, "lost");
         return;
     }
@@ -183,7 +183,7 @@ void network_send(struct world *world, const struct world_letter *letter)
     if (!copy) {
         return;
     }
-    if (is_troubled && prng_below(&network->prng, THOUSAND) < options->spoil) {
+    if (is_troubled && prng_below(&network->prng, THOUSAND) < options->corrupt) {
         letter_spoil(world, copy);
     }
     history_letter(world, copy, copy->is_spoiled ? "sent and spoiled" : "sent");
@@ -193,7 +193,7 @@ void network_send(struct world *world, const struct world_letter *letter)
     }
     post(world, copy, time_ns);
     if (is_repeated) {
-        world_count(world, WORLD_COUNT_letters_repeated);
+        world_count(world, WORLD_COUNT_messages_duplicated);
         uint64_t later_ns = prng_below(&network->prng, options->timeout_ns * 2);
         post(world, copy, world->now_ns + options->link_ns_min + later_ns);
     }
@@ -270,7 +270,7 @@ static void letter_take(struct world *world,
         if (err == PYR_OK) {
             rollback_heard(world, letter);
         } else if (err == PYR_ERR_BUSY) {
-            world_count(world, WORLD_COUNT_letters_refused);
+            world_count(world, WORLD_COUNT_messages_refused);
         } else if (!letter->is_spoiled && !node->is_rolled_back) {
             world_violate(world, "node %d refuses a letter: %s", node->number + 1, error.message);
         }
@@ -289,7 +289,7 @@ void network_happen(struct world *world)
     world_mix(world, (uint64_t)letter->from * WORLD_NODES_MAX + (uint64_t)letter->to);
     world_mix(world, (uint64_t)letter->kind << 32 | (uint64_t)letter->inner.message.kind);
     if (letter->is_gone) {
-        world_count(world, WORLD_COUNT_letters_lost);
+        world_count(world, WORLD_COUNT_messages_lost);
         letter_release(network, letter);
         return;
     }
@@ -302,7 +302,7 @@ void network_happen(struct world *world)
     if (node->state == NODE_UP && !is_cut) {
         letter_take(world, node, letter);
     } else {
-        world_count(world, is_cut ? WORLD_COUNT_letters_cut : WORLD_COUNT_letters_down);
+        world_count(world, is_cut ? WORLD_COUNT_messages_blocked : WORLD_COUNT_messages_undelivered);
         history_letter(world, letter, "meets nobody");
     }
     letter_release(network, letter);

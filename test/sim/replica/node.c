@@ -123,7 +123,7 @@ static bool members_open(struct world *world, struct world_node *node, struct py
                                                .timeout_ns = world->options->timeout_ns,
                                                .seed = prng_next(&world->node_prng),
                                                .start_wait_ns = world->options->start_wait_ns,
-                                               .fold_save_bytes = world->options->fold_bytes,
+                                               .fold_save_bytes = world->options->snapshot_bytes,
                                                .has_company = world->options->nodes > 1,
                                                .send = letter_send,
                                                .ctx = replica,
@@ -170,7 +170,7 @@ static bool falls_opening(struct world *world, struct world_node *node, size_t f
     node->state = NODE_DOWN;
     node->start_ns =
         world->now_ns + world_around(&world->node_prng, world->options->fault_life_ns / 4);
-    world_count(world, WORLD_COUNT_crashes_opening);
+    world_count(world, WORLD_COUNT_crashes_in_recovery);
     world_count(world, WORLD_COUNT_crashes);
     HISTORY(world, node->number, WORLD_LOGS_MAX, "falls while it recovers");
     return true;
@@ -181,7 +181,7 @@ static void node_start(struct world *world, struct world_node *node)
     struct pyr_error error = {0};
     bool is_first = node->incarnation == 0;
     bool is_recorded = !is_first && world->phase == PHASE_TROUBLE && !rollback_is_on(world) &&
-                       prng_below(&world->node_prng, THOUSAND) < world->options->crash_opening;
+                       prng_below(&world->node_prng, THOUSAND) < world->options->crash_in_recovery;
     node->incarnation++;
     if (world->options->weights[WORLD_FAULT_roll_back] > 0 && !is_first) {
         sim_disk_destroy(node->disk_before);
@@ -204,7 +204,7 @@ static void node_start(struct world *world, struct world_node *node)
         world_disk_leave(node);
         node->state = NODE_DOWN;
         node->start_ns = world->now_ns + world->options->fault_life_ns + 1;
-        world_count(world, WORLD_COUNT_stops);
+        world_count(world, WORLD_COUNT_failed_starts);
         return;
     }
     is_open = is_open && members_open(world, node, &error);
@@ -305,7 +305,7 @@ static void beat_send(struct world *world, struct world_letter *beat)
     for (int32_t other = 0; other < world->options->nodes; other++) {
         beat->to = other;
         if (other != beat->from) {
-            world_count(world, WORLD_COUNT_beats);
+            world_count(world, WORLD_COUNT_heartbeats);
             network_send(world, beat);
         }
     }
@@ -314,7 +314,7 @@ static void beat_send(struct world *world, struct world_letter *beat)
 static void beats_send(struct world *world, struct world_node *node)
 {
     uint64_t now_ns = sim_now_ns(node->sim);
-    node->beat_ns = now_ns + world->options->beat_ns;
+    node->beat_ns = now_ns + world->options->heartbeat_ns;
     for (uint32_t log = 0; log < world->options->logs; log++) {
         struct world_letter letter = {.kind = LETTER_LIVE,
                                       .from = node->number,
@@ -377,7 +377,7 @@ static void crash_arm(struct world *world, struct world_node *node, bool has_ope
         node->crash_after = 1 + (uint32_t)prng_below(&world->node_prng, STALL_EVENTS_MAX);
         return;
     }
-    uint64_t chance = has_opened ? options->crash_leads : options->crash_cuts;
+    uint64_t chance = has_opened ? options->crash_after_election : options->crash_after_truncate;
     bool is_drawn = prng_below(&world->node_prng, THOUSAND) < chance;
     if (is_drawn || (has_opened && node->crash_at_lead)) {
         node->crash_at_lead = false;
@@ -390,7 +390,7 @@ void node_turn(struct world *world, struct world_node *node)
     ASSERT(node->state == NODE_UP);
     uint64_t promises = world->result->counts[WORLD_COUNT_promises];
     uint64_t cuts = world->result->counts[WORLD_COUNT_truncations];
-    uint64_t openings = world->result->counts[WORLD_COUNT_openings];
+    uint64_t openings = world->result->counts[WORLD_COUNT_epoch_starts];
     (void)io_loop_dispatch(node->loop);
     shard_step(node->shard);
     shard_members_step(node->shard);
@@ -404,7 +404,7 @@ void node_turn(struct world *world, struct world_node *node)
     if (node->reads > 0 && !world->is_over) {
         reads_look(world, node);
     }
-    bool has_opened = world->result->counts[WORLD_COUNT_openings] > openings;
+    bool has_opened = world->result->counts[WORLD_COUNT_epoch_starts] > openings;
     bool has_cut = world->result->counts[WORLD_COUNT_truncations] > cuts;
     crash_arm(world, node, has_opened, has_cut);
     bool has_promised = world->result->counts[WORLD_COUNT_promises] > promises;

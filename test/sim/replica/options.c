@@ -23,16 +23,16 @@ static const struct {
 } kinds[WORLD_FAULT_END] = {
     [WORLD_FAULT_crash] = {10, 8},       [WORLD_FAULT_crash_leader] = {10, 12},
     [WORLD_FAULT_crash_later] = {6, 10}, [WORLD_FAULT_crash_promise] = {6, 10},
-    [WORLD_FAULT_crash_lead] = {6, 10},  [WORLD_FAULT_blink] = {6, 10},
-    [WORLD_FAULT_siege] = {5, 8},        [WORLD_FAULT_stall] = {5, 8},
+    [WORLD_FAULT_crash_new_leader] = {6, 10},  [WORLD_FAULT_quick_restart] = {6, 10},
+    [WORLD_FAULT_stale_election] = {5, 8},        [WORLD_FAULT_follower_stall] = {5, 8},
     [WORLD_FAULT_cut_leader] = {6, 10},  [WORLD_FAULT_crash_all] = {4, 4},
     [WORLD_FAULT_isolate] = {5, 8},      [WORLD_FAULT_isolate_leader] = {10, 12},
     [WORLD_FAULT_cut_in] = {5, 8},       [WORLD_FAULT_cut_out] = {5, 8},
     [WORLD_FAULT_cut_link] = {5, 12},    [WORLD_FAULT_split] = {5, 8},
-    [WORLD_FAULT_storm] = {4, 6},        [WORLD_FAULT_slow_link] = {4, 8},
+    [WORLD_FAULT_packet_loss] = {4, 6},        [WORLD_FAULT_slow_link] = {4, 8},
     [WORLD_FAULT_pause] = {5, 10},       [WORLD_FAULT_slow_disk] = {4, 8},
-    [WORLD_FAULT_sync_error] = {4, 6},   [WORLD_FAULT_wall_jump] = {4, 8},
-    [WORLD_FAULT_disk_full] = {3, 6},    [WORLD_FAULT_hand_over] = {5, 12},
+    [WORLD_FAULT_sync_error] = {4, 6},   [WORLD_FAULT_clock_jump] = {4, 8},
+    [WORLD_FAULT_disk_full] = {3, 6},    [WORLD_FAULT_transfer_leader] = {5, 12},
 };
 
 static bool is_chosen(struct prng *prng, uint64_t tenths)
@@ -61,12 +61,12 @@ static void cluster_draw(struct prng *prng, struct world_options *options)
     unclean_draw(options);
     options->logs = is_chosen(prng, 6) ? 1 : 1 + (uint32_t)prng_below(prng, WORLD_LOGS_MAX);
     options->timeout_ns = (40 + prng_below(prng, 160)) * NS_PER_MS;
-    options->beat_ns = options->timeout_ns / (3 + prng_below(prng, 4));
+    options->heartbeat_ns = options->timeout_ns / (3 + prng_below(prng, 4));
     options->cache_bytes = is_chosen(prng, 8) ? 256 * KIB : 64 * KIB;
     options->buffer_time_ns = (5 + prng_below(prng, 400)) * NS_PER_MS;
     options->wal_files = 4 + (uint32_t)prng_below(prng, 4);
     options->segment_bytes = (8 + prng_below(prng, 56)) * KIB;
-    options->fold_bytes = (4 + prng_below(prng, 124)) * KIB;
+    options->snapshot_bytes = (4 + prng_below(prng, 124)) * KIB;
     options->disk_ns_min = (10 + prng_below(prng, 100)) * NS_PER_US;
     options->disk_ns_max = options->disk_ns_min * (2 + prng_below(prng, 20));
     options->drift_ppm_max = is_chosen(prng, 5) ? 100 : (uint32_t)prng_below(prng, 50000);
@@ -78,8 +78,8 @@ static void network_draw(struct prng *prng, struct world_options *options)
     options->link_ns_max = options->link_ns_min * (2 + prng_below(prng, 6));
     options->lose = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 40);
     options->repeat = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 60);
-    options->lose_openings = is_chosen(prng, 7) ? 0 : (uint32_t)prng_below(prng, 700);
-    options->spoil = is_chosen(prng, 7) ? 0 : (uint32_t)prng_below(prng, 20);
+    options->lose_epoch_starts = is_chosen(prng, 7) ? 0 : (uint32_t)prng_below(prng, 700);
+    options->corrupt = is_chosen(prng, 7) ? 0 : (uint32_t)prng_below(prng, 20);
     options->delay = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 30);
 }
 
@@ -88,13 +88,13 @@ static void clients_draw(struct prng *prng, struct world_options *options)
     options->acknowledged_wanted = 1050;
     options->faults_wanted = 24;
     /* With W = 1 what is durable is committed, but where elections may miss it. */
-    options->cuts_wanted = options->write_quorum > 1 || options->unclean_election > 0;
-    options->trouble_ns_max = 400 * options->timeout_ns;
+    options->truncations_wanted = options->write_quorum > 1 || options->unclean_election > 0;
+    options->fault_phase_ns_max = 400 * options->timeout_ns;
     options->think_ns = options->timeout_ns / (15 + prng_below(prng, 15));
     options->in_flight_max = 2 + (uint32_t)prng_below(prng, 20);
     options->records_max = 1 + (uint32_t)prng_below(prng, 4);
     options->value_bytes_max = 32 + (uint32_t)prng_below(prng, is_chosen(prng, 8) ? 100 : 600);
-    options->strays = 20 + (uint32_t)prng_below(prng, 200);
+    options->misrouted = 20 + (uint32_t)prng_below(prng, 200);
     options->reads = (uint32_t)prng_below(prng, 100);
     options->producers = 1 + (uint32_t)prng_below(prng, WORLD_PRODUCERS_MAX);
     options->window = 1 + (uint32_t)prng_below(prng, 16);
@@ -138,7 +138,7 @@ static void trouble_draw(struct prng *prng, struct world_options *options)
     options->slow_ns_max = is_chosen(prng, 5) ? 100 * options->disk_ns_max
                                               : 1 + prng_below(prng, 2 * options->timeout_ns);
     for (int fault = 0; fault < WORLD_FAULT_lost_write; fault++) {
-        if (fault == WORLD_FAULT_members || fault == WORLD_FAULT_lost_disk) {
+        if (fault == WORLD_FAULT_reconfigure || fault == WORLD_FAULT_lost_disk) {
             continue;
         }
         bool is_in = is_chosen(prng, kinds[fault].tenths);
@@ -146,9 +146,9 @@ static void trouble_draw(struct prng *prng, struct world_options *options)
             prng_below(prng, kinds[fault].weight_max + (kinds[fault].weight_max == 0));
         options->weights[fault] = is_in && kinds[fault].weight_max > 0 ? 1 + (uint32_t)weight : 0;
     }
-    options->crash_leads = is_chosen(prng, 7) ? 0 : (uint32_t)prng_below(prng, 600);
-    options->crash_cuts = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 500);
-    options->crash_opening = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 300);
+    options->crash_after_election = is_chosen(prng, 7) ? 0 : (uint32_t)prng_below(prng, 600);
+    options->crash_after_truncate = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 500);
+    options->crash_in_recovery = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 300);
 }
 
 /* Who has members that change is drawn by itself, so that the other seeds stay what they were. A
@@ -162,7 +162,7 @@ static void members_draw(struct prng *prng, struct world_options *options)
     uint32_t changing = 1 + (uint32_t)prng_below(prng, 12);
     uint64_t which = prng_below(prng, 3); /* One, the other, or both. */
     options->weights[WORLD_FAULT_lost_disk] = has_changes && can_lose && which != 0 ? losing : 0;
-    options->weights[WORLD_FAULT_members] = has_changes && which != 1 ? changing : 0;
+    options->weights[WORLD_FAULT_reconfigure] = has_changes && which != 1 ? changing : 0;
 }
 
 /* Likewise who has disks that are put back: a third of the seeds that can lose one. */
@@ -173,22 +173,22 @@ static void rollbacks_draw(uint64_t seed, struct world_options *options)
     bool can_lose = options->write_quorum >= 2 && election >= 2;
     bool is_in = can_lose && is_chosen(&prng, 4) && seed % SEEDS_PER_MIXED != 0;
     options->weights[WORLD_FAULT_roll_back] = is_in ? 1 + (uint32_t)prng_below(&prng, 8) : 0;
-    options->weights[WORLD_FAULT_damage] = is_in ? (uint32_t)prng_below(&prng, 8) : 0;
+    options->weights[WORLD_FAULT_bit_flip] = is_in ? (uint32_t)prng_below(&prng, 8) : 0;
     options->weights[WORLD_FAULT_empty_disk] = is_in ? (uint32_t)prng_below(&prng, 4) : 0;
     options->weights[WORLD_FAULT_lost_write] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
-    options->weights[WORLD_FAULT_stray_write] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
-    options->weights[WORLD_FAULT_helix] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
+    options->weights[WORLD_FAULT_misdirected_write] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
+    options->weights[WORLD_FAULT_disjoint_corruption] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
 }
 
 /* What people do to machines. */
 static void mishaps_draw(uint64_t seed, struct world_options *options)
 {
     struct prng prng = prng_of(seed, 10);
-    options->weights[WORLD_FAULT_exchange] =
+    options->weights[WORLD_FAULT_swap_disks] =
         is_chosen(&prng, 3) ? 1 + (uint32_t)prng_below(&prng, 6) : 0;
-    options->weights[WORLD_FAULT_wall_years] =
+    options->weights[WORLD_FAULT_clock_jump_years] =
         is_chosen(&prng, 3) ? 1 + (uint32_t)prng_below(&prng, 8) : 0;
-    options->ruin = is_chosen(&prng, 2);
+    options->quorum_loss = is_chosen(&prng, 2);
 }
 
 /* Half of the logs that would keep everything let it expire. */
@@ -214,7 +214,7 @@ static void policy_draw(uint64_t seed, struct world_options *options)
 void world_options_draw(uint64_t seed, struct world_options *ret_options)
 {
     struct prng prng = prng_of(seed, 0);
-    *ret_options = (struct world_options){.seed = seed, .images = 1, .walks = 100};
+    *ret_options = (struct world_options){.seed = seed, .crash_images = 1, .log_scans = 100};
     cluster_draw(&prng, ret_options);
     network_draw(&prng, ret_options);
     clients_draw(&prng, ret_options);

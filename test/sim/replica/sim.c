@@ -185,7 +185,7 @@ static void ruin_begin(struct world *world)
             members_lose(world, node);
         }
     }
-    world_count(world, WORLD_COUNT_ruins);
+    world_count(world, WORLD_COUNT_quorum_losses);
     phase_begin(world, PHASE_RUIN);
 }
 
@@ -197,7 +197,7 @@ static void rest_look(struct world *world)
     for (; number < world->options->nodes && !missing; number++) {
         missing = rest_missing(world, &world->nodes[number]);
     }
-    bool goes_on = world->options->ruin > 0 && world->lost_count + WORLD_NODES_MAX <= LOST_MAX;
+    bool goes_on = world->options->quorum_loss > 0 && world->lost_count + WORLD_NODES_MAX <= LOST_MAX;
     if (!missing && goes_on) {
         ruin_begin(world);
         return;
@@ -226,7 +226,7 @@ static void settle_look(struct world *world)
         return;
     }
     if (world->now_ns > world->phase_ns + SETTLE_TIMEOUTS * world->options->timeout_ns) {
-        world_violate(world, "%s does not come to agree",
+        world_violate(world, "%s does not converge",
                       world->phase == PHASE_CORE ? "the core" : "the cluster");
         world->result->verdict = WORLD_STUCK;
     }
@@ -238,8 +238,8 @@ static void trouble_look(struct world *world)
     bool has_enough =
         world->result->counts[WORLD_COUNT_acknowledged] >= options->acknowledged_wanted &&
         world->fault_total >= options->faults_wanted &&
-        world->result->counts[WORLD_COUNT_truncations] >= options->cuts_wanted;
-    bool is_over = has_enough || world->now_ns >= options->trouble_ns_max;
+        world->result->counts[WORLD_COUNT_truncations] >= options->truncations_wanted;
+    bool is_over = has_enough || world->now_ns >= options->fault_phase_ns_max;
     if (is_over && !rollback_is_on(world)) {
         world->result->trouble_ns = world->now_ns;
         core_begin(world);

@@ -1,30 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world - a whole cluster in one process, under one virtual time, driven by one seed.
+ * The replica simulator: a cluster of replicas in one process, in virtual time, driven by one seed.
  *
- *      seed -> [world_options_draw] -> options -> [world_run] -> verdict, counts, hash
+ *      seed -> world_options_draw -> options -> world_run -> verdict, counters, hash
  *
- *      clients ---> node 1: member, partition, shard, journal, segments -> sim_io -> sim_disk
- *         |    .       ^ letters
- *         |     .      v
- *         |      -> node 2: ...             each with a clock of its own, fast or slow
- *         v
- *      [judge]  what was acknowledged stays, everywhere, in its order, durable
+ * Nodes run the real replication and storage code. The network, disks, clocks and clients are
+ * simulated. A run has these phases:
  *
- * The nodes are the real code from src/ down to the bytes of the journal; the network, the disks,
- * the clocks and the clients are not. A run has three phases. In the first everything breaks: nodes
- * crash at any completion of an operation and come back, links lose, delay, repeat, reorder and
- * cut, disks are slow, clocks drift and jump. Then all of it ends, for a random core of nodes that
- * can elect and commit: it must come to agree, hold everything that was acknowledged, and commit
- * more. Then for the rest; and when clients are silent, queues and caches go back to their idle
- * size. Some runs go on beyond what is promised: too many disks are lost, and nobody may lead.
+ *   1. Faults are injected: nodes crash at any I/O completion and restart; messages are dropped,
+ *      delayed, duplicated and reordered; links are cut; disks are slow; clocks drift and jump.
+ *   2. Faults end for the "core", a random subset of nodes that can elect and commit. The core must
+ *      converge, hold every acknowledged batch, and commit more.
+ *   3. Faults end for all nodes, which must do the same.
+ *   4. Clients stop, and queues and caches must shrink back to their idle size.
+ *   5. In some runs, more disks are lost than the quorums tolerate. No replica may then lead.
  *
- * The judge looks after every step of every node; see check_logs.c for what it holds to be true.
+ * The checker runs after every step of every node; check_logs.c lists the properties it checks.
  *
- * Options are all a run depends on: the same options give the same run, event for event, and the
- * hash says so. Every number of them can be changed after the draw.
- *
- * Threads: a world belongs to one; several may run in several.   Memory: plain malloc.
+ * A run depends only on its options, which the caller may change after drawing them. The same
+ * options produce the same events and the same hash. Each simulation runs on one thread, and
+ * several may run in parallel.
  */
 #ifndef SIM_REPLICA_SIM_H
 #define SIM_REPLICA_SIM_H
@@ -48,42 +43,42 @@ enum {
 #define WORLD_S    UINT64_C(1000000000)
 #define WORLD_HOUR UINT64_C(3600000000000)
 
-/* What can be made to happen, X(name, what it is). */
-#define WORLD_FAULTS(X)                                                                \
-    X(crash, "a node falls")                                                           \
-    X(crash_leader, "the node that leads some log falls")                              \
-    X(crash_later, "a node falls after a few more of its events")                      \
-    X(crash_promise, "a node falls in the moment of its next promise")                 \
-    X(crash_lead, "a node falls soon after it next opens an epoch")                    \
-    X(blink, "a node falls and is back at once")                                       \
-    X(crash_all, "all nodes fall at once")                                             \
-    X(isolate, "a node hears and reaches nobody")                                      \
-    X(isolate_leader, "a node that leads hears and reaches nobody")                    \
-    X(cut_in, "a node hears nobody")                                                   \
-    X(cut_out, "a node reaches nobody")                                                \
-    X(cut_link, "one link is cut, one way")                                            \
-    X(cut_leader, "one node does not hear the leader of a log")                        \
-    X(siege, "one is deaf to the leader; then the leader is cut off and others blink") \
-    X(stall, "only one hears the leader, and its disk takes longer than an election")  \
-    X(split, "two groups do not hear each other")                                      \
-    X(storm, "all links lose every third letter")                                      \
-    X(slow_link, "the links of a node take a large part of the timeout")               \
-    X(pause, "a node stands still for a while, its clock goes on")                     \
-    X(slow_disk, "a node's disk takes up to two timeouts")                             \
-    X(sync_error, "a write or sync of the journal fails: the node stops and starts")   \
-    X(wall_jump, "a wall clock jumps by hours")                                        \
-    X(disk_full, "a disk is full for a while")                                         \
-    X(hand_over, "a leader is asked to hand over")                                     \
-    X(members, "a log is to have other members, or another W")                         \
-    X(lost_disk, "a node's disk is lost: it joins anew, with an empty one")            \
-    X(roll_back, "a node comes back with the disk of an earlier moment")               \
-    X(damage, "a bit of a node's disk flips while it is down")                         \
-    X(empty_disk, "a node comes back with an empty disk")                              \
-    X(lost_write, "a disk calls a write done and does not store it")                   \
-    X(stray_write, "a write lands on another block of its file")                       \
-    X(exchange, "two nodes run with each other's disks for a while")                   \
-    X(wall_years, "a wall clock jumps by ten years")                                   \
-    X(helix, "bits flip in all copies of a log, in each elsewhere")
+/* The injectable faults: X(name, help text). */
+#define WORLD_FAULTS(X)                                                                  \
+    X(crash, "crash a node")                                                             \
+    X(crash_leader, "crash the leader of a log")                                         \
+    X(crash_later, "crash a node after a few more events")                               \
+    X(crash_promise, "crash a node when it next promises an epoch")                      \
+    X(crash_new_leader, "crash a node soon after it next becomes leader")                \
+    X(quick_restart, "crash a node and restart it immediately")                          \
+    X(crash_all, "crash all nodes at once")                                              \
+    X(isolate, "isolate a node from all others")                                         \
+    X(isolate_leader, "isolate a leader from all other nodes")                           \
+    X(cut_in, "drop all messages to a node")                                             \
+    X(cut_out, "drop all messages from a node")                                          \
+    X(cut_link, "cut one link in one direction")                                         \
+    X(cut_leader, "drop messages from a leader to one follower")                         \
+    X(stale_election, "starve one follower, then isolate the leader and restart others") \
+    X(follower_stall, "let a leader reach only one follower, whose disk stalls")         \
+    X(split, "partition the network into two groups")                                    \
+    X(packet_loss, "drop a third of the messages on all links")                          \
+    X(slow_link, "delay a node's messages by much of the election timeout")              \
+    X(pause, "pause a node while its clock keeps running")                               \
+    X(slow_disk, "raise a node's disk latency to up to two election timeouts")           \
+    X(sync_error, "fail a WAL write or fsync, so that the node restarts")                \
+    X(clock_jump, "step a node's wall clock by hours")                                   \
+    X(disk_full, "fill a node's disk temporarily")                                       \
+    X(transfer_leader, "ask a leader to transfer leadership")                            \
+    X(reconfigure, "change a log's replica set or write quorum")                         \
+    X(lost_disk, "replace a node's disk; it rejoins as a new replica")                   \
+    X(roll_back, "restart a node with an older copy of its disk")                        \
+    X(bit_flip, "flip a bit on a node's disk while the node is down")                    \
+    X(empty_disk, "restart a node with an empty disk")                                   \
+    X(lost_write, "make a disk acknowledge a write without storing it")                  \
+    X(misdirected_write, "make a write land on the wrong block of its file")             \
+    X(swap_disks, "swap the disks of two nodes temporarily")                             \
+    X(clock_jump_years, "step a node's wall clock by ten years")                         \
+    X(disjoint_corruption, "corrupt every replica of a log at different offsets")
 
 enum world_fault {
 
@@ -93,62 +88,62 @@ enum world_fault {
         WORLD_FAULT_END,
 };
 
-/* What is counted beside the faults, X(name). */
-#define WORLD_COUNTS(X)                                                                         \
-    X(acknowledged) /* Batches, once each. */                                                   \
-    X(repeats)      /* Told once more, as they had come before. */                              \
-    X(declined)     /* Their condition did not hold. */                                         \
-    X(gaps)         /* Something was missing before them. */                                    \
-    X(stale)        /* Of an older epoch of their producer, or no longer remembered. */         \
-    X(tokens)       /* Raised. */                                                               \
-    X(deletes)      /* Of what is older than some record, that a leader took. */                \
-    X(early)        /* Acknowledged before an election was sure to find them, */                \
-    X(early_lost)   /* and of those, missed by an unclean one, or lost by all who held them. */ \
-    X(suspects)     /* Starts of replicas that may have lost what they told from memory, */     \
-    X(suspects_ordered) /* and of those, that an operator told to wait no longer. */            \
-    X(lost)             /* Proposals whose place another batch took; */                         \
-    X(unknown)          /* or whose leader fell first. */                                       \
-    X(refused)          /* Proposals that a node did not take, */                               \
-    X(busy)             /* or had no room for. */                                               \
-    X(starts)           /* Of nodes, after the first. */                                        \
-    X(crashes)          /* Of nodes, for whatever reason, */                                    \
-    X(stops) /* Starts that ended with a clear error, as damage or a full disk excuse. */       \
-    X(crashes_opening) /* and of those, while they recovered. */                                \
-    X(promises)                                                                                 \
-    X(openings)       /* Leaders that began an epoch, */                                        \
-    X(leader_changes) /* and of those, not the same node as before in that log. */              \
-    X(rivals)         /* Openings while another one believed itself the leader. */              \
-    X(truncations)    /* Logs that were cut, */                                                 \
-    X(log_starts)     /* lost their begin, */                                                   \
-    X(expiries)       /* also since records were old, */                                        \
-    X(restarts)       /* or were emptied, since all they lacked was gone elsewhere. */          \
-    X(members_told)   /* Replicas that could not read who their members are, and were told. */  \
-    X(configurations) /* That became committed. */                                              \
-    X(rollbacks)      /* Disks that were put back, */                                           \
-    X(power_cuts)     /* while all others fell, too, */                                         \
-    X(forgotten)      /* and of those, that lacked what others had heard of. */                 \
-    X(writes_wrong)   /* That were lost, or went astray. */                                     \
-    X(helices)        /* Logs of which no copy was whole. */                                    \
-    X(ruins)          /* Ends with more disks gone than the quorums survive. */                 \
-    X(letters)        /* Sent. */                                                               \
-    X(letters_lost)                                                                             \
-    X(letters_cut)                                                                              \
-    X(letters_repeated)                                                                         \
-    X(letters_late) /* Overtaken by later ones. */                                              \
-    X(letters_down) /* That met nobody. */                                                      \
-    X(letters_refused)                                                                          \
-    X(letters_spoiled)                                                                          \
-    X(beats)                                                                                    \
-    X(reads)         /* Of committed ranges on some replica. */                                 \
-    X(lease_reads)   /* At a leader that held a lease, */                                       \
-    X(barrier_reads) /* at one that had asked around since, */                                  \
-    X(quorum_reads)  /* and at any node that had asked R. */                                    \
-    X(checkpoints)                                                                              \
-    X(tables)        /* Of keys that were made on replicas, */                                  \
-    X(tables_loaded) /* and of those, from what was saved of one. */                            \
-    X(images)        /* Crash images that were opened to find acknowledged batches. */          \
-    X(walks)         /* Whole logs that were held against the history. */                       \
-    X(events)        /* Of everything that happened. */
+/* Counters other than faults: X(name). */
+#define WORLD_COUNTS(X)                                                                       \
+    X(acknowledged)      /* Batches, counted once each. */                                    \
+    X(duplicates)        /* Retries recognized as duplicates. */                              \
+    X(declined)          /* Batches whose condition failed. */                                \
+    X(gaps)              /* Batches with a sequence gap. */                                   \
+    X(stale)             /* Batches from an old producer epoch, or too old to deduplicate. */ \
+    X(tokens)            /* Fencing tokens raised. */                                         \
+    X(deletes)           /* Delete-records requests accepted. */                              \
+    X(early_acks)        /* Acknowledged before being safe from elections. */                 \
+    X(early_acks_lost)   /* Of those, legitimately lost. */                                   \
+    X(recovering)        /* Replica starts that may have lost unsynced writes. */             \
+    X(recovering_forced) /* Of those, forced to stop waiting. */                              \
+    X(lost)              /* Proposals overwritten by another batch. */                        \
+    X(unknown)           /* Proposals whose leader crashed first. */                          \
+    X(refused)           /* Proposals that a node rejected. */                                \
+    X(busy)              /* Proposals rejected for lack of space. */                          \
+    X(starts)            /* Node restarts. */                                                 \
+    X(crashes)           /* Node crashes, for any reason. */                                  \
+    X(failed_starts)     /* Expected, after corruption or on a full disk. */                  \
+    X(crashes_in_recovery)                                                                    \
+    X(promises)                                                                               \
+    X(epoch_starts)                                                                           \
+    X(leader_changes)     /* Epoch starts by a different node. */                             \
+    X(concurrent_leaders) /* Epoch starts while an old leader was active. */                  \
+    X(truncations)                                                                            \
+    X(log_starts)           /* Advances of a log start offset. */                             \
+    X(expiries)             /* Of those, due to time-based retention. */                      \
+    X(log_resets)           /* Followers reset to the leader's log start. */                  \
+    X(configs_repaired)     /* Unreadable configurations restored by a peer. */               \
+    X(configurations)       /* Configurations committed. */                                   \
+    X(rollbacks)            /* Disks rolled back. */                                          \
+    X(power_cuts)           /* Of those, while all nodes crashed. */                          \
+    X(rollbacks_lossy)      /* Rollbacks that lost state known to peers. */                   \
+    X(bad_writes)           /* Lost or misdirected writes. */                                 \
+    X(disjoint_corruptions) /* Logs with no intact replica. */                                \
+    X(quorum_losses)        /* Runs that ended by losing too many disks. */                   \
+    X(messages)             /* Messages sent. */                                              \
+    X(messages_lost)                                                                          \
+    X(messages_blocked)                                                                       \
+    X(messages_duplicated)                                                                    \
+    X(messages_reordered)                                                                     \
+    X(messages_undelivered) /* The receiver was down. */                                      \
+    X(messages_refused)                                                                       \
+    X(messages_corrupted)                                                                     \
+    X(heartbeats)                                                                             \
+    X(reads) /* Reads of committed ranges on any replica. */                                  \
+    X(lease_reads)                                                                            \
+    X(barrier_reads)                                                                          \
+    X(quorum_reads)                                                                           \
+    X(checkpoints)                                                                            \
+    X(tables)        /* Key-value tables built on replicas. */                                \
+    X(tables_loaded) /* Of those, loaded from a snapshot. */                                  \
+    X(crash_images)  /* Searched for acknowledged batches. */                                 \
+    X(log_scans)     /* Full comparisons of a log with the history. */                        \
+    X(events)        /* All simulation events. */
 
 enum world_count {
 
@@ -161,38 +156,38 @@ enum world_count {
 struct world_options {
     uint64_t seed;
 
-    /* The numbers. Fields: options.def. */
+    /* The numeric options, generated from options.def. */
 #define WORLD_NUMBER(group, type, name, kind, least, most, text) type name;
 #include "sim/replica/options.def"
 #undef WORLD_NUMBER
 
-    uint32_t weights[WORLD_FAULT_END]; /* How often each fault, against the others; 0: never. */
+    uint32_t weights[WORLD_FAULT_END]; /* Relative frequency of each fault; 0: never. */
 
-    FILE *history;    /* Not NULL: a line for every change of state goes there. Borrowed. */
-    bool has_letters; /* And for every letter. */
+    FILE *history;     /* If not NULL, receives a line per state change. Not owned. */
+    bool has_messages; /* Also print a line per message. */
 };
 
 enum world_verdict {
     WORLD_GOOD,
-    WORLD_VIOLATED, /* Something that was promised was not kept. */
-    WORLD_STUCK,    /* Nothing was violated, but the core did not come to agree in time. */
+    WORLD_VIOLATED, /* A safety check failed. */
+    WORLD_STUCK,    /* No safety check failed, but the cluster did not converge in time. */
 };
 
 struct world_result {
     enum world_verdict verdict;
-    char violation[WORLD_VIOLATION_BYTES]; /* A sentence; empty when good. */
-    uint64_t hash;                         /* Over all that happened. */
+    char violation[WORLD_VIOLATION_BYTES]; /* Empty if the run passed. */
+    uint64_t hash;                         /* Hash of all events. */
     uint64_t virtual_ns;
-    uint64_t trouble_ns; /* Of which the first phase, */
-    uint64_t heal_ns;    /* and the time that the core took to agree. */
+    uint64_t trouble_ns; /* Duration of the fault phase. */
+    uint64_t heal_ns;    /* Time that the core took to converge. */
     uint64_t faults[WORLD_FAULT_END];
     uint64_t counts[WORLD_COUNT_END];
 };
 
-/** Fill @ret_options with what follows from @seed. */
+/** Fill @ret_options with the options that @seed determines. */
 void world_options_draw(uint64_t seed, struct world_options *ret_options);
 
-/** Print @options to @out, one a line. */
+/** Print @options to @out, one per line. */
 void world_options_print(const struct world_options *options, FILE *out);
 
 /** Return the name of @fault. */
@@ -201,11 +196,11 @@ const char *world_fault_name(enum world_fault fault);
 /** Return the name of @count. */
 const char *world_count_name(enum world_count count);
 
-/** Run the world that @options describes, to its end or the first violation. */
+/** Run the simulation until it ends or finds a violation. */
 void world_run(const struct world_options *options, struct world_result *ret_result);
 
-/** Return whether @result has enough of everything to count as a seed of the proof: 1,000
- * acknowledged batches, 20 faults of 5 kinds, 2 crashes, 2 changes of leader, 1 cut. */
+/** Return whether the run was demanding enough to be counted: at least 1,000 acknowledged batches,
+ * 20 faults of 5 kinds, 2 crashes, 2 leader changes and 1 truncation. */
 bool world_result_counts(const struct world_result *result);
 
 #endif /* SIM_REPLICA_SIM_H */

@@ -76,12 +76,12 @@ TEST(world, meets_the_worst_of_disks)
         struct world_options options;
         world_options_draw(seed, &options);
         options.weights[WORLD_FAULT_lost_write] = 20;
-        options.weights[WORLD_FAULT_stray_write] = 20;
-        options.weights[WORLD_FAULT_exchange] = 2;
-        options.ruin = 1;
+        options.weights[WORLD_FAULT_misdirected_write] = 20;
+        options.weights[WORLD_FAULT_swap_disks] = 2;
+        options.quorum_loss = 1;
         struct world_result result = run_result(&options);
-        wrong += result.counts[WORLD_COUNT_writes_wrong];
-        ruins += result.counts[WORLD_COUNT_ruins];
+        wrong += result.counts[WORLD_COUNT_bad_writes];
+        ruins += result.counts[WORLD_COUNT_quorum_losses];
     }
     CHECK(wrong > 0);
     CHECK(ruins > 0);
@@ -94,8 +94,8 @@ TEST(world, mends_logs_of_which_every_copy_is_damaged)
     for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
         struct world_options options;
         world_options_draw(seed, &options);
-        options.weights[WORLD_FAULT_helix] = 15;
-        helices += run_result(&options).counts[WORLD_COUNT_helices];
+        options.weights[WORLD_FAULT_disjoint_corruption] = 15;
+        helices += run_result(&options).counts[WORLD_COUNT_disjoint_corruptions];
     }
     CHECK(helices > 0);
 }
@@ -109,11 +109,11 @@ TEST(world, keeps_what_was_acknowledged_from_memory)
         struct world_options options;
         world_options_draw(seed, &options);
         options.sync_ns = options.timeout_ns / 4;
-        options.weights[WORLD_FAULT_siege] = 20;
-        options.weights[WORLD_FAULT_blink] = 20;
+        options.weights[WORLD_FAULT_stale_election] = 20;
+        options.weights[WORLD_FAULT_quick_restart] = 20;
         struct world_result result = run_result(&options);
-        early += result.counts[WORLD_COUNT_early];
-        suspects += result.counts[WORLD_COUNT_suspects];
+        early += result.counts[WORLD_COUNT_early_acks];
+        suspects += result.counts[WORLD_COUNT_recovering];
     }
     CHECK(early > 0);
     CHECK(suspects > 0);
@@ -147,7 +147,7 @@ TEST(world, lets_records_expire_by_the_logs_clock)
         options.retention_bytes = 0;
         options.deletes = 0;
         options.keys = 0;
-        options.weights[WORLD_FAULT_wall_years] = 10;
+        options.weights[WORLD_FAULT_clock_jump_years] = 10;
         expiries += run_result(&options).counts[WORLD_COUNT_expiries];
     }
     CHECK(expiries > 0);
@@ -191,7 +191,7 @@ TEST(world, keeps_what_was_mended)
 
     for (size_t row = 0; row < sizeof rows / sizeof rows[0]; row++) {
         struct world_options options = options_of_old(rows[row].seed);
-        for (int fault = WORLD_FAULT_members; rows[row].keeps_disks && fault < WORLD_FAULT_END;
+        for (int fault = WORLD_FAULT_reconfigure; rows[row].keeps_disks && fault < WORLD_FAULT_END;
              fault++) {
             options.weights[fault] = 0;
         }

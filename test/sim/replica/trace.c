@@ -104,7 +104,7 @@ static void put_message(struct text *text, const struct replica_message *message
 
 void history_letter(struct world *world, const struct world_letter *letter, const char *what)
 {
-    if (!world->options->history || !world->options->has_letters) {
+    if (!world->options->history || !world->options->has_messages) {
         return;
     }
     char line[LINE_BYTES];

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/runner/main - pyralog-sim: whole clusters in virtual time, judged, a seed at a time.
+ * pyralog-sim: simulates clusters in virtual time and checks their guarantees.
  */
 #include "base/assert.h"
 #include "cli/common/completion.h"
 #include "sim/runner/run.h"
 #include "sim/runner/seed_options.h"
 
-/* Run what @options ask for; return the exit status. */
+/* Run the seeds that @options select, and return the exit status. */
 static int sim_start(const struct args_command *command, struct sim_options *options)
 {
     struct world_options world;
@@ -17,7 +17,7 @@ static int sim_start(const struct args_command *command, struct sim_options *opt
         err = sim_set_configure(options, options->config, &error);
     }
     if (err == PYR_OK) {
-        err = sim_options_settle(options, &error); /* Also with what the file says. */
+        err = sim_options_settle(options, &error); /* Again, with the values from the file. */
     }
     if (err == PYR_OK) {
         err = sim_set_expand(options, options->seed_first, &world, &error);

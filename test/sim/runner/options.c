@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * sim/runner/options - the table of pyralog-sim, and what follows from it.
- */
 #include "sim/runner/options.h"
 
 #include <inttypes.h>
@@ -18,29 +15,26 @@ enum { JOBS_MAX = 256, WEIGHT_MAX = 1000000, NAME_BYTES = 32 };
 
 #define FIELD(name) .field = offsetof(struct sim_options, name)
 
-/* Which seeds, and how. */
+/* The options that are not generated from the simulator's tables. */
 static const struct args_option own_table[] = {
-    {"seed", "N", NULL,
-     "run this seed; print all that it decides, and if something is violated the history",
+    {"seed", "N", NULL, "run one seed; print its options and, after a violation, its history",
      ARGS_NUMBER, FIELD(seed), .range = {0, INT64_MAX}},
-    {"seeds", "A-B", NULL, "run all seeds from A to B, and count", ARGS_TEXT, FIELD(seeds)},
-    {"config", "FILE", NULL,
-     "take N, W, R and unclean_election from this configuration, as pyralog's nodes read it",
+    {"seeds", "A-B", NULL, "run all seeds from A to B and print totals", ARGS_TEXT, FIELD(seeds)},
+    {"config", "FILE", NULL, "read N, W, R and unclean_election from this node configuration file",
      ARGS_TEXT, FIELD(config)},
-    {"jobs", "N", "0", "processes that run seeds; 0: one a core", ARGS_NUMBER, FIELD(jobs),
+    {"jobs", "N", "0", "number of worker processes; 0: one per core", ARGS_NUMBER, FIELD(jobs),
      .range = {0, JOBS_MAX}},
     {"resume", "FILE", NULL,
-     "keep what is done in FILE, and go on from what it holds; only with the same build and the "
-     "same options",
-     ARGS_TEXT, FIELD(resume)},
-    {"results", "FILE", NULL, "write a page of results, in Markdown", ARGS_TEXT, FIELD(results)},
-    {"patience", "TIME", "5m", "the longest that a seed may take before that is a violation",
+     "save progress to FILE and resume from it; requires the same build and options", ARGS_TEXT,
+     FIELD(resume)},
+    {"results", "FILE", NULL, "write a Markdown report to FILE", ARGS_TEXT, FIELD(results)},
+    {"seed-timeout", "TIME", "5m", "fail a seed that runs longer than this in real time",
      ARGS_DURATION, FIELD(patience_ns), .range = {1000000, HOUR_NS}},
-    {"history", NULL, NULL, "with --seed: print the history in any case", ARGS_FLAG,
-     FIELD(has_history)},
-    {"letters", NULL, NULL, "a history with a line for every letter between nodes too", ARGS_FLAG,
-     FIELD(has_letters)},
-    {"quiet", NULL, NULL, "no progress", ARGS_FLAG, FIELD(is_quiet)},
+    {"history", NULL, NULL, "with --seed: print the history even if there is no violation",
+     ARGS_FLAG, FIELD(has_history)},
+    {"messages", NULL, NULL, "include every message between nodes in the history", ARGS_FLAG,
+     FIELD(has_messages)},
+    {"quiet", NULL, NULL, "do not show progress", ARGS_FLAG, FIELD(is_quiet)},
 };
 
 enum {
@@ -48,29 +42,30 @@ enum {
     OPTION_COUNT = (int)OWN_COUNT + (int)SIM_NUMBER_END + (int)WORLD_FAULT_END,
 };
 
-ASSERT_STATIC((int)OPTION_COUNT <= ARGS_OPTIONS_MAX, "cli/common/args.c makes a list of them");
+ASSERT_STATIC((int)OPTION_COUNT <= ARGS_OPTIONS_MAX,
+              "cli/common/args.c must be able to list all options");
 
-/* -- The rows made from the simulator's tables -- */
+/* -- Options generated from the simulator's tables -- */
 
 enum group {
     GROUP_CLUSTER,
     GROUP_NODES,
     GROUP_NETWORK,
     GROUP_CLIENTS,
-    GROUP_TROUBLE,
-    GROUP_JUDGE,
+    GROUP_FAULTS,
+    GROUP_CHECKS,
 };
 
 static const char *const headings[] = {
-    [GROUP_CLUSTER] = "The cluster (what is not given is drawn from the seed, here and below):",
-    [GROUP_NODES] = "The nodes:",
-    [GROUP_NETWORK] = "The network:",
-    [GROUP_CLIENTS] = "The clients:",
-    [GROUP_TROUBLE] = "The trouble:",
-    [GROUP_JUDGE] = "The judge:",
+    [GROUP_CLUSTER] = "Cluster (here and below, values that you omit are drawn from the seed):",
+    [GROUP_NODES] = "Nodes:",
+    [GROUP_NETWORK] = "Network:",
+    [GROUP_CLIENTS] = "Workload:",
+    [GROUP_FAULTS] = "Fault injection:",
+    [GROUP_CHECKS] = "Checks:",
 };
 
-/* One number of a world, as its table has it. */
+/* One entry of options.def. */
 struct number_row {
     enum group group;
     const char *name;
@@ -96,22 +91,21 @@ static const struct {
 #undef X
 };
 
-/* A table, with the room for the names that are made. */
+/* The option table, with storage for the generated names. */
 struct table {
     struct args_command command;
     struct args_option options[OPTION_COUNT];
     char names[OPTION_COUNT][NAME_BYTES];
 };
 
-/* Return whether @text begins with the unit of time that a value carries by itself. */
+/* Return whether @text starts with the unit suffix "_ns", which option names omit. */
 static bool is_unit(const char *text)
 {
     ASSERT(text != NULL);
     return strncmp(text, "_ns", 3) == 0 && (text[3] == '\0' || text[3] == '_');
 }
 
-/* Put @prefix and the field's name @from into @name, as an option is written: with dashes, and
- * without its unit of time. */
+/* Build an option name from @prefix and the field name @from: use dashes and drop "_ns". */
 static void name_make(char *name, const char *prefix, const char *from)
 {
     struct text text = text_of(name, NAME_BYTES);
@@ -139,9 +133,9 @@ static const char *const sim_usage[] = {
 };
 
 static const char *const sim_about[] = {
-    "Runs whole clusters in virtual time: the nodes' real code on simulated disks, clocks and",
-    "links, with crashes, cuts and delays. After every step a judge looks whether what was",
-    "promised is kept. A seed decides everything, and repeats exactly in the same build.",
+    "Simulates clusters in virtual time, running the real code on simulated disks, clocks and",
+    "links with crashes, partitions and delays. Safety guarantees are checked after every step.",
+    "With the same build, a seed always produces the same run.",
     "Sizes are written 100B, 64KiB, 1MiB; times 500us, 5ms, 10s, 1m.",
     NULL,
 };
@@ -155,15 +149,15 @@ static const char *const sim_examples[] = {
 };
 
 static const char *const sim_statuses[] = {
-    "0  all asked for was run, and nothing was violated",
-    "1  something was violated; or interrupted, or failed",
-    "2  wrong usage",
+    "0  all seeds ran without a violation",
+    "1  a violation was found, or the run was interrupted or failed",
+    "2  usage error",
     NULL,
 };
 
 static const struct args_command sim_program = {
     .words = "pyralog-sim",
-    .summary = "run whole clusters in virtual time, and judge them",
+    .summary = "simulate clusters in virtual time, and check their guarantees",
     .usage = sim_usage,
     .about = sim_about,
     .option_count = OPTION_COUNT,
@@ -203,7 +197,8 @@ struct args_command *sim_command_create(void)
             .kind = ARGS_NUMBER,
             .field = offsetof(struct sim_options, weights) + (size_t)fault * sizeof(int64_t),
             .range = {0, WEIGHT_MAX},
-            .heading = fault == 0 ? "How often each fault, against the others; 0: never:" : NULL,
+            .heading =
+                fault == 0 ? "Fault weights (relative frequency; 0 disables the fault):" : NULL,
         };
     }
     ASSERT(at == OPTION_COUNT);
@@ -213,7 +208,7 @@ struct args_command *sim_command_create(void)
 void sim_command_destroy(struct args_command *command)
 {
     ASSERT(!command || command->option_count == OPTION_COUNT);
-    free(command); /* It is the first of its table. */
+    free(command); /* Frees the whole table; command is its first field. */
 }
 
 ASSERT_STATIC(offsetof(struct table, command) == 0, "a command is freed as its table");
@@ -232,7 +227,7 @@ const struct args_option *sim_weight_option(const struct args_command *command,
     return &command->options[(size_t)OWN_COUNT + (size_t)SIM_NUMBER_END + fault];
 }
 
-/* -- What was typed -- */
+/* -- Validation -- */
 
 struct sim_options sim_options_untyped(void)
 {
@@ -247,7 +242,7 @@ struct sim_options sim_options_untyped(void)
     return options;
 }
 
-/* Read "A-B". */
+/* Parse the range "A-B". */
 static enum pyr_err seeds_read(struct sim_options *options, struct pyr_error *reterr)
 {
     char first[NAME_BYTES];
@@ -255,9 +250,7 @@ static enum pyr_err seeds_read(struct sim_options *options, struct pyr_error *re
     const char *dash = strchr(text, '-');
     if (!dash || (size_t)(dash - text) >= sizeof first) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--seeds: '%s' is no range: write A-B, such as "
-                       "1-2000",
-                       text);
+                       "--seeds: '%s' is not a range: write A-B, such as 1-2000", text);
     }
     memcpy(first, text, (size_t)(dash - text));
     first[dash - text] = '\0';
@@ -272,7 +265,7 @@ static enum pyr_err seeds_read(struct sim_options *options, struct pyr_error *re
     }
     if (to < from || to - from >= SEEDS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "--seeds: '%s' %s", text,
-                       to < from ? "ends before it begins" : "are more than 1000000000 seeds");
+                       to < from ? "ends before it starts" : "covers more than 1000000000 seeds");
     }
     options->seed_first = (uint64_t)from;
     options->seed_last = (uint64_t)to;
@@ -280,7 +273,7 @@ static enum pyr_err seeds_read(struct sim_options *options, struct pyr_error *re
     return PYR_OK;
 }
 
-/* Refuse a pair of numbers whose first is above its second. */
+/* Fail with @message if both options are set and @low exceeds @high. */
 static enum pyr_err pair_check(const struct sim_options *options,
                                enum sim_number low,
                                enum sim_number high,
@@ -301,10 +294,10 @@ static enum pyr_err numbers_check(const struct sim_options *options, struct pyr_
         enum sim_number high;
         const char *message;
     } pairs[] = {
-        {SIM_NUMBER_write_quorum, SIM_NUMBER_nodes, "--write-quorum is above --nodes"},
-        {SIM_NUMBER_read_quorum, SIM_NUMBER_nodes, "--read-quorum is above --nodes"},
-        {SIM_NUMBER_disk_ns_min, SIM_NUMBER_disk_ns_max, "--disk-min is above --disk-max"},
-        {SIM_NUMBER_link_ns_min, SIM_NUMBER_link_ns_max, "--link-min is above --link-max"},
+        {SIM_NUMBER_write_quorum, SIM_NUMBER_nodes, "--write-quorum must not exceed --nodes"},
+        {SIM_NUMBER_read_quorum, SIM_NUMBER_nodes, "--read-quorum must not exceed --nodes"},
+        {SIM_NUMBER_disk_ns_min, SIM_NUMBER_disk_ns_max, "--disk-min must not exceed --disk-max"},
+        {SIM_NUMBER_link_ns_min, SIM_NUMBER_link_ns_max, "--link-min must not exceed --link-max"},
     };
     enum pyr_err err = PYR_OK;
     for (size_t pair = 0; pair < sizeof pairs / sizeof *pairs && err == PYR_OK; pair++) {
@@ -318,16 +311,16 @@ enum pyr_err sim_options_settle(struct sim_options *options, struct pyr_error *r
 {
     bool has_seed = options->seed != SIM_NOT_TYPED;
     if (has_seed == (options->seeds != NULL)) {
-        return err_set(reterr, PYR_ERR_INVALID, "%s; pyralog-sim --help explains",
-                       has_seed ? "--seed and --seeds: give one of them"
+        return err_set(reterr, PYR_ERR_INVALID, "%s; see pyralog-sim --help",
+                       has_seed ? "--seed and --seeds are mutually exclusive"
                                 : "--seed=N or --seeds=A-B is missing");
     }
     if (has_seed && (options->resume || options->results || options->jobs > 0)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--seed runs one seed: leave --jobs, --resume and --results out");
+                       "--seed runs a single seed: omit --jobs, --resume and --results");
     }
-    if (!has_seed && (options->has_history || options->has_letters)) {
-        return err_set(reterr, PYR_ERR_INVALID, "--history and --letters are for one --seed");
+    if (!has_seed && (options->has_history || options->has_messages)) {
+        return err_set(reterr, PYR_ERR_INVALID, "--history and --messages require --seed");
     }
     options->seed_first = (uint64_t)options->seed;
     options->seed_last = (uint64_t)options->seed;

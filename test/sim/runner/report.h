@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/runner/report - what pyralog-sim says at the end: the verdict, and the page of results.
+ * The final output of pyralog-sim: the verdict line and the Markdown report.
  *
- * The verdict is the last line, for people and for scripts:
+ * The verdict is the last line of output, and scripts may parse it:
  *
  *     2000 seeds, 1987 counted, no violation
  *     2 of 2000 seeds violated: 4711, 4720
  *     interrupted: 812 of 2000 seeds, 806 counted, no violation
- *
- * Threads: pure functions, but for those that print or write.
  */
 #ifndef SIM_RUNNER_REPORT_H
 #define SIM_RUNNER_REPORT_H
@@ -16,7 +14,6 @@
 #include "base/strbuf.h"
 #include "sim/runner/totals.h"
 
-/* What a report is about. */
 struct sim_report {
     const struct sim_tally *tally;
     const char *build;  /* From sim_keep_put_build. */
@@ -27,16 +24,16 @@ struct sim_report {
     bool was_interrupted;
 };
 
-/** Put the verdict. */
+/** Append the verdict line to @text. */
 void sim_report_put_verdict(struct text *text, const struct sim_report *report);
 
-/** Return the exit status that goes with it. */
+/** Return the exit status for @report. */
 int sim_report_status(const struct sim_report *report);
 
-/** Print the sums of a few lines. */
+/** Print a short summary of the totals. */
 void sim_report_print(const struct sim_report *report, FILE *out);
 
-/** Write the page of results to the file @path. */
+/** Write the Markdown report to @path. */
 MUST_CHECK enum pyr_err sim_report_write(const struct sim_report *report,
                                          const char *path,
                                          struct pyr_error *reterr);

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * sim/runner/resume - lines out, lines in.
- */
 #include "sim/runner/resume.h"
 
 #include <errno.h>
@@ -20,7 +17,7 @@ enum { LINE_BYTES = 16384, NAME_BYTES = 48, PATH_BYTES = 4096, CHUNK_BYTES = 409
 
 #define TITLE "pyralog-sim resume 1"
 
-/* The sums that are one number each. */
+/* The scalar totals. */
 #define SUMS(X)     \
     X(counted)      \
     X(repeated)     \
@@ -30,9 +27,9 @@ enum { LINE_BYTES = 16384, NAME_BYTES = 48, PATH_BYTES = 4096, CHUNK_BYTES = 409
     X(virtual_ns)   \
     X(heal_ns_max)
 
-/* -- The build -- */
+/* -- Build identity -- */
 
-/* Return a checksum over the program that runs, 0 if it cannot be read. */
+/* Return the checksum of the running executable, or 0 if it cannot be read. */
 static uint32_t program_checksum(void)
 {
     uint8_t bytes[CHUNK_BYTES];
@@ -123,11 +120,10 @@ enum pyr_err sim_keep_write(const struct sim_keep *keep,
 
 /* -- Reading -- */
 
-/* A file being read. */
 struct reader {
     const struct sim_keep *keep;
     struct sim_tally *tally;
-    char *rest; /* Of the line, behind the words taken. */
+    char *rest; /* Unparsed rest of the line. */
     unsigned line;
     bool has_title;
     bool has_build;
@@ -138,14 +134,12 @@ struct reader {
 static enum pyr_err damaged(const struct reader *reader, struct pyr_error *reterr)
 {
     ASSERT(reader->line > 0);
-    return err_set(
-        reterr, PYR_ERR_INVALID,
-        "--resume: '%s', line %u: this is not what pyralog-sim wrote: remove the file to "
-        "begin anew",
-        reader->keep->path, reader->line);
+    return err_set(reterr, PYR_ERR_INVALID,
+                   "--resume: '%s', line %u: not a valid resume file: remove it to start over",
+                   reader->keep->path, reader->line);
 }
 
-/* Take the next word of the line, "" if there is none. */
+/* Consume and return the next word of the line, or "" at its end. */
 static const char *word_take(struct reader *reader)
 {
     char *word = reader->rest;
@@ -168,7 +162,6 @@ static bool number_take(struct reader *reader, uint64_t *ret_number)
     return true;
 }
 
-/* Return where the sum called @name stands in @tally, NULL if there is none. */
 static uint64_t *sum_find(struct sim_tally *tally, const char *name)
 {
     ASSERT(name != NULL);
@@ -203,7 +196,7 @@ static uint64_t *fault_find(struct sim_tally *tally, const char *name)
     return NULL;
 }
 
-/* Take the rest of a line "done FIRST LAST". */
+/* Parse the rest of a "done FIRST LAST" line. */
 static bool done_take(struct reader *reader)
 {
     struct sim_tally *tally = reader->tally;
@@ -212,7 +205,7 @@ static bool done_take(struct reader *reader)
         reader->rest[0] != '\0') {
         return false;
     }
-    /* Ascending, as they were written: so none is there twice. */
+    /* Ranges must be ascending, which rules out duplicates. */
     bool is_behind =
         tally->range_count == 0 || tally->ranges[tally->range_count - 1].last < range.first;
     if (!is_behind || range.first > range.last) {
@@ -234,7 +227,7 @@ static bool violated_take(struct reader *reader)
     return true;
 }
 
-/* Take the rest of a line that begins with @kind and has a number. */
+/* Parse the rest of a numeric line whose first word is @kind. */
 static bool number_line_take(struct reader *reader, const char *kind)
 {
     uint64_t *field = NULL;
@@ -253,7 +246,7 @@ static bool number_line_take(struct reader *reader, const char *kind)
     return field && number_take(reader, field) && reader->rest[0] == '\0';
 }
 
-/* Take a line "build ..." or "options ...", whose rest must be @wanted. */
+/* Check that the rest of a "build" or "options" line equals @wanted. */
 static enum pyr_err same_take(struct reader *reader,
                               const char *wanted,
                               const char *what,
@@ -264,8 +257,8 @@ static enum pyr_err same_take(struct reader *reader,
         return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_INVALID,
-                   "--resume: '%s' is of another %s ('%s', this is '%s'), whose seeds do not count "
-                   "together with these: use another file",
+                   "--resume: '%s' was written with a different %s ('%s', this is '%s'), so the "
+                   "results cannot be combined: use another file",
                    reader->keep->path, what, reader->rest, wanted);
 }
 

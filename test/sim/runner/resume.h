@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/runner/resume - a sweep's tally in a small text file, so that an interrupted sweep can go on.
+ * Saves a sweep's totals in a small text file, so that an interrupted sweep can resume.
  *
  *     pyralog-sim resume 1
  *     build 0.1.0 77acbd5a1b2c
@@ -14,15 +14,14 @@
  *     events 14 210
  *     end
  *
- * The file is written anew beside the old one and takes its place in one step, so that it is always
- * whole. Seeds of two builds prove nothing together: a file of another build, or of other options,
- * is refused. A build of changed sources has no commit of its own; there the program's own bytes
- * are part of its name.
+ * The file is replaced atomically. Results of different builds or options cannot be combined, so
+ * such a file is rejected. A build with uncommitted changes is identified by a checksum of the
+ * executable as well as its commit.
  *
  * Invariants:
- *   SMP-3  What was written is read back the same; a file that is not whole is refused.
+ *   SMP-3  Totals are read back exactly as written, and an incomplete file is rejected.
  *
- * Threads: the one that calls; blocks.
+ * All functions block.
  */
 #ifndef SIM_RUNNER_RESUME_H
 #define SIM_RUNNER_RESUME_H
@@ -30,25 +29,28 @@
 #include "base/strbuf.h"
 #include "sim/runner/totals.h"
 
-/* To whom a tally belongs. */
+/* A resume file, and the build and options that it must match. */
 struct sim_keep {
     const char *path;
     const char *build;  /* One line, from sim_keep_put_build. */
     const char *wishes; /* One line, from sim_set_put_wishes. */
 };
 
-/** Put the name of this build: version, commit, and what tells it from others of that commit. */
+/** Append this build's identity to @text: version, commit and, for a modified tree, a checksum of
+ * the executable. */
 void sim_keep_put_build(struct text *text);
 
-/** Add what the file of @keep holds to the empty @tally; nothing if there is no such file.
+/**
+ * Load the resume file into the empty @tally. A missing file is not an error.
  *
- * PYR_ERR_INVALID: it is of another build or other options, it is no such file, or damaged; the
- * message has the line. */
+ * Returns PYR_ERR_INVALID if the file is malformed or was written with a different build or
+ * options.
+ */
 MUST_CHECK enum pyr_err sim_keep_read(const struct sim_keep *keep,
                                       struct sim_tally *tally,
                                       struct pyr_error *reterr);
 
-/** Write @tally to the file of @keep, in one step. */
+/** Write @tally to the resume file atomically. */
 MUST_CHECK enum pyr_err sim_keep_write(const struct sim_keep *keep,
                                        const struct sim_tally *tally,
                                        struct pyr_error *reterr);

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * sim/runner/seed_options - the draw, the wishes above it, and words for both.
- */
 #include "sim/runner/seed_options.h"
 
 #include <errno.h>
@@ -19,7 +16,7 @@ enum { LINE_COLUMNS = 96, WORD_BYTES = 64 };
 
 /* -- The configuration -- */
 
-/* What reading a configuration needs, too large for the stack. */
+/* Buffers for reading a configuration file; too large for the stack. */
 struct workspace {
     struct config_loaded loaded;
     struct config_scan scan;
@@ -37,7 +34,7 @@ static enum pyr_err file_read(const char *path,
     if (!file) {
         return err_set_errno(reterr, errno, "open '%s'", path);
     }
-    /* One byte more than a configuration may have: the reader refuses what is too long. */
+    /* Read one byte more than the limit, so that the parser rejects an oversized file. */
     size_t count = fread(space->bytes, 1, sizeof space->bytes, file);
     int error = ferror(file) ? errno : 0;
     (void)fclose(file);
@@ -48,7 +45,7 @@ static enum pyr_err file_read(const char *path,
     return PYR_OK;
 }
 
-/* Let @number be @value unless it was typed. */
+/* Set @number to @value unless the user set it. */
 static void take(struct sim_options *options, enum sim_number number, int64_t value)
 {
     ASSERT(value >= 0);
@@ -89,10 +86,10 @@ enum pyr_err sim_set_configure(struct sim_options *options,
 
 /* -- Expanding -- */
 
-/* Where each number stands in struct world_options. */
+/* The position of each option in struct world_options. */
 static const struct {
     size_t offset;
-    size_t bytes; /* 4 or 8; no number is below 0. */
+    size_t bytes; /* 4 or 8; values are never negative. */
 } fields[] = {
 
 #define WORLD_NUMBER(group, type, name, kind, least, most, text) \
@@ -146,7 +143,7 @@ static int32_t smaller(int32_t left, int32_t right)
     return left < right ? left : right;
 }
 
-/* Bring N, W and R together: those drawn give way to those typed, which stand in @world already. */
+/* Adjust the drawn values of N, W and R to fit the overrides, which @world already contains. */
 static void quorums_settle(const struct sim_options *options, struct world_options *world)
 {
     bool has_nodes = is_typed(options, SIM_NUMBER_nodes);
@@ -154,7 +151,7 @@ static void quorums_settle(const struct sim_options *options, struct world_optio
     bool has_read = is_typed(options, SIM_NUMBER_read_quorum);
     bool has_unclean = is_typed(options, SIM_NUMBER_unclean_election);
     if (!has_unclean && (has_nodes || has_write || has_read)) {
-        world->unclean_election = 0; /* Only quorums that were drawn together with it want it. */
+        world->unclean_election = 0; /* It was drawn only to suit the drawn quorums. */
     }
     bool is_clean = world->unclean_election == 0;
     if (!has_nodes && has_write) {
@@ -178,7 +175,7 @@ static void quorums_settle(const struct sim_options *options, struct world_optio
     ASSERT(world->nodes >= 1);
 }
 
-/* Let the one of two bounds that was drawn give way to the one that was typed. */
+/* If @low exceeds @high, adjust the drawn bound to match the one that the user set. */
 static void bounds_settle(const struct sim_options *options,
                           enum sim_number low,
                           enum sim_number high,
@@ -226,9 +223,9 @@ enum pyr_err sim_set_expand(const struct sim_options *options,
     return err;
 }
 
-/* -- In words -- */
+/* -- Formatting -- */
 
-/* Put @value as one would type it for @option. */
+/* Append "--option=value" in command-line syntax. */
 static void put_value(struct text *text, const struct args_option *option, uint64_t value)
 {
     static const struct {
@@ -251,7 +248,7 @@ static void put_value(struct text *text, const struct args_option *option, uint6
     }
 }
 
-/* Print a word of a command that goes over several lines; return the column behind it. */
+/* Print one word of a command, wrapping if needed, and return the new column. */
 static size_t word_print(const struct text *word, size_t column, FILE *out)
 {
     ASSERT(word->count > 0);

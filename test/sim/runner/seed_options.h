@@ -1,20 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/runner/seed_options - the whole set of options of one seed: what was typed, and for the rest the draw.
+ * Computes the full options of one seed: the user's overrides plus the values drawn from the seed.
  *
- *     --config FILE --+
- *     --key=value ----+--> wishes --[sim_set_expand, with what the seed draws]--> struct
- * world_options
- *
- * What is drawn gives way to what is typed: with --nodes=3 a drawn write quorum of 4 becomes 3,
- * with
- * --link-min=1s a drawn longest way of 2 ms becomes 1 s. Only what is typed can contradict itself,
- * and that is told before anything runs.
+ * Drawn values are adjusted to fit the overrides. With --nodes=3, a drawn write quorum of 4 becomes
+ * 3; with --link-min=1s, a drawn maximum latency of 2 ms becomes 1 s. Only overrides can conflict
+ * with each other, and that is reported before any seed runs.
  *
  * Invariants:
- *   SMP-1  The command that is printed for a set of options expands to that set.
- *
- * Threads: pure functions, but for those that print or read a file.
+ *   SMP-1  The command line printed for a set of options reproduces exactly those options.
  */
 #ifndef SIM_RUNNER_SEED_OPTIONS_H
 #define SIM_RUNNER_SEED_OPTIONS_H
@@ -22,36 +15,41 @@
 #include "base/strbuf.h"
 #include "sim/runner/options.h"
 
-/** Read the configuration @path, and take its quorums where @options has none typed.
+/**
+ * Read the configuration file @path and use its quorum settings where @options has none set.
  *
- * PYR_ERR_INVALID: it is none; the message has the first problem, with its line. */
+ * Returns PYR_ERR_INVALID, with the first problem and its line, if the file is invalid.
+ */
 MUST_CHECK enum pyr_err sim_set_configure(struct sim_options *options,
                                           const char *path,
                                           struct pyr_error *reterr);
 
-/** Fill @ret_world with the whole set of options of @seed.
+/**
+ * Fill @ret_world with the full options of @seed.
  *
- * PYR_ERR_INVALID: the quorums that were typed cannot be kept; then no seed's can. */
+ * Returns PYR_ERR_INVALID if the user's quorum settings are invalid; that does not depend on the
+ * seed.
+ */
 MUST_CHECK enum pyr_err sim_set_expand(const struct sim_options *options,
                                        uint64_t seed,
                                        struct world_options *ret_world,
                                        struct pyr_error *reterr);
 
-/** Return the number @number of @world. */
+/** Return the value of option @number in @world. */
 uint64_t sim_set_number(const struct world_options *world, enum sim_number number);
 
-/** Print the command that runs @world, in the words of the table @command, over several lines. */
+/** Print a multi-line command that reproduces @world, using the option names in @command. */
 void sim_set_print(const struct args_command *command,
                    const struct world_options *world,
                    FILE *out);
 
-/** Put what was typed besides seeds and files as one line of words, each with a blank in front; the
- * same line for the same wishes. @room_bytes are enough for SIM_SET_WISHES_BYTES. */
+/** Append the user's overrides (not seeds or files) to @text in a canonical order, each preceded by
+ * a space. @text needs at most SIM_SET_WISHES_BYTES. */
 void sim_set_put_wishes(const struct args_command *command,
                         const struct sim_options *options,
                         struct text *text);
 
-/* The most that sim_set_put_wishes puts. */
+/* Maximum output of sim_set_put_wishes(). */
 enum { SIM_SET_WISHES_BYTES = 8192 };
 
 #endif /* SIM_RUNNER_SEED_OPTIONS_H */

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/runner/single_seed - one seed: judged in a process of its own, then told by another.
- *
- * The history is not kept while the seed runs, since most runs are good; a run that was not is
- * simply run again, and is the same.
+ * Runs one seed in a worker process, without recording its history because most runs pass. If the
+ * history is needed, a second process reruns the seed, which is deterministic.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -26,16 +24,16 @@
 
 enum { VERDICT_BYTES = 512, WAIT_MS = 1000 };
 
-/* Run @world with its history on stdout, and end. */
+/* Run @world with its history on stdout, then exit. */
 static _Noreturn void teller_live(const struct sim_options *options, struct world_options *world)
 {
     struct world_result result;
     int64_t seconds = options->patience_ns / NS_PER_S + 1;
     ASSERT(seconds < UINT_MAX);
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
-    (void)alarm((unsigned)seconds); /* A run that hangs hangs here too. */
+    (void)alarm((unsigned)seconds); /* A run that hung will hang here too. */
     world->history = stdout;
-    world->has_letters = options->has_letters;
+    world->has_messages = options->has_messages;
     world_run(world, &result);
     (void)fflush(stdout);
     _exit(0);
@@ -47,11 +45,11 @@ void sim_run_tell(const struct args_command *command,
 {
     struct world_options world;
     enum pyr_err err = sim_set_expand(options, seed, &world, NULL);
-    ASSERT(err == PYR_OK); /* It was expanded before. */
+    ASSERT(err == PYR_OK); /* This already succeeded once. */
     sim_set_print(command, &world, stdout);
     (void)printf("\n");
     (void)fflush(stdout);
-    (void)setvbuf(stdout, NULL, _IOLBF, BUFSIZ); /* A process that dies leaves whole lines. */
+    (void)setvbuf(stdout, NULL, _IOLBF, BUFSIZ); /* Print complete lines even if the child dies. */
     pid_t pid = fork();
     if (pid == 0) {
         teller_live(options, &world);
@@ -74,13 +72,13 @@ static void print_result(const struct world_result *result)
         }
     }
     ASSERT(result->trouble_ns <= result->virtual_ns);
-    (void)printf("virtual time %s, of which trouble %s; the core agreed after %s\n",
+    (void)printf("virtual time %s, of which %s with faults; the core converged after %s\n",
                  show_duration(result->virtual_ns).text, show_duration(result->trouble_ns).text,
                  show_duration(result->heal_ns).text);
     (void)printf("hash %016" PRIx64 "\n", result->hash);
 }
 
-/* Judge the seed. Returns false if a signal came first. */
+/* Run the seed in a worker, until it finishes or a signal arrives. */
 static enum pyr_err one_judge(const struct sim_options *options,
                               struct sim_outcome *ret_outcome,
                               bool *ret_was_interrupted,
@@ -124,7 +122,7 @@ int sim_run_one(const struct args_command *command, const struct sim_options *op
     } else {
         struct world_options world;
         enum pyr_err err = sim_set_expand(options, outcome.seed, &world, NULL);
-        ASSERT(err == PYR_OK); /* It was expanded before. */
+        ASSERT(err == PYR_OK); /* This already succeeded once. */
         sim_set_print(command, &world, stdout);
     }
     sim_tally_init(&tally);

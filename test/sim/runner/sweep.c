@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/runner/sweep - many seeds: handed out in order, counted as they come back.
+ * Runs a range of seeds: assigns them to workers in order and adds up the results.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -31,17 +31,17 @@ struct sweep {
     const struct sim_options *options;
     struct sim_crew crew;
     struct sim_tally tally;
-    struct sim_keep keep; /* Its path is NULL if nothing is kept. */
+    struct sim_keep keep; /* Its path is NULL without --resume. */
     int signal_fd;
     bool is_terminal;
     bool was_interrupted;
     bool is_handing_out;
-    uint64_t next; /* Seed to hand out, if it is not done. */
+    uint64_t next; /* Next seed to assign, unless already done. */
     uint64_t begin_ns;
-    uint64_t done_before;    /* Seeds, by earlier parts, */
-    uint64_t wall_before_ns; /* and what they took. */
-    uint64_t drawn_ns;       /* When progress was last shown, */
-    uint64_t kept_ns;        /* and the tally last kept. */
+    uint64_t done_before;    /* Seeds completed by earlier runs. */
+    uint64_t wall_before_ns; /* Elapsed time of earlier runs. */
+    uint64_t drawn_ns;       /* When progress was last shown. */
+    uint64_t kept_ns;        /* When the totals were last saved. */
     char build[BUILD_BYTES];
     char wishes[SIM_SET_WISHES_BYTES];
 };
@@ -66,7 +66,7 @@ static void progress_print(const struct sweep *sweep, uint64_t now_ns)
     (void)fprintf(stderr, "%s", sweep->is_terminal ? "" : "\n");
 }
 
-/* Take the live line away, so that something else can be printed. */
+/* Erase the progress line before printing other output. */
 static void progress_clear(const struct sweep *sweep)
 {
     ASSERT(sweep->options != NULL);
@@ -83,7 +83,7 @@ static enum pyr_err keep_now(struct sweep *sweep, uint64_t now_ns, struct pyr_er
     return sweep->keep.path ? sim_keep_write(&sweep->keep, &sweep->tally, reterr) : PYR_OK;
 }
 
-/* Show progress and keep the tally, where it is time for either. */
+/* Show progress and save the totals when each is due. */
 static enum pyr_err sweep_tick(struct sweep *sweep, struct pyr_error *reterr)
 {
     uint64_t now_ns = load_now_ns();
@@ -99,7 +99,7 @@ static enum pyr_err sweep_tick(struct sweep *sweep, struct pyr_error *reterr)
 
 /* -- Seeds -- */
 
-/* Hand seeds to all who have nothing to do. */
+/* Assign seeds to all idle workers. */
 static enum pyr_err sweep_hand_out(struct sweep *sweep, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
@@ -148,7 +148,7 @@ static enum pyr_err sweep_run(struct sweep *sweep, struct pyr_error *reterr)
     return err == PYR_OK ? kept : err;
 }
 
-/* Take up what earlier parts of the sweep did. */
+/* Load the results of earlier runs from the resume file. */
 static enum pyr_err sweep_resume(struct sweep *sweep, struct pyr_error *reterr)
 {
     const struct sim_options *options = sweep->options;
@@ -163,8 +163,7 @@ static enum pyr_err sweep_resume(struct sweep *sweep, struct pyr_error *reterr)
     if (!is_inside) {
         return err_set(
             reterr, PYR_ERR_INVALID,
-            "--resume: '%s' holds seeds outside of --seeds=%s: ask for these too, or use "
-            "another file",
+            "--resume: '%s' contains seeds outside --seeds=%s: widen the range or use another file",
             sweep->keep.path, options->seeds);
     }
     sweep->done_before = tally->done;
@@ -173,7 +172,7 @@ static enum pyr_err sweep_resume(struct sweep *sweep, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* -- From start to verdict -- */
+/* -- Setup and final report -- */
 
 static void sweep_init(struct sweep *sweep,
                        const struct args_command *command,
@@ -213,12 +212,12 @@ static void print_begin(const struct sweep *sweep, size_t jobs)
                  sweep->options->seed_first, sweep->options->seed_last, sweep->wishes, jobs,
                  jobs == 1 ? "" : "es");
     if (sweep->done_before > 0) {
-        (void)printf("%" PRIu64 " of them are done already\n", sweep->done_before);
+        (void)printf("%" PRIu64 " seeds were already completed\n", sweep->done_before);
     }
     (void)fflush(stdout);
 }
 
-/* Tell the first violation that has an end. */
+/* Print the history of the first failing seed that did not time out. */
 static void violation_tell(const struct sweep *sweep)
 {
     const struct sim_tally *tally = &sweep->tally;
@@ -236,7 +235,7 @@ static void violation_tell(const struct sweep *sweep)
     }
 }
 
-/* Print what came of @sweep, and write the page; return the exit status. */
+/* Print the results, write the report, and return the exit status. */
 static int sweep_end(struct sweep *sweep, size_t jobs)
 {
     const struct sim_report report = {.tally = &sweep->tally,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test/sim/runner/resume.c and test/sim/runner/totals.c - which seeds are done, counted once, kept and read back.
+ * Tests for test/sim/runner/resume.c and test/sim/runner/totals.c: tracking completed seeds, and
+ * saving and loading the totals.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -55,7 +56,7 @@ static void check_same(const struct sim_tally *left, const struct sim_tally *rig
     CHECK_BYTES(left->events, right->events, sizeof left->events);
 }
 
-/* Add a seed to the tally @ctx, where it is already. */
+/* Add a seed that the totals in @ctx already contain. */
 static void add_again(void *ctx)
 {
     struct sim_outcome outcome = outcome_of(4);
@@ -64,7 +65,7 @@ static void add_again(void *ctx)
 
 static const struct sim_keep keep = {.path = "kept", .build = "0.1.0 abc", .wishes = " --nodes=3"};
 
-/* Write @text as the file and read it; return what the reader said, in @ret_error. */
+/* Write @text as the resume file and return the result of reading it. */
 static enum pyr_err read_text(const char *text, struct pyr_error *ret_error)
 {
     struct sim_tally tally;
@@ -80,9 +81,9 @@ static enum pyr_err read_text(const char *text, struct pyr_error *ret_error)
 
 #define HEAD "pyralog-sim resume 1\nbuild 0.1.0 abc\noptions --nodes=3\n"
 
-/* -- The tally -- */
+/* -- Totals -- */
 
-/* Mark random seeds, and hold the answers against a plain list. */
+/* Mark random seeds as done and compare the queries with a plain array. */
 static void marks_try(struct prng *prng, struct sim_tally *tally)
 {
     bool is_done[SEEDS + 1] = {false};
@@ -102,7 +103,7 @@ static void marks_try(struct prng *prng, struct sim_tally *tally)
     }
 }
 
-/* SMP-2: in whatever order seeds end, each is done once, and none is handed out again. */
+/* SMP-2: seeds may finish in any order; each is counted once and never assigned again. */
 TEST(sim_tally, grows_ranges_together_in_any_order)
 {
     struct prng prng = prng_of(3, 0);
@@ -119,7 +120,7 @@ TEST(sim_tally, grows_ranges_together_in_any_order)
     }
 }
 
-/* A seed that counted twice would make a sweep look longer than it was. */
+/* Counting a seed twice would overstate the sweep's coverage. */
 TEST(sim_tally, refuses_a_seed_that_is_done)
 {
     struct sim_tally tally;
@@ -131,7 +132,6 @@ TEST(sim_tally, refuses_a_seed_that_is_done)
     sim_tally_deinit(&tally);
 }
 
-/* What is told of violations has an end, what is counted has none. */
 TEST(sim_tally, counts_more_violations_than_it_keeps)
 {
     struct sim_tally tally;
@@ -151,7 +151,7 @@ TEST(sim_tally, counts_more_violations_than_it_keeps)
 
 /* -- The file -- */
 
-/* SMP-3: else a sweep that goes on would forget what it found. */
+/* SMP-3: otherwise a resumed sweep would lose earlier results. */
 TEST(sim_keep, reads_back_what_was_written)
 {
     CHECK_INT(chdir(case_folder()), 0);
@@ -177,7 +177,7 @@ TEST(sim_keep, reads_back_what_was_written)
     sim_tally_deinit(&again);
 }
 
-/* SMP-3: half a file would count half of what was violated. */
+/* SMP-3: a truncated file could hide violations. */
 TEST(sim_keep, refuses_every_beginning_of_a_file)
 {
     CHECK_INT(chdir(case_folder()), 0);
@@ -205,7 +205,7 @@ TEST(sim_keep, refuses_every_beginning_of_a_file)
     free(text);
 }
 
-/* The file is text, and somebody will edit it. */
+/* Users may edit the file by hand. */
 TEST(sim_keep, names_the_line_that_it_cannot_read)
 {
     static const char *const lines[] = {
@@ -214,7 +214,7 @@ TEST(sim_keep, names_the_line_that_it_cannot_read)
         "done 1 2\ndone 2 3\n",
         "done -1 2\n",
         "sum nothing 3\n",
-        "count letters\n",
+        "count messages\n",
         "fault crash x\n",
         "events 40 1\n",
         "hello\n",
@@ -244,15 +244,15 @@ TEST(sim_keep, names_the_line_that_it_cannot_read)
     CHECK_INT(read_text("", &error), PYR_ERR_INVALID);
 }
 
-/* Two builds prove nothing together. */
+/* Results of different builds or options cannot be combined. */
 TEST(sim_keep, refuses_another_build_and_other_options)
 {
     CHECK_INT(chdir(case_folder()), 0);
     struct pyr_error error;
     CHECK_INT(read_text("pyralog-sim resume 1\nbuild 0.1.0 abd\noptions --nodes=3\nend\n", &error),
               PYR_ERR_INVALID);
-    CHECK(strstr(error.message, "another build ('0.1.0 abd', this is '0.1.0 abc')") != NULL);
+    CHECK(strstr(error.message, "different build ('0.1.0 abd', this is '0.1.0 abc')") != NULL);
     CHECK_INT(read_text("pyralog-sim resume 1\nbuild 0.1.0 abc\noptions\nend\n", &error),
               PYR_ERR_INVALID);
-    CHECK(strstr(error.message, "another set of options") != NULL);
+    CHECK(strstr(error.message, "different set of options") != NULL);
 }

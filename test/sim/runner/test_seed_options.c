@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * test/sim/runner/seed_options.c and test/sim/runner/options.c - from what was typed to a whole set of options, and back to
- * words.
+ * Tests for test/sim/runner/seed_options.c and test/sim/runner/options.c: expanding a command line
+ * to full options, and printing them back.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -37,7 +37,6 @@ static enum pyr_err settle(const char *const *words,
         __VA_ARGS__, NULL \
     }
 
-/* Expand @words for @seed. */
 static struct world_options expand(const char *const *words, uint64_t seed)
 {
     struct sim_options options;
@@ -60,7 +59,7 @@ static void check_same(const struct world_options *left, const struct world_opti
     CHECK_BYTES(left->weights, right->weights, sizeof left->weights);
 }
 
-/* Type a random value within the bounds of the options of some numbers. */
+/* Override a random subset of the options with random valid values. */
 static void wishes_draw(const struct args_command *command,
                         struct prng *prng,
                         struct sim_options *options)
@@ -78,7 +77,7 @@ static void wishes_draw(const struct args_command *command,
     }
 }
 
-/* Parse the command @text, as it was printed, and expand it. Changes @text. */
+/* Parse and expand the printed command @text. Modifies @text. */
 static struct world_options reread(char *text)
 {
     const char *words[WORDS_MAX + 1];
@@ -109,7 +108,6 @@ static struct world_options reread(char *text)
 
 /* -- Expanding -- */
 
-/* Without a wish a seed is what the simulator draws. */
 TEST(sim_set, leaves_to_the_seed_what_is_not_typed)
 {
     for (uint64_t seed = 1; seed < 100; seed++) {
@@ -122,7 +120,7 @@ TEST(sim_set, leaves_to_the_seed_what_is_not_typed)
     }
 }
 
-/* A wish that a drawn number contradicts would otherwise fail in some seeds of a sweep. */
+/* Otherwise an override would conflict with drawn values in some seeds of a sweep. */
 TEST(sim_set, lets_the_drawn_give_way_to_the_typed)
 {
     for (uint64_t seed = 1; seed < 100; seed++) {
@@ -146,8 +144,8 @@ TEST(sim_set, lets_the_drawn_give_way_to_the_typed)
     }
 }
 
-/* SMP-1: who reads a printed command runs what was run; and whatever is typed within the bounds can
- * be expanded, or is refused for its quorums. */
+/* SMP-1: the printed command reproduces the run. Any overrides within bounds either expand or are
+ * rejected for invalid quorums. */
 TEST(sim_set, prints_a_command_that_expands_to_the_same)
 {
     struct args_command *command = sim_command_create();
@@ -188,7 +186,6 @@ TEST(sim_set, prints_a_command_that_expands_to_the_same)
     sim_command_destroy(command);
 }
 
-/* Typed quorums that cannot be kept are refused for every seed alike. */
 TEST(sim_set, refuses_quorums_that_do_not_meet)
 {
     struct sim_options options;
@@ -206,7 +203,6 @@ TEST(sim_set, refuses_quorums_that_do_not_meet)
 
 /* -- The table -- */
 
-/* Names are made from fields; a reader should not have to know about fields. */
 TEST(sim_options, names_options_without_units_and_underscores)
 {
     struct args_command *command = sim_command_create();
@@ -223,7 +219,7 @@ TEST(sim_options, names_options_without_units_and_underscores)
     sim_command_destroy(command);
 }
 
-/* Check that each number of @world can be typed. */
+/* Check that every value in @world is within the bounds of its option. */
 static void check_bounds(const struct args_command *command, const struct world_options *world)
 {
     for (int number = 0; number < SIM_NUMBER_END; number++) {
@@ -234,7 +230,7 @@ static void check_bounds(const struct args_command *command, const struct world_
     }
 }
 
-/* What a seed draws could otherwise be printed and not typed. */
+/* Otherwise a printed command could be rejected when it is run. */
 TEST(sim_options, has_bounds_that_every_seed_keeps)
 {
     struct args_command *command = sim_command_create();

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * sim/runner/totals - ranges that grow together, and sums.
- */
 #include "sim/runner/totals.h"
 
 #include <inttypes.h>
@@ -53,10 +50,9 @@ uint64_t sim_tally_next(const struct sim_tally *tally, uint64_t seed)
     bool is_done = index < tally->range_count && tally->ranges[index].first <= seed;
     uint64_t next = is_done ? tally->ranges[index].last + 1 : seed;
     ASSERT(next >= seed);
-    return next; /* Ranges never touch. */
+    return next; /* Ranges are never adjacent. */
 }
 
-/* Take range @index out. */
 static void range_remove(struct sim_tally *tally, size_t index)
 {
     ASSERT(index < tally->range_count);
@@ -112,7 +108,7 @@ void sim_tally_violation(struct sim_tally *tally, uint64_t seed, const char *tex
     (void)snprintf(tally->violations[place].text, sizeof tally->violations[place].text, "%s", text);
 }
 
-/* Return n where @events are 2^n to 2^(n+1) - 1. */
+/* Return floor(log2(@events)), capped at the last bucket. */
 static size_t bucket_of(uint64_t events)
 {
     size_t bucket = 0;
@@ -145,5 +141,5 @@ void sim_tally_add(struct sim_tally *tally, const struct sim_outcome *outcome)
         tally->faults[fault] += result->faults[fault];
     }
     uint64_t events = result->counts[WORLD_COUNT_events];
-    tally->events[bucket_of(events)] += events > 0 ? 1 : 0; /* 0: its process died. */
+    tally->events[bucket_of(events)] += events > 0 ? 1 : 0; /* 0: the worker died. */
 }

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * sim/runner/workers - fork, two pipes and a piece of memory for each process.
- */
 #include "sim/runner/workers.h"
 
 #include <errno.h>
@@ -22,7 +19,7 @@
 #include "base/time_units.h"
 #include "sim/runner/seed_options.h"
 
-/* A pipe hands over what is no larger than this in one piece. */
+/* Pipe writes of up to PIPE_BUF bytes are atomic. */
 ASSERT_STATIC(sizeof(struct sim_outcome) <= PIPE_BUF, "an outcome is never read in part");
 
 static uint64_t clock_ns(clockid_t clock)
@@ -43,14 +40,14 @@ size_t sim_crew_jobs(const struct sim_options *options)
     return cores > 0 ? (size_t)cores : 1;
 }
 
-/* -- Inside a process -- */
+/* -- In the worker process -- */
 
 void sim_crew_run(const struct sim_options *options, uint64_t seed, struct sim_outcome *ret_outcome)
 {
     struct world_options world;
     struct sim_outcome outcome = {.seed = seed};
     enum pyr_err err = sim_set_expand(options, seed, &world, NULL);
-    ASSERT(err == PYR_OK); /* It was tried with the first seed. */
+    ASSERT(err == PYR_OK); /* This already succeeded for the first seed. */
     uint64_t begin_ns = clock_ns(CLOCK_PROCESS_CPUTIME_ID);
     world_run(&world, &outcome.result);
     if (seed % SIM_REPEAT_EVERY == 0 && outcome.result.verdict == WORLD_GOOD) {
@@ -60,7 +57,7 @@ void sim_crew_run(const struct sim_options *options, uint64_t seed, struct sim_o
         if (again.hash != outcome.result.hash) {
             outcome.result.verdict = WORLD_VIOLATED;
             (void)snprintf(outcome.result.violation, sizeof outcome.result.violation,
-                           "it does not repeat: hash %016" PRIx64 " and then %016" PRIx64,
+                           "the run is not deterministic: hash %016" PRIx64 " and then %016" PRIx64,
                            outcome.result.hash, again.hash);
         }
     }
@@ -68,13 +65,13 @@ void sim_crew_run(const struct sim_options *options, uint64_t seed, struct sim_o
     *ret_outcome = outcome;
 }
 
-/* Run seeds until there are no more orders. */
+/* Run seeds until the parent closes the pipe. */
 static _Noreturn void worker_live(const struct sim_options *options, int order_fd, int outcome_fd)
 {
     uint64_t seed = 0;
     while (read(order_fd, &seed, sizeof seed) == (ssize_t)sizeof seed) {
         struct sim_outcome outcome;
-        /* What earlier seeds wrote is not about this one. */
+        /* Discard the stderr output of earlier seeds. */
         (void)lseek(STDERR_FILENO, 0, SEEK_SET);
         if (ftruncate(STDERR_FILENO, 0) != 0) {
             _exit(1);
@@ -88,7 +85,7 @@ static _Noreturn void worker_live(const struct sim_options *options, int order_f
     _exit(0);
 }
 
-/* -- Starting and ending -- */
+/* -- Starting and stopping -- */
 
 void sim_crew_init(struct sim_crew *crew, const struct sim_options *options, size_t count)
 {
@@ -100,7 +97,7 @@ void sim_crew_init(struct sim_crew *crew, const struct sim_options *options, siz
     ASSERT(crew->fds);
 }
 
-/* Wait for the end of @worker's process; return how it ended. */
+/* Wait for @worker's process to exit, and return its wait status. */
 static int worker_bury(struct sim_worker *worker)
 {
     int status = 0;
@@ -128,14 +125,13 @@ void sim_crew_deinit(struct sim_crew *crew)
     free(crew->fds);
 }
 
-/* The ends of a process's pipes, and the memory that its errors go to. */
+/* A worker's pipes and the memfd that captures its stderr. */
 struct ends {
     int orders[2];
     int outcomes[2];
     int errors_fd;
 };
 
-/* Become the process of a worker. */
 static _Noreturn void worker_become(const struct sim_options *options,
                                     const struct ends *ends,
                                     pid_t parent)
@@ -155,15 +151,15 @@ static enum pyr_err ends_open(struct ends *ends, struct pyr_error *reterr)
     enum pyr_err err = PYR_OK;
     ASSERT(ends->errors_fd < 0);
     if (pipe2(ends->orders, O_CLOEXEC) != 0) {
-        return err_set_errno(reterr, errno, "make a pipe");
+        return err_set_errno(reterr, errno, "create a pipe");
     }
     if (pipe2(ends->outcomes, O_CLOEXEC) != 0) {
-        err = err_set_errno(reterr, errno, "make a pipe");
+        err = err_set_errno(reterr, errno, "create a pipe");
         goto fail_close_orders;
     }
     ends->errors_fd = memfd_create("errors", MFD_CLOEXEC);
     if (ends->errors_fd < 0) {
-        err = err_set_errno(reterr, errno, "make memory for the errors of a process");
+        err = err_set_errno(reterr, errno, "create a memfd for a worker's stderr");
         goto fail_close_outcomes;
     }
     return PYR_OK;
@@ -188,7 +184,7 @@ static enum pyr_err worker_start(const struct sim_crew *crew,
     if (err != PYR_OK) {
         return err;
     }
-    (void)fflush(stdout); /* Or each process would print it again. */
+    (void)fflush(stdout); /* Otherwise the child would repeat buffered output. */
     pid_t pid = fork();
     int error = errno;
     if (pid == 0) {
@@ -200,7 +196,7 @@ static enum pyr_err worker_start(const struct sim_crew *crew,
         (void)close(ends.orders[1]);
         (void)close(ends.outcomes[0]);
         (void)close(ends.errors_fd);
-        return err_set_errno(reterr, error, "start a process");
+        return err_set_errno(reterr, error, "start a worker process");
     }
     *worker = (struct sim_worker){.pid = pid,
                                   .order_fd = ends.orders[1],
@@ -209,7 +205,7 @@ static enum pyr_err worker_start(const struct sim_crew *crew,
     return PYR_OK;
 }
 
-/* -- Orders -- */
+/* -- Assigning seeds -- */
 
 struct sim_worker *sim_crew_idle(struct sim_crew *crew)
 {
@@ -243,9 +239,9 @@ enum pyr_err sim_crew_order(struct sim_crew *crew,
     if (err != PYR_OK) {
         return err;
     }
-    /* Should it be dead, its closed end tells of it, and of this seed. */
+    /* If the worker is dead, sim_crew_wait() sees the closed pipe and fails this seed. */
     if (write(worker->order_fd, &seed, sizeof seed) < 0 && errno != EPIPE) {
-        return err_set_errno(reterr, errno, "hand a seed to a process");
+        return err_set_errno(reterr, errno, "send a seed to a worker");
     }
     worker->is_busy = true;
     worker->seed = seed;
@@ -255,7 +251,8 @@ enum pyr_err sim_crew_order(struct sim_crew *crew,
 
 /* -- Outcomes -- */
 
-/* Put the first assertion among what the process wrote, or else its first line, into @text. */
+/* Append the first assertion or sanitizer error in the worker's stderr to @text, or else its first
+ * line. */
 static void errors_take(int errors_fd, struct text *text)
 {
     char errors[2048];
@@ -269,7 +266,7 @@ static void errors_take(int errors_fd, struct text *text)
     text_format(text, "%.*s", (int)strcspn(line, "\n"), line);
 }
 
-/* Make the outcome of a seed whose process is dead, or is to be killed for its slowness. */
+/* Build the outcome for a worker that died or timed out, killing it if necessary. */
 static void worker_fail(struct sim_worker *worker, bool is_slow, struct sim_outcome *ret_outcome)
 {
     struct sim_outcome outcome = {.seed = worker->seed};
@@ -284,14 +281,14 @@ static void worker_fail(struct sim_worker *worker, bool is_slow, struct sim_outc
     }
     int status = worker_bury(worker);
     if (text.count == 0 && WIFSIGNALED(status)) {
-        text_format(&text, "its process died of signal %d", WTERMSIG(status));
+        text_format(&text, "the worker was killed by signal %d", WTERMSIG(status));
     } else if (text.count == 0) {
-        text_format(&text, "its process ended with status %d", WEXITSTATUS(status));
+        text_format(&text, "the worker exited with status %d", WEXITSTATUS(status));
     }
     *ret_outcome = outcome;
 }
 
-/* Take the outcome of @worker, whose end of the pipe has something or is closed. */
+/* Read the outcome from @worker, whose pipe is readable or closed. */
 static bool outcome_take(struct sim_worker *worker, struct sim_outcome *ret_outcome)
 {
     struct sim_outcome outcome;

@@ -1,20 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/runner/workers - processes that run seeds, a seed at a time.
+ * Worker processes that each run one seed at a time.
  *
- *     sweep --order: a seed--> [process] --outcome--> sweep
- *                                 |
- *                                 +-- dies: the seed is named, what it wrote to stderr is its
- * reason
+ * Workers are processes rather than threads so that a failed assertion fails only one seed. The
+ * dead worker is replaced, and its stderr, captured in memory and cleared before each seed, becomes
+ * the violation message. A worker that exceeds the time limit is killed. All workers die with their
+ * parent.
  *
- * A process and not a thread, so that an assertion that fails ends one seed and not the sweep: the
- * rest goes on, in a process that takes the place of the dead one. Each writes its errors into
- * memory of its own, emptied before each seed. A process that takes too long is killed. All of them
- * die with the one that started them.
+ * Every hundredth seed is run twice, and both runs must be identical.
  *
- * Every hundredth seed is run twice; both runs must be the same, event for event.
- *
- * Threads: the one that calls.   Memory: the heap.
+ * Not thread-safe.
  */
 #ifndef SIM_RUNNER_WORKERS_H
 #define SIM_RUNNER_WORKERS_H
@@ -25,31 +20,31 @@
 #include "sim/runner/options.h"
 #include "sim/runner/totals.h"
 
-/* Seeds that this divides are run twice. */
+/* Seeds that are multiples of this are run twice. */
 enum { SIM_REPEAT_EVERY = 100 };
 
-/* The sentence for a seed that was killed for its slowness: its history would be endless too. */
-#define SIM_SLOW_TEXT "it took longer than --patience"
+/* The violation message for a seed that timed out. Its history is not printed, since the rerun
+ * would time out too. */
+#define SIM_SLOW_TEXT "the run exceeded --seed-timeout"
 
-/* One process. */
 struct sim_worker {
-    pid_t pid;      /* 0: none. */
-    int order_fd;   /* Seeds go in here, */
-    int outcome_fd; /* and struct sim_outcome come out. */
+    pid_t pid;      /* 0: not started. */
+    int order_fd;   /* Pipe that sends seeds to the worker. */
+    int outcome_fd; /* Pipe that returns struct sim_outcome. */
     int errors_fd;  /* Its stderr, in memory. */
     bool is_busy;
-    uint64_t seed;     /* That it runs while it is busy, */
-    uint64_t since_ns; /* since then. */
+    uint64_t seed;     /* The current seed, while busy. */
+    uint64_t since_ns; /* When that seed was assigned. */
 };
 
 struct sim_crew {
     const struct sim_options *options;
     size_t count;
     struct sim_worker *workers;
-    struct pollfd *fds; /* One a worker, and one for signals. */
+    struct pollfd *fds; /* One per worker, plus one for signals. */
 };
 
-/** Return how many processes @options ask for. */
+/** Return the number of workers to use for @options. */
 size_t sim_crew_jobs(const struct sim_options *options);
 
 /** Run @seed in this process, once or twice, and fill @ret_outcome. */
@@ -57,26 +52,26 @@ void sim_crew_run(const struct sim_options *options,
                   uint64_t seed,
                   struct sim_outcome *ret_outcome);
 
-/** Prepare @count processes; none is started yet. Keeps @options. */
+/** Set up @count workers without starting them. @options must outlive @crew. */
 void sim_crew_init(struct sim_crew *crew, const struct sim_options *options, size_t count);
 
-/** End all processes, whatever they do, and free what @crew holds. */
+/** Kill all workers and free the memory owned by @crew. */
 void sim_crew_deinit(struct sim_crew *crew);
 
-/** Return a worker that has nothing to do, or NULL. */
+/** Return an idle worker, or NULL. */
 struct sim_worker *sim_crew_idle(struct sim_crew *crew);
 
 /** Return whether some worker is busy. */
 bool sim_crew_is_busy(const struct sim_crew *crew);
 
-/** Have the idle @worker run @seed, in a new process if it has none. */
+/** Assign @seed to the idle @worker, starting its process if necessary. */
 MUST_CHECK enum pyr_err sim_crew_order(struct sim_crew *crew,
                                        struct sim_worker *worker,
                                        uint64_t seed,
                                        struct pyr_error *reterr);
 
-/** Wait until a worker has an outcome, @signal_fd has a signal, or @timeout_ms have passed. Return
- * whether there is an outcome, in @ret_outcome. A process that died or was too slow has one too. */
+/** Wait until a worker finishes, @signal_fd is readable, or @timeout_ms pass. Return true if
+ * @ret_outcome was filled. A worker that dies or times out also produces an outcome. */
 bool sim_crew_wait(struct sim_crew *crew,
                    int signal_fd,
                    int timeout_ms,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/common/args - the parser and its messages.
+ * Tests option parsing and its error messages. Covers cli/common/args.c.
  */
 #include <stdlib.h>
 
@@ -98,7 +98,6 @@ static void check_refused(const char *const *words, const char *message)
 
 /* -- args_parse -- */
 
-/* Both ways of writing a value are common; a tool that takes only one is a nuisance. */
 TEST(args_parse, takes_values_behind_an_equals_sign_and_in_the_next_word)
 {
     struct values values;
@@ -117,7 +116,6 @@ TEST(args_parse, takes_values_behind_an_equals_sign_and_in_the_next_word)
     CHECK_TEXT(values.name, "x");
 }
 
-/* The help prints the default's text; the value must be the one it names. */
 TEST(args_parse, sets_defaults_from_the_text_in_the_table)
 {
     struct values values;
@@ -130,7 +128,6 @@ TEST(args_parse, sets_defaults_from_the_text_in_the_table)
     CHECK(!values.is_loud);
 }
 
-/* What is the same for all commands of a shell need not be typed each time. */
 TEST(args_parse, takes_a_variable_before_the_default_and_behind_what_was_typed)
 {
     struct values values;
@@ -142,13 +139,12 @@ TEST(args_parse, takes_a_variable_before_the_default_and_behind_what_was_typed)
     CHECK_INT(parse(WORDS("dir", "--name=bert"), &values, &error), PYR_OK);
     CHECK_TEXT(values.name, "bert");
 
-    CHECK_INT(setenv("PYRALOG_TEST_NAME", "", 1), 0); /* As if it were not set. */
+    CHECK_INT(setenv("PYRALOG_TEST_NAME", "", 1), 0); /* An empty variable counts as unset. */
     CHECK_INT(parse(WORDS("dir"), &values, &error), PYR_OK);
     CHECK(values.name == NULL);
     CHECK_INT(unsetenv("PYRALOG_TEST_NAME"), 0);
 }
 
-/* Words after "--" are operands, whatever they look like: a folder may be called --loud. */
 TEST(args_parse, takes_words_behind_two_dashes_as_operands)
 {
     struct values values;
@@ -159,14 +155,13 @@ TEST(args_parse, takes_words_behind_two_dashes_as_operands)
     CHECK(!values.is_loud);
 }
 
-/* ARG-1, and the message must name option, value and what is right. */
+/* ARG-1. The message names the option, the value and what is allowed. */
 TEST(args_parse, refuses_what_the_table_does_not_allow)
 {
     check_refused(WORDS("dir", "--count=11"), "--count: '11' is above 10");
     check_refused(WORDS("dir", "--cuont=1"), "unknown option '--cuont', did you mean '--count'?");
-    check_refused(WORDS("dir", "--zzzzzzzz"),
-                  "unknown option '--zzzzzzzz'; tool --help lists them");
-    check_refused(WORDS("dir", "-x"), "unknown option '-x'; tool --help lists them");
+    check_refused(WORDS("dir", "--zzzzzzzz"), "unknown option '--zzzzzzzz'; see tool --help");
+    check_refused(WORDS("dir", "-x"), "unknown option '-x'; see tool --help");
     check_refused(WORDS("dir", "--count"), "--count needs a value: --count=N");
     check_refused(WORDS("dir", "--loud=yes"), "--loud takes no value");
     check_refused(WORDS("dir", "--name="), "--name: the value is empty");
@@ -177,7 +172,6 @@ TEST(args_parse, refuses_what_the_table_does_not_allow)
 
 /* -- args_nearest -- */
 
-/* A hint that is far off sends the reader the wrong way. */
 TEST(args_nearest, finds_a_slip_and_leaves_other_words_alone)
 {
     static const char *const names[] = {"verify", "repair", "dump", "stat"};

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What cli/cluster/diagnosis.c makes of the answers of nodes, in moments that are too short to be met with
- * real ones.
+ * Tests cli/cluster/diagnosis.c on states that are too brief to observe on real nodes.
  */
 #include <stdio.h>
 
@@ -10,8 +9,8 @@
 
 enum { NODES = 3 };
 
-/* Return what becomes of a partition with three level copies without node 1, if the row of node
- * @teller has the fields @more. */
+/* Return the effect of stopping node 1 on a partition with three in-sync replicas, when node
+ * @teller also reports the JSON fields @more. */
 static enum parting parting_with(int32_t teller, const char *more)
 {
     const struct wire_topic topic = {
@@ -47,8 +46,8 @@ static enum parting parting_with(int32_t teller, const char *more)
     return parting_of(&diagnosis, &partition, (struct node_id){1});
 }
 
-/* A new disk votes as soon as the change to it has begun, but the old one's vote is still asked
- * for: without node 1 nobody is elected, and nobody ends the change. */
+/* During a joint configuration the old voters still need a quorum, so without node 1 no leader
+ * could be elected to finish the change. */
 TEST(parting, waits_for_the_end_of_a_change)
 {
     CHECK_INT(parting_with(2, ""), PARTING_SAFE);

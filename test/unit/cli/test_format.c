@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/common/format - numbers as people read them.
+ * Tests number and time formatting. Covers cli/common/format.c.
  */
 #include "cli/common/format.h"
 #include "lib/case.h"
 
-/* A million without commas is misread. */
 TEST(show_count, puts_a_comma_at_each_thousand)
 {
     CHECK_TEXT(show_count(0).text, "0");
@@ -15,7 +14,6 @@ TEST(show_count, puts_a_comma_at_each_thousand)
     CHECK_TEXT(show_count(UINT64_MAX).text, "18,446,744,073,709,551,615");
 }
 
-/* The largest values must fit, too. */
 TEST(show_bytes, picks_the_unit_that_suits)
 {
     CHECK_TEXT(show_bytes(0).text, "0 B");
@@ -25,7 +23,6 @@ TEST(show_bytes, picks_the_unit_that_suits)
     CHECK_TEXT(show_bytes(UINT64_MAX).text, "16.0 EiB");
 }
 
-/* Three digits are what a measurement is worth. */
 TEST(show_duration, keeps_about_three_digits)
 {
     CHECK_TEXT(show_duration(0).text, "0 ns");
@@ -34,7 +31,6 @@ TEST(show_duration, keeps_about_three_digits)
     CHECK_TEXT(show_duration(UINT64_C(3600000000000)).text, "3600 s");
 }
 
-/* "Since when" is read at a glance: no seconds beside hours. */
 TEST(show_span, keeps_what_matters)
 {
     CHECK_TEXT(show_span(0).text, "0.0 s");
@@ -45,7 +41,7 @@ TEST(show_span, keeps_what_matters)
     CHECK_TEXT(show_span(UINT64_C(400000000)).text, "4 days");
 }
 
-/* A line longer than a terminal is broken, but not between a number and its unit. */
+/* A line is never broken between a number and its unit. */
 TEST(show_wrapped, breaks_lines_at_blanks)
 {
     char text[256] = "";
@@ -61,7 +57,6 @@ TEST(show_wrapped, breaks_lines_at_blanks)
                      "    42 s\n");
 }
 
-/* A log's times are compared with other logs: UTC, to the millisecond. */
 TEST(show_time, is_utc_with_milliseconds)
 {
     CHECK_TEXT(show_time(0).text, "1970-01-01T00:00:00.000Z");
@@ -70,7 +65,6 @@ TEST(show_time, is_utc_with_milliseconds)
     CHECK_TEXT(show_time(INT64_MAX).text, "292278994-08-17T07:12:55.807Z");
 }
 
-/* A bar never leaves its columns, whatever the numbers are. */
 TEST(show_bar, stays_within_its_columns)
 {
     CHECK_TEXT(show_bar(1, 2, 10).text, "#####");

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Plans that share partitions out anew: all nodes get equally much, and no more is moved than that
- * takes. Covers cli/cluster/rebalance_plan.c.
+ * Tests that rebalance plans spread replicas and leaders evenly. Covers
+ * cli/cluster/rebalance_plan.c.
  */
 #include <string.h>
 
@@ -10,7 +10,7 @@
 
 enum { NODES_MAX = 8, PARTITIONS_MAX = 64, COPIES = 3 };
 
-/* A cluster as a command would see it. */
+/* A hand-built cluster snapshot. */
 struct scene {
     struct wire_node rows[NODES_MAX];
     struct view_node nodes[NODES_MAX];
@@ -23,7 +23,7 @@ struct scene {
 
 static struct scene scene; /* Too large for a stack. */
 
-/* Make @scene of @nodes nodes, of which the first three hold all @partitions partitions. */
+/* Build a cluster of @nodes nodes whose first three host all @partitions partitions. */
 static void scene_init(uint32_t nodes, uint32_t partitions)
 {
     memset(&scene, 0, sizeof scene);
@@ -48,8 +48,8 @@ static void scene_init(uint32_t nodes, uint32_t partitions)
     }
 }
 
-/* Return the difference between the nodes that have most and least once @plan is carried out; with
- * @is_led of what they should lead. Nodes from @count on are not looked at. */
+/* Return the difference between the most and least loaded of the first @count nodes after @plan.
+ * Counts replicas, or preferred leaders if @is_led is set. */
 static int32_t spread(const struct plan *plan, int32_t count, bool is_led)
 {
     int32_t loads[NODES_MAX + 1] = {0};
@@ -72,7 +72,6 @@ static int32_t spread(const struct plan *plan, int32_t count, bool is_led)
     return most - least;
 }
 
-/* Nodes that have come get their share, of copies and of leaders, and nothing goes in circles. */
 TEST(cluster_plan, gives_new_nodes_their_share)
 {
     struct plan plan;
@@ -88,14 +87,14 @@ TEST(cluster_plan, gives_new_nodes_their_share)
     }
     plan_free(&plan);
 
-    scene_init(3, 50); /* All are full alike, but one leads everything. */
+    scene_init(3, 50); /* Replicas are balanced, but one node leads everything. */
     plan_make(&scene.view, &plan);
     CHECK_INT(plan.copies, 0);
     CHECK(spread(&plan, 3, true) <= 1);
     plan_free(&plan);
 }
 
-/* Who is down, or leaves, gets nothing; a copy does not go where another one of its rack is. */
+/* Down and decommissioning nodes get nothing, and no two replicas share a rack. */
 TEST(cluster_plan, gives_nothing_to_who_cannot_take_it)
 {
     struct plan plan;
@@ -114,7 +113,7 @@ TEST(cluster_plan, gives_nothing_to_who_cannot_take_it)
             found |= UINT32_C(1) << plan.rows[move].nodes[copy].value;
         }
         CHECK((found & (1U << 4 | 1U << 5)) == 0);
-        CHECK((found & (1U << 2 | 1U << 3)) == (1U << 2 | 1U << 3)); /* 6 takes the place of 1. */
+        CHECK((found & (1U << 2 | 1U << 3)) == (1U << 2 | 1U << 3)); /* Node 6 replaces node 1. */
     }
     plan_free(&plan);
 }

@@ -136,8 +136,8 @@ static const struct bad_file bad_files[] = {
     {"{\"storage\": {\"wal\": {\"file_bytes\": 65537}}}",
      "c.json:1:36: storage.wal.file_bytes: found 65537; allowed: bytes, such as 4096 or \"64MiB\", "
      "from 64KiB to 1GiB in steps of 4KiB"},
-    {"{\"storage\": {\"wal\": {\"file_bytes\": \"64MB\"}}}",
-     "c.json:1:36: storage.wal.file_bytes: found \"64MB\"; allowed: bytes, such as 4096 or "
+    {"{\"storage\": {\"wal\": {\"file_bytes\": \"64Mb\"}}}",
+     "c.json:1:36: storage.wal.file_bytes: found \"64Mb\"; allowed: bytes, such as 4096 or "
      "\"64MiB\", from 64KiB to 1GiB in steps of 4KiB"},
     {"{\"storage\": {\"scrub\": {\"bytes_per_s\": 5}}}",
      "c.json:1:39: storage.scrub.bytes_per_s: found 5; allowed: 0, or bytes, such as 4096 or "

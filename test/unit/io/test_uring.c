@@ -287,7 +287,8 @@ static bool ring_kill(void)
         char link[64];
         char target[64] = {0};
         (void)snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-        if (readlink(link, target, sizeof target - 1) > 0 && strstr(target, "io_uring")) {
+        if (readlink(link, target, sizeof target - 1) > 0 &&
+            strcmp(target, "anon_inode:[io_uring]") == 0) {
             is_found = dup2(null_fd, fd) == fd;
         }
     }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/ack_log - the judge of pyralog-load: it must see each way in which a log can break its
- * word.
+ * Tests of load/ack_log.c: verification must detect every way in which a log can lose or misplace a
+ * record.
  */
 #include <stdio.h>
 
@@ -26,7 +26,7 @@ static enum acks_verdict check_at(struct acks *acks, uint64_t sequence, int64_t 
 
 /* -- acks_feed -- */
 
-/* Lines come through a pipe in any pieces. */
+/* A pipe may split the lines anywhere. */
 TEST(acks_feed, takes_lines_in_pieces)
 {
     struct acks acks = {.rows = NULL};
@@ -44,7 +44,7 @@ TEST(acks_feed, takes_lines_in_pieces)
     acks_deinit(&acks);
 }
 
-/* A kill may leave half a line; it says nothing, and must not be an error. */
+/* A kill can leave a partial last line, which is not an error. */
 TEST(acks_feed, ignores_a_last_line_without_its_end)
 {
     struct acks acks = {.rows = NULL};
@@ -55,7 +55,7 @@ TEST(acks_feed, ignores_a_last_line_without_its_end)
     acks_deinit(&acks);
 }
 
-/* A file that is none of ours must not turn into an empty, and so passing, verification. */
+/* An unrelated file must not be read as an empty log, which would pass verification. */
 TEST(acks_feed, refuses_lines_that_are_none)
 {
     static const char *const bad[] = {
@@ -72,7 +72,6 @@ TEST(acks_feed, refuses_lines_that_are_none)
     }
 }
 
-/* A stream that jumps was not written by one appender after the other. */
 TEST(acks_feed, refuses_a_stream_that_jumps)
 {
     struct acks acks = {.rows = NULL};
@@ -81,11 +80,11 @@ TEST(acks_feed, refuses_a_stream_that_jumps)
     CHECK_INT(feed(&acks, "1 0 0 10 100\n1 0 11 5 110\n", &error), PYR_ERR_CORRUPT);
 
     CHECK_TEXT(error.message,
-               "line 2: stream 0 of run 1 goes on at 11, but was acknowledged up to 10");
+               "line 2: stream 0 of run 1 continues at sequence 11, but was acknowledged up to 10");
     acks_deinit(&acks);
 }
 
-/* Many streams make the table grow; none may get lost on the way. */
+/* The hash table must not lose a stream when it grows. */
 TEST(acks_feed, keeps_thousands_of_streams_apart)
 {
     struct acks acks = {.rows = NULL};
@@ -106,7 +105,7 @@ TEST(acks_feed, keeps_thousands_of_streams_apart)
 
 /* -- acks_check -- */
 
-/* ACK-1: what passes is a log that kept its word, and what more was in flight. */
+/* ACK-1: acknowledged records pass, and so do later ones that were still in flight. */
 TEST(acks_check, passes_records_in_sequence_at_their_offsets)
 {
     struct acks acks = {.rows = NULL};
@@ -121,7 +120,7 @@ TEST(acks_check, passes_records_in_sequence_at_their_offsets)
     acks_deinit(&acks);
 }
 
-/* ACK-1: each way to break it. */
+/* ACK-1. */
 TEST(acks_check, sees_gaps_repetitions_and_wrong_offsets)
 {
     struct acks acks = {.rows = NULL};
@@ -135,7 +134,7 @@ TEST(acks_check, sees_gaps_repetitions_and_wrong_offsets)
     acks_deinit(&acks);
 }
 
-/* ACK-1: a log that ends early lost what it acknowledged. */
+/* ACK-1: a log that ends early has lost acknowledged records. */
 TEST(acks_missing, counts_what_never_came)
 {
     struct acks acks = {.rows = NULL};
@@ -147,7 +146,7 @@ TEST(acks_missing, counts_what_never_came)
     acks_deinit(&acks);
 }
 
-/* What was deleted on purpose is not lost. */
+/* Records that were deleted on purpose are not lost. */
 TEST(acks_missing, leaves_out_what_lies_below_the_start_of_the_log)
 {
     struct acks acks = {.rows = NULL};

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/compare - a regression is found, and noise at the far end is none.
+ * Tests of load/compare.c: regressions are detected, and noise in the far tail is ignored.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -8,7 +8,6 @@
 #include "lib/case.h"
 #include "load/compare.h"
 
-/* A result with these figures. */
 static struct kept result_of(const char *name, int rate, int p50, int p99, int max)
 {
     char *text = NULL;
@@ -22,7 +21,6 @@ static struct kept result_of(const char *name, int rate, int p50, int p99, int m
     return kept;
 }
 
-/* This is what stops a release. */
 TEST(load_kept, names_what_got_worse)
 {
     struct kept before = result_of("before", 1000, 100, 200, 1000);
@@ -39,7 +37,7 @@ TEST(load_kept, names_what_got_worse)
     kept_free(&now);
 }
 
-/* Two runs that were not run alike must not look as if they were. */
+/* A comparison must show that the two runs had different options. */
 TEST(load_kept, tells_what_was_run_differently)
 {
     struct kept before = result_of("before.json", 1000, 100, 200, 1000);
@@ -82,7 +80,7 @@ TEST(load_kept, refuses_what_is_no_result)
         CHECK(text != NULL);
         CHECK_INT(kept_take("x.json", text, &kept, &error), PYR_ERR_INVALID);
         CHECK_TEXT(error.message,
-                   "'x.json' is no result of a load: keep one with --report=FILE.json");
+                   "'x.json' is not a pyralog-load result; save one with --report=FILE.json");
         CHECK_TEXT(kept.name, "untouched");
     }
 }

@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/kv_mix - how often each thing is done, and to which keys.
+ * Tests of load/kv_mix.c: the frequencies of operations and keys.
  */
 #include "lib/case.h"
 #include "load/kv_mix.h"
 
 enum { DRAWS = 100000, KEYS = 1000, MORE_KEYS = 1500 };
 
-/* Each mix does what it says, as often as it says. */
 TEST(load_mix, keeps_its_shares)
 {
     for (const struct load_mix *mix = load_mixes; mix->name; mix++) {
@@ -23,7 +22,7 @@ TEST(load_mix, keeps_its_shares)
     }
 }
 
-/* Return how many of DRAWS are for the key @wanted, when there are @keys by now. */
+/* Return how many of DRAWS samples select the key @wanted, in a table of @keys keys. */
 static int count_of(struct load_draw draw, uint64_t keys, uint64_t wanted)
 {
     int count = 0;
@@ -35,8 +34,8 @@ static int count_of(struct load_draw draw, uint64_t keys, uint64_t wanted)
     return count;
 }
 
-/* With 1000 keys the first is wanted 0.1294 of the times, and the second half as often; or the
- * newest, where a mix says so. */
+/* With 1000 keys, the hottest key has probability 0.1294 and the second half of that. In a "latest"
+ * mix, the hottest key is the newest. */
 TEST(load_mix, wants_few_keys_mostly)
 {
     struct load_draw draw = load_draw_of(&load_mixes[0], LOAD_SKEW_ZIPF, KEYS, 1);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/options - what follows from what was typed.
+ * Tests of load/options.c: parsing and validation.
  */
 #include "lib/case.h"
 #include "load/options.h"
@@ -25,7 +25,6 @@ static enum pyr_err settle(const char *const *words,
         __VA_ARGS__, NULL \
     }
 
-/* Each policy of the library can be measured. */
 TEST(load_options, reads_every_policy)
 {
     struct load_options options;
@@ -42,7 +41,7 @@ TEST(load_options, reads_every_policy)
     CHECK(load_log_options(&options).hand_over_at_once);
 }
 
-/* A load that starts with contradictory wishes measures something else than was asked. */
+/* Contradictory options would measure something other than what the user asked for. */
 TEST(load_options, refuses_what_does_not_fit_together)
 {
     struct load_options options;
@@ -52,7 +51,7 @@ TEST(load_options, refuses_what_does_not_fit_together)
     CHECK_INT(settle(WORDS("--demo", "--embedded=d"), &options, &error), PYR_ERR_INVALID);
     CHECK_INT(settle(WORDS("--embedded=d", "--sync=batch:5"), &options, &error), PYR_ERR_INVALID);
     CHECK_INT(settle(WORDS("--embedded=d", "--sync=oss"), &options, &error), PYR_ERR_INVALID);
-    CHECK_TEXT(error.message, "--sync: 'oss' is none of always, batch:TIME, os, os-now");
+    CHECK_TEXT(error.message, "--sync: invalid policy 'oss'; use always, batch:TIME, os or os-now");
     CHECK_INT(settle(WORDS("--embedded=d", "--size=1MiB", "--batch=17"), &options, &error),
               PYR_ERR_INVALID);
     CHECK_INT(settle(WORDS("--embedded=d", "--mode=read", "--ack-file=f"), &options, &error),

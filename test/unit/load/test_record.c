@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/record - a value that proves itself.
+ * Tests of load/record.c: self-verifying record values.
  */
 #include "lib/case.h"
 #include "load/record.h"
@@ -14,7 +14,6 @@ static void value_make(uint8_t *value)
     load_record_put((struct bytes_mut){value, VALUE_BYTES}, &record);
 }
 
-/* What was put must come back, or a verification compares noise. */
 TEST(load_record, gives_back_what_was_put)
 {
     uint8_t value[VALUE_BYTES];
@@ -29,7 +28,7 @@ TEST(load_record, gives_back_what_was_put)
     CHECK_INT(record.sent_ns, 13);
 }
 
-/* LDR-1: the verification would pass a changed record otherwise. */
+/* LDR-1: otherwise a corrupt record would pass verification. */
 TEST(load_record, notices_a_change_of_any_bit)
 {
     uint8_t value[VALUE_BYTES];
@@ -42,7 +41,7 @@ TEST(load_record, notices_a_change_of_any_bit)
     }
 }
 
-/* Somebody else's records may be anything, also short. */
+/* Records from other programs may have any content and length. */
 TEST(load_record, calls_other_values_foreign)
 {
     struct load_record record;

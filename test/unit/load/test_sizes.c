@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/sizes - records are as large as was typed.
+ * Tests of load/sizes.c: record size distributions.
  */
 #include "lib/case.h"
 #include "load/sizes.h"
 
 static const struct parse_range range = {32, 1 << 20};
 
-/* What a user reads in the help must be what is drawn, and in these parts. */
 TEST(load_sizes, draws_each_part_by_its_weight)
 {
     struct load_sizes sizes;
@@ -26,7 +25,6 @@ TEST(load_sizes, draws_each_part_by_its_weight)
     CHECK(small < 9200);
 }
 
-/* One size is the usual case. */
 TEST(load_sizes, takes_one_size_for_all)
 {
     struct load_sizes sizes;
@@ -36,7 +34,7 @@ TEST(load_sizes, takes_one_size_for_all)
     CHECK_INT(sizes.bytes_max, 100);
 }
 
-/* Half a distribution would be measured as another than was meant. */
+/* A partly parsed distribution would measure the wrong workload. */
 TEST(load_sizes, refuses_what_is_none)
 {
     static const char *const texts[] = {"",           "31B",       "2MiB",    "100B..50B",

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * load/stats - what is measured is counted once, in the right second, and not in the warm-up.
+ * Tests of load/stats.c: each operation is counted once, in the right second, and not during the
+ * warm-up.
  */
 #include "base/assert.h"
 #include "lib/case.h"
@@ -58,7 +59,7 @@ TEST(load_board, puts_each_operation_into_one_second_of_its_role)
     tear_down(&fixture);
 }
 
-/* A soak of a day must not lose its beginning, nor its worst moment. */
+/* A day-long run must keep both its beginning and its worst latency. */
 TEST(load_board, keeps_a_long_run_as_a_whole)
 {
     enum { SECONDS = 2 * LOAD_SAMPLES_MAX + 10 };
@@ -93,7 +94,7 @@ TEST(load_board, keeps_a_long_run_as_a_whole)
     tear_down(&fixture);
 }
 
-/* Cold caches and first files would be in every result otherwise. */
+/* Otherwise every result would include cold caches and file creation. */
 TEST(load_board, throws_away_what_came_in_the_warm_up)
 {
     struct fixture fixture = set_up();
@@ -115,7 +116,7 @@ TEST(load_board, throws_away_what_came_in_the_warm_up)
     tear_down(&fixture);
 }
 
-/* The first error is the cause; what follows is its wake. */
+/* The first error is the cause, and later ones are its consequences. */
 TEST(load_board, keeps_the_first_failure_and_stops_all)
 {
     struct fixture fixture = set_up();
