@@ -158,7 +158,8 @@ struct plural plural(uint64_t count, const char *noun)
     struct plural result;
     struct text text = text_of(result.text, sizeof result.text);
     size_t length = strlen(noun);
-    bool takes_es = length >= 2 && strcmp(noun + length - 2, "ch") == 0;
+    const char *ending = length >= 2 ? noun + length - 2 : noun;
+    bool takes_es = strcmp(ending, "ch") == 0 || strcmp(ending, "sh") == 0;
     text_put_count(&text, count);
     text_format(&text, " %s%s", noun, count == 1 ? "" : takes_es ? "es" : "s");
     return result;

@@ -317,8 +317,8 @@ TEST(records, are_printed_as_one_likes)
         PROGRAM("pyralog", "consume", "--count=1", "--json", "more", server),
         "\"headers\":[{\"key\":\"from\",\"value\":\"here\"},{\"key\":\"x\",\"value\":\"\"}]}\n");
     check_failed(PROGRAM("pyralog", "consume", "-f", "%s%", "more", server), 2,
-                 "pyralog: consume: --format: unknown directive '%'; use %s %k %t %p %o %T %h %S %K "
-                 "%% or \\n \\t \\r \\\\ \\0 \\xNN\n");
+                 "pyralog: consume: --format: unknown directive '%'; use %s %k %t %p %o %T %h %S "
+                 "%K %% or \\n \\t \\r \\\\ \\0 \\xNN\n");
     home_close(&home);
 }
 
