@@ -1,15 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/append - a run of batches to the end of the log, and the file made ahead for it.
+ * Appends batches to the log, and preallocates the next segment file.
  *
- * An append writes to one segment: the one that is open, or a fresh one if that is full or too old.
- * It stops before the batch that does not fit, and the next append begins the next segment. The
- * fresh one's file was prepared by a job of its own and only gets its name here, so that rolling
- * costs a rename and three small files and no sync; the segment left behind is cut to size and
- * synced by the next sync.
- *
- *   plan: shape of the open segment  -->  run: walk, gather, write  -->  apply: shape back
- *         or a fresh one behind it
+ * An append writes to a single segment, rolling first if the active one is full or too old, and
+ * stops before a batch that does not fit. Rolling renames the preallocated file and needs no fsync;
+ * the next sync trims and seals the previous segment.
  */
 #include <errno.h>
 
@@ -32,8 +27,7 @@ static bool must_roll(const struct segment_log *log, const struct segment *last,
     return !is_empty && (is_old || last->shape.end.position >= log->bytes_max);
 }
 
-/* Whether @parts begin with a large batch of a log that nobody maps: they go past the page cache.
- */
+/* Use direct I/O if the first batch is large and the log is not memory-mapped. */
 static bool is_direct(const struct segment_log *log, const struct bytes *parts, size_t part_count)
 {
     ASSERT(parts || part_count == 0);
@@ -59,14 +53,14 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         return err;
     }
     if (log->is_appending || log->is_truncating) {
-        return err_set(reterr, PYR_ERR_BUSY, "'%s' is being written to", log->folder);
+        return err_set(reterr, PYR_ERR_BUSY, "a write to '%s' is in progress", log->folder);
     }
     err = segment_log_reserve(log, 1);
     if (err == PYR_OK) {
         err = segment_log_reserve_epochs(log, SEGMENT_APPEND_EPOCHS_MAX);
     }
     if (err != PYR_OK) {
-        return err_set(reterr, err, "the tables of '%s' cannot grow", log->folder);
+        return err_set(reterr, err, "cannot grow the segment or epoch table of '%s'", log->folder);
     }
 
     struct segment *last = segment_log_last(log);
@@ -92,7 +86,8 @@ enum pyr_err segment_append_plan(struct segment_log *log,
     }
     ASSERT(job->shape.end.offset == segment_log_point(log).offset);
     if (is_direct(log, parts, part_count)) {
-        job->buffer.data = segment_files_take_buffer(log->files); /* Without it, as usual. */
+        /* NULL falls back to buffered I/O. */
+        job->buffer.data = segment_files_take_buffer(log->files);
         job->buffer.count = log->files->direct_buffer_bytes;
     }
     log->is_appending = true;
@@ -101,7 +96,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
 
 /* -- Run -- */
 
-/* Give the prepared file, if there is one, the fresh segment's name. */
+/* Rename the preallocated file, if any, to @path. */
 static void take_prepared(struct segment_append *job, const char *path)
 {
     ASSERT(path);
@@ -114,8 +109,7 @@ static void take_prepared(struct segment_append *job, const char *path)
     }
 }
 
-/* Make the files of the fresh segment. A file that an append left when it failed half way is begun
- * anew. */
+/* Create the files of a new segment, overwriting leftovers of a failed append. */
 static enum pyr_err begin_segment(struct segment_append *job)
 {
     ASSERT(job->fresh);
@@ -139,7 +133,7 @@ static enum pyr_err begin_segment(struct segment_append *job)
                          : io_truncate(job->io, file, 0);
     io_close(job->io, file);
     if (number != 0) {
-        return err_set_errno(&job->error, number, "cut '%s'", path);
+        return err_set_errno(&job->error, number, "truncate '%s'", path);
     }
     struct segment_writer sides = {0};
     enum pyr_err err = segment_writer_open(&sides, job->io, job->folder, SEGMENT_SUFFIX_NONE,
@@ -151,7 +145,7 @@ static enum pyr_err begin_segment(struct segment_append *job)
     return err;
 }
 
-/* Whether @batch belongs into the next segment. */
+/* Return whether @batch must go into the next segment. */
 static bool is_past_segment(const struct segment_append *job, const struct segment_batch *batch)
 {
     ASSERT(job->bytes_max > 0);
@@ -164,7 +158,7 @@ static bool is_past_segment(const struct segment_append *job, const struct segme
            batch->offset_end - 1 - job->shape.identity.offset_base > INT32_MAX;
 }
 
-/* Note the epoch that begins with @batch, if one does. Returns false if there is no room. */
+/* Record a new epoch if @batch starts one. Returns false if the job's epoch array is full. */
 static bool note_epoch(struct segment_append *job, const struct segment_batch *batch)
 {
     ASSERT(job->epoch_count <= SEGMENT_APPEND_EPOCHS_MAX);
@@ -181,7 +175,7 @@ static bool note_epoch(struct segment_append *job, const struct segment_batch *b
     return true;
 }
 
-/* Add the batches of one part. Sets *@ret_is_done if the append ends before the part does. */
+/* Append the batches in @part. Sets *@ret_is_done if the append must stop early. */
 static enum pyr_err add_part(struct segment_append *job,
                              struct segment_writer *writer,
                              struct bytes part,
@@ -219,7 +213,7 @@ static enum pyr_err add_part(struct segment_append *job,
     return PYR_OK;
 }
 
-/* Return the .log of @job past the page cache, or NULL where that cannot be. */
+/* Open the .log for direct I/O, or return NULL if that is not possible. */
 static struct io_file *open_direct(struct segment_append *job)
 {
     ASSERT(job->folder);
@@ -350,7 +344,7 @@ enum pyr_err segment_append_apply(struct segment_log *log,
     return job->err;
 }
 
-/* -- Prepare -- */
+/* -- Preallocation -- */
 
 bool segment_prepare_plan(struct segment_log *log, struct segment_prepare *job)
 {

@@ -1,19 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/chain - one step of the walk, and the rule for when a point is due.
- *
- * A point is due before a batch if more than the index interval lies behind the last .index entry
- * (Kafka's rule), if the batch begins an epoch, or if the batch before it ended at or past a new
- * multiple of the stride.
- */
 #include "segment/chain.h"
 
 #include "base/assert.h"
 #include "base/endian.h"
 #include "record/batch.h"
 
-/* Decode what the step needs. Only the header is at hand, so record/batch's reader, which wants the
- * whole batch, does not serve. */
+/* The reader in record/batch needs the whole batch, but only the header is available here. */
 const char *segment_batch_peek(const uint8_t *header,
                                int64_t bytes_left,
                                struct segment_batch *ret_batch)
@@ -32,7 +24,7 @@ const char *segment_batch_peek(const uint8_t *header,
         return "the batch's length is out of bounds";
     }
     if (bytes > bytes_left) {
-        return "the batch goes on behind the end";
+        return "the batch extends past the end of the data";
     }
     int64_t offset_base = (int64_t)get_be64(header + BATCH_OFFSET_POSITION);
     int32_t delta = (int32_t)get_be32(header + BATCH_LAST_OFFSET_DELTA_POSITION);
@@ -56,7 +48,7 @@ const char *segment_batch_peek(const uint8_t *header,
     return NULL;
 }
 
-/* Say why @batch does not follow @point, or NULL if it does (SEG-4). */
+/* Return why @batch does not continue from @point, or NULL if it does (SEG-4). */
 static const char *follow(const struct segment_shape *shape,
                           const struct segment_point *point,
                           const struct segment_batch *batch)
@@ -66,19 +58,19 @@ static const char *follow(const struct segment_shape *shape,
     ASSERT(point->position <= SEGMENT_BYTES_MAX);
 
     if (!shape->is_cleaned && batch->offset_base != point->offset) {
-        return "the batch's offset does not follow from the one before";
+        return "the batch's offset does not continue from the previous batch";
     }
     if (batch->offset_base < point->offset) {
-        return "the batch's offset lies before the one before";
+        return "the batch's offset overlaps the previous batch";
     }
     if (batch->epoch < 0 || batch->epoch < point->epoch) {
-        return "the batch's epoch is below that of the one before";
+        return "the batch's epoch is lower than the previous batch's";
     }
     if (batch->offset_end - 1 - shape->identity.offset_base > INT32_MAX) {
         return "the batch's offset is too far from the segment's base";
     }
     if ((int64_t)point->position + batch->bytes > SEGMENT_BYTES_MAX) {
-        return "the batch ends past the largest segment";
+        return "the batch ends past the maximum segment size";
     }
     return NULL;
 }
@@ -126,7 +118,8 @@ enum pyr_err segment_chain_step(const struct segment_shape *shape,
     return PYR_OK;
 }
 
-/* Which kinds of point are due between @shape's end and @batch. */
+/* Return the kinds of digest entry due before @batch: at the index interval, a new epoch, or a
+ * stride boundary. */
 static uint16_t point_due(const struct segment_shape *shape, const struct segment_batch *batch)
 {
     ASSERT(shape->end.position >= shape->index_position);
@@ -218,7 +211,8 @@ struct segment_point segment_shape_end_point(const struct segment_shape *shape)
         point.kind |= SEGMENT_POINT_STRIDE;
     }
     point.batch_epoch = point.epoch;
-    point.batch_delta = shape->index_count; /* The END point has no batch; it holds the count. */
+    /* The END entry has no batch, so this field holds the index count. */
+    point.batch_delta = shape->index_count;
     ASSERT(point.offset >= shape->identity.offset_base);
     return point;
 }

@@ -1,50 +1,44 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/chain - the step from one batch to the next, the same for writing, reading and recovery.
+ * The hash chain that verifies each batch against its predecessor, shared by writes, reads and
+ * recovery.
  *
- * Kafka's checksum leaves a batch's first 21 bytes open: where it belongs, under which epoch, how
- * long it is. Those are held by the chain. A walk carries a point (where the log stands), and each
- * batch must follow from it: its base offset is the point's offset, its epoch is not below, and it
- * moves the running digest. At the next stored point the digest must be the stored one.
- *
- *      point ---batch---> . ---batch---> . ---batch---> point
- *     digest   step 1         step 2         step 3     digest   equal, or none of the three is
- *                                                                handed out
+ * Kafka's CRC does not cover a batch's first 21 bytes: offset, length and epoch. The chain protects
+ * them. Each batch must continue the offsets, must not lower the epoch, and updates a running
+ * digest. The digest must match the next stored digest index entry before any of those batches is
+ * returned to a reader.
  *
  * Invariants:
- *   SEG-4  A batch follows a point only if its base offset is the point's offset (in a cleaned
- *          file: not below) and its epoch is not below the point's.
- *
- * Threads: pure functions.
+ *   SEG-4  A batch's base offset equals the previous batch's end offset (in a compacted segment, is
+ *          not below it), and its epoch is not lower.
  */
 #ifndef SEGMENT_CHAIN_H
 #define SEGMENT_CHAIN_H
 
 #include "segment/segment.h"
 
-/* What a step learnt of a batch. */
+/* Summary of a batch header. */
 struct segment_batch {
     int64_t offset_base;
     int64_t offset_end;
-    uint32_t bytes; /* Header and records. */
+    uint32_t bytes; /* Including the header. */
     int32_t epoch;
     uint32_t crc;
     uint32_t record_count;
     int64_t timestamp_max;
 };
 
-/** Decode the batch whose header is at @header without holding it against anything. Returns NULL,
- * or in a few words why no batch of at most @bytes_left stands there. */
+/** Decode the batch header at @header without checking the chain. Returns NULL on success, or the
+ * reason why it is not a valid batch of at most @bytes_left bytes. */
 const char *segment_batch_peek(const uint8_t *header,
                                int64_t bytes_left,
                                struct segment_batch *ret_batch);
 
 /**
- * Check that the batch whose header is at @header (BATCH_HEADER_BYTES) follows @point, and move
- * @point past it.
+ * Check that the batch at @header continues the chain from @point, and advance @point past it.
  *
- * @bytes_left are those from the header to the end of what may hold batches. On failure @point is
- * untouched and *@ret_why says in a few words what is wrong. PYR_ERR_CORRUPT only.
+ * @bytes_left counts from the header to the end of the data. On PYR_ERR_CORRUPT, @point is
+ * unchanged and *@ret_why gives the reason.
  */
 MUST_CHECK enum pyr_err segment_chain_step(const struct segment_shape *shape,
                                            const uint8_t *header,
@@ -54,10 +48,10 @@ MUST_CHECK enum pyr_err segment_chain_step(const struct segment_shape *shape,
                                            const char **ret_why);
 
 /**
- * Add the batch at the front of @data to the end of @shape, as segment_chain_step.
+ * Check the first batch in @data like segment_chain_step, and add it to the end of @shape.
  *
- * @ret_point is the point that is due before the batch, of kind 0 if none is. The caller stores a
- * due point in slot shape->point_count and then counts it with segment_shape_count.
+ * @ret_point is the digest entry due before the batch (kind 0 if none). The caller stores it in
+ * slot shape->point_count and then calls segment_shape_count.
  */
 MUST_CHECK enum pyr_err segment_shape_add(struct segment_shape *shape,
                                           struct bytes data,
@@ -66,11 +60,11 @@ MUST_CHECK enum pyr_err segment_shape_add(struct segment_shape *shape,
                                           struct segment_batch *ret_batch,
                                           const char **ret_why);
 
-/** Count @point, which was just made due or read back, in @shape. Returns whether it also has a
+/** Update the entry counts in @shape for the digest entry @point. Returns whether it also needs a
  * .timeindex entry. */
 bool segment_shape_count(struct segment_shape *shape, const struct segment_point *point);
 
-/** Return the END point of @shape. */
+/** Return the END digest entry for @shape. */
 struct segment_point segment_shape_end_point(const struct segment_shape *shape);
 
 #endif /* SEGMENT_CHAIN_H */

@@ -1,20 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/compact - the steps: learn, then for each group open, write, swap, fold in.
+ * The compaction state machine. The phases after the first repeat for each group of segments.
  *
- *   LEARN --map has the range--> GROUP --views taken--> OPEN --handles pinned--> WRITE --+
- *                                  ^                                                     |
- *                                  +----------------- swapped in, or kept ---------------+
- *                                  v
- *                                 DONE            any failure: FAILED
- *
- *   phase   next() does                                  run() does
- *   LEARN   takes the next segment's view                puts its keys into the map
- *   GROUP   chooses the next segments, claims them       -
- *   OPEN    pins the handles, waits for unopened views   opens them, collects history points
- *   WRITE   folds the new segment in                     filters, writes, syncs, swaps
- *
- * Length: one state machine, whose phases read better together than apart.
+ *   phase        next(), on the owner                 run(), on any thread
+ *   PHASE_LEARN  takes a view of the next segment     adds its keys to the offset map
+ *   PHASE_GROUP  selects and claims the next group    -
+ *   PHASE_OPEN   pins handles, waits for readers      opens files, collects history entries
+ *   PHASE_WRITE  installs the new segment             filters, writes, syncs, swaps
  */
 #include "segment/compact.h"
 
@@ -37,22 +29,22 @@ enum phase {
     PHASE_FAILED,
 };
 
-/* The segments that become one. */
+/* Input segments that are merged into one output segment. */
 struct group {
     struct segment_view views[SEGMENT_COMPACT_INPUTS_MAX];
     struct segment *inputs[SEGMENT_COMPACT_INPUTS_MAX];
     uint32_t count;
-    struct segment *fresh; /* Made ahead, so that folding in cannot fail. */
+    struct segment *fresh; /* Allocated early, so that installing it cannot fail. */
     struct segment_shape shape;
     struct segment_writer writer;
     bool is_writing; /* The writer is open. */
-    uint32_t input;  /* Being read. */
-    int64_t offset;  /* Next to be read. */
+    uint32_t input;  /* Index of the input being read. */
+    int64_t offset;  /* Next offset to read. */
     struct segment_cursor cursor;
-    uint64_t dropped_before; /* Of the rewrite, when the group began. */
-    bool is_over;            /* Written and swapped, or kept. */
-    bool is_kept;            /* As it was. */
-    bool is_swapping;        /* Names are changing, or a failure left them changed. */
+    uint64_t dropped_before; /* Dropped record count when the group started. */
+    bool is_over;            /* Finished: swapped in or left unchanged. */
+    bool is_kept;            /* Left unchanged. */
+    bool is_swapping;        /* Renames are in progress or failed partway. */
 };
 
 struct segment_compact {
@@ -63,12 +55,12 @@ struct segment_compact {
     enum phase phase;
     struct segment_rewrite rewrite;
     struct bytes_mut buffer;
-    struct segment_view view; /* While learning. */
+    struct segment_view view; /* Used while building the offset map. */
     bool has_view;
     struct segment_cursor cursor;
-    int64_t learnt;     /* The map holds all keys of [offset_clean, learnt). */
-    bool is_full;       /* The map is. */
-    int64_t group_next; /* Base of the next group. */
+    int64_t learnt;     /* The map holds all keys from offset_clean up to this offset. */
+    bool is_full;       /* The offset map is full. */
+    int64_t group_next; /* Base offset of the next group. */
     struct group group;
     struct segment_point *history;
     uint32_t history_count;
@@ -87,7 +79,7 @@ static uint64_t dropped(const struct segment_compact *compact)
 
 /* -- Reading, any thread -- */
 
-/* Read the next run of @view from @offset on, growing the buffer if a batch needs it. */
+/* Read verified batches from @offset, growing the buffer if one does not fit. */
 static enum pyr_err read_run(struct segment_compact *compact,
                              struct segment_view *view,
                              int64_t offset,
@@ -124,7 +116,7 @@ static enum pyr_err read_run(struct segment_compact *compact,
     return err;
 }
 
-/* Cut the first batch from the front of the verified *@data. */
+/* Pop the first batch from the verified *@data. */
 static struct bytes next_batch(struct bytes *data, struct segment_batch *ret_batch)
 {
     ASSERT(data->count > 0);
@@ -138,9 +130,8 @@ static struct bytes next_batch(struct bytes *data, struct segment_batch *ret_bat
     return batch;
 }
 
-/* -- Learning -- */
+/* -- Building the offset map -- */
 
-/* Put the keys of a run into the map. */
 static enum pyr_err learn_run(struct segment_compact *compact, struct bytes data)
 {
     ASSERT(compact->phase == PHASE_LEARN);
@@ -186,7 +177,6 @@ static enum pyr_err learn(struct segment_compact *compact, uint64_t bytes)
 
 /* -- Opening a group -- */
 
-/* Keep @point of the appended history. */
 static enum pyr_err keep_history(struct segment_compact *compact,
                                  const struct segment_point *point,
                                  uint16_t kind)
@@ -218,7 +208,7 @@ static enum pyr_err keep_history(struct segment_compact *compact,
     return PYR_OK;
 }
 
-/* Takes the points that replicas compare. */
+/* Collects the digest entries that replicas compare. */
 struct history_visit {
     struct segment_point_visit visit;
     struct segment_compact *compact;
@@ -237,7 +227,7 @@ static void visit_history(struct segment_point_visit *visit, const struct segmen
     }
 }
 
-/* Collect from a segment that was never cleaned: all its points. */
+/* Collect history entries from a segment that was never compacted. */
 static enum pyr_err history_of_plain(struct segment_compact *compact,
                                      const struct segment_view *view)
 {
@@ -258,14 +248,14 @@ static enum pyr_err history_of_plain(struct segment_compact *compact,
         return err;
     }
     if (!restored.is_sound || !restored.has_end) {
-        return err_set(&compact->error, PYR_ERR_CORRUPT, "'%s': a .digest is damaged",
+        return err_set(&compact->error, PYR_ERR_CORRUPT, "'%s': a .digest file is corrupt",
                        compact->folder);
     }
     visit_history(&history.visit, &restored.end);
     return history.err;
 }
 
-/* Collect from a cleaned one: its history, but for the END that is no end any more. */
+/* Copy the history entries of a compacted segment, except its END entry. */
 static enum pyr_err history_of_cleaned(struct segment_compact *compact,
                                        const struct segment_view *view)
 {
@@ -287,7 +277,7 @@ static enum pyr_err history_of_cleaned(struct segment_compact *compact,
                                  compact->folder);
         }
         if (count < sizeof data || !segment_point_get(data, &view->shape.identity, slot, &point)) {
-            return err_set(&compact->error, PYR_ERR_CORRUPT, "'%s': a .digest is damaged",
+            return err_set(&compact->error, PYR_ERR_CORRUPT, "'%s': a .digest file is corrupt",
                            compact->folder);
         }
         visit_history(&history.visit, &point);
@@ -295,7 +285,7 @@ static enum pyr_err history_of_cleaned(struct segment_compact *compact,
     return history.err;
 }
 
-/* Open the group's files, collect its history, and set up the output's shape. */
+/* Open the inputs, collect their history entries, and initialize the output's metadata. */
 static enum pyr_err open_group(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_OPEN);
@@ -375,14 +365,13 @@ static enum pyr_err write_run(struct segment_compact *compact, struct bytes data
         if (kept.count > 0) {
             int64_t clock_ms = group->views[group->input].shape.end.clock_ms;
             err = segment_writer_add(&group->writer, kept, clock_ms, &batch, &why, &compact->error);
-            ASSERT(!why); /* What was read in order is written in order. */
+            ASSERT(!why); /* The input was verified, so the chain check cannot fail. */
         }
     }
     return err;
 }
 
-/* The output is written: give it its end, sync it, and let it take the inputs' place; or drop it if
- * it says nothing new. */
+/* Seal and sync the output and swap it in, or discard it if nothing changed. */
 static enum pyr_err end_writing(struct segment_compact *compact)
 {
     ASSERT(compact->group.is_writing);
@@ -474,10 +463,10 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
     case PHASE_FAILED:
         break;
     }
-    ASSERT(false); /* The owner runs only what next() set up. */
+    ASSERT(false); /* Only steps prepared by next() may run. */
 }
 
-/* -- The owner's part -- */
+/* -- On the owner's thread -- */
 
 /* Return the sealed segment that holds @offset and ends at or below the limit, or NULL. */
 static struct segment *eligible(const struct segment_compact *compact, int64_t offset)
@@ -532,7 +521,6 @@ static enum segment_compact_step next_learn(struct segment_compact *compact)
     return SEGMENT_COMPACT_WAIT;
 }
 
-/* Let go of the group's segments. */
 static void release_group(struct segment_compact *compact)
 {
     ASSERT(compact->log->is_compacting);
@@ -549,14 +537,14 @@ static void release_group(struct segment_compact *compact)
         ASSERT(segment->views > 0);
         segment_log_view_release(compact->log, &group->views[index]);
         if (group->is_swapping) {
-            continue; /* The names say something else now: readers stay with the pinned handle. */
+            continue; /* Files were renamed, so readers must keep using the pinned handle. */
         }
         segment->is_claimed = false;
         segment_handle_release(segment->pinned);
         segment->pinned = NULL;
     }
     if (group->is_swapping) {
-        compact->log->has_failed = true; /* SEG-6: only the next open sorts the names out. */
+        compact->log->has_failed = true; /* SEG-6: only recovery can finish the interrupted swap. */
     }
     group->count = 0;
 }
@@ -609,7 +597,7 @@ static enum segment_compact_step next_group(struct segment_compact *compact)
     return SEGMENT_COMPACT_RUN;
 }
 
-/* Pin the handles, so that later views get them, and wait for those that went by name. */
+/* Pin the handles for new readers, and wait for readers that will still open the files by name. */
 static enum segment_compact_step next_open(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_OPEN);
@@ -621,7 +609,7 @@ static enum segment_compact_step next_open(struct segment_compact *compact)
         struct segment *segment = group->inputs[index];
         const struct segment_view *view = &group->views[index];
         if (!view->handle) {
-            return SEGMENT_COMPACT_RUN; /* It has not run yet. */
+            return SEGMENT_COMPACT_RUN; /* The open step has not run yet. */
         }
         if (!segment->pinned) {
             segment_handle_acquire(view->handle);
@@ -645,7 +633,7 @@ static enum segment_compact_step next_open(struct segment_compact *compact)
     return SEGMENT_COMPACT_RUN;
 }
 
-/* Put the new segment into the list in the inputs' place. */
+/* Replace the input segments with the output in the log's list. */
 static void fold_in(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_WRITE);
@@ -703,7 +691,7 @@ enum segment_compact_step segment_compact_next(struct segment_compact *compact)
     if (compact->err != PYR_OK) {
         compact->phase = PHASE_FAILED;
     }
-    /* A wait that only passes from one phase to the next is gone through here: at most two. */
+    /* Follow up to two phase transitions that need no work. */
     for (int passed = 0; passed < 3 && step == SEGMENT_COMPACT_WAIT; passed++) {
         enum phase phase = compact->phase;
         switch (phase) {
@@ -741,7 +729,8 @@ enum pyr_err segment_compact_create(struct segment_log *log,
         return err;
     }
     if (log->is_compacting || log->is_truncating) {
-        return err_set(reterr, PYR_ERR_BUSY, "'%s' is being worked on", log->folder);
+        return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress",
+                       log->folder);
     }
     struct segment_compact *compact =
         io_alloc(log->io, sizeof *compact, _Alignof(struct segment_compact));

@@ -1,28 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/compact - sealed segments rewritten to the newest record of each key.
+ * Log compaction: rewrites sealed segments to keep only the latest record of each key.
  *
- * Part of the path:  sealed segments -> [compact] -> cleaned segments
- *
- * A compaction is a series of steps that the owner drives; each blocks for a bounded piece of work
- * and runs anywhere, so that it can be slowed down or given up between any two.
+ * The log's owner drives it in bounded steps, so it can be throttled or canceled:
  *
  *   segment_compact_create
- *   while (segment_compact_next() == SEGMENT_COMPACT_RUN)   owner: folds the step in, sets the next
- *       segment_compact_run(bytes)                          any thread
+ *   while (segment_compact_next() == SEGMENT_COMPACT_RUN)   on the owner's thread
+ *       segment_compact_run(bytes)                          on any thread
  *   segment_compact_destroy
  *
- * First the map learns the keys of the dirty range, from where the last compaction ended to the
- * limit or to where the map is full. Then the segments from the first on are rewritten, in groups
- * that will fit one file: read through the verified path, filtered, written under another name,
- * synced, and swapped in (remove.h has the steps). A group of one in which nothing goes stays as it
- * is. Readers go on with the files they have open; those that have not opened theirs are waited
- * for, and later ones get the handle that the group was read through.
+ * It first builds an offset map of the dirty range, until the limit or until the map is full. It
+ * then filters groups of segments into new files, syncs them and swaps them in (see remove.h). A
+ * single segment with nothing to drop is left alone. Readers keep using the files that they have
+ * open.
  *
- * A cleaned segment keeps offsets, epochs and the digests of what was appended (history points);
- * its own chain guards what it holds now.
- *
- * Threads: next, create, destroy: owner. run: any.   Memory: io_alloc.
+ * A compacted segment has its own hash chain, and also keeps the original digests (history entries)
+ * for replicas to compare.
  */
 #ifndef SEGMENT_COMPACT_H
 #define SEGMENT_COMPACT_H
@@ -31,58 +24,58 @@
 
 struct segment_compact;
 
-/* What is wanted. */
 struct segment_compact_options {
-    int64_t offset_clean;  /* Up to here an earlier compaction went: `offset_end` of its report. */
-    int64_t offset_limit;  /* Only segments that end at or below: at most what the owner's durable
-                              checkpoint names as synced, and what is committed. */
-    int64_t purge_horizon; /* Tombstones below it go too, as far as the map reaches; 0: none. */
-    int64_t keyless_end;   /* Records without a key below it go, too; 0: none. */
-    uint64_t map_bytes;    /* Memory for keys. */
-    uint64_t seed;         /* Of the map's hash: a random one. */
+    /* Start of the dirty range: `offset_end` of the previous compaction's report. */
+    int64_t offset_clean;
+    /* Compact only segments that end at or below this. Must not exceed the recovery point or the
+     * high watermark. */
+    int64_t offset_limit;
+    int64_t purge_horizon; /* Drop tombstones below this, within the map's range; 0: none. */
+    int64_t keyless_end;   /* Drop records without a key below this; 0: none. */
+    uint64_t map_bytes;    /* Memory for the offset map. */
+    uint64_t seed;         /* Random seed for the map's hash. */
 };
 
-/* What it did. */
 struct segment_compact_report {
-    int64_t offset_end; /* The map held all keys below. */
+    int64_t offset_end; /* The offset map covered all keys below this. */
     uint64_t segments_read;
     uint64_t segments_made;
-    uint64_t bytes_before; /* Of the segments that were replaced. */
+    uint64_t bytes_before; /* Size of the input segments. */
     uint64_t bytes_after;
     uint64_t records_dropped;
     uint64_t tombstones_dropped;
-    uint64_t batches_undecodable; /* Kept whole. */
+    uint64_t batches_undecodable; /* Kept unchanged. */
 };
 
-/* What the owner does next. */
+/* The caller's next action. */
 enum segment_compact_step {
-    SEGMENT_COMPACT_RUN,    /* Call run. */
-    SEGMENT_COMPACT_WAIT,   /* A view has yet to open its files: call next again later. */
+    SEGMENT_COMPACT_RUN,    /* Call segment_compact_run. */
+    SEGMENT_COMPACT_WAIT,   /* A reader has not opened its files yet; try again later. */
     SEGMENT_COMPACT_DONE,   /* The report is final. */
-    SEGMENT_COMPACT_FAILED, /* The error says why. What was swapped in stays. */
+    SEGMENT_COMPACT_FAILED, /* See segment_compact_error. Completed swaps remain. */
 };
 
-/** Begin a compaction. *@ret_compact is NULL if there is nothing to do. PYR_ERR_BUSY while another
- * or a truncation is under way. Gives: segment_compact_destroy. */
+/** Start a compaction; free it with segment_compact_destroy. *@ret_compact is NULL if there is
+ * nothing to do. Returns PYR_ERR_BUSY during another compaction or a truncation. */
 MUST_CHECK enum pyr_err segment_compact_create(struct segment_log *log,
                                                const struct segment_compact_options *options,
                                                struct segment_compact **ret_compact,
                                                struct pyr_error *reterr);
 
-/** Fold in the step that ran, and set up the next. */
+/** Apply the result of the last step and prepare the next one. */
 enum segment_compact_step segment_compact_next(struct segment_compact *compact);
 
-/** Work for about @bytes of input. Any thread; blocks. */
+/** Process about @bytes of input. Blocks; may run on any thread. */
 void segment_compact_run(struct segment_compact *compact, uint64_t bytes);
 
-/** Return what was done so far. */
+/** Return the statistics so far. */
 struct segment_compact_report segment_compact_report(const struct segment_compact *compact);
 
-/** Return why it failed. */
+/** Return the error that made the compaction fail. */
 enum pyr_err segment_compact_error(const struct segment_compact *compact, struct pyr_error *reterr);
 
-/** End it, finished or not, between two steps (NULL does nothing). What is half made is removed
- * here or at the next open. */
+/** Free @compact (may be NULL) between steps, whether finished or not. Partial output is deleted
+ * now or when the log is next opened. */
 void segment_compact_destroy(struct segment_compact *compact);
 
 #endif /* SEGMENT_COMPACT_H */

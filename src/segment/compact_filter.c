@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/compact_filter - two passes over a batch's records: count what stays, then build it.
- */
 #include "segment/compact_filter.h"
 
 #include "base/assert.h"
@@ -46,8 +43,7 @@ void segment_rewrite_deinit(struct segment_rewrite *rewrite)
 
 /* -- Decoding -- */
 
-/* Bring the records of a batch under *@ret_records. *@ret_is_readable is false if they cannot be
- * decoded; the error is lack of memory. */
+/* Decompress the batch's records. Clears *@ret_is_readable if they cannot be decoded. */
 static enum pyr_err unpack(struct segment_rewrite *rewrite,
                            struct bytes data,
                            const struct batch_header *header,
@@ -84,7 +80,6 @@ static enum pyr_err unpack(struct segment_rewrite *rewrite,
     return PYR_OK;
 }
 
-/* Whether the whole of @records can be walked. */
 static bool is_walkable(const struct batch_header *header, struct bytes records)
 {
     ASSERT(header);
@@ -109,7 +104,7 @@ enum pyr_err segment_rewrite_open(struct segment_rewrite *rewrite,
 
     bool is_readable = false;
     enum pyr_err err = batch_header_read(data, ret_header, NULL);
-    ASSERT(err == PYR_OK); /* It was verified. */
+    ASSERT(err == PYR_OK); /* The batch was already verified. */
     *ret_is_whole = batch_is_control(ret_header) || batch_is_transactional(ret_header);
     if (*ret_is_whole) {
         return PYR_OK;
@@ -135,7 +130,7 @@ static struct bytes producer_key(const struct batch_header *header, uint8_t *mem
     return (struct bytes){.data = memory, .count = sizeof(uint64_t)};
 }
 
-/* -- Learning -- */
+/* -- Building the offset map -- */
 
 enum pyr_err segment_rewrite_learn(struct segment_rewrite *rewrite,
                                    struct bytes data,
@@ -154,7 +149,7 @@ enum pyr_err segment_rewrite_learn(struct segment_rewrite *rewrite,
     if (err != PYR_OK) {
         return err;
     }
-    rewrite->batches_undecodable = undecodable; /* Counted when it is written. */
+    rewrite->batches_undecodable = undecodable; /* Counted in the write phase instead. */
     *ret_is_full = segment_keymap_room(&rewrite->map) < (uint64_t)header.record_count + 1;
     if (*ret_is_full) {
         return PYR_OK;
@@ -180,7 +175,7 @@ enum pyr_err segment_rewrite_learn(struct segment_rewrite *rewrite,
 
 /* -- Rewriting -- */
 
-/* Whether @view stays. */
+/* Return whether to keep the record, and count it if it is dropped. */
 static bool stays(struct segment_rewrite *rewrite, const struct record_view *view)
 {
     ASSERT(rewrite->map.rows);
@@ -203,7 +198,7 @@ static bool stays(struct segment_rewrite *rewrite, const struct record_view *vie
     return true; /* SEG-11 */
 }
 
-/* Build what stays of the batch. */
+/* Add the surviving records to @builder. */
 static enum pyr_err build(struct segment_rewrite *rewrite,
                           const struct batch_header *header,
                           struct bytes records,
@@ -233,7 +228,8 @@ static enum pyr_err build(struct segment_rewrite *rewrite,
     return PYR_OK;
 }
 
-/* Seal what @builder holds, packed if the batch was. PYR_ERR_TOO_LARGE if it does not fit. */
+/* Finish the rebuilt batch, compressing it if the original was compressed. May return
+ * PYR_ERR_TOO_LARGE. */
 static enum pyr_err seal(struct segment_rewrite *rewrite,
                          const struct batch_header *header,
                          struct builder *builder,
@@ -279,7 +275,6 @@ static enum pyr_err seal(struct segment_rewrite *rewrite,
     return PYR_OK;
 }
 
-/* Whether an empty batch of this producer stays: there is none of its batches behind. */
 static bool is_last_of_producer(const struct segment_rewrite *rewrite,
                                 const struct batch_header *header)
 {
@@ -326,7 +321,7 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
         err = seal(rewrite, &header, &builder, ret_data);
     }
     if (err == PYR_ERR_TOO_LARGE) {
-        /* Packed by a better codec than ours, it would not fit: it stays whole. */
+        /* The original codec compressed better than ours, so keep the batch unchanged. */
         rewrite->records_dropped = dropped;
         rewrite->tombstones_dropped = tombstones;
         rewrite->has_passed = true;

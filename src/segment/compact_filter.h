@@ -1,25 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/compact_filter - one batch through compaction: which keys it has, and what of it stays.
+ * Filters one batch for compaction.
  *
- *   batch                                   fate
- *   control                                 whole
- *   of a transaction                        whole, and its keys supersede nothing (it may abort)
- *   cannot be decoded                       whole, counted
- *   all records stay                        whole, byte for byte
- *   some stay                               made anew: the same offsets, producer, base timestamp
- *   none stays, last of its producer        empty: the header alone, for the producer's sequence
- *   none stays                              gone
- *
- * A record goes if the map knows a higher offset of its key, or if it is a tombstone below the
- * purge horizon. Records without a key stay, but for those that their owner needs no more.
+ * A record is dropped if the offset map has a later offset for its key, or if it is a tombstone
+ * below the purge horizon. Control, transactional and undecodable batches are kept unchanged, and
+ * their keys supersede nothing. A rebuilt batch keeps its offsets, producer and base timestamp. An
+ * emptied batch is dropped unless it is its producer's last, whose header preserves the sequence
+ * number.
  *
  * Invariants:
- *   SEG-11  The newest record of a key stays, unless it is a tombstone below the purge horizon.
- *   SEG-13  A tombstone goes only if no older record of its key is left: not past what the map
- *           knows, nor behind a batch that stayed whole whatever its keys.
- *
- * Threads: one.   Memory: scratch from io_alloc, kept between batches.
+ *   SEG-11  The latest record of a key is kept, unless it is a tombstone below the purge horizon.
+ *   SEG-13  A tombstone is dropped only if no older record of its key can remain: never beyond the
+ *           offset map's range, and never after an unfiltered batch.
  */
 #ifndef SEGMENT_COMPACT_FILTER_H
 #define SEGMENT_COMPACT_FILTER_H
@@ -27,44 +19,44 @@
 #include "record/iterator.h"
 #include "segment/offset_map.h"
 
-/* How batches go through. */
+/* Filter state and scratch buffers. Not thread-safe. */
 struct segment_rewrite {
     struct io *io;
     struct segment_keymap map;
     int64_t purge_horizon;
-    int64_t keyless_end; /* Records without a key go below it. */
-    bool has_passed;     /* A batch with records went through whole, without a look at its keys. */
-    struct bytes_mut unpacked;  /* Scratch: records of a packed batch. */
-    struct bytes_mut workspace; /* Scratch: of the codec. */
-    struct bytes_mut built;     /* Scratch: the batch made anew. */
-    struct bytes_mut packed;    /* Scratch: that, packed. */
+    int64_t keyless_end;        /* Drop records without a key below this offset. */
+    bool has_passed;            /* A data batch was kept without examining its keys. */
+    struct bytes_mut unpacked;  /* Decompressed records. */
+    struct bytes_mut workspace; /* Codec workspace. */
+    struct bytes_mut built;     /* The rebuilt batch. */
+    struct bytes_mut packed;    /* The rebuilt batch, compressed. */
     uint64_t records_dropped;
     uint64_t tombstones_dropped;
     uint64_t batches_undecodable;
 };
 
-/** Open the verified batch @data: bring its records, unpacked, under *@ret_records, which live
- * until the next call. *@ret_is_whole: it is to stay as it is, whatever the map says, and they are
- * not told. PYR_ERR_NO_MEMORY. */
+/** Decode the verified batch @data. *@ret_records holds the decompressed records until the next
+ * call, unless *@ret_is_whole says that the batch must be kept unchanged. Fails only with
+ * PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err segment_rewrite_open(struct segment_rewrite *rewrite,
                                              struct bytes data,
                                              struct batch_header *ret_header,
                                              struct bytes *ret_records,
                                              bool *ret_is_whole);
 
-/** Put the keys of the verified batch @data into the map. *@ret_is_full: there is no room for all
- * of them, and none was put. PYR_ERR_NO_MEMORY. */
+/** Add the keys of the verified batch @data to the offset map. If they might not fit, adds none and
+ * sets *@ret_is_full. Fails only with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err segment_rewrite_learn(struct segment_rewrite *rewrite,
                                               struct bytes data,
                                               bool *ret_is_full);
 
-/** Return in *@ret_data what stays of the verified batch @data: itself, a batch in scratch that
- * lives until the next call, or nothing. PYR_ERR_NO_MEMORY. */
+/** Filter the verified batch @data. *@ret_data is the original batch, a rebuilt one valid until the
+ * next call, or empty. Fails only with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
                                               struct bytes data,
                                               struct bytes *ret_data);
 
-/** Free map and scratch; accepts a zeroed one. */
+/** Free the map and buffers. A zeroed @rewrite is allowed. */
 void segment_rewrite_deinit(struct segment_rewrite *rewrite);
 
 #endif /* SEGMENT_COMPACT_FILTER_H */

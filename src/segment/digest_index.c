@@ -1,23 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/digest_index - the search by halving, and the pass in order.
- *
- * The search reads a few points at a time until the range fits one small block, then that block at
- * once.
- */
 #include "segment/digest_index.h"
 
 #include "base/assert.h"
 #include "io/full_io.h"
 
 enum {
-    BLOCK_POINTS = 64, /* Points read at once: under 4 KiB. */
+    BLOCK_POINTS = 64, /* Entries per read; under 4 KiB. */
     BAD_POINTS_MAX = 16,
-    PROBE_POINTS = 4, /* In the middle of a range: one is looked at, the others if it is damaged. */
-    GUESS_SLOTS = 4,  /* A guess at a slot may be so many too far on. */
+    PROBE_POINTS = 4, /* Entries read per probe, in case the first is corrupt. */
+    GUESS_SLOTS = 4,  /* Tolerance for a slot hint that is too high. */
 };
 
-/* A few points, as they stand in the file. */
+/* Consecutive encoded digest entries. */
 struct block {
     uint8_t data[BLOCK_POINTS * SEGMENT_POINT_BYTES];
     uint32_t first;
@@ -46,7 +40,7 @@ static enum pyr_err read_block(const struct segment_points *points,
     ASSERT(points->io);
     ASSERT(points->digest);
     ASSERT(count <= BLOCK_POINTS);
-    ASSERT(first > 0); /* The first point stands apart. */
+    ASSERT(first > 0); /* Slot 0 is stored separately, after the header. */
     size_t bytes = 0;
     int number = read_bytes(
         points,
@@ -61,7 +55,7 @@ static enum pyr_err read_block(const struct segment_points *points,
     return PYR_OK;
 }
 
-/* Get the point in @slot out of @block; false if it is damaged or not there. */
+/* Decode the entry in @slot. Return false if it is corrupt or not in @block. */
 static bool block_point(const struct segment_points *points,
                         const struct block *block,
                         uint32_t slot,
@@ -94,21 +88,20 @@ static bool is_before(const struct segment_point *point, enum segment_key key, i
     return false;
 }
 
-/* The state of a search: the point at `low` is before the value, those from `high` on are not. */
+/* Binary search state: the entry at `low` is before the value; entries from `high` on are not. */
 struct search {
     enum segment_key key;
     int64_t value;
     uint32_t low;
     uint32_t high;
-    struct segment_point point; /* Last good one at or below `low`. */
-    uint32_t slot;              /* Its slot. */
+    struct segment_point point; /* Last valid entry at or below `low`. */
+    uint32_t slot;              /* Slot of that entry. */
     struct segment_point
-        behind; /* First good one met at `high` or above; the shape's end if none. */
+        behind; /* First valid entry seen at or above `high`, or the segment's end. */
     uint32_t behind_slot;
     uint32_t bad_count;
 };
 
-/* Take the point in @slot, which is in @block, into account. */
 static void consider(struct search *search,
                      bool is_good,
                      uint32_t slot,
@@ -119,7 +112,7 @@ static void consider(struct search *search,
 
     if (!is_good) {
         search->bad_count++;
-        search->low = slot; /* Nothing is known: look behind it, keep the last good one. */
+        search->low = slot; /* Skip the corrupt entry, keeping the last valid one. */
     } else if (is_before(point, search->key, search->value)) {
         search->low = slot;
         search->slot = slot;
@@ -154,13 +147,13 @@ static enum pyr_err halve(const struct segment_points *points,
             consider(search, true, slot, &point);
         } else {
             search->bad_count++;
-            search->high = middle; /* Find a good one below; those behind are walked over. */
+            search->high = middle; /* Search the lower half; the caller scans forward from there. */
         }
     }
     return PYR_OK;
 }
 
-/* Search the slots from @slot, whose point is @point, on. */
+/* Bisect down to one block, then scan it. */
 static enum pyr_err search_from(const struct segment_points *points,
                                 struct search *search,
                                 struct pyr_error *reterr)
@@ -188,7 +181,7 @@ static enum pyr_err search_from(const struct segment_points *points,
         }
     }
     if (err == PYR_OK && search->bad_count > BAD_POINTS_MAX) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "%020lld.digest: too many points are damaged",
+        return err_set(reterr, PYR_ERR_CORRUPT, "%020lld.digest: too many entries are corrupt",
                        (long long)points->shape->identity.offset_base);
     }
     return err;
@@ -223,15 +216,15 @@ enum pyr_err segment_points_floor(const struct segment_points *points,
     *ret_stretch = (struct segment_stretch){
         .before = search.point,
         .slot = search.slot,
-        /* The search goes round damage; what it met behind that may be far away. */
+        /* After skipping corrupt entries, the following one may be too far away to use. */
         .has_behind = search.behind_slot - search.slot <= BAD_POINTS_MAX,
         .behind = search.behind,
     };
     return PYR_OK;
 }
 
-/* Find the first good point at or behind @position in the block that begins in slot *@slot; set
- * that to its slot. */
+/* Search the block starting at *@slot for the first valid entry at or after @position, and update
+ * *@slot. */
 static enum pyr_err look_behind(const struct segment_points *points,
                                 uint32_t position,
                                 uint32_t *slot,
@@ -240,7 +233,7 @@ static enum pyr_err look_behind(const struct segment_points *points,
                                 struct pyr_error *reterr)
 {
     const struct segment_shape *shape = points->shape;
-    ASSERT(*slot > shape->history_count); /* START is elsewhere. */
+    ASSERT(*slot > shape->history_count); /* START is stored separately. */
     ASSERT(position <= shape->end.position);
 
     struct block block;
@@ -263,7 +256,7 @@ static enum pyr_err look_behind(const struct segment_points *points,
         }
     }
     if (!*ret_found && left <= BLOCK_POINTS) {
-        *slot = shape->point_count; /* These were the last. */
+        *slot = shape->point_count; /* No more entries. */
         *ret_point = shape->end;
         *ret_found = true;
     }
@@ -300,23 +293,22 @@ enum pyr_err segment_points_behind(const struct segment_points *points,
     err = look_behind(points, position, slot, ret_point, &is_found, reterr);
     if (err == PYR_OK && !is_found) {
         *slot = shape->point_count;
-        *ret_point = shape->end; /* Always right, if further on. */
+        *ret_point = shape->end; /* The segment's end is always a valid, if distant, result. */
     }
     return err;
 }
 
-/* -- Bringing a shape back -- */
+/* -- Restoring segment metadata -- */
 
-/* The pass in order. */
+/* State of a sequential scan. */
 struct pass {
-    struct segment_shape shape; /* With all points but `last` counted. */
+    struct segment_shape shape; /* Counts all entries except `last`. */
     struct segment_point last;
     bool has_last;
     bool is_over;
     struct segment_restored *restored;
 };
 
-/* Whether @point can stand behind what the pass has seen. */
 static bool is_in_order(const struct pass *pass, const struct segment_point *point)
 {
     ASSERT(!pass->is_over);
@@ -328,7 +320,6 @@ static bool is_in_order(const struct pass *pass, const struct segment_point *poi
            (point->kind & SEGMENT_POINT_START) == 0;
 }
 
-/* Take the good point in @slot. */
 static void pass_point(struct pass *pass,
                        const struct segment_point *point,
                        int64_t offset_limit,
@@ -363,7 +354,7 @@ static void pass_point(struct pass *pass,
     }
 }
 
-/* Bring the block of @slot into @block, if another one is there. */
+/* Read the next block unless @block already contains @slot. */
 static enum pyr_err need_block(const struct segment_points *points,
                                uint32_t slot,
                                uint32_t slots,
@@ -391,7 +382,7 @@ enum pyr_err segment_points_restore(const struct segment_points *points,
     int64_t bytes = 0;
     int number = io_bytes(points->io, points->digest, &bytes);
     if (number != 0) {
-        return err_set_errno(reterr, number, "look at %020lld.digest",
+        return err_set_errno(reterr, number, "get the size of %020lld.digest",
                              (long long)points->shape->identity.offset_base);
     }
     struct segment_restored restored = {.shape = *points->shape, .is_sound = true};

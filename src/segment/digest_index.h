@@ -1,77 +1,76 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/digest_index - finding points in a .digest, and bringing a shape back from them.
+ * Searches a segment's digest index (.digest), and restores segment metadata from it.
  *
- * Points stand in order of offset, position and timestamp at once, so one search serves all three.
- * A point that fails its check is stepped over: the walk from the one before it is longer, and no
- * less checked. The first and the last point of a segment are also in memory, in its shape.
- *
- * Threads: any.   Memory: the stack.
+ * Entries are ordered by offset, position and timestamp, so one binary search serves all three. A
+ * corrupt entry is skipped, which only lengthens the verified scan from the previous one. May be
+ * called from any thread.
  */
 #ifndef SEGMENT_DIGEST_INDEX_H
 #define SEGMENT_DIGEST_INDEX_H
 
 #include "segment/chain.h"
 
-/* Where points are read from. */
+/* A segment's open digest index. */
 struct segment_points {
     struct io *io;
     struct io_file *digest;
     const struct segment_shape *shape;
-    bool is_resident; /* Read only what is in memory. */
+    bool is_resident; /* Read only from the page cache, without blocking. */
 };
 
-/* What a search goes by. */
+/* The field to search by. */
 enum segment_key {
-    SEGMENT_KEY_OFFSET,    /* Points at or before an offset. */
-    SEGMENT_KEY_POSITION,  /* Points before a position. */
-    SEGMENT_KEY_TIMESTAMP, /* Points up to which all timestamps lie before one. */
+    SEGMENT_KEY_OFFSET,    /* Last entry at or before an offset. */
+    SEGMENT_KEY_POSITION,  /* Last entry before a file position. */
+    SEGMENT_KEY_TIMESTAMP, /* Last entry whose maximum timestamp is below the value. */
 };
 
-/* A place between two points. */
+/* The digest entries on either side of a search target. */
 struct segment_stretch {
-    struct segment_point before; /* The last one before the place; START if none is. */
-    uint32_t slot;               /* Its slot. */
-    bool has_behind;             /* The search came past the one behind the place: */
-    struct segment_point behind; /* this one, or the shape's end. */
+    struct segment_point before; /* Last entry before the target, or START. */
+    uint32_t slot;               /* Slot of that entry. */
+    bool has_behind;             /* The search also found the following entry. */
+    struct segment_point behind; /* The following entry, or the segment's end. */
 };
 
-/** Find the stretch in which @value lies by @key. PYR_ERR_CORRUPT if too many points are damaged.
- */
+/** Find the entries around @value by @key. Returns PYR_ERR_CORRUPT if too many entries are
+ * corrupt. */
 MUST_CHECK enum pyr_err segment_points_floor(const struct segment_points *points,
                                              enum segment_key key,
                                              int64_t value,
                                              struct segment_stretch *ret_stretch,
                                              struct pyr_error *reterr);
 
-/** Find the first point at or behind @position; the shape's end if there is none. *@slot is where
- * it is guessed to be, or 0; it is set to where it is. A guess too far on finds a later point. */
+/** Find the first entry at or after @position, or the segment's end. *@slot is a hint (or 0) and
+ * receives the slot found. A hint that is too high yields a later entry. */
 MUST_CHECK enum pyr_err segment_points_behind(const struct segment_points *points,
                                               uint32_t position,
                                               uint32_t *slot,
                                               struct segment_point *ret_point,
                                               struct pyr_error *reterr);
 
-/* What segment_points_restore found. */
+/* Result of segment_points_restore. */
 struct segment_restored {
-    struct segment_shape shape; /* At the last good point before the limit, that point uncounted. */
-    uint32_t slots;             /* In the file. */
-    bool is_sound;              /* The points up to there are whole, in order and in place. */
-    bool has_end;               /* An END point ends the file... */
-    struct segment_point end;   /* ...this one. */
+    /* Metadata as of the last valid entry before the limit, which is not yet counted. */
+    struct segment_shape shape;
+    uint32_t slots;           /* Slots in the file. */
+    bool is_sound;            /* All entries read were valid and in order. */
+    bool has_end;             /* The file has an END entry. */
+    struct segment_point end; /* The END entry, if any. */
 };
 
-/* Takes the points of a file in order. */
+/* Callback for each entry, in file order. */
 struct segment_point_visit {
     void (*take)(struct segment_point_visit *visit, const struct segment_point *point);
 };
 
 /**
- * Read the points of @points from the first on, and bring back the shape that they tell of.
+ * Restore a segment's metadata by reading its digest entries in order.
  *
- * Stops at the first damaged point, and before the first whose offset is at or past @offset_limit
- * (but never before START). The result's shape stands so that segment_shape_add of the batch there
- * makes the last point due again. @visit, if not NULL, is shown each point taken.
+ * Stops at the first corrupt entry or the first at or past @offset_limit. Adding the next batch
+ * with segment_shape_add regenerates the last entry. @visit, if not NULL, is called for each entry
+ * accepted.
  */
 MUST_CHECK enum pyr_err segment_points_restore(const struct segment_points *points,
                                                int64_t offset_limit,

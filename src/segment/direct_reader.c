@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/direct_reader - filling the stretch, and copying out of it.
- */
 #include "segment/direct_reader.h"
 
 #include <errno.h>
@@ -48,7 +45,7 @@ void segment_stage_close(struct segment_stage *stage, struct io *io)
     stage->file = NULL;
 }
 
-/* Make the stretch begin at the block of @position. */
+/* Fill the buffer, starting at the block that contains @position. */
 static int stage_fill(struct segment_stage *stage, struct io *io, int64_t position)
 {
     ASSERT(stage->file);
@@ -90,7 +87,7 @@ int segment_stage_read(struct segment_stage *stage,
             return number;
         }
         if (at >= stage->position + (int64_t)stage->count) {
-            break; /* The file is shorter than its batches. */
+            break; /* The file is shorter than expected. */
         }
         size_t skipped = (size_t)(at - stage->position);
         size_t count = stage->count - skipped;
@@ -116,13 +113,12 @@ enum pyr_err segment_stage_read_once(struct segment_view *view,
                    segment_view_read(view, want, ret_run, NULL) == PYR_OK;
     segment_stage_close(&stage, view->io);
     view->stage = NULL;
-    /* The stage goes by the name, which may be gone or another file's since @view has its own
-     * open. So only these can say that something is wrong. */
+    /* The direct reader opens by name, and the file may have been deleted or replaced since the
+     * view opened it. Only errors from the view's own descriptors count. */
     return is_read ? PYR_OK : segment_view_read(view, want, ret_run, reterr);
 }
 
-/* Return whether the page cache has @count bytes at @position of the .log of @view. A read that
- * must not wait would say so too, but have the kernel fetch them. */
+/* Check residency through a mapping, because a non-blocking read would trigger readahead. */
 static bool is_cached(const struct segment_view *view, int64_t position, size_t count)
 {
     const uint8_t *map = NULL;

@@ -1,73 +1,62 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/direct_reader - a .log read past the page cache, a stretch at a time.
+ * Reads a .log file with direct I/O, bypassing the page cache.
  *
- * Part of the path:  scrub, feed -> read -> [stage] -> file
+ * The scrubber uses it to check what is really on disk without evicting useful pages. Follower
+ * catch-up uses it for data that is not already cached, because kernel readahead would delay WAL
+ * writes. The reader fills an aligned buffer and copies small reads out of it. It falls back to
+ * buffered I/O where direct I/O is unsupported.
  *
- * Who looks for damage wants the bytes that are on the disk, not those that memory remembers of
- * them, and must not push what readers need out of that memory. The stage reads large aligned
- * stretches directly into a buffer of its own, and the small reads of a walk are copied out of it.
- * Where the file system knows no direct reads it goes through the page cache.
- *
- * Who passes once through much of a log, for a follower, does not care where the bytes come from.
- * It takes what the page cache has, but adds nothing to it: pages that are fresh, and the kernel's
- * reading ahead, keep a disk from its journal for longer than the same buffer again and again.
- *
- *      .log     |-----------[ stretch of the stage ]----------------|
- *      reads                  [hdr]  [hdr][ run    ]
- *
- * What it holds stays true from step to step, since what lies below a segment's end never changes:
- * nothing above the end that it was told is ever taken from a stretch.
- *
- * Threads: one at a time.   Memory: the buffer, from io_alloc.
+ * The buffer stays valid between calls because it holds only data below the segment's end, which
+ * never changes. Not thread-safe.
  */
 #ifndef SEGMENT_DIRECT_READER_H
 #define SEGMENT_DIRECT_READER_H
 
 #include "segment/read.h"
 
-/* What a stretch needs more than a run, to be filled once: a block in front, a header behind. */
+/* Extra buffer space that lets one fill serve a read: a block before it and a batch header after
+ * it. */
 #define SEGMENT_STAGE_SLACK_BYTES ((size_t)2 * BLOCK_BYTES)
 
 struct segment_stage {
-    struct io_file *file;    /* While open. */
-    struct bytes_mut buffer; /* Whole blocks, aligned to them. */
-    uint64_t serial;         /* Of the segment that the stretch is of; 0: none. */
-    int64_t position;        /* Of the stretch in the file. */
-    size_t count;            /* Its bytes, */
-    int64_t position_end;    /* none of them at or past this. */
-    uint64_t bytes_read;     /* From files so far. */
-    bool takes_cached;       /* What the page cache has is read from there. */
+    struct io_file *file;    /* NULL when closed. */
+    struct bytes_mut buffer; /* Block-aligned, in whole blocks. */
+    uint64_t serial;         /* Identifies the buffered segment; 0: none. */
+    int64_t position;        /* File position of the buffered data. */
+    size_t count;            /* Bytes buffered. */
+    int64_t position_end;    /* Never read at or past this position. */
+    uint64_t bytes_read;     /* Total read from files. */
+    bool takes_cached;       /* Use the page cache for data that is already there. */
 };
 
-/** Open the .log of @view behind @stage, and let @view read through it. Blocks. Gives:
- * segment_stage_close. Errors as segment_view_open. */
+/** Open the .log of @view and route the view's reads through @stage. Blocks. Close with
+ * segment_stage_close. Errors as for segment_view_open. */
 MUST_CHECK enum pyr_err segment_stage_open(struct segment_stage *stage,
                                            struct segment_view *view,
                                            struct pyr_error *reterr);
 
-/** Close the file (one that is not open is accepted); the stretch stays. Blocks. */
+/** Close the file if it is open, keeping the buffered data. Blocks. */
 void segment_stage_close(struct segment_stage *stage, struct io *io);
 
-/** Read @span at @position; *@ret_count is short only where the file, or what may be read of it,
- * ends. Blocks. Returns 0 or an errno value. */
+/** Read @span at @position. *@ret_count is short only at the end of the data. Blocks. Returns 0 or
+ * an errno value. */
 MUST_CHECK int segment_stage_read(struct segment_stage *stage,
                                   struct io *io,
                                   struct bytes_mut span,
                                   int64_t position,
                                   size_t *ret_count);
 
-/** As segment_view_read, but what is not in the page cache does not get there: it comes through
- * @stretch, of whole blocks and aligned to them. Blocks. */
+/** Read like segment_view_read, but without adding to the page cache. Uncached data goes through
+ * the block-aligned buffer @stretch. Blocks. */
 MUST_CHECK enum pyr_err segment_stage_read_once(struct segment_view *view,
                                                 const struct segment_read *want,
                                                 struct bytes_mut stretch,
                                                 struct segment_run *ret_run,
                                                 struct pyr_error *reterr);
 
-/** Read @span at @position of the .log of @view, as its fields say: through its stage, out of
- * memory only, or whatever it takes. Returns and errors as segment_stage_read and io_read_resident.
- */
+/** Read @span at @position of the view's .log, using direct, cache-only or buffered I/O as the view
+ * specifies. Returns 0 or an errno value. */
 MUST_CHECK int segment_view_bytes(const struct segment_view *view,
                                   struct bytes_mut span,
                                   int64_t position,

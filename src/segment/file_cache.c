@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/file_cache - opening and counting handles, and the list in order of use.
- */
 #include "segment/file_cache.h"
 
 #include <errno.h>
@@ -27,7 +24,7 @@ static enum pyr_err open_one(struct io *io,
     uint32_t flags = IO_OPEN_READ | (options->is_writable ? (uint32_t)IO_OPEN_WRITE : 0);
     int number = io_open(io, path, flags, ret_file);
     if (number == ENOENT) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is not there", path);
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' does not exist", path);
     }
     if (number != 0) {
         return err_set_errno(reterr, number, "open '%s'", path);
@@ -158,7 +155,7 @@ uint8_t *segment_files_take_buffer(struct segment_files *files)
     if (files->buffer_count > 0) {
         return files->buffers[--files->buffer_count];
     }
-    /* Out of a large page, a write is one piece for the device, and not hundreds. */
+    /* With a huge page, a write is one contiguous DMA segment instead of hundreds. */
     size_t bytes = files->direct_buffer_bytes;
     if (bytes < IO_LARGE_PAGE_BYTES / 2) {
         return io_alloc_raw(files->io, bytes, BLOCK_BYTES);
@@ -217,7 +214,7 @@ struct segment_handle *segment_files_get(struct segment_files *files,
         return NULL;
     }
     if (handle->log_map && handle->log_map_bytes < segment->shape.end.position) {
-        return NULL; /* Mapped when there was less, by a log that maps no more. */
+        return NULL; /* The mapping predates later appends, and mmap has since been disabled. */
     }
     list_remove(files, segment);
     list_append(files, segment);

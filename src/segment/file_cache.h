@@ -1,24 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/file_cache - the open files of segments, counted, and the bounded cache of them.
+ * Reference-counted handles to open segment files, and an LRU cache of them.
  *
- * A handle is the .log and the .digest of one segment, open, and mapped if the log is read that
- * way. It never changes; whoever holds a count may read, on any thread, while the owner drops the
- * segment, swaps its files or removes them. The last one to let go closes.
+ * A handle holds a segment's .log and .digest, and optionally a mapping. It is immutable, so any
+ * thread with a reference can keep reading while the segment is deleted or replaced.
  *
- * The cache is a list of segments in order of use. It belongs to the owner of all logs that share
- * it, holds one count on each handle in it, and lets go of the oldest when there are too many: a
- * thousand partitions work under a limit of 256 files. Opening blocks, so the owner never does it:
- * a view or a job that found no handle opens one where it runs, and offers it when it comes back.
- *
- *   owner                         another thread
- *   files_get -> NULL  ........>  handle_open (blocks), use
- *   files_put(handle)  <........  done
+ * The cache is shared by the logs of one owner and used only on its thread. Opening blocks, so on a
+ * miss the reader or job opens the handle on its own thread and adds it to the cache afterward.
  *
  * Invariants:
- *   SEG-5  The cache holds at most its bound of handles, each on a segment that is not DELETED.
- *
- * Threads: the cache: owner. Handles: any.   Memory: io_alloc.
+ *   SEG-5  The cache never exceeds its capacity and holds no handle of a DELETED segment.
  */
 #ifndef SEGMENT_FILE_CACHE_H
 #define SEGMENT_FILE_CACHE_H
@@ -40,20 +31,19 @@ struct segment_handle {
     bool is_writable;
 };
 
-/* The cache. Zeroed with `handles_max` set it is ready. */
+/* The handle cache and the pool of direct I/O buffers. */
 struct segment_files {
     struct io *io;
-    uint32_t handles_max; /* Each is two files. */
+    uint32_t handles_max; /* Each handle uses two file descriptors. */
     uint32_t handle_count;
-    struct segment *lru_first; /* Used longest ago. */
+    struct segment *lru_first; /* Least recently used. */
     struct segment *lru_last;
-    uint32_t direct_batch_bytes;  /* An append that begins with so large a batch is direct. */
-    uint32_t direct_buffer_bytes; /* In writes of at most so many. Both set by init. */
-    uint8_t *buffers[SEGMENT_DIRECT_BUFFERS_MAX]; /* For that; the first so many: */
+    uint32_t direct_batch_bytes;  /* An append whose first batch is this large uses direct I/O. */
+    uint32_t direct_buffer_bytes; /* Maximum size of a direct write. */
+    uint8_t *buffers[SEGMENT_DIRECT_BUFFERS_MAX]; /* Free direct I/O buffers. */
     uint32_t buffer_count;
 };
 
-/* How a handle is opened. */
 struct segment_handle_options {
     const char *folder;
     int64_t offset_base;
@@ -64,47 +54,43 @@ struct segment_handle_options {
 /** Set up @files for at most @handles_max handles. */
 void segment_files_init(struct segment_files *files, struct io *io, uint32_t handles_max);
 
-/** Check that @files is empty: all logs that used it are closed. */
+/** Free the buffers of @files. All logs that used it must be closed. */
 void segment_files_deinit(struct segment_files *files);
 
-/**
- * Open the files of a segment. Any thread; blocks. Gives one count: segment_handle_release.
- *
- * PYR_ERR_NOT_FOUND if they are gone (removed since the owner was asked: ask again).
- */
+/** Open a segment's files; release them with segment_handle_release. Blocks; any thread.
+ * PYR_ERR_NOT_FOUND means that the segment was deleted meanwhile and must be looked up again. */
 MUST_CHECK enum pyr_err segment_handle_open(struct io *io,
                                             const struct segment_handle_options *options,
                                             struct segment_handle **ret_handle,
                                             struct pyr_error *reterr);
 
-/** Return a buffer of files->direct_buffer_bytes, or NULL if memory is short. Gives:
+/** Return a direct I/O buffer, or NULL if out of memory. Release it with
  * segment_files_give_buffer. */
 uint8_t *segment_files_take_buffer(struct segment_files *files);
 
-/** Take @buffer back (NULL does nothing). */
+/** Return @buffer (may be NULL) to the pool. */
 void segment_files_give_buffer(struct segment_files *files, uint8_t *buffer);
 
-/** Take one more count on @handle. Any thread. */
+/** Add a reference to @handle. Thread-safe. */
 void segment_handle_acquire(struct segment_handle *handle);
 
-/** Give one count back (NULL does nothing); the last one closes. Any thread; may block. */
+/** Drop a reference to @handle (may be NULL). The last one closes the files, which may block.
+ * Thread-safe. */
 void segment_handle_release(struct segment_handle *handle);
 
-/** Return the handle of @segment with a count, or NULL if none is open or it does not fit: it maps
- * fewer than @map_bytes although mapping is wanted (0: not), or is not writable although that is
- * wanted. */
+/** Return a new reference to the cached handle of @segment, or NULL if none is cached, it maps
+ * fewer than @map_bytes, or @is_writable is set and it is read-only. */
 struct segment_handle *segment_files_get(struct segment_files *files,
                                          struct segment *segment,
                                          uint32_t map_bytes,
                                          bool is_writable);
 
-/** Offer @handle of @segment to the cache, which takes its own count, and lets go of another if it
- * is full. Borrows. */
+/** Cache @handle for @segment, evicting the oldest if full. The cache takes its own reference. */
 void segment_files_put(struct segment_files *files,
                        struct segment *segment,
                        struct segment_handle *handle);
 
-/** Let go of the handle of @segment, if the cache has one. */
+/** Evict the handle of @segment, if cached. */
 void segment_files_drop(struct segment_files *files, struct segment *segment);
 
 #endif /* SEGMENT_FILE_CACHE_H */

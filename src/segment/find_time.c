@@ -1,11 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/find_time - the first batch of a segment that is as late as asked.
- *
- * Part of the path:  view -> [find] -> read
- *
- * Points carry the largest timestamp before them, so one search leads to the last point before
- * which all are earlier. From there on runs are read, checked as any other, and looked through.
+ * Finds the first batch at or after a timestamp: searches the digest index, then scans verified
+ * batches from that entry.
  */
 #include <inttypes.h>
 
@@ -14,7 +10,6 @@
 #include "segment/digest_index.h"
 #include "segment/read.h"
 
-/* Look through the verified @data for a batch at or after @timestamp_ms. */
 static bool find_in(struct bytes data, int64_t timestamp_ms, int64_t *ret_offset)
 {
     ASSERT(ret_offset);
@@ -36,7 +31,6 @@ static bool find_in(struct bytes data, int64_t timestamp_ms, int64_t *ret_offset
     return false;
 }
 
-/* Read runs from @cursor on until one holds the timestamp. */
 static enum pyr_err find_time(struct segment_view *view,
                               struct segment_cursor *cursor,
                               struct bytes_mut *buffer,
@@ -74,7 +68,8 @@ static enum pyr_err find_time(struct segment_view *view,
         }
         offset = run.bytes_needed > 0 ? offset : run.offset_next;
     }
-    return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "no record is as late as %" PRId64, timestamp_ms);
+    return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "no record has a timestamp at or after %" PRId64,
+                   timestamp_ms);
 }
 
 enum pyr_err segment_view_find_time(struct segment_view *view,

@@ -1,10 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/format - putting and getting the fields, and the texts, that format.h draws.
- *
- * Numbers in texts are read by hand, since what stands there may be anything: every digit is
- * checked, and an overflow is malformed rather than wrapped.
- */
 #include "segment/format.h"
 
 #include <inttypes.h>
@@ -29,10 +23,11 @@ enum {
     HEX_DIGITS = 2 * LOG_ID_BYTES,
 };
 
-ASSERT_STATIC(HEADER_CHECK_AT + 4 == SEGMENT_DIGEST_HEADER_BYTES, "the check ends the header");
+ASSERT_STATIC(HEADER_CHECK_AT + 4 == SEGMENT_DIGEST_HEADER_BYTES,
+              "the checksum is the header's last field");
 ASSERT_STATIC((int)SEGMENT_TAIL_AT + 2 * (int)SEGMENT_TAIL_BYTES == (int)SEGMENT_POINTS_AT,
               "the copies fill the gap");
-ASSERT_STATIC(POINT_CHECK_AT + 4 == SEGMENT_POINT_BYTES, "the check ends the point");
+ASSERT_STATIC(POINT_CHECK_AT + 4 == SEGMENT_POINT_BYTES, "the checksum is the entry's last field");
 
 static const char *const kind_text[SEGMENT_KIND_COUNT] = {
     [SEGMENT_KIND_LOG] = ".log",
@@ -96,8 +91,7 @@ static bool is_digit(char character)
     return character >= '0' && character <= '9';
 }
 
-/* Read decimal digits from the front of *@text, at most @digits_max of them, into a non-negative
- * int64, and move *@text past them. */
+/* Consume up to @digits_max decimal digits from *@text. Fails on overflow. */
 static bool parse_decimal(struct bytes *text, size_t digits_max, int64_t *ret_value)
 {
     ASSERT(digits_max > 0);
@@ -122,7 +116,7 @@ static bool parse_decimal(struct bytes *text, size_t digits_max, int64_t *ret_va
     return true;
 }
 
-/* Find the kind and suffix whose texts make up the whole @tail of a name. */
+/* Parse a file name's extension and optional suffix. */
 static bool parse_tail(struct bytes tail,
                        enum segment_kind *ret_kind,
                        enum segment_suffix *ret_suffix)
@@ -230,7 +224,7 @@ enum pyr_err segment_digest_header_get(const uint8_t *data,
     return PYR_OK;
 }
 
-/* The check covers the place as well as the bytes: log id, base offset and slot go in first. */
+/* Seeded with the log id, base offset and slot, to detect misplaced entries. */
 static uint32_t point_check(const uint8_t *data,
                             const struct segment_identity *identity,
                             uint32_t slot)
@@ -272,8 +266,7 @@ void segment_point_put(uint8_t *data,
     put_le32(data + POINT_CHECK_AT, point_check(data, identity, slot));
 }
 
-/* Whether @point can stand in a segment that begins at @offset_base: what it says is within the
- * bounds that every writer keeps, and that the index files need. */
+/* Return whether the entry's fields are in range for a segment at @offset_base. */
 static bool is_point_possible(const struct segment_point *point, int64_t offset_base)
 {
     ASSERT(offset_base >= 0);
@@ -366,7 +359,7 @@ void segment_time_entry_put(uint8_t *data, const struct segment_point *point)
 
 /* -- partition.metadata -- */
 
-/* Sixteen bytes as Kafka's Uuid prints them: base64 with '-' and '_', without padding. */
+/* Encode like Kafka's Uuid: URL-safe base64 without padding. */
 static void topic_id_put(char *text, const uint8_t *topic_id)
 {
     ASSERT(text);
@@ -424,7 +417,6 @@ size_t segment_metadata_put(char *text, const struct segment_metadata *metadata)
     return (size_t)count;
 }
 
-/* If *@text begins with @prefix, move it past that. */
 static bool skip_prefix(struct bytes *text, const char *prefix)
 {
     ASSERT(prefix[0] != '\0');
@@ -438,7 +430,7 @@ static bool skip_prefix(struct bytes *text, const char *prefix)
     return true;
 }
 
-/* Cut the first line, without its end, from the front of *@text; false if there is no line end. */
+/* Pop one line, without its newline, from *@text. Return false if there is no newline. */
 static bool next_line(struct bytes *text, struct bytes *ret_line)
 {
     ASSERT(ret_line);
@@ -502,7 +494,7 @@ enum pyr_err segment_metadata_get(struct bytes text, struct segment_metadata *re
         !log_id_get(line, &metadata.log)) {
         return PYR_ERR_CORRUPT;
     }
-    int64_t stay = 0; /* Most logs are in their first one, and have no such line. */
+    int64_t stay = 0; /* The line is omitted for assignment epoch 0. */
     bool has_stay = next_line(&text, &line) && skip_prefix(&line, "stay: ");
     if (has_stay && (!parse_decimal(&line, SEGMENT_NAME_DIGITS, &stay) || line.count != 0 ||
                      stay > UINT32_MAX)) {

@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/live_records - learning, choosing, and building what is carried on.
- */
 #include "segment/live_records.h"
 
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "record/compress.h"
 
-/* Have at least @count bytes in @scratch; what it held is gone. */
+/* Grow @scratch to at least @count bytes, discarding its contents. */
 static enum pyr_err need(struct segment_gather *gather, struct bytes_mut *scratch, size_t count)
 {
     struct io *io = gather->rewrite.io;
@@ -58,11 +55,10 @@ void segment_gather_deinit(struct segment_gather *gather)
     *gather = (struct segment_gather){0};
 }
 
-/* Cut the first batch from the front of *@batches. */
 static struct bytes next_batch(struct bytes *batches, struct batch_header *ret_header)
 {
     enum pyr_err err = batch_header_read(*batches, ret_header, NULL);
-    ASSERT(err == PYR_OK); /* It was verified. */
+    ASSERT(err == PYR_OK); /* The batch was already verified. */
     ASSERT(ret_header->bytes <= batches->count);
 
     struct bytes batch = {batches->data, ret_header->bytes};
@@ -70,9 +66,9 @@ static struct bytes next_batch(struct bytes *batches, struct batch_header *ret_h
     return batch;
 }
 
-/* -- Learning -- */
+/* -- Scanning keys -- */
 
-/* Learn @view; @is_taken: its key belongs to those that are looked for. */
+/* Update the offset map for one record. A new key is added only if @is_taken. */
 static void learn_record(struct segment_gather *gather,
                          const struct record_view *view,
                          bool is_taken)
@@ -157,7 +153,7 @@ bool segment_gather_is_worth_it(const struct segment_gather *gather)
            2 * segment_gather_counting(gather) <= gather->records;
 }
 
-/* -- Taking -- */
+/* -- Collecting live records -- */
 
 void segment_gather_begin(struct segment_gather *gather, int64_t offset)
 {
@@ -173,7 +169,6 @@ void segment_gather_begin(struct segment_gather *gather, int64_t offset)
     builder_init(&gather->builder, gather->built);
 }
 
-/* Return whether @view still counts. */
 static bool counts(const struct segment_gather *gather, const struct record_view *view)
 {
     ASSERT(gather->rewrite.map.rows);
@@ -187,7 +182,7 @@ static bool counts(const struct segment_gather *gather, const struct record_view
                view->offset;
 }
 
-/* Add @view to the batch. PYR_ERR_TOO_LARGE: it has no room for it. */
+/* Add the record to the output. Returns PYR_ERR_TOO_LARGE if the batch is full. */
 static enum pyr_err add(struct segment_gather *gather, const struct record_view *view)
 {
     size_t count = (size_t)view->header_count;
@@ -215,7 +210,7 @@ static enum pyr_err add(struct segment_gather *gather, const struct record_view 
     if (err != PYR_ERR_TOO_LARGE || gather->builder.record_count > 0) {
         return err;
     }
-    /* It alone is larger than a usual batch. */
+    /* This single record exceeds the normal batch size. */
     err = need(gather, &gather->built, BATCH_HEADER_BYTES + builder_record_bytes_max(&record));
     if (err == PYR_OK) {
         builder_init(&gather->builder, gather->built);
@@ -224,7 +219,7 @@ static enum pyr_err add(struct segment_gather *gather, const struct record_view 
     return err;
 }
 
-/* Take what counts of a batch. PYR_ERR_TOO_LARGE: there is no room for the next record. */
+/* Collect a batch's live records. Returns PYR_ERR_TOO_LARGE if the output is full. */
 static enum pyr_err take_batch(struct segment_gather *gather,
                                const struct batch_header *header,
                                struct bytes records)

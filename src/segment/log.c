@@ -1,10 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/log - the list of segments and what the owner asks of it; views.
- *
- * The list is an array in order of offset, so that the segment of an offset is found by halving.
- * Nothing here touches a file.
- */
 #include "segment/log.h"
 
 #include <inttypes.h>
@@ -51,7 +45,7 @@ size_t segment_log_index_of(const struct segment_log *log, int64_t offset)
     return low;
 }
 
-/* Make the array at *@rows of @row_bytes an element hold @count more than @used. */
+/* Grow the array *@rows to hold @used + @count elements. */
 static enum pyr_err grow(struct io *io,
                          void **rows,
                          size_t row_bytes,
@@ -220,7 +214,7 @@ enum pyr_err segment_log_check(const struct segment_log *log, struct pyr_error *
     ASSERT(log->folder);
 
     if (log->has_failed) {
-        return err_set(reterr, PYR_ERR_FAILED, "'%s' failed before and is only read from",
+        return err_set(reterr, PYR_ERR_FAILED, "'%s' is read-only after an earlier I/O failure",
                        log->folder);
     }
     return PYR_OK;
@@ -254,8 +248,7 @@ void segment_log_free(struct segment_log *log)
     io_free(log->io, log);
 }
 
-/* Cut the file being written to its true size. Best effort: what is behind the end is cut at open
- * as well. */
+/* Trim the active segment's preallocated space. Best effort, because recovery also does it. */
 static void cut_open_file(struct segment_log *log)
 {
     ASSERT(!log->has_failed);
@@ -306,7 +299,7 @@ void segment_log_leave(struct segment_log *log)
 {
     ASSERT(segment_log_is_idle(log));
 
-    log->has_failed = true; /* SEG-6 keeps everything away from the files. */
+    log->has_failed = true; /* SEG-6 then prevents all writes. */
 }
 
 /* -- State -- */
@@ -493,8 +486,9 @@ enum pyr_err segment_log_view_time(struct segment_log *log,
             return PYR_OK;
         }
     }
-    return err_set(reterr, PYR_ERR_NOT_FOUND, "no record of '%s' is as late as %" PRId64,
-                   log->folder, timestamp_ms);
+    return err_set(reterr, PYR_ERR_NOT_FOUND,
+                   "no record of '%s' has a timestamp at or after %" PRId64, log->folder,
+                   timestamp_ms);
 }
 
 bool segment_log_view_names(struct segment_log *log,
@@ -507,7 +501,7 @@ bool segment_log_view_names(struct segment_log *log,
 
     size_t index = segment_log_index_of(log, offset);
     while (index < log->count && log->rows[index]->is_claimed) {
-        index++; /* Its names are about to change. */
+        index++; /* Its files are about to be renamed. */
     }
     if (index == log->count) {
         return false;
@@ -537,7 +531,7 @@ bool segment_view_is_stale(const struct segment_view *view)
     return view->segment->state == SEGMENT_STATE_DELETED;
 }
 
-/* Whether the handle of @view, which goes, serves @segment better than what that has. */
+/* Return whether to cache the handle of a view that is being released. */
 static bool is_handle_wanted(const struct segment *segment, const struct segment_view *view)
 {
     if (!view->handle) {

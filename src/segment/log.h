@@ -1,41 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/log - one partition's folder: the list of its segments, and the work on it.
+ * A partition's log on disk: its list of segments and the operations on them.
  *
- * Part of the path:  write cache -> [log] -> files;  files -> [log] -> readers
+ * The owner (the event loop thread) holds all in-memory state and never blocks. Each file operation
+ * is three calls on a caller-provided job struct:
  *
- * The owner (whoever runs the loop) holds the list and all numbers in memory; files are touched
- * only by work that may block and runs elsewhere. Each piece of work is therefore three calls on
- * one job struct that the caller provides:
+ *   plan    owner       copies its inputs into the job, or returns PYR_ERR_BUSY
+ *   run     any thread  does the blocking I/O; touches only the job
+ *   apply   owner       updates the log; must follow every successful plan
  *
- *   plan    owner       copies what is needed into the job; refuses what cannot be (PYR_ERR_BUSY)
- *   run     any thread  blocking file work; touches the job only
- *   apply   owner       folds the result in; always follows a plan that succeeded
+ * One append, sync, preallocation, removal and compaction may run concurrently, with any number of
+ * reader views. Truncation excludes all other jobs.
  *
- *       owner:   plan ----------------------------> apply     state moves here, at once
- *       thread:         run: write, sync, rename             files move here
+ * The log end is what has been written to the files; the synced end is what is durable and goes
+ * into the next checkpoint as the recovery point. After a crash, opening the log truncates to the
+ * recovery point or, if allowed, keeps valid batches beyond it.
  *
- * Between run and apply a crash finds files ahead of what any owner knew: open() cuts them back to
- * the owner's claim, or takes them over if the claim allows a scan.
- *
- * What may overlap: one append, one sync, one prepare, one removal and one compaction at a time,
- * with any number of views. A truncation is alone but for views; it is refused while a view has yet
- * to open a segment that it would cut.
- *
- * The log's end is what has been handed to the file (flushed); the synced end is what is on stable
- * storage and goes into the owner's next claim. What was appended but not flushed lives above, in
- * the write cache.
- *
- * Failure modes: full disk, no memory -> the job fails, nothing has changed, try again later
- *                a write or a sync fails -> SEG-6; reads go on
- *                damage -> PYR_ERR_CORRUPT with file and position, never a wrong record
+ * A job that fails on a full disk or lack of memory changes nothing and can be retried. Corruption
+ * is reported as PYR_ERR_CORRUPT, never returned as data. See docs/internals/segment.md.
  *
  * Invariants:
- *   SEG-6  After a failed write or sync the log takes no append, sync or truncation any more.
- *   SEG-7  Segments are in order: each begins at the offset and digest where the one before ends.
- *   SEG-8  The synced end never passes the end, nor a segment that is FULL.
- *
- * Threads: as above.   Memory: io_alloc.   Reference: docs/internals/segment.md.
+ *   SEG-6  After a failed write or sync, the log rejects all appends, syncs and truncations. Reads
+ *          continue.
+ *   SEG-7  Each segment starts at the offset and digest where the previous one ends.
+ *   SEG-8  The synced end never passes the log end or a FULL (unsealed) segment.
  */
 #ifndef SEGMENT_LOG_H
 #define SEGMENT_LOG_H
@@ -47,90 +35,89 @@
 struct segment_log;
 struct segment_stage;
 
-/* Runs a piece of work that reads mapped memory. The owner of the process may install a SIGBUS
- * handler and give this: it calls @work(@arg) and returns 0, or EIO if a mapped page could not be
- * read. That is the node, whose process is its own. The embedded log is a guest, installs nothing
- * and gives none: there a fault in a mapping is the program's (docs/guides/durability.md). */
+/* Optional protection for reads of mapped memory. `run` calls @work(@arg) under a SIGBUS handler
+ * and returns 0, or EIO if a page could not be read. An embedded store installs no signal handlers
+ * and provides no guard (docs/guides/durability.md). */
 struct segment_guard {
     int (*run)(const struct segment_guard *guard, void (*work)(void *arg), void *arg);
 };
 
-/* How a log is opened. */
 struct segment_log_options {
-    struct io *io;                     /* Kept. */
-    struct segment_files *files;       /* Kept; shared by the logs of one owner. */
+    struct io *io;                     /* Must outlive the log. */
+    struct segment_files *files;       /* Must outlive the log; shared by one owner's logs. */
     const char *folder;                /* Copied. */
-    struct log_id log;                 /* Whose folder it must be. */
+    struct log_id log;                 /* The expected log id. */
     int64_t segment_bytes_max;         /* 0 or above SEGMENT_BYTES_MAX: SEGMENT_BYTES_MAX. */
-    int64_t segment_age_max_ms;        /* By the clock given to append; 0: never. */
-    bool use_mmap;                     /* Views map the files. */
-    const struct segment_guard *guard; /* Kept; NULL: none. */
+    int64_t segment_age_max_ms;        /* Measured on the clock passed to append; 0: unlimited. */
+    bool use_mmap;                     /* Read through mmap. */
+    const struct segment_guard *guard; /* Optional; must outlive the log. */
 };
 
-/* What the owner knows about the log from its checkpoint, its journal, or nowhere. */
+/* The recovery point: the range that the checkpoint or WAL says is durable, and recovery
+ * options. */
 struct segment_claim {
-    int64_t offset_start; /* Everything below may be gone, and is removed by whole segments. */
-    int64_t offset_end;   /* Everything from start to here must be there, checked. */
-    bool is_restarted;    /* The log was emptied at offset_end, which is its start: what stands in
-                             files is from before. See segment_log_restart. */
-    bool has_end_point;   /* These are known too, and must match: */
+    int64_t offset_start; /* Log start offset. Segments entirely below it are deleted. */
+    int64_t offset_end;   /* All data from the start up to this offset must exist and verify. */
+    /* The log was reset at offset_end, so existing files are obsolete. See segment_log_restart. */
+    bool is_restarted;
+    bool has_end_point; /* `digest` and `epoch` are set and must match. */
     uint64_t digest;
     int32_t epoch;
-    bool may_mend;   /* Another replica gives back what a sealed segment has lost: one whose .log is
-                        too short, or gone, gets its length back, and the rest is damage in it. */
-    bool puts_aside; /* Segments beyond the claim go to quarantine, and are not removed. */
-    bool may_scan;   /* Batches beyond the claim that check out are taken over; else they are cut,
-                        since the journal will bring them again. */
+    /* Extend a short or missing sealed .log to its expected size, so that it can be repaired from a
+     * replica. */
+    bool may_mend;
+    bool puts_aside; /* Quarantine segments past the recovery point instead of deleting them. */
+    /* Keep valid batches past the recovery point. Otherwise they are truncated, and WAL replay
+     * restores them. */
+    bool may_scan;
 };
 
-/* What opening found and did. */
+/* Recovery statistics. */
 struct segment_report {
     uint64_t segments;
     uint64_t batches;       /* Read and found valid. */
-    uint64_t records;       /* In them. */
-    uint64_t bytes_scanned; /* Of .log files. */
-    uint64_t bytes_cut;     /* Behind the end that holds. */
+    uint64_t records;       /* Records in those batches. */
+    uint64_t bytes_scanned; /* Bytes of .log files read. */
+    uint64_t bytes_cut;     /* Truncated after the last valid batch. */
     uint64_t indexes_rebuilt;
-    uint64_t files_removed;    /* Below the start, past the end, or left by unfinished work. */
-    uint64_t quarantined;      /* Files that nothing explains, moved to quarantine/. */
-    char quarantined_name[64]; /* The first of them. */
-    uint64_t aside;            /* All that lie there. */
-    char cut_reason[160];      /* Why bytes were cut; empty if none were. */
-    uint32_t stay;             /* As the metadata file says it. */
+    uint64_t files_removed;    /* Below the start, past the end, or left by interrupted jobs. */
+    uint64_t quarantined;      /* Unrecognized files moved to quarantine/. */
+    char quarantined_name[64]; /* Name of the first such file. */
+    uint64_t aside;            /* Total files in quarantine/. */
+    char cut_reason[160];      /* Reason for the truncation; empty if none. */
+    uint32_t stay;             /* Assignment epoch from partition.metadata. */
 };
 
-/* Where a log ends: what goes into the owner's checkpoint, and comes back as a claim. */
+/* The end of a log, as saved in a checkpoint to serve as the recovery point. */
 struct segment_end {
     int64_t segment; /* Base offset of the segment. */
-    uint32_t bytes;  /* Of its .log. */
+    uint32_t bytes;  /* Size of that segment's .log. */
     int64_t offset;  /* One past the last record. */
-    uint64_t digest; /* Over all batches appended since the log's first. */
-    int32_t epoch;   /* Of the last batch; -1 if none. */
+    uint64_t digest; /* Covers every batch ever appended. */
+    int32_t epoch;   /* Epoch of the last batch; -1 if none. */
 };
 
-/**
- * Make the folder of a new log, with its metadata file, on stable storage. Blocks.
- *
- * PYR_ERR_EXISTS if it is there already. The folder above must exist.
- */
+/** Durably create a log directory and its metadata file. The parent must exist. Blocks. Returns
+ * PYR_ERR_EXISTS if the directory does. */
 MUST_CHECK enum pyr_err segment_log_create(struct io *io,
                                            const char *folder,
                                            const struct segment_metadata *metadata,
                                            struct pyr_error *reterr);
 
-/** Read whose log is in @folder. Blocks. PYR_ERR_NOT_FOUND if it has no metadata file. */
+/** Read partition.metadata in @folder. Blocks. Returns PYR_ERR_NOT_FOUND if it is missing. */
 MUST_CHECK enum pyr_err segment_log_identify(struct io *io,
                                              const char *folder,
                                              struct segment_metadata *ret_metadata,
                                              struct pyr_error *reterr);
 
 /**
- * Open the log in a folder: finish or undo what a crash interrupted, hold it against @claim, cut or
- * take over what lies beyond, rebuild indexes that are missing or wrong. Blocks; any thread, which
- * then is the owner. @ret_report may be NULL. Gives: segment_log_close.
+ * Open and recover a log: finish or undo interrupted operations, verify it against @claim, truncate
+ * or keep later data, and rebuild bad indexes. Blocks. @ret_report may be NULL. Close the log with
+ * segment_log_close.
  *
- * PYR_ERR_FOREIGN, PYR_ERR_NOT_FOUND: not this log's folder; nothing is changed.
- * PYR_ERR_CORRUPT: what the claim names is not there or does not check out; no segment is changed.
+ * Returns PYR_ERR_FOREIGN or PYR_ERR_NOT_FOUND if this is not the log's directory, and
+ * PYR_ERR_CORRUPT if data below the recovery point is missing or corrupt. No segment is modified in
+ * these cases.
  */
 MUST_CHECK enum pyr_err segment_log_open(const struct segment_log_options *options,
                                          const struct segment_claim *claim,
@@ -138,41 +125,40 @@ MUST_CHECK enum pyr_err segment_log_open(const struct segment_log_options *optio
                                          struct segment_log **ret_log,
                                          struct pyr_error *reterr);
 
-/** Cut the file being written to its true size and close @log (NULL does nothing). Does not sync.
- * No job is between plan and apply, and no view is left. Blocks. */
+/** Trim the active segment's preallocated space and close @log (may be NULL), without syncing. No
+ * jobs or views may be outstanding. Blocks. */
 void segment_log_close(struct segment_log *log);
 
-/* -- State, for the owner -- */
+/* -- State (owner's thread only) -- */
 
-/** Set how large and how old a segment gets, and whether views map, from the next append and view
- * on. */
+/** Set the maximum segment size and age, and whether to use mmap, for future appends and views. */
 void segment_log_configure(struct segment_log *log,
                            int64_t segment_bytes_max,
                            int64_t segment_age_max_ms,
                            bool use_mmap);
 
-/** Return whether no job is between plan and apply and no view has yet to open its files: the
- * folder can be given another name. */
+/** Return whether the directory can be renamed: no job is running and every view has opened its
+ * files. */
 bool segment_log_is_idle(const struct segment_log *log);
 
-/** Let go of the folder, whose name is about to be, or has been, given away: nothing is written
- * there any more, not even at the close. Open files are read from as before. */
+/** Stop all writes to the directory, including at close, because it is being renamed. Open files
+ * remain readable. */
 void segment_log_leave(struct segment_log *log);
 
-/** Return the first offset that may be read. */
+/** Return the log start offset. */
 int64_t segment_log_start(const struct segment_log *log);
 
-/** Move the first offset that may be read up to @offset, at most the end. The owner makes it
- * durable before it plans a removal. */
+/** Advance the log start offset to @offset, at most the log end. The caller must persist it before
+ * planning a removal. */
 void segment_log_set_start(struct segment_log *log, int64_t offset);
 
-/** Return the log's clock at the end of its segments: 0 if there are none. */
+/** Return the log's clock at the end of the last segment, or 0 if there is none. */
 int64_t segment_log_clock(const struct segment_log *log);
 
-/** Return where the flushed batches end. */
+/** Return the end of the batches written to segment files. */
 struct segment_end segment_log_end(const struct segment_log *log);
 
-/** Return where the batches on stable storage end. */
+/** Return the end of the durable batches. */
 struct segment_end segment_log_synced(const struct segment_log *log);
 
 /** Return whether a write or sync failed (SEG-6). */
@@ -181,67 +167,65 @@ bool segment_log_has_failed(const struct segment_log *log);
 /** Return the number of segments. */
 size_t segment_log_segments(const struct segment_log *log);
 
-/** Return the bytes of all segments. */
+/** Return the total size of all segments. */
 uint64_t segment_log_bytes(const struct segment_log *log);
 
-/** Return the base offset of the segment that holds @offset, or will. */
+/** Return the base offset of the segment that holds or will hold @offset. */
 int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset);
 
-/** Return where the segment that holds @offset, or will, begins: with the digest and the epoch of
- * what was appended before it. */
+/** Return the offset, digest and epoch at the start of the segment that holds or will hold
+ * @offset. */
 struct segment_end segment_log_base(const struct segment_log *log, int64_t offset);
 
-/** Return whether segment_log_restart may be called now. PYR_ERR_BUSY while a job is between plan
- * and apply; PYR_ERR_NO_MEMORY; PYR_ERR_FAILED. */
+/** Check whether segment_log_restart may be called now. Returns PYR_ERR_BUSY during a job,
+ * PYR_ERR_NO_MEMORY or PYR_ERR_FAILED. */
 MUST_CHECK enum pyr_err segment_log_restart_check(struct segment_log *log,
                                                   struct pyr_error *reterr);
 
 /**
- * Let the log be empty, and go on at place->offset, which is no lower than its end: as if
- * everything up to there had been appended, with that digest and epoch, and was removed.
+ * Empty the log and continue at @place, which must not be below the log end (Kafka's
+ * truncateFullyAndStartAt).
  *
- * The files of what it held stay until the log's start has been moved to that place, which the
- * owner makes durable as ever, and are removed like those below any start.
+ * The old files are deleted only after the caller has advanced and persisted the log start offset.
  */
 void segment_log_restart(struct segment_log *log, const struct segment_end *place);
 
-/** Return the largest segment that this log makes, and in *@ret_is_capped whether the option asked
- * for more. */
+/** Return the maximum segment size. *@ret_is_capped is set if the configured size was larger. */
 int64_t segment_log_bytes_max(const struct segment_log *log, bool *ret_is_capped);
 
-/** Return the epoch table: *@ret_count rows, ascending. Borrowed until the log's next change. */
+/** Return the epoch table, in ascending order. It is valid until the log next changes. */
 const struct segment_epoch *segment_log_epochs(const struct segment_log *log, size_t *ret_count);
 
 /* -- Append -- */
 
-/* One append of a run of batches. Only `offset_end` and `bytes_taken` are for the caller. */
+/* An append job. Only `offset_end` and `bytes_taken` are public. */
 struct segment_append {
     struct io *io;
-    const char *folder;            /* The log's. */
-    struct segment_shape shape;    /* Of the segment written to. */
-    struct segment *fresh;         /* Made by plan if this append begins a segment. */
+    const char *folder;            /* Owned by the log. */
+    struct segment_shape shape;    /* Copy of the target segment's metadata. */
+    struct segment *fresh;         /* The new segment, if this append rolls. */
     struct segment_handle *handle; /* Writable. */
     const struct bytes *parts;
     size_t part_count;
     int64_t clock_ms;
     int64_t bytes_max;
-    struct bytes_mut buffer; /* For writes past the page cache; NULL: none. */
-    bool has_prepared;       /* A prepared file waits; taken if `fresh`. */
-    bool is_full;            /* The next append begins a segment. */
-    struct segment_epoch epochs[SEGMENT_APPEND_EPOCHS_MAX]; /* That began in this run. */
+    struct bytes_mut buffer;                                /* For direct I/O; NULL if unused. */
+    bool has_prepared;                                      /* A preallocated file is available. */
+    bool is_full;                                           /* The next append must roll. */
+    struct segment_epoch epochs[SEGMENT_APPEND_EPOCHS_MAX]; /* Epochs that start in this append. */
     uint32_t epoch_count;
     enum pyr_err err;
     struct pyr_error error;
-    int64_t offset_end;   /* Result: batches below it are in the file. */
-    uint64_t bytes_taken; /* Result: from the front of the parts. */
+    int64_t offset_end;   /* Result: the new log end offset. */
+    uint64_t bytes_taken; /* Result: input bytes consumed. */
 };
 
 /**
- * Plan to append the batches of @parts, which follow the log's end, at log clock @clock_ms.
+ * Plan to append @parts at the log end, with log clock @clock_ms.
  *
- * Each part is a run of whole batches with offsets and epoch set. The parts and their memory are
- * borrowed until apply. An append may take only a prefix, since it writes to one segment: plan
- * another for the rest. PYR_ERR_FAILED, PYR_ERR_BUSY, PYR_ERR_NO_MEMORY.
+ * Each part holds whole batches with offsets and epochs assigned, and must stay valid until apply.
+ * An append writes to one segment, so it may consume only a prefix. Returns PYR_ERR_FAILED,
+ * PYR_ERR_BUSY or PYR_ERR_NO_MEMORY on failure.
  */
 MUST_CHECK enum pyr_err segment_append_plan(struct segment_log *log,
                                             struct segment_append *job,
@@ -250,80 +234,80 @@ MUST_CHECK enum pyr_err segment_append_plan(struct segment_log *log,
                                             int64_t clock_ms,
                                             struct pyr_error *reterr);
 
-/** Write. Any thread; blocks. */
+/** Write the batches. Blocks; any thread. */
 void segment_append_run(struct segment_append *job);
 
-/** Fold the append in. On failure nothing has changed, and PYR_ERR_DISK_FULL or PYR_ERR_NO_MEMORY
- * may be tried again; anything else is SEG-6. PYR_ERR_INVALID: the batches do not follow. */
+/** Apply the append's result. On failure the log end is unchanged. PYR_ERR_DISK_FULL and
+ * PYR_ERR_NO_MEMORY are retryable; other errors are permanent (SEG-6). PYR_ERR_INVALID means that
+ * the batches do not continue the log. */
 MUST_CHECK enum pyr_err segment_append_apply(struct segment_log *log,
                                              struct segment_append *job,
                                              struct pyr_error *reterr);
 
-/* -- Prepare the next file -- */
+/* -- Preallocation -- */
 
-/* One preparation. All for the calls. */
+/* A preallocation job. All fields are private. */
 struct segment_prepare {
     struct io *io;
-    const char *folder; /* The log's. */
+    const char *folder; /* Owned by the log. */
     int64_t bytes;
     int error;
 };
 
-/** Plan to make the next segment's file ahead of need. Returns false if there is nothing to do. */
+/** Plan to preallocate the next segment file. Returns false if none is needed. */
 bool segment_prepare_plan(struct segment_log *log, struct segment_prepare *job);
 
-/** Make and reserve the file. Any thread; blocks. */
+/** Create and preallocate the file. Blocks; any thread. */
 void segment_prepare_run(struct segment_prepare *job);
 
-/** Fold it in. A failure is no error: the append that needs the file makes it. */
+/** Apply the result. Failure is harmless: the append creates the file instead. */
 void segment_prepare_apply(struct segment_log *log, struct segment_prepare *job);
 
 /* -- Sync -- */
 
-/* One sync. All for the calls but `end`. */
+/* A sync job. Only `end` is public. */
 struct segment_sync {
     struct io *io;
-    const char *folder;                                     /* The log's. */
-    struct segment_shape shapes[SEGMENT_SYNC_SEGMENTS_MAX]; /* The FULL ones, then the OPEN one. */
+    const char *folder;                                     /* Owned by the log. */
+    struct segment_shape shapes[SEGMENT_SYNC_SEGMENTS_MAX]; /* FULL segments, then the OPEN one. */
     struct segment_handle *handles[SEGMENT_SYNC_SEGMENTS_MAX];
     uint32_t count;
-    uint32_t full_count; /* The first so many are FULL. */
+    uint32_t full_count; /* Number of FULL segments. */
     bool syncs_folder;
-    uint32_t tail_turn;           /* Which copy of the last block is written. */
-    struct segment_epoch *epochs; /* NULL: the file is current. */
+    uint32_t tail_turn;           /* Selects the slot for the tail block copy. */
+    struct segment_epoch *epochs; /* NULL if the epoch file is up to date. */
     size_t epoch_count;
     enum pyr_err err;
     struct pyr_error error;
     struct segment_end end; /* Result: synced up to here. */
 };
 
-/** Plan to put what is flushed on stable storage, and to cut FULL segments to size.
- * PYR_ERR_FAILED, PYR_ERR_BUSY (one is under way), PYR_ERR_NO_MEMORY. */
+/** Plan to fsync all written data and seal FULL segments. Returns PYR_ERR_FAILED, PYR_ERR_BUSY or
+ * PYR_ERR_NO_MEMORY on failure. */
 MUST_CHECK enum pyr_err segment_sync_plan(struct segment_log *log,
                                           struct segment_sync *job,
                                           struct pyr_error *reterr);
 
-/** Sync. Any thread; blocks. */
+/** Sync the files. Blocks; any thread. */
 void segment_sync_run(struct segment_sync *job);
 
-/** Fold it in: segment_log_synced moves. It may end before the end planned for if many segments
- * were FULL: plan another. PYR_ERR_DISK_FULL or PYR_ERR_NO_MEMORY may be tried again; any other
- * failure is SEG-6. */
+/** Advance the synced end. If many segments were FULL, another sync is needed to reach the log end.
+ * PYR_ERR_DISK_FULL and PYR_ERR_NO_MEMORY are retryable; other errors are permanent (SEG-6). */
 MUST_CHECK enum pyr_err segment_sync_apply(struct segment_log *log,
                                            struct segment_sync *job,
                                            struct pyr_error *reterr);
 
 /* -- Truncate -- */
 
-/* One truncation. All for the calls. */
+/* A truncation job. All fields are private. */
 struct segment_truncate {
     struct io *io;
-    const char *folder; /* The log's. */
+    const char *folder; /* Owned by the log. */
     int64_t offset;
-    struct segment_shape shape; /* Of the segment that is cut. */
-    uint32_t tail_turn;         /* Which copy of the last block is written. */
-    bool cuts;                  /* There is one; else whole segments go and no more. */
-    int64_t *bases;             /* Of the segments that go, last first. */
+    struct segment_shape shape; /* Metadata of the partially truncated segment. */
+    uint32_t tail_turn;         /* Selects the slot for the tail block copy. */
+    bool cuts;                  /* False if only whole segments are deleted. */
+    int64_t *bases;             /* Base offsets of segments to delete, newest first. */
     size_t base_count;
     struct segment_epoch *epochs;
     size_t epoch_count;
@@ -331,54 +315,51 @@ struct segment_truncate {
     struct pyr_error error;
 };
 
-/**
- * Plan to make @offset the log's end. It is a batch's first offset, not below the start, and not
- * inside a CLEANED segment. PYR_ERR_BUSY while any other job is between plan and apply, or a view
- * has yet to open a segment that goes.
- */
+/** Plan to truncate the log to @offset, which must be a batch boundary, not below the log start and
+ * not in a compacted segment. Returns PYR_ERR_BUSY during any other job, or while a view has not
+ * yet opened an affected segment. */
 MUST_CHECK enum pyr_err segment_truncate_plan(struct segment_log *log,
                                               struct segment_truncate *job,
                                               int64_t offset,
                                               struct pyr_error *reterr);
 
-/** Cut and sync. Any thread; blocks. */
+/** Truncate and sync the files. Blocks; any thread. */
 void segment_truncate_run(struct segment_truncate *job);
 
-/** Fold it in: end, synced end and epoch table move. PYR_ERR_INVALID if @offset is inside a batch
- * (nothing has changed); other failures are SEG-6. */
+/** Update the log end, synced end and epoch table. PYR_ERR_INVALID means that the offset was inside
+ * a batch and nothing changed; other errors are permanent (SEG-6). */
 MUST_CHECK enum pyr_err segment_truncate_apply(struct segment_log *log,
                                                struct segment_truncate *job,
                                                struct pyr_error *reterr);
 
-/* -- Views: what a reader takes with it -- */
+/* -- Reader views -- */
 
-/* A segment as it stood when the owner was asked. A value; fields are for segment/read. Held for a
- * read or a few, not for long: one that began without open files holds off truncation and the swap
- * of its segment until it is released. What must live on longer is the count of a run. */
+/* A snapshot of a segment that another thread can read. Release it promptly: a view taken without
+ * open files blocks truncation and compaction of its segment. To keep data longer, hold the handle
+ * reference of the read result. */
 struct segment_view {
-    struct segment *segment; /* The owner's; not touched by readers. */
+    struct segment *segment; /* Accessed only on the owner's thread. */
     struct segment_handle *handle;
-    uint64_t serial; /* The segment's, for cursors. */
+    uint64_t serial; /* The segment's serial number, to validate cursors. */
     struct segment_shape shape;
     struct io *io;
-    const char *folder; /* The log's. */
+    const char *folder; /* Owned by the log. */
     const struct segment_guard *guard;
-    struct segment_stage *stage; /* Reads go past the page cache through this; NULL: they do not. */
+    struct segment_stage *stage; /* If set, reads use direct I/O through it. */
     bool use_mmap;
     bool was_open;
-    bool is_resident; /* Read only what is in memory; PYR_ERR_BUSY where that is not all. */
+    bool is_resident; /* Read only from the page cache; a miss returns PYR_ERR_BUSY. */
 };
 
-/** Take a view of the segment that holds @offset, or of the next if @offset lies in a gap.
- * PYR_ERR_OUT_OF_RANGE below the start or at or past the flushed end. Gives:
- * segment_log_view_release. */
+/** Take a view of the segment that holds @offset, or the next one if @offset is in a gap. Release
+ * it with segment_log_view_release. Returns PYR_ERR_OUT_OF_RANGE if @offset is outside the log. */
 MUST_CHECK enum pyr_err segment_log_view(struct segment_log *log,
                                          int64_t offset,
                                          struct segment_view *ret_view,
                                          struct pyr_error *reterr);
 
-/** As segment_log_view, also of what lies below the log's start in the segment that holds it: for
- * copies of the log. */
+/** Take a view like segment_log_view, but allow offsets below the log start within the first
+ * segment. Used for replication. */
 MUST_CHECK enum pyr_err segment_log_view_kept(struct segment_log *log,
                                               int64_t offset,
                                               struct segment_view *ret_view,
@@ -391,11 +372,9 @@ MUST_CHECK enum pyr_err segment_log_view_time(struct segment_log *log,
                                               struct segment_view *ret_view,
                                               struct pyr_error *reterr);
 
-/**
- * Take a view of the first segment that ends past @offset, begins below @offset_end and is claimed
- * by no job, without open files, so that its names stay until the view is released (SEG-3). Returns
- * false if there is none. It does not map.
- */
+/** Take a view of the first segment that overlaps [@offset, @offset_end) and is not claimed by a
+ * job. The view has no open files or mapping, which pins the file names until it is released
+ * (SEG-3). Returns false if there is none. */
 bool segment_log_view_names(struct segment_log *log,
                             int64_t offset,
                             int64_t offset_end,
@@ -404,7 +383,8 @@ bool segment_log_view_names(struct segment_log *log,
 /** Return whether @view is of a segment that was removed or swapped since it was taken. */
 bool segment_view_is_stale(const struct segment_view *view);
 
-/** Give @view back; what it opened goes to the cache. Counts on its handle that runs hold stay. */
+/** Release @view and cache any files that it opened. Read results keep their own handle
+ * references. */
 void segment_log_view_release(struct segment_log *log, struct segment_view *view);
 
 #endif /* SEGMENT_LOG_H */

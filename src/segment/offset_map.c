@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/offset_map - open addressing: a key stands in the first free row from its hash on.
- */
 #include "segment/offset_map.h"
 
 #include "base/assert.h"
 #include "base/checksum.h"
 
-/* At least so many rows, however little memory is granted. */
+/* Minimum table size, regardless of the memory limit. */
 enum { ROWS_MIN = 1024 };
 
 enum pyr_err segment_keymap_init(struct segment_keymap *map,
@@ -54,7 +51,7 @@ uint64_t segment_keymap_room(const struct segment_keymap *map)
     return limit - map->used;
 }
 
-/* Return the row of the key, or the free one where it would go. */
+/* Return the key's slot, or the empty slot where it belongs (linear probing). */
 static struct segment_keymap_entry *find(const struct segment_keymap *map,
                                          enum segment_keymap_kind kind,
                                          struct bytes key,
@@ -73,7 +70,7 @@ static struct segment_keymap_entry *find(const struct segment_keymap *map,
             return row;
         }
     }
-    ASSERT(false); /* A quarter is always free. */
+    ASSERT(false); /* A quarter of the slots is always empty. */
     return NULL;
 }
 

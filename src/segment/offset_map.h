@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/offset_map - the newest offset of each key, in bounded memory.
+ * A fixed-size hash table from each key to its latest offset, for compaction.
  *
- * A table of 24 bytes a key: a 128-bit hash of the key under a seed that nobody outside knows, and
- * the offset. The key itself is not kept: two keys with one hash would be taken for one, which for
- * 128 bits and a secret seed does not happen. The table does not grow; when three quarters are used
- * it takes no new key, and compaction ends its range there.
- *
- * Threads: one.   Memory: one io_alloc.
+ * An entry holds a 128-bit hash of the key and an offset. Keys are not stored: with a secret seed,
+ * collisions are negligible. The table accepts no new keys once it is three quarters full. Not
+ * thread-safe.
  */
 #ifndef SEGMENT_OFFSET_MAP_H
 #define SEGMENT_OFFSET_MAP_H
@@ -16,10 +13,9 @@
 
 struct segment_keymap_entry {
     uint64_t hash[2];
-    int64_t offset; /* -1: free. */
+    int64_t offset; /* -1 if the slot is empty. */
 };
 
-/* The table. */
 struct segment_keymap {
     struct io *io;
     struct segment_keymap_entry *rows;
@@ -28,25 +24,26 @@ struct segment_keymap {
     uint64_t seed;
 };
 
-/* What a key stands for: records' keys and producers' ids share the table. */
+/* Record keys and producer ids share the table, in separate namespaces. */
 enum segment_keymap_kind {
     SEGMENT_KEYMAP_RECORD,
     SEGMENT_KEYMAP_PRODUCER,
 };
 
-/** Set up @map in at most @bytes. PYR_ERR_NO_MEMORY. Gives: segment_keymap_deinit. */
+/** Allocate @map using about @bytes; free it with segment_keymap_deinit. May return
+ * PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err segment_keymap_init(struct segment_keymap *map,
                                             struct io *io,
                                             uint64_t bytes,
                                             uint64_t seed);
 
-/** Free the table; accepts a zeroed one. */
+/** Free the table. A zeroed @map is allowed. */
 void segment_keymap_deinit(struct segment_keymap *map);
 
-/** Return how many new keys @map still takes. */
+/** Return how many more keys fit in @map. */
 uint64_t segment_keymap_room(const struct segment_keymap *map);
 
-/** Note that @key has a record at @offset; there is room. The highest offset stays. */
+/** Record @offset for @key, keeping the highest. The map must have space. */
 void segment_keymap_put(struct segment_keymap *map,
                         enum segment_keymap_kind kind,
                         struct bytes key,

@@ -1,19 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/read - one read: find, run, prove.
+ * A read has three steps: seek over batch headers to the offset, collect batches while checking
+ * their CRCs, and verify the hash chain up to the next digest entry.
  *
- * Part of the path:  view -> [read] -> consumer, follower, compaction, scrub
- *
- *   find   from the cursor, or the last point at or before the offset, header by header to the
- *          batch that holds the offset
- *   run    batch by batch, each with its checksum, up to the limits
- *   prove  header by header to the next stored point, whose digest, offset and epoch must be met
- *
- * Without a mapping the bytes come through two windows. The front is the caller's buffer: find
- * fills it from the point on, so that it holds the batch that is looked for, what may follow it in
- * the run and the headers up to the next point; the run stays where it came to lie. The side is
- * small, for headers that are not in the front once the run is. Under a mapping all of it happens
- * inside the guard, if there is one: nothing that the guard could jump out of holds a resource.
+ * Without mmap, data comes through two windows: the caller's buffer, which holds the result, and a
+ * small one for headers outside it. With mmap the read may run under a SIGBUS guard, so it must
+ * hold no resources that a jump could leak.
  */
 #include "segment/read.h"
 
@@ -30,34 +22,33 @@ enum { WINDOW_BYTES = 4096 };
 
 ASSERT_STATIC(WINDOW_BYTES > (int)BATCH_HEADER_BYTES, "a window holds a header");
 
-/* A piece of the .log in memory. */
+/* A buffered range of the .log. */
 struct window {
     struct bytes_mut room;
     uint32_t position;
-    size_t count; /* Of the room's bytes, those that are there. */
+    size_t count; /* Valid bytes in the buffer. */
 };
 
-/* One read under way. */
 struct reader {
     struct segment_view *view;
     const struct segment_read *want;
     struct segment_run *run;
     struct pyr_error *reterr;
     enum pyr_err err;
-    struct segment_point point; /* Where the walk stands. */
-    struct segment_point goal;  /* A stored point that find came past, if it came past one. */
+    struct segment_point point; /* Current position in the hash chain. */
+    struct segment_point goal;  /* The next stored entry, if the seek found it. */
     bool has_goal;
-    uint32_t slot;        /* About where the last point that the walk passed is stored, */
-    uint32_t slot_before; /* and the position that it is of. */
+    uint32_t slot;        /* Approximate slot of the last entry passed. */
+    uint32_t slot_before; /* File position of that entry. */
     bool is_finding;
     struct window front;
     struct window side;
-    uint8_t memory[WINDOW_BYTES]; /* Of the side. */
+    uint8_t memory[WINDOW_BYTES]; /* Backs the header window. */
 };
 
-/* -- Bytes -- */
+/* -- File access -- */
 
-/* Say that what stands at the reader's place is damaged. */
+/* Report corruption at the current position. */
 static enum pyr_err damaged(struct reader *reader, const char *why)
 {
     ASSERT(why);
@@ -70,7 +61,6 @@ static enum pyr_err damaged(struct reader *reader, const char *why)
                    reader->point.offset, why);
 }
 
-/* Read @span at @position of the .log; short only if the file is. */
 static enum pyr_err read_log(struct reader *reader,
                              struct bytes_mut span,
                              uint32_t position,
@@ -97,7 +87,6 @@ static struct segment_points points_of(const struct segment_view *view)
     return (struct segment_points){view->io, view->handle->digest, &view->shape, view->is_resident};
 }
 
-/* Whether @window holds @count bytes at @position. */
 static bool window_holds(const struct window *window, uint32_t position, size_t count)
 {
     ASSERT(window->count <= window->room.count);
@@ -106,7 +95,7 @@ static bool window_holds(const struct window *window, uint32_t position, size_t 
            (size_t)(position - window->position) + count <= window->count;
 }
 
-/* How much find reads at once: up to the next point, and as much as the run may have. */
+/* Return the readahead for a seek: up to the next digest entry, and at least the requested size. */
 static size_t ahead_bytes(const struct reader *reader)
 {
     ASSERT(reader->is_finding);
@@ -117,7 +106,6 @@ static size_t ahead_bytes(const struct reader *reader)
     return stretch > reader->want->bytes_max ? stretch : reader->want->bytes_max;
 }
 
-/* Fill one of the windows from the reader's place on. */
 static enum pyr_err window_fill(struct reader *reader, struct window **ret_window)
 {
     ASSERT(reader->point.position < reader->view->shape.end.position);
@@ -137,7 +125,7 @@ static enum pyr_err window_fill(struct reader *reader, struct window **ret_windo
     return err;
 }
 
-/* Point at the batch header at the reader's place, which lies before the end. */
+/* Get the batch header at the current position. */
 static enum pyr_err header_here(struct reader *reader, const uint8_t **ret_header)
 {
     ASSERT(reader->view->handle);
@@ -170,7 +158,7 @@ static enum pyr_err header_here(struct reader *reader, const uint8_t **ret_heade
     return PYR_OK;
 }
 
-/* Walk over the batch whose header is at @header. */
+/* Advance the hash chain past the batch at @header. */
 static enum pyr_err step_over(struct reader *reader,
                               const uint8_t *header,
                               struct segment_batch *ret_batch)
@@ -187,15 +175,15 @@ static enum pyr_err step_over(struct reader *reader,
         return damaged(reader, why); /* SEG-4 */
     }
     if ((int64_t)position - reader->slot_before > SEGMENT_INDEX_INTERVAL_BYTES) {
-        reader->slot++; /* A point was due here: segment/chain. */
+        reader->slot++; /* The writer stored an index entry here; see segment/chain. */
         reader->slot_before = position;
     }
     return PYR_OK;
 }
 
-/* -- Find -- */
+/* -- Seek -- */
 
-/* Begin at the cursor, if it stands at the offset or at most a stretch before it. */
+/* Start from the cursor if no digest entry lies between it and the offset. */
 static bool place_at_cursor(struct reader *reader)
 {
     const struct segment_view *view = reader->view;
@@ -218,7 +206,7 @@ static bool place_at_cursor(struct reader *reader)
     return true;
 }
 
-/* Begin at the cursor or at a point. */
+/* Start from the cursor or the nearest digest entry. */
 static enum pyr_err place(struct reader *reader)
 {
     ASSERT(reader->view->handle);
@@ -241,12 +229,12 @@ static enum pyr_err place(struct reader *reader)
     reader->goal = stretch.behind;
     reader->has_goal = stretch.has_behind;
     if (reader->point.position > view->shape.end.position) {
-        return damaged(reader, "its point lies behind the segment's end");
+        return damaged(reader, "a digest entry points past the end of the segment");
     }
     return PYR_OK;
 }
 
-/* Walk to the batch that holds the wanted offset, or to the end. */
+/* Advance to the batch that holds the requested offset, or to the end. */
 static enum pyr_err find(struct reader *reader)
 {
     ASSERT(reader->view->handle);
@@ -271,10 +259,9 @@ static enum pyr_err find(struct reader *reader)
     return err;
 }
 
-/* -- Run -- */
+/* -- Collect batches -- */
 
-/* Move what the front holds from the reader's place on to its beginning, and read on behind it, so
- * that it holds @count bytes. */
+/* Shift the unread data to the start of the caller's buffer and fill it up to @count bytes. */
 static enum pyr_err front_extend(struct reader *reader, size_t count)
 {
     struct window *front = &reader->front;
@@ -296,7 +283,7 @@ static enum pyr_err front_extend(struct reader *reader, size_t count)
     return err;
 }
 
-/* Bring the bytes of the run, at most @bytes_max and one whole batch at least, under *@ret_data. */
+/* Load the data to return: up to the size limit, but at least one whole batch. */
 static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
 {
     ASSERT(ret_data);
@@ -342,7 +329,7 @@ static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
     return PYR_OK;
 }
 
-/* Check one batch of the run at @data and walk over it. */
+/* Verify one batch and advance past it. */
 static enum pyr_err take_batch(struct reader *reader, struct bytes data)
 {
     ASSERT(data.count >= BATCH_HEADER_BYTES);
@@ -364,8 +351,8 @@ static enum pyr_err take_batch(struct reader *reader, struct bytes data)
     return err;
 }
 
-/* Check the batch of the run at @data, which its header says is past the limit: it may lie. The
- * walk is left behind it, so that prove() meets a point that covers it. */
+/* Verify a batch that appears to be past the offset limit, since its header may be corrupt.
+ * Advancing past it makes prove() cover it. */
 static enum pyr_err check_unwanted(struct reader *reader, struct bytes data)
 {
     ASSERT(reader->run->batches == 0);
@@ -376,7 +363,7 @@ static enum pyr_err check_unwanted(struct reader *reader, struct bytes data)
     return err;
 }
 
-/* Take whole batches from the front of @data up to the limits. */
+/* Verify and collect whole batches from @data, up to the limits. */
 static enum pyr_err take_run(struct reader *reader, struct bytes data)
 {
     ASSERT(reader->run->batches == 0);
@@ -414,9 +401,9 @@ static enum pyr_err take_run(struct reader *reader, struct bytes data)
     return PYR_OK;
 }
 
-/* -- Prove -- */
+/* -- Verify the chain -- */
 
-/* Walk on to the next stored point, and meet it. */
+/* Follow the chain to the next stored digest entry and check that it matches. */
 static enum pyr_err prove(struct reader *reader)
 {
     ASSERT(reader->view->handle);
@@ -434,7 +421,7 @@ static enum pyr_err prove(struct reader *reader)
         return err;
     }
     if (reader->goal.position > view->shape.end.position) {
-        return damaged(reader, "the point behind it lies behind the segment's end");
+        return damaged(reader, "the next digest entry points past the end of the segment");
     }
     const struct segment_point *goal = &reader->goal;
     while (err == PYR_OK && reader->point.position < goal->position) {
@@ -451,12 +438,14 @@ static enum pyr_err prove(struct reader *reader)
     if (reader->point.position != goal->position || reader->point.digest != goal->digest ||
         (!view->shape.is_cleaned &&
          (reader->point.offset != goal->offset || reader->point.epoch != goal->epoch))) {
-        return damaged(reader, "offsets, epochs or lengths before here were changed"); /* SEG-9 */
+        return damaged(
+            reader,
+            "digest mismatch: offsets, epochs or lengths before here were changed"); /* SEG-9 */
     }
     return PYR_OK;
 }
 
-/* -- The calls -- */
+/* -- Public functions -- */
 
 static enum pyr_err read_run(struct reader *reader)
 {
@@ -504,7 +493,6 @@ static void read_guarded(void *arg)
     reader->err = read_run(reader);
 }
 
-/* Make sure that @view has open files, and a mapping that reaches its end if it maps. */
 enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *reterr)
 {
     ASSERT(view->io);
@@ -533,7 +521,7 @@ enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *rete
     return PYR_OK;
 }
 
-/* Run @work on @arg, under the guard if mapped memory is touched and there is one. */
+/* Call @work, under the SIGBUS guard if the view is mapped and has one. */
 static enum pyr_err guarded(struct segment_view *view,
                             void (*work)(void *arg),
                             void *arg,

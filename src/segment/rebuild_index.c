@@ -1,9 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/rebuild_index - the walk over a .log, the comparison of indexes, the look at the ends.
- *
- * Length: the walk, the comparison and the look share the same small helpers.
- */
 #include "segment/rebuild_index.h"
 
 #include <errno.h>
@@ -21,7 +16,7 @@ enum {
     ENTRIES_HELD = 256, /* Index entries compared at once. */
 };
 
-/* The walk reads so much at once, and more if a batch needs it. */
+/* Read size for a scan, unless a batch is larger. */
 #define SCAN_BYTES (1 * MIB)
 
 /* -- Files -- */
@@ -50,22 +45,22 @@ enum pyr_err segment_file_open(struct io *io,
     return PYR_OK;
 }
 
-/* -- Kafka's indexes, held against the points -- */
+/* -- Checking Kafka's indexes against the digest entries -- */
 
-/* One of the two files, and the entries it should have. */
+/* An .index or .timeindex file and a buffer of its expected entries. */
 struct index_file {
     struct io *io;
-    struct io_file *file; /* NULL: missing, and only looked at. */
+    struct io_file *file; /* NULL if missing during a dry run. */
     size_t entry_bytes;
     uint8_t held[ENTRIES_HELD * SEGMENT_TIME_ENTRY_BYTES];
     uint32_t held_count;
-    uint32_t count; /* Entries before those held. */
+    uint32_t count; /* Entries already compared. */
     bool is_dry;
     bool is_wrong;
     int error;
 };
 
-/* Hold the entries against the file, and write them where it differs. */
+/* Compare the buffered entries with the file, and rewrite them if they differ. */
 static void index_flush(struct index_file *index)
 {
     ASSERT(index->held_count <= ENTRIES_HELD);
@@ -111,7 +106,7 @@ static void index_hold(struct index_file *index, const uint8_t *entry)
     index->held_count++;
 }
 
-/* Both, fed by the points in order. */
+/* Generates the expected entries of both indexes from the digest entries. */
 struct index_check {
     struct segment_point_visit visit;
     const struct segment_shape *shape;
@@ -140,7 +135,7 @@ static void check_point(struct segment_point_visit *visit, const struct segment_
     }
 }
 
-/* End the comparison of one file: what is behind its last entry is cut. */
+/* Compare the remaining entries and truncate any excess. */
 static enum pyr_err index_end(struct index_file *index, struct pyr_error *reterr)
 {
     ASSERT(index->entry_bytes > 0);
@@ -158,7 +153,7 @@ static enum pyr_err index_end(struct index_file *index, struct pyr_error *reterr
         }
     }
     if (index->error != 0) {
-        return err_set_errno(reterr, index->error, "bring an index in line");
+        return err_set_errno(reterr, index->error, "rebuild an index file");
     }
     ASSERT(index->held_count == 0);
     return PYR_OK;
@@ -183,7 +178,6 @@ static enum pyr_err index_open(struct index_file *index,
                              &index->file, reterr);
 }
 
-/* Set up @check, which is heap memory since it is large. */
 static enum pyr_err check_open(struct index_check *check,
                                struct io *io,
                                const char *folder,
@@ -217,7 +211,7 @@ static void check_close(struct index_check *check, struct io *io)
     io_free(io, check);
 }
 
-/* The points of an open .digest, all of them, through @check. */
+/* Check both indexes against all entries of @digest. */
 static enum pyr_err check_points(struct index_check *check,
                                  struct io *io,
                                  struct io_file *digest,
@@ -239,7 +233,7 @@ static enum pyr_err check_points(struct index_check *check,
         return err;
     }
     if (!restored.is_sound) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "%020" PRId64 ".digest: a point is damaged",
+        return err_set(reterr, PYR_ERR_CORRUPT, "%020" PRId64 ".digest: an entry is corrupt",
                        start.identity.offset_base);
     }
     if (restored.has_end) {
@@ -287,21 +281,20 @@ enum pyr_err segment_rebuild_index(struct io *io,
     return err;
 }
 
-/* -- The walk -- */
+/* -- Scanning the .log -- */
 
-/* One walk under way. */
 struct walk {
     struct segment_rebuild *rebuild;
     struct io_file *log;
-    struct io_file *digest; /* Dry: what is walked is held against its points. */
+    struct io_file *digest; /* In a dry run, the scan is compared with this file. */
     int64_t log_bytes;
     struct bytes_mut buffer;
-    uint32_t buffer_position; /* Of its first byte in the .log. */
+    uint32_t buffer_position; /* File position of the buffer. */
     size_t buffer_count;
     struct segment_writer writer;
 };
 
-/* Make the buffer hold @count bytes; what it held is lost if it grows. */
+/* Grow the buffer to @count bytes, discarding its contents. */
 static enum pyr_err walk_grow(struct walk *walk, size_t count, struct pyr_error *reterr)
 {
     struct io *io = walk->rebuild->io;
@@ -317,8 +310,7 @@ static enum pyr_err walk_grow(struct walk *walk, size_t count, struct pyr_error 
     return PYR_OK;
 }
 
-/* Bring at least @count bytes from the writer's place on into the buffer, or as many as there are.
- */
+/* Buffer at least @count bytes from the current position, or up to the end of the file. */
 static enum pyr_err walk_need(struct walk *walk,
                               size_t count,
                               struct bytes *ret_data,
@@ -352,7 +344,7 @@ static enum pyr_err walk_need(struct walk *walk,
     return PYR_OK;
 }
 
-/* Check the next batch. Sets the reason if there is no good one; *@ret_data is then of no use. */
+/* Read and verify the next batch. If it is invalid, sets rebuild->why. */
 static enum pyr_err walk_next(struct walk *walk,
                               struct bytes *ret_data,
                               struct segment_batch *ret_batch,
@@ -396,7 +388,7 @@ static enum pyr_err walk_next(struct walk *walk,
     return PYR_OK;
 }
 
-/* Whether the rest of the file is the zeros of space reserved ahead. */
+/* Return whether the next header is all zeros, which marks preallocated space. */
 static bool is_blank(struct walk *walk)
 {
     ASSERT(walk->log);
@@ -416,7 +408,7 @@ static bool is_blank(struct walk *walk)
     return true;
 }
 
-/* What ends a walk: the end wanted, or the last good batch if it may go on. */
+/* Check that the scan reached the required offset, and count trailing bytes. */
 static enum pyr_err walk_ended(struct walk *walk, struct pyr_error *reterr)
 {
     ASSERT(walk->rebuild->shape.end.offset >= walk->rebuild->shape.start.offset);
@@ -439,7 +431,7 @@ static enum pyr_err walk_ended(struct walk *walk, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Whether @point is what the .digest holds in that slot, if that is whole. */
+/* Return false only if the .digest has a valid entry in this slot that differs from @point. */
 static bool is_point_there(const struct walk *walk, const struct segment_point *point)
 {
     ASSERT(walk->rebuild->is_dry);
@@ -461,8 +453,8 @@ static bool is_point_there(const struct walk *walk, const struct segment_point *
            there.offset == point->offset;
 }
 
-/* Return the log's clock behind the batch at @data, which was @clock_ms before it. Without the
- * stamps since its last point a segment would pass for older than it is, and expire too soon. */
+/* Advance @clock_ms if the batch is a clock record. Ignoring these would make the segment look
+ * older and expire too soon. */
 static int64_t clock_past(struct bytes data, int64_t clock_ms)
 {
     struct batch_header header;
@@ -475,7 +467,7 @@ static int64_t clock_past(struct bytes data, int64_t clock_ms)
     return is_stamp && control.as.clock_ms > clock_ms ? control.as.clock_ms : clock_ms;
 }
 
-/* Add the batch at @data: to the side files, or only to the shape. */
+/* Add the batch to the indexes or, in a dry run, only to the metadata. */
 static enum pyr_err walk_take(struct walk *walk,
                               struct bytes data,
                               struct segment_batch *ret_batch,
@@ -496,7 +488,7 @@ static enum pyr_err walk_take(struct walk *walk,
         if (!is_point_there(walk, &point)) {
             return err_set(reterr, PYR_ERR_CORRUPT,
                            "'%s/%020" PRId64 ".log' at position %" PRIu32 ", offset %" PRId64
-                           ": offsets, epochs or lengths before here were changed",
+                           ": digest mismatch: offsets, epochs or lengths before here were changed",
                            walk->rebuild->folder, shape->identity.offset_base, point.position,
                            point.offset);
         }
@@ -544,9 +536,10 @@ static enum pyr_err walk_batches(struct walk *walk, struct pyr_error *reterr)
     return walk_ended(walk, reterr);
 }
 
-/* -- The whole -- */
+/* -- Rebuilding -- */
 
-/* Take over what the .digest holds up to the trusted offset. *@ret_is_new: it holds nothing. */
+/* Restore metadata from the .digest up to the trusted offset. Sets *@ret_is_new if the file is
+ * unusable. */
 static enum pyr_err restore(struct segment_rebuild *rebuild,
                             struct io_file *digest,
                             bool *ret_is_new,
@@ -591,7 +584,7 @@ static enum pyr_err restore(struct segment_rebuild *rebuild,
     return err;
 }
 
-/* Cut the .digest behind its last point, and sync or not. */
+/* Seal and sync the segment if requested; otherwise flush and trim the .digest. */
 static enum pyr_err finish(struct segment_rebuild *rebuild,
                            struct segment_writer *writer,
                            struct pyr_error *reterr)
@@ -611,7 +604,7 @@ static enum pyr_err finish(struct segment_rebuild *rebuild,
     int number = io_truncate(rebuild->io, writer->files[SEGMENT_KIND_DIGEST],
                              segment_point_position(rebuild->shape.point_count));
     if (number != 0) {
-        return err_set_errno(reterr, number, "cut a .digest of '%s'", rebuild->folder);
+        return err_set_errno(reterr, number, "truncate a .digest of '%s'", rebuild->folder);
     }
     return PYR_OK;
 }
@@ -673,7 +666,7 @@ enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *
     walk.buffer =
         (struct bytes_mut){.data = io_alloc(rebuild->io, room, BLOCK_BYTES), .count = room};
     if (number != 0) {
-        err = err_set_errno(reterr, number, "look at a segment of '%s'", rebuild->folder);
+        err = err_set_errno(reterr, number, "get the size of a segment of '%s'", rebuild->folder);
     } else if (!walk.buffer.data) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to scan a segment");
     } else {
@@ -706,17 +699,17 @@ enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *
     return err;
 }
 
-/* -- The look -- */
+/* -- Quick check -- */
 
-/* A file that is looked at, and the errno value of what could not be read. What cannot be read is
- * not damaged: to make it anew would destroy what it says. */
+/* A file and its first read error. A read error is not treated as corruption, because rebuilding
+ * would destroy a possibly valid file. */
 struct looked {
     struct io *io;
     struct io_file *file;
     int error;
 };
 
-/* Read @count bytes at @position into @data; false if the file is shorter, or with an error. */
+/* Return false on a short read or an error. */
 static bool read_exactly(struct looked *looked, uint8_t *data, size_t count, int64_t position)
 {
     ASSERT(looked->file);
@@ -731,7 +724,7 @@ static bool read_exactly(struct looked *looked, uint8_t *data, size_t count, int
     return looked->error == 0 && got == count;
 }
 
-/* Take START, END and the history's end out of an open .digest. */
+/* Read the START, END and last history entries of a .digest. */
 static enum segment_look look_at_digest(struct looked *digest, struct segment_shape *shape)
 {
     ASSERT(digest->file);
@@ -784,7 +777,7 @@ static enum segment_look look_at_digest(struct looked *digest, struct segment_sh
     return SEGMENT_LOOK_GOOD;
 }
 
-/* Whether the ends of Kafka's two files are what the END point says. */
+/* Return whether the sizes and last timestamp of Kafka's indexes match the END entry. */
 static bool is_index_good(struct io *io, const char *folder, struct segment_shape *shape)
 {
     ASSERT(shape->point_count > shape->history_count);

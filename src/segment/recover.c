@@ -1,31 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/recover - making a log's folder, and opening it after whatever happened.
+ * Creates a log directory, and recovers a log at startup.
  *
- * Part of the path:  checkpoint, journal -> claim -> [recover] -> log
- *
- * The owner says where the log starts and ends; opening finds the files that bear it out. Work goes
- * by what was not synced: of a sealed segment only the ends of its four files are looked at, of the
- * last one the points, and the batches behind the last point below the claim.
- *
- *        start                     claimed end
- *   | x | =====sealed===== | =sealed= | ==open=|....| x |
- *     ^ removed: whole below start             ^    ^ beyond the claim: cut, or scanned and
- *                                              |      taken over if the claim allows it
- *                                              must be met exactly
- *
- * Order: what unfinished work left is cleared; then everything that the claim covers is held
- * against it, and only when that is borne out are the files beyond it cut or removed.
- *
- * Failure modes: the claim is not met -> PYR_ERR_CORRUPT, no .log was changed
+ * Recovery first cleans up interrupted operations, then verifies the files up to the recovery
+ * point, and only then truncates or scans what lies beyond. Sealed segments get only a quick check.
+ * In the last segment, only batches after the last trusted digest entry are read. If the recovery
+ * point cannot be reached, recovery returns PYR_ERR_CORRUPT. See docs/internals/segment.md.
  *
  * Invariants:
- *   SEG-10  No batch below the claimed end is cut, and none beyond it is taken over unless the
- *           claim allows a scan.
- *
- * Threads: one.   Reference: docs/internals/segment.md.
- *
- * Length: one order of steps, which a reader of a recovery wants on one page.
+ *   SEG-10  No batch below the recovery point is truncated, and none beyond it is kept unless
+ *           may_scan is set.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -39,7 +23,7 @@
 #include "segment/tail.h"
 #include "segment/writer.h"
 
-/* -- The folder -- */
+/* -- The log directory -- */
 
 enum pyr_err segment_log_create(struct io *io,
                                 const char *folder,
@@ -57,11 +41,11 @@ enum pyr_err segment_log_create(struct io *io,
         return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", folder);
     }
     if (io_stat(io, path, &stat) == 0) {
-        return err_set(reterr, PYR_ERR_EXISTS, "'%s' is a log's folder already", folder);
+        return err_set(reterr, PYR_ERR_EXISTS, "'%s' already contains a log", folder);
     }
     int number = io_make_folder(io, folder);
     if (number != 0 && number != EEXIST) {
-        return err_set_errno(reterr, number, "make the folder '%s'", folder);
+        return err_set_errno(reterr, number, "create directory '%s'", folder);
     }
     size_t count = segment_metadata_put(text, metadata);
     return segment_file_replace(io, folder, SEGMENT_METADATA_FILE_NAME,
@@ -86,8 +70,8 @@ enum pyr_err segment_log_identify(struct io *io,
     }
     int number = io_open(io, path, IO_OPEN_READ, &file);
     if (number == ENOENT) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is no log's folder: it has no %s", folder,
-                       SEGMENT_METADATA_FILE_NAME);
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is not a log directory: it has no %s",
+                       folder, SEGMENT_METADATA_FILE_NAME);
     }
     if (number == 0) {
         number = io_read_whole(io, file, (struct bytes_mut){.data = text, .count = sizeof text}, 0,
@@ -105,7 +89,7 @@ enum pyr_err segment_log_identify(struct io *io,
     return PYR_OK;
 }
 
-/* -- One recovery under way -- */
+/* -- Recovery state -- */
 
 struct recovery {
     struct segment_log *log;
@@ -113,10 +97,10 @@ struct recovery {
     struct segment_report *report;
     struct pyr_error *reterr;
     struct segment_bases bases;
-    size_t next;              /* Of the bases: the next to be looked at. */
-    struct segment_point end; /* Where the log stands so far, of the appended history. */
-    bool has_end;             /* There is a segment before. */
-    bool is_over;             /* The end is found; what follows is beyond it. */
+    size_t next;              /* Index in `bases` of the next segment. */
+    struct segment_point end; /* End of the recovered segments, with the pre-compaction digest. */
+    bool has_end;             /* At least one segment was recovered. */
+    bool is_over;             /* The log end was found. */
 };
 
 static enum pyr_err no_memory(struct recovery *recovery)
@@ -127,7 +111,6 @@ static enum pyr_err no_memory(struct recovery *recovery)
                    recovery->log->folder);
 }
 
-/* Add the segment that @shape tells of to the log. */
 static enum pyr_err add_segment(struct recovery *recovery,
                                 const struct segment_shape *shape,
                                 enum segment_state state)
@@ -151,7 +134,7 @@ static enum pyr_err add_segment(struct recovery *recovery,
     return PYR_OK;
 }
 
-/* Whether @shape begins where the segment before it ended (SEG-7). */
+/* Return whether the segment starts where the previous one ended (SEG-7). */
 static bool is_joined(const struct recovery *recovery, const struct segment_shape *shape)
 {
     ASSERT(shape->identity.offset_base >= 0);
@@ -166,8 +149,7 @@ static bool is_joined(const struct recovery *recovery, const struct segment_shap
     return is_same_offset && shape->start.digest == end->digest && shape->start.epoch == end->epoch;
 }
 
-/* Refuse a segment whose own word on how it starts is whole, and not what the one before it ends
- * with. */
+/* Fail if the segment has a valid START entry that does not match the previous segment's end. */
 static enum pyr_err check_joined(struct recovery *recovery, const struct segment_shape *seen)
 {
     ASSERT(seen->identity.offset_base >= 0);
@@ -176,15 +158,16 @@ static enum pyr_err check_joined(struct recovery *recovery, const struct segment
     if (!is_known || is_joined(recovery, seen)) {
         return PYR_OK;
     }
-    return err_set(recovery->reterr, PYR_ERR_CORRUPT,
-                   "'%s/%020" PRId64 ".digest' does not go on where the segment before it ends, at "
-                   "offset %" PRId64,
-                   recovery->log->folder, seen->identity.offset_base, recovery->end.offset);
+    return err_set(
+        recovery->reterr, PYR_ERR_CORRUPT,
+        "'%s/%020" PRId64
+        ".digest' does not continue from the end of the previous segment, at offset %" PRId64,
+        recovery->log->folder, seen->identity.offset_base, recovery->end.offset);
 }
 
 /* -- Sealed segments -- */
 
-/* Make the side files of a segment anew that should be sealed and end at @offset_end. */
+/* Rebuild the indexes of a segment that should be sealed and end at @offset_end. */
 static enum pyr_err remake_sealed(struct recovery *recovery,
                                   int64_t offset_base,
                                   int64_t offset_end,
@@ -200,8 +183,7 @@ static enum pyr_err remake_sealed(struct recovery *recovery,
         recovery->has_end || (seen->start.kind & SEGMENT_POINT_START) != 0 || offset_base == 0;
     if (seen->is_cleaned || !is_known) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT,
-                       "'%s/%020" PRId64 ".digest' is missing or damaged, and what it says is not "
-                       "known from elsewhere",
+                       "'%s/%020" PRId64 ".digest' is missing or damaged and cannot be rebuilt",
                        log->folder, offset_base);
     }
     if (!recovery->has_end && !(seen->start.kind & SEGMENT_POINT_START)) {
@@ -232,8 +214,8 @@ static enum pyr_err remake_sealed(struct recovery *recovery,
     return PYR_OK;
 }
 
-/* Give the .log of @identity back the length that its .digest tells, if it is shorter. What it had
- * there is zeros then: damage, which readers and the scrub meet as any. */
+/* Extend a short .log with zeros to the size in its .digest. Readers and the scrubber then see
+ * ordinary corruption, which can be repaired. */
 static enum pyr_err lengthen(struct recovery *recovery,
                              const struct segment_identity *identity,
                              const struct segment_shape *shape)
@@ -261,7 +243,7 @@ static enum pyr_err lengthen(struct recovery *recovery,
                                        recovery->log->folder);
 }
 
-/* Take a segment that another follows, and that lies whole below the claimed end. */
+/* Recover a sealed segment that lies entirely below the recovery point. */
 static enum pyr_err take_sealed(struct recovery *recovery, int64_t offset_base, int64_t offset_next)
 {
     ASSERT(offset_base >= 0);
@@ -306,7 +288,7 @@ static enum pyr_err take_sealed(struct recovery *recovery, int64_t offset_base, 
                        shape.is_cleaned ? SEGMENT_STATE_CLEANED : SEGMENT_STATE_SEALED);
 }
 
-/* -- The segment of the claimed end, and those behind it -- */
+/* -- The segment at the recovery point, and later ones -- */
 
 static enum pyr_err check_claim(struct recovery *recovery, const struct segment_rebuild *rebuild)
 {
@@ -326,7 +308,7 @@ static enum pyr_err check_claim(struct recovery *recovery, const struct segment_
     return PYR_OK;
 }
 
-/* Cut the .log behind the end, and say why if there was more than reserved space. */
+/* Truncate the .log after the recovered end, and report why if any data was dropped. */
 static enum pyr_err cut_tail(struct recovery *recovery, struct segment_rebuild *rebuild)
 {
     ASSERT(recovery->is_over);
@@ -346,7 +328,7 @@ static enum pyr_err cut_tail(struct recovery *recovery, struct segment_rebuild *
     int number = io_truncate(log->io, file, rebuild->shape.end.position);
     io_close(log->io, file);
     if (number != 0) {
-        return err_set_errno(recovery->reterr, number, "cut a segment of '%s'", log->folder);
+        return err_set_errno(recovery->reterr, number, "truncate a segment of '%s'", log->folder);
     }
     rebuild->shape.bytes_allocated = rebuild->shape.end.position;
     report->bytes_cut += rebuild->bytes_behind;
@@ -354,12 +336,12 @@ static enum pyr_err cut_tail(struct recovery *recovery, struct segment_rebuild *
         (void)snprintf(report->cut_reason, sizeof report->cut_reason,
                        "offset %" PRId64 ", position %" PRIu32 ": %s", rebuild->shape.end.offset,
                        rebuild->shape.end.position,
-                       rebuild->why[0] ? rebuild->why : "behind the checkpointed end");
+                       rebuild->why[0] ? rebuild->why : "past the checkpointed end");
     }
     return PYR_OK;
 }
 
-/* Where a segment starts: where the one before ended, or what its START point says. */
+/* Get a segment's start state from the previous segment or from its START entry. */
 static enum pyr_err start_of(struct recovery *recovery,
                              int64_t offset_base,
                              const struct segment_shape *seen,
@@ -375,10 +357,11 @@ static enum pyr_err start_of(struct recovery *recovery,
     } else if (offset_base == 0) {
         *ret_start = (struct segment_point){.digest = SEGMENT_DIGEST_FIRST, .epoch = -1};
     } else {
-        return err_set(recovery->reterr, PYR_ERR_CORRUPT,
-                       "'%s/%020" PRId64 ".digest' is missing or damaged, and no segment before it "
-                       "tells how it starts",
-                       recovery->log->folder, offset_base);
+        return err_set(
+            recovery->reterr, PYR_ERR_CORRUPT,
+            "'%s/%020" PRId64
+            ".digest' is missing or damaged, and there is no previous segment to rebuild it from",
+            recovery->log->folder, offset_base);
     }
     if (ret_start->offset != offset_base) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT, "'%s': no segment holds offset %" PRId64,
@@ -388,8 +371,8 @@ static enum pyr_err start_of(struct recovery *recovery,
     return PYR_OK;
 }
 
-/* Bring the tail in line with the claim. If that fails, the block in which the claim ends may have
- * been torn when it was rewritten: try again with each copy of it. */
+/* Rebuild the last segment up to the recovery point. On corruption, retry with each saved copy of
+ * the tail block, which may have been torn. */
 static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebuild *rebuild)
 {
     ASSERT(!rebuild->is_dry);
@@ -402,7 +385,7 @@ static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebui
     }
     for (uint32_t turn = 0; turn < 2 && err == PYR_ERR_CORRUPT; turn++) {
         bool has_changed = false;
-        struct pyr_error ignored; /* The first failure says more. */
+        struct pyr_error ignored; /* Keep the first error, which is more useful. */
         if (segment_tail_restore(rebuild->io, rebuild->folder, &rebuild->shape.identity, turn,
                                  &has_changed, &ignored) != PYR_OK ||
             !has_changed) {
@@ -417,7 +400,7 @@ static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebui
     return err;
 }
 
-/* Take the segment in which the log ends, or may end. */
+/* Recover a segment that may be the last. */
 static enum pyr_err take_tail(struct recovery *recovery, int64_t offset_base)
 {
     struct segment_log *log = recovery->log;
@@ -437,7 +420,7 @@ static enum pyr_err take_tail(struct recovery *recovery, int64_t offset_base)
     if (err == PYR_OK && seen.is_cleaned) {
         err = err_set(recovery->reterr, PYR_ERR_CORRUPT,
                       "'%s/%020" PRId64
-                      ".log' was compacted, but the log is to end in it at %" PRId64,
+                      ".log' is compacted, but should contain the log end at offset %" PRId64,
                       log->folder, offset_base, claim->offset_end);
     }
     if (err != PYR_OK) {
@@ -479,7 +462,7 @@ static enum pyr_err take_tail(struct recovery *recovery, int64_t offset_base)
     return add_segment(recovery, &rebuild.shape, goes_on ? SEGMENT_STATE_FULL : SEGMENT_STATE_OPEN);
 }
 
-/* Whether the segment is sealed, and ends exactly where the log is claimed to end. */
+/* Return whether the segment is sealed and ends exactly at the recovery point. */
 static bool is_sealed_end(struct recovery *recovery, int64_t offset_base)
 {
     ASSERT(offset_base >= 0);
@@ -502,7 +485,7 @@ static bool is_sealed_end(struct recovery *recovery, int64_t offset_base)
 
 /* -- All segments -- */
 
-/* Return whether the next segment lies whole below the start. */
+/* Return whether the next segment is entirely below the log start offset. */
 static bool is_below_start(const struct recovery *recovery)
 {
     const struct segment_claim *claim = recovery->claim;
@@ -515,7 +498,6 @@ static bool is_below_start(const struct recovery *recovery)
     return is_left || (has_next && bases->rows[recovery->next + 1] <= claim->offset_start);
 }
 
-/* Remove the segments that lie whole below the start. */
 static enum pyr_err drop_below_start(struct recovery *recovery)
 {
     ASSERT(recovery->next == 0);
@@ -535,8 +517,8 @@ static enum pyr_err drop_below_start(struct recovery *recovery)
     return PYR_OK;
 }
 
-/* Take the segment at @offset_base away. Removing a file of which much is in the page cache takes
- * its time: it is only renamed here, if a later removal can be told of it. */
+/* Delete a segment. Unlinking a large cached file is slow, so rename it and leave the unlink to a
+ * later job if possible. */
 static enum pyr_err drop_segment(struct recovery *recovery, int64_t offset_base)
 {
     ASSERT(offset_base >= recovery->claim->offset_end); /* SEG-10 */
@@ -550,8 +532,8 @@ static enum pyr_err drop_segment(struct recovery *recovery, int64_t offset_base)
     return segment_files_retire(log->io, log->folder, offset_base, recovery->reterr);
 }
 
-/* Take away what lies beyond the log's end: the journal brings it again. What a scan did not reach
- * is put aside instead, since nothing may bring that again. */
+/* Delete segments past the log end, which WAL replay restores. When scanning or when asked to,
+ * quarantine them instead, since they may be the only copy. */
 static enum pyr_err drop_beyond(struct recovery *recovery)
 {
     ASSERT(recovery->next <= recovery->bases.count);
@@ -607,7 +589,7 @@ static enum pyr_err take_segments(struct recovery *recovery)
     return err;
 }
 
-/* Hold what was found against the claim's two ends. */
+/* Check that the recovered segments cover the log start offset and the recovery point. */
 static enum pyr_err check_ends(struct recovery *recovery)
 {
     ASSERT(recovery->has_end == (recovery->log->count > 0));
@@ -639,7 +621,7 @@ static enum pyr_err check_ends(struct recovery *recovery)
 
 /* -- The epoch table -- */
 
-/* Collects the epochs that begin in one segment. */
+/* Collects the epochs that start in a segment. */
 struct epoch_visit {
     struct segment_point_visit visit;
     struct segment_log *log;
@@ -658,7 +640,7 @@ static void visit_epoch(struct segment_point_visit *visit, const struct segment_
         return;
     }
     if (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].offset_start >= point->offset) {
-        log->epoch_count--; /* It ended where the log now starts. */
+        log->epoch_count--; /* That epoch has no records left. */
     }
     if (epochs->err == PYR_OK) {
         epochs->err = segment_log_reserve_epochs(log, 1);
@@ -669,7 +651,7 @@ static void visit_epoch(struct segment_point_visit *visit, const struct segment_
     }
 }
 
-/* The history points of a cleaned segment, one after the other. */
+/* Collect epochs from the history entries of a compacted segment. */
 static enum pyr_err visit_history(struct segment_log *log,
                                   const struct segment_shape *shape,
                                   struct io_file *digest,
@@ -696,8 +678,8 @@ static enum pyr_err visit_history(struct segment_log *log,
     return PYR_OK;
 }
 
-/* Visit the points of the segment of @shape, which was not compacted; false in *@ret_is_whole: one
- * is damaged, and those behind it were not seen. */
+/* Collect epochs from an uncompacted segment. Clears *@ret_is_whole if a corrupt entry stopped the
+ * scan. */
 static enum pyr_err visit_points(struct segment_log *log,
                                  const struct segment_shape *shape,
                                  struct io_file *digest,
@@ -719,7 +701,7 @@ static enum pyr_err visit_points(struct segment_log *log,
     return err;
 }
 
-/* Make the side files of the sealed segment of @shape anew from its batches. */
+/* Rebuild a sealed segment's indexes from its batches. */
 static enum pyr_err points_remake(struct segment_log *log,
                                   const struct segment_shape *shape,
                                   struct pyr_error *reterr)
@@ -768,7 +750,7 @@ static enum pyr_err epochs_of_segment(struct segment_log *log,
     return err == PYR_OK ? epochs->err : err;
 }
 
-/* Whether the epoch file holds exactly the table. */
+/* Return whether the epoch file matches the in-memory table. */
 static bool is_epoch_file_good(struct segment_log *log)
 {
     ASSERT(log->folder);
@@ -793,7 +775,7 @@ static bool is_epoch_file_good(struct segment_log *log)
     return is_good;
 }
 
-/* Make the epoch table from the points, and the file from the table. */
+/* Build the epoch table from the digest entries, and rewrite the epoch file if it differs. */
 static enum pyr_err take_epochs(struct recovery *recovery)
 {
     ASSERT(recovery->log->epoch_count == 0);
@@ -802,7 +784,8 @@ static enum pyr_err take_epochs(struct recovery *recovery)
     struct segment_log *log = recovery->log;
     struct epoch_visit epochs = {.visit.take = visit_epoch, .log = log};
     if (log->count > 0 && log->rows[0]->shape.start.epoch >= 0) {
-        /* The first segment goes on in an epoch that began before it: as Kafka, it begins here. */
+        /* The first segment continues an earlier epoch. As in Kafka, record that epoch as starting
+         * here. */
         struct segment_point point = log->rows[0]->shape.start;
         point.kind = SEGMENT_POINT_EPOCH;
         point.batch_epoch = point.epoch;
@@ -839,8 +822,8 @@ static enum pyr_err check_folder(const struct segment_log_options *options,
 
     struct segment_metadata metadata = {0};
     if (claim->offset_start < 0 || claim->offset_end < claim->offset_start) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s': the claim ends before it starts",
-                       options->folder);
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "'%s': the recovery point is below the log start offset", options->folder);
     }
     enum pyr_err err = segment_log_identify(options->io, options->folder, &metadata, reterr);
     if (err != PYR_OK) {
@@ -936,7 +919,7 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
         segment_log_free(log);
         return err;
     }
-    /* What was found beyond the claim has not been synced by us: the first sync does it. */
+    /* Data past the recovery point may not be durable until the first sync. */
     log->synced = segment_log_end(log);
     if (log->synced.offset > claim->offset_end) {
         log->synced = (struct segment_end){

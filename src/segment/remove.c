@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/remove - removal by name, quarantine, the swap, and the clearing of a folder.
+ * A compacted segment is swapped in by these crash-safe steps:
  *
- * The swap of a cleaned segment, step by step; a crash may fall between any two:
- *
- *   1  X.cleaned written and synced, four files                    before: dropped at open
- *   2  .log.cleaned -> .log.swap, folder synced                    from here on: finished at open
- *   3  .digest.cleaned -> .digest, likewise the indexes
- *   4  the other segments that went into it are removed
- *   5  .log.swap -> .log, folder synced
+ *   1  write and sync the four *.cleaned files        recovery discards them
+ *   2  rename .log.cleaned to .log.swap, sync dir     from here, recovery finishes the swap
+ *   3  rename the three index files into place
+ *   4  delete the other input segments
+ *   5  rename .log.swap to .log, sync dir
  */
 #include "segment/remove.h"
 
@@ -21,13 +19,13 @@
 #include "segment/internal.h"
 #include "segment/rebuild_index.h"
 
-/* How many names quarantine tries for one file. */
+/* Numeric suffixes to try for a quarantined file. */
 enum { QUARANTINE_TRIES = 1000, NAME_BYTES = 300 };
 
 static const enum segment_kind kinds_in_order[SEGMENT_KIND_COUNT] = {
     SEGMENT_KIND_LOG, SEGMENT_KIND_INDEX, SEGMENT_KIND_TIMEINDEX, SEGMENT_KIND_DIGEST};
 
-/* -- By name -- */
+/* -- Deleting and renaming -- */
 
 static enum pyr_err remove_path(struct io *io, const char *path, struct pyr_error *reterr)
 {
@@ -48,7 +46,6 @@ static enum pyr_err too_long(const char *folder, struct pyr_error *reterr)
     return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", folder);
 }
 
-/* Remove the four files with @suffix. */
 static enum pyr_err remove_suffixed(struct io *io,
                                     const char *folder,
                                     int64_t offset_base,
@@ -80,7 +77,7 @@ enum pyr_err segment_files_remove(struct io *io,
     return remove_suffixed(io, folder, offset_base, SEGMENT_SUFFIX_NONE, reterr);
 }
 
-/* Rename one file from one suffix to another; one that is not there is no error. */
+/* Change one file's suffix. A missing file is ignored. */
 static enum pyr_err rename_kind(struct io *io,
                                 const char *folder,
                                 const struct segment_identity *place,
@@ -128,7 +125,7 @@ static enum pyr_err sync_folder(struct io *io, const char *folder, struct pyr_er
 
     int number = MUTANT(no_folder_sync) ? 0 : io_sync_folder(io, folder);
     if (number != 0) {
-        (void)err_set_errno(reterr, number, "sync the folder '%s'", folder);
+        (void)err_set_errno(reterr, number, "sync directory '%s'", folder);
         return err_recode(reterr, PYR_ERR_IO);
     }
     return PYR_OK;
@@ -153,7 +150,7 @@ enum pyr_err segment_quarantine(struct io *io,
     }
     int number = io_make_folder(io, aside);
     if (number != 0 && number != EEXIST) {
-        return err_set_errno(reterr, number, "make '%s'", aside);
+        return err_set_errno(reterr, number, "create '%s'", aside);
     }
     for (int try = 0; try < QUARANTINE_TRIES; try++) {
         char fresh[NAME_BYTES];
@@ -167,14 +164,14 @@ enum pyr_err segment_quarantine(struct io *io,
             continue;
         }
         number = io_rename(io, from, path);
-        return number == 0 ? PYR_OK : err_set_errno(reterr, number, "move '%s' aside", from);
+        return number == 0 ? PYR_OK : err_set_errno(reterr, number, "quarantine '%s'", from);
     }
     return err_set(reterr, PYR_ERR_EXISTS, "'%s' holds too many files named '%s'", aside, name);
 }
 
 /* -- The swap -- */
 
-/* Remove the segments with a base between the two offsets: they went into the cleaned one. */
+/* Delete the input segments other than the first, which the rename replaces. */
 static enum pyr_err remove_inputs(struct io *io,
                                   const char *folder,
                                   int64_t offset_base,
@@ -265,8 +262,7 @@ enum pyr_err segment_cleaned_remove(struct io *io,
     return remove_suffixed(io, folder, offset_base, SEGMENT_SUFFIX_CLEANED, reterr);
 }
 
-/* Where the batches of the cleaned segment behind a .log.swap end: its END point says. The .digest
- * is under one of two names. */
+/* Read the end offset of a .log.swap from its .digest, which may not have been renamed yet. */
 static enum pyr_err swap_end(struct io *io,
                              const char *folder,
                              const struct segment_identity *identity,
@@ -286,11 +282,11 @@ static enum pyr_err swap_end(struct io *io,
     if (err != PYR_OK) {
         return err;
     }
-    /* The .log under its plain name is still the old one, so only the .digest's own word counts. */
+    /* The .log is still the old file, so ignore the status and trust only the .digest. */
     if (!shape.is_cleaned || shape.end.offset <= shape.identity.offset_base) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64
-                       ".digest' is damaged while a compaction was to be finished",
+                       ".digest' is damaged; cannot finish an interrupted compaction",
                        folder, identity->offset_base);
     }
     *ret_offset_end = shape.end.offset;
@@ -298,9 +294,8 @@ static enum pyr_err swap_end(struct io *io,
     return PYR_OK;
 }
 
-/* -- Clearing a folder -- */
+/* -- Cleanup after a crash -- */
 
-/* Finish every swap that was decided. */
 static enum pyr_err finish_swaps(struct io *io,
                                  const char *folder,
                                  const struct log_id *log,
@@ -330,14 +325,13 @@ static enum pyr_err finish_swaps(struct io *io,
     return PYR_OK;
 }
 
-/* What is to be done with an entry of the folder. */
 enum fate {
     FATE_KEEP,
     FATE_REMOVE,
     FATE_QUARANTINE,
 };
 
-/* Return whether the names of @entries at @left and @right begin with one base offset. */
+/* Return whether two directory entries belong to the same segment. */
 static bool is_beside(const struct io_entries *entries, size_t left, size_t right)
 {
     ASSERT(left < entries->count);
@@ -346,8 +340,8 @@ static bool is_beside(const struct io_entries *entries, size_t left, size_t righ
     return strncmp(entries->rows[left].name, entries->rows[right].name, SEGMENT_NAME_DIGITS) == 0;
 }
 
-/* Return whether the segment of the file at @place, of base @offset_base, has its .log. Names are
- * sorted, so that the files of a segment stand side by side. */
+/* Return whether the segment of the entry at @place has a .log. Entries are sorted, so a segment's
+ * files are adjacent. */
 static bool is_log_there(const struct io_entries *entries, size_t place, int64_t offset_base)
 {
     ASSERT(offset_base >= 0);
@@ -369,8 +363,8 @@ static bool is_log_there(const struct io_entries *entries, size_t place, int64_t
     return false;
 }
 
-/* Make an empty .log for each segment that @claim covers and that has a .digest without one. Such a
- * one is no leftover of a removal: those lie below the start. */
+/* Create an empty .log for each orphaned .digest below the recovery point. Leftovers of a deletion
+ * would be below the log start offset, so this file was lost. */
 static enum pyr_err remake_logs(struct io *io,
                                 const char *folder,
                                 const struct segment_claim *claim,
@@ -398,14 +392,13 @@ static enum pyr_err remake_logs(struct io *io,
         }
         int number = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
         if (number != 0) {
-            return err_set_errno(reterr, number, "make '%s' anew", path);
+            return err_set_errno(reterr, number, "recreate '%s'", path);
         }
         io_close(io, file);
     }
     return PYR_OK;
 }
 
-/* Return what becomes of the entry at @place of @entries. */
 static enum fate fate_of(const struct io_entries *entries, size_t place)
 {
     const struct io_entry *entry = &entries->rows[place];
@@ -446,8 +439,7 @@ static enum fate fate_of(const struct io_entries *entries, size_t place)
     return is_kept ? FATE_KEEP : FATE_REMOVE;
 }
 
-/* Return how many files lie in the quarantine at @path; it is told to people, so that an error is
- * as good as none. */
+/* Count the files in quarantine. The count is informational, so errors yield 0. */
 static uint64_t aside_count(struct io *io, const char *path)
 {
     struct io_entries entries = {0};
@@ -474,7 +466,7 @@ static enum pyr_err settle(struct io *io,
     switch (fate) {
     case FATE_KEEP:
         if (entry->kind == IO_KIND_FOLDER && segment_path_join(path, folder, entry->name)) {
-            report->aside = aside_count(io, path); /* Those of before are among them. */
+            report->aside = aside_count(io, path); /* Includes files from earlier runs. */
         }
         return PYR_OK;
     case FATE_REMOVE:
@@ -493,7 +485,7 @@ static enum pyr_err settle(struct io *io,
     return PYR_ERR_INVALID;
 }
 
-/* Put the base offsets of the .log files among @entries, which are sorted, into a new array. */
+/* List the base offsets of the .log files in the sorted @entries. */
 static enum pyr_err collect_bases(struct io *io,
                                   const struct io_entries *entries,
                                   struct segment_bases *ret_bases,

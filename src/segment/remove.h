@@ -1,18 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/remove - taking files away, and putting aside what nothing explains.
+ * Deletion, quarantine and replacement of segment files, and retention.
  *
- * A segment's .log goes first: side files without a .log are known for what they are and removed at
- * the next open, while a .log without side files would have to be read in full.
- *
- * Threads: any.
+ * The .log is always deleted first: recovery simply removes orphaned indexes, but would have to
+ * scan a .log that has none.
  */
 #ifndef SEGMENT_REMOVE_H
 #define SEGMENT_REMOVE_H
 
 #include "segment/log.h"
 
-/** Remove the four files of a segment; those that are gone already are no error. */
+/** Delete the four files of a segment, ignoring missing ones. */
 MUST_CHECK enum pyr_err segment_files_remove(struct io *io,
                                              const char *folder,
                                              int64_t offset_base,
@@ -24,103 +22,95 @@ MUST_CHECK enum pyr_err segment_files_retire(struct io *io,
                                              int64_t offset_base,
                                              struct pyr_error *reterr);
 
-/** Move @name from @folder to its quarantine/, under a name that is free there. */
+/** Move @name from @folder into its quarantine/ directory, under an unused name. */
 MUST_CHECK enum pyr_err segment_quarantine(struct io *io,
                                            const char *folder,
                                            const char *name,
                                            struct pyr_error *reterr);
 
-/**
- * Let a cleaned segment take the place of those that it was made from: finish, from whatever step,
- * what began with the .log.swap of @offset_base, whose batches end at @offset_end.
- */
+/** Replace the input segments in [@offset_base, @offset_end) with the compacted .log.swap. Can
+ * resume from any interrupted step. */
 MUST_CHECK enum pyr_err segment_swap_finish(struct io *io,
                                             const char *folder,
                                             int64_t offset_base,
                                             int64_t offset_end,
                                             struct pyr_error *reterr);
 
-/** Begin a swap: name the synced .log.cleaned .log.swap, durably. From here on it is decided. */
+/** Commit to a swap by durably renaming the synced .log.cleaned to .log.swap. */
 MUST_CHECK enum pyr_err segment_swap_begin(struct io *io,
                                            const char *folder,
                                            int64_t offset_base,
                                            struct pyr_error *reterr);
 
-/** Remove the half-made *.cleaned files of @offset_base. */
+/** Delete the incomplete *.cleaned files of @offset_base. */
 MUST_CHECK enum pyr_err segment_cleaned_remove(struct io *io,
                                                const char *folder,
                                                int64_t offset_base,
                                                struct pyr_error *reterr);
 
-/* The base offsets of a folder's segments, ascending. */
+/* Base offsets of the segments in a directory, ascending. */
 struct segment_bases {
-    int64_t *rows; /* For io_free. */
+    int64_t *rows; /* Free with io_free. */
     size_t count;
 };
 
-/**
- * Clear the folder of @log of what unfinished work left: finish swaps, drop half-made and deleted
- * files, move what is unknown to quarantine. Does @claim allow to mend, a segment that it covers
- * and whose .log alone is gone has an empty one. Gives in *@ret_bases the segments that are there.
- */
+/** Clean up the directory of @log after a crash: finish swaps, delete temporary files and
+ * quarantine unknown ones. If @claim allows repair, recreates a missing .log as an empty file.
+ * Lists the remaining segments in *@ret_bases. */
 MUST_CHECK enum pyr_err segment_folder_clear(const struct segment_log *log,
                                              const struct segment_claim *claim,
                                              struct segment_report *report,
                                              struct segment_bases *ret_bases,
                                              struct pyr_error *reterr);
 
-/* -- Removal below the start -- */
+/* -- Retention -- */
 
-/* One removal. All for the calls. */
+/* A removal job. Only `bytes` is public. */
 struct segment_removal {
     struct io *io;
     const char *folder;
     int64_t bases[SEGMENT_REMOVE_MAX];
     uint32_t count;
-    bool is_second; /* The second half: the files themselves. */
+    bool is_second; /* Second phase: unlink the renamed files. */
     enum pyr_err err;
     struct pyr_error error;
-    uint64_t bytes; /* Result: what was removed. */
+    uint64_t bytes; /* Result: bytes removed. */
 };
 
-/* What may go. */
+/* A retention policy. */
 struct segment_retention {
-    int64_t clock_ms;     /* The log's clock now. */
-    int64_t age_max_ms;   /* Segments whose last batch is older by the log's clock; 0: never. */
-    uint64_t bytes_max;   /* The oldest segments above so many in all; 0: never. */
-    int64_t offset_limit; /* The start may not move past it: the committed end. */
+    int64_t clock_ms; /* The log's clock now. */
+    /* Maximum age of a segment's last batch on the log's clock; 0: unlimited. */
+    int64_t age_max_ms;
+    uint64_t bytes_max;   /* Maximum total size; 0: unlimited. */
+    int64_t offset_limit; /* The high watermark, which the log start offset must not pass. */
 };
 
-/** Return where the log should start under @retention: the base of the first segment that stays.
- * At least the present start; the last segment always stays. */
+/** Return the new log start offset under @retention. It never decreases, and the last segment is
+ * always kept. */
 int64_t segment_retention_start(const struct segment_log *log,
                                 const struct segment_retention *retention);
 
-/** Return what the log's clock has to show for the first segment that ends past @offset_start to be
- * older than @age_max_ms; INT64_MAX if that is the last one, which always stays, or has no time. */
+/** Return the log clock time at which the first segment past @offset_start becomes older than
+ * @age_max_ms, or INT64_MAX if it is the last segment or has no time. */
 int64_t segment_retention_due_ms(const struct segment_log *log,
                                  int64_t offset_start,
                                  int64_t age_max_ms);
 
-/** Return what the log's clock has to show for the last segment to be left for its age by the next
- * append, and in *@ret_base that segment's base; INT64_MAX if it holds nothing, or never. */
+/** Return the log clock time at which the active segment must roll, and its base offset in
+ * *@ret_base. Returns INT64_MAX if it is empty or there is no age limit. */
 int64_t segment_roll_due_ms(const struct segment_log *log, int64_t *ret_base);
 
-/**
- * Plan to remove the segments that lie whole below the log's start, which the owner has made
- * durable. Returns false if there is none, or other work has them. They leave the list at once;
- * their files are renamed to *.deleted by the run. What opening has renamed comes first, and is
- * removed by the first run already.
- */
+/** Plan to remove the segments entirely below the log start offset, which must be durable. They
+ * leave the in-memory list immediately. Files that recovery already renamed go first and need only
+ * one run. Returns false if there is nothing to remove or another job is in the way. */
 bool segment_removal_plan(struct segment_log *log, struct segment_removal *job);
 
-/** Rename, then (the second time) remove. Any thread; blocks. */
+/** Rename the files to *.deleted or, on the second run, unlink them. Blocks; any thread. */
 void segment_removal_run(struct segment_removal *job);
 
-/**
- * Fold the first half in. The owner keeps the job for the grace time and runs it once more, after
- * which the files are gone; a job that it drops is finished at the next open.
- */
+/** Finish the first phase. After the grace period, run the job again to unlink the files; otherwise
+ * recovery does it. */
 MUST_CHECK enum pyr_err segment_removal_apply(struct segment_log *log,
                                               struct segment_removal *job,
                                               struct pyr_error *reterr);

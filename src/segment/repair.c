@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/repair - the stretch between two points, and writing it again.
- *
- * The file is opened by its name. That names the segment of the view as long as nothing rewrites
- * segments, which is so for logs that are not compacted; one that was removed meanwhile is not
- * found, or gets bytes that nobody reads.
+ * Repair opens the file by name. That is safe because only compaction replaces segments, and
+ * compacted logs are not repaired. Writing to a segment that was just deleted is harmless.
  */
 #include "segment/repair.h"
 
@@ -20,7 +17,7 @@
 #include "segment/read.h"
 #include "segment/rebuild_index.h"
 
-/* From a point over the largest batch to the end of a block; more only where points are damaged. */
+/* Largest range from a digest entry to the end of a block, unless entries are corrupt. */
 #define STRETCH_BYTES_MAX ((size_t)BATCH_BYTES_MAX + (size_t)4 * BLOCK_BYTES)
 
 enum pyr_err segment_mend_find(struct segment_view *view,
@@ -67,7 +64,7 @@ enum pyr_err segment_mend_find(struct segment_view *view,
     return err;
 }
 
-/* Return NULL if @batches are what stood between the points of @mend, else why not. */
+/* Return NULL if @batches match the original range, or else the reason. */
 static const char *mend_check(const struct segment_shape *shape,
                               const struct segment_mend *mend,
                               struct bytes batches)
@@ -92,7 +89,7 @@ static const char *mend_check(const struct segment_shape *shape,
     }
     bool is_alike = rest.count == 0 && point.position == mend->behind.position &&
                     point.offset == mend->behind.offset && point.digest == mend->behind.digest;
-    return why || is_alike ? why : "they lead to another digest";
+    return why || is_alike ? why : "digest mismatch";
 }
 
 enum pyr_err segment_mend_write(struct segment_view *view,
@@ -109,7 +106,7 @@ enum pyr_err segment_mend_write(struct segment_view *view,
     const char *why = mend_check(shape, mend, batches);
     if (why && !MUTANT(mend_unproven)) { /* SEG-15 */
         return err_set(reterr, PYR_ERR_INVALID,
-                       "batches from offset %" PRId64 " on are not those that stood there: %s",
+                       "batches from offset %" PRId64 " on do not match the original: %s",
                        mend->before.offset, why);
     }
     if (!segment_path(path, view->folder, shape->identity.offset_base, SEGMENT_KIND_LOG,
@@ -123,10 +120,10 @@ enum pyr_err segment_mend_write(struct segment_view *view,
         error = io_write_whole(view->io, file, batches, mend->before.position, true);
         io_close(view->io, file);
     }
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "mend '%s'", path);
+    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "repair '%s'", path);
 }
 
-/* Find the last good point of @digest that is not behind @position. */
+/* Find the last valid digest entry at or before @position. */
 static bool point_before(struct io *io,
                          struct io_file *digest,
                          const struct segment_identity *identity,

@@ -1,59 +1,48 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/repair - a damaged stretch of a segment is written anew, with what another copy has there.
+ * Repairs a corrupt range of a segment in place, with batches from another replica.
  *
- * Part of the path:  damage -> [find] -> another replica's batches -> [write] -> the same file
+ * The digest entries on either side fix the range's offsets, positions and digests, so the peer
+ * need not be trusted: its batches are written only if they fill the range exactly and reproduce
+ * the digest.
  *
- *      point            damage            point
- *   ----|--------|=======x==|==========|----|-----      between two stored points
- *     digest                              digest        from here to there, no other bytes fit
- *
- * The points around the damage say at which offset, position and digest the stretch begins and
- * ends. So whoever has the same log may give the batches, and nobody has to be believed: they are
- * written only if they fill the stretch to the byte, and the chain over them leads from the one
- * digest to the other. The file gets back the bytes that it had, in their place.
- *
- * Not for what compaction has written: there each copy has bytes of its own. Nor for the last block
- * of a segment that is written to: a stretch that reaches into it is proven as a whole, and written
- * up to there.
+ * Compacted segments cannot be repaired, because they differ between replicas. The last block of
+ * the active segment is verified but not rewritten. All calls block and may run on any thread.
  *
  * Invariants:
- *   SEG-15  Bytes of a segment are replaced only by those that its points prove to have stood
- * there.
- *
- * Threads: any; all calls block.   Memory: for a moment, a stretch.
+ *   SEG-15  Segment bytes are overwritten only with data that the digest entries prove identical to
+ *           the original.
  */
 #ifndef SEGMENT_REPAIR_H
 #define SEGMENT_REPAIR_H
 
 #include "segment/log.h"
 
-/* What has to be fetched: whole batches from the one offset to the other. */
+/* The range to fetch from a replica, bounded by two digest entries. */
 struct segment_mend {
     struct segment_point before;
     struct segment_point behind;
-    uint32_t position_end; /* So far they are written: all, or up to the block that appends own. */
+    /* Write only up to here, which excludes the active segment's last block. */
+    uint32_t position_end;
 };
 
-/** Find the stretch of @view around the batch that holds @offset. @is_written: the segment is the
- * last, and may be written to. PYR_ERR_UNSUPPORTED: it cannot be mended so; others as
- * segment_view_read. */
+/** Find the range to repair around @offset. @is_written is true for the active segment. Returns
+ * PYR_ERR_UNSUPPORTED if it cannot be repaired; other errors as for segment_view_read. */
 MUST_CHECK enum pyr_err segment_mend_find(struct segment_view *view,
                                           int64_t offset,
                                           bool is_written,
                                           struct segment_mend *ret_mend,
                                           struct pyr_error *reterr);
 
-/** Write @batches in the place of @mend, durably. PYR_ERR_INVALID: they are not what stood there,
- * and nothing was written. */
+/** Verify @batches and durably write them over the range @mend. Returns PYR_ERR_INVALID, writing
+ * nothing, if they do not match the original. */
 MUST_CHECK enum pyr_err segment_mend_write(struct segment_view *view,
                                            const struct segment_mend *mend,
                                            struct bytes batches,
                                            struct pyr_error *reterr);
 
-/** Return whether the last block before @end, of a segment in @folder that is not open, is proven
- * to be as it was written. Of @end, offset, position and digest count. A copy of that block may be
- * one of damage, which was mended since. */
+/** Return whether the last block before @end, in a segment that is not open, matches its digest. If
+ * so, a saved copy must not replace it: the copy may predate a repair. */
 bool segment_mend_is_whole(struct io *io,
                            const char *folder,
                            const struct segment_identity *identity,

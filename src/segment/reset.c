@@ -1,12 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/reset - a log is emptied, and goes on at a later offset.
+ * Resets a log: empties it and continues at a later offset.
  *
- *      list    |0 ... |500 ... 800|  ->  nothing; the log stands at 4711
- *      left     0, 500                   until the owner has made it durable that it starts there
- *
- * Until then a start finds the old claim, and what it names. From then on the files are removed as
- * those below any start; an opening that finds them still goes by the claim's is_restarted.
+ * The old segment files stay until the new log start offset is durable, because recovery after a
+ * crash would still need them for the old recovery point.
  */
 #include "base/assert.h"
 #include "segment/internal.h"
@@ -27,7 +24,7 @@ struct segment_end segment_log_base(const struct segment_log *log, int64_t offse
                                 .epoch = start->epoch};
 }
 
-/* Have room to remember the segments that there are. */
+/* Reserve space to remember the current segments for later deletion. */
 static enum pyr_err left_reserve(struct segment_log *log)
 {
     size_t count = log->left_count + log->count;
@@ -58,7 +55,9 @@ enum pyr_err segment_log_restart_check(struct segment_log *log, struct pyr_error
     bool is_busy = log->is_appending || log->is_syncing || log->is_preparing ||
                    log->is_truncating || log->is_removing || log->is_compacting;
     if (err != PYR_OK || is_busy) {
-        return err != PYR_OK ? err : err_set(reterr, PYR_ERR_BUSY, "'%s' is at work", log->folder);
+        return err != PYR_OK ? err
+                             : err_set(reterr, PYR_ERR_BUSY,
+                                       "another operation on '%s' is in progress", log->folder);
     }
     err = left_reserve(log);
     return err == PYR_OK ? err : err_set(reterr, err, "no memory to empty '%s'", log->folder);

@@ -1,25 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/retention - which segments may go, and their removal in two halves.
+ * Time- and size-based retention.
  *
- * Age is judged by the log's clock alone: each segment remembers in its END point what that clock
- * said at its last append. A client's timestamps play no part, so a record dated 2100, or a node
- * whose own clock is ten years off, removes nothing. A segment from before the log
- * had a clock counts from the first time that it has: turning retention on removes nothing at once.
+ * Age is measured on the log's own clock, so wrong record timestamps or a wrong system clock delete
+ * nothing. Segments written before the log had a clock count from its first clock value.
  *
- * The start moves first (memory, then the owner's checkpoint), so that no crash can find a log that
- * begins before its files. Then whole segments below it are renamed to *.deleted, lowest first, and
- * after a grace time, in which a reader that holds only a name can still be told, removed.
- *
- *      start ---------------------v
- *      | seg 0 | seg 1 |   seg 2  |...      0 and 1 go, 2 stays with its first part unreadable
+ * The log start offset is advanced and checkpointed first. Segments below it are then renamed to
+ * *.deleted, oldest first, and unlinked after a grace period.
  */
 #include "base/assert.h"
 #include "segment/internal.h"
 #include "segment/remove.h"
 
-/* Return the first time that the log's clock stands at in @log. What was appended before it, when
- * the log had no use for a clock, is no older than that for all we know. */
+/* Return the earliest clock value in @log. Segments without one are assumed to be no older. */
 static int64_t first_clock_ms(const struct segment_log *log)
 {
     ASSERT(log->count <= log->capacity);
@@ -132,7 +125,7 @@ bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
     return true;
 }
 
-/* Rename the files away, lowest first. */
+/* Rename the segments to *.deleted, oldest first. */
 static enum pyr_err retire(struct segment_removal *job)
 {
     ASSERT(job->count > 0);
@@ -147,16 +140,15 @@ static enum pyr_err retire(struct segment_removal *job)
     }
     int number = io_sync_folder(job->io, job->folder);
     return number == 0 ? PYR_OK
-                       : err_set_errno(&job->error, number, "sync the folder '%s'", job->folder);
+                       : err_set_errno(&job->error, number, "sync directory '%s'", job->folder);
 }
 
-/* Remove the renamed files of the segment at @offset_base. */
 static void remove_files(struct segment_removal *job, int64_t offset_base)
 {
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
         char path[PATH_BYTES_MAX];
         if (segment_path(path, job->folder, offset_base, kind, SEGMENT_SUFFIX_DELETED)) {
-            /* A name that stays is removed at the next open. */
+            /* On failure, recovery deletes the file. */
             (void)!io_remove(job->io, path);
         }
     }
@@ -191,7 +183,7 @@ enum pyr_err segment_removal_apply(struct segment_log *log,
     ASSERT(job->is_second);
     log->is_removing = false;
     if (job->err != PYR_OK) {
-        /* The list has let go of them; the next open removes what lies below the start. */
+        /* The segments are already out of the list; recovery deletes their files. */
         segment_give_error(reterr, &job->error);
     }
     return job->err;

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/scrub - one step.
- *
- * The files are opened by name for each step and closed at its end: a scrub is slow, and must not
- * keep files that were removed, nor drive what readers use out of the cache of open files.
+ * Each step opens and closes its own files, so that a slow scrub neither keeps deleted files alive
+ * nor evicts readers' handles from the cache.
  */
 #include "segment/scrub.h"
 
@@ -51,7 +49,7 @@ void segment_scrub_begin(struct segment_scrub *scrub, const struct segment_log *
     scrub->offset = offset;
     scrub->offset_target = segment_log_synced(log).offset;
     scrub->cursor = (struct segment_cursor){0};
-    scrub->stage.serial = 0; /* Serials are a log's own. */
+    scrub->stage.serial = 0; /* Serial numbers are unique only within a log. */
 }
 
 bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, uint64_t bytes_max)
@@ -81,7 +79,6 @@ bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, ui
 
 /* -- Run -- */
 
-/* Make room for a batch of @bytes. */
 static enum pyr_err room_grow(struct segment_scrub *scrub, size_t bytes, struct pyr_error *reterr)
 {
     ASSERT(bytes > scrub->room.count);
@@ -96,7 +93,7 @@ static enum pyr_err room_grow(struct segment_scrub *scrub, size_t bytes, struct 
     return PYR_OK;
 }
 
-/* Read and check the next run, of at most @bytes_max but one batch at least. */
+/* Verify up to @bytes_max bytes, but at least one batch. */
 static enum pyr_err step_run(struct segment_scrub *scrub,
                              size_t bytes_max,
                              bool *ret_is_through,
@@ -129,7 +126,6 @@ static enum pyr_err step_run(struct segment_scrub *scrub,
     return PYR_OK;
 }
 
-/* Compare the index files of the closed segment that is through. */
 static enum pyr_err step_index(struct segment_scrub *scrub, struct pyr_error *reterr)
 {
     ASSERT(scrub->checks_index);
@@ -147,8 +143,9 @@ static enum pyr_err step_index(struct segment_scrub *scrub, struct pyr_error *re
                     (uint64_t)shape->time_count * SEGMENT_TIME_ENTRY_BYTES;
     if (wrong > 0) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s/%020" PRId64 "': %" PRIu32 " of its index files are wrong; nothing is "
-                       "read through them, and the next open makes them anew",
+                       "'%s/%020" PRId64 "': %" PRIu32
+                       " of its index files are wrong; reads do not use them, and opening the log "
+                       "rebuilds them",
                        scrub->view.folder, shape->identity.offset_base, wrong);
     }
     return PYR_OK;
@@ -169,7 +166,7 @@ static enum pyr_err step(struct segment_scrub *scrub, struct pyr_error *reterr)
         uint64_t left = scrub->bytes_max - scrub->bytes;
         err = step_run(scrub, (size_t)(left < bytes_max ? left : bytes_max), &is_through, reterr);
         if (err == PYR_ERR_CORRUPT && bytes_max > 1) {
-            /* Read anew, since memory errs as well as disks, and batch by batch, to say where. */
+            /* Reread batch by batch, to rule out a memory error and to locate the corruption. */
             bytes_max = 1;
             scrub->stage.count = 0;
             err = PYR_OK;
@@ -210,7 +207,7 @@ enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
     }
     scrub->offset = segment_end;
     if (is_stale) {
-        return PYR_OK; /* Its files went while they were looked at. */
+        return PYR_OK; /* The segment was deleted during the step. */
     }
     segment_give_error(reterr, &scrub->error);
     bool is_damage = err == PYR_ERR_CORRUPT || err == PYR_ERR_NOT_FOUND || err == PYR_ERR_FOREIGN;

@@ -1,22 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/scrub - looking for damage in an open log before a reader meets it, in steps.
+ * Background scrubbing: finds corruption in an open log before a reader does.
  *
- * Part of the path:  owner's schedule -> [scrub] -> read -> stage -> files
- *
- * A step reads some bytes of one segment as a reader would, checksums, chain and points, but past
- * the page cache; at the end of a closed segment its index files are compared too. It covers what
- * is on stable storage, the segment that is written to included. How often a step is taken is the
- * owner's business. Segments that a job compacts or removes are passed over: their names change.
- *
- *      plan   owner       the next segment, by name; false if the log is through
- *      run    any thread  opens its files, reads, closes them
- *      apply  owner       says what was found, and moves on
- *
- * Damage ends the step. It is found again by whoever reads there, with the same error; nothing is
- * changed, and the scrub goes on with the next segment.
- *
- * Threads: as above.   Memory: io_alloc.
+ * Each step (plan, run, apply) verifies part of one segment through the normal read path, using
+ * direct I/O. Index files are checked at the end of a sealed segment. Only synced data is covered,
+ * and segments being compacted or deleted are skipped. The caller sets the pace. The scrubber
+ * reports corruption but modifies nothing.
  */
 #ifndef SEGMENT_SCRUB_H
 #define SEGMENT_SCRUB_H
@@ -25,56 +14,51 @@
 #include "segment/log.h"
 #include "segment/read.h"
 
-/* One scrub; of one log at a time. */
+/* Scrubber state, for one log at a time. */
 struct segment_scrub {
-    int64_t offset;        /* Next to be looked at. */
-    int64_t offset_target; /* Where it ends: what was on stable storage when it began. */
+    int64_t offset;        /* Next offset to check. */
+    int64_t offset_target; /* The synced end when the scrub started. */
     struct segment_cursor cursor;
 
-    /* A step between plan and apply. */
+    /* The current step. */
     struct segment_view view;
-    int64_t offset_end;    /* What is on stable storage of the segment. */
-    uint64_t bytes_max;    /* About so many in this step. */
-    bool checks_index;     /* The segment is closed: at its end its index files are compared. */
-    struct bytes_mut room; /* What is read at once; grows to the largest batch. */
+    int64_t offset_end;    /* Offset at which to stop in this segment. */
+    uint64_t bytes_max;    /* Approximate size of this step. */
+    bool checks_index;     /* The segment is sealed, so check its indexes too. */
+    struct bytes_mut room; /* Read buffer; grows to the largest batch. */
     struct segment_stage stage;
     enum pyr_err err;
     struct pyr_error error;
 
     /* Results of a step. */
     uint64_t bytes;   /* Read and checked. */
-    uint64_t batches; /* In them. */
-    int64_t segment;  /* Base offset of its segment. */
-    int64_t damage; /* With PYR_ERR_CORRUPT and PYR_ERR_IO: the first offset that cannot be read. */
+    uint64_t batches; /* Batches checked. */
+    int64_t segment;  /* Base offset of the segment. */
+    int64_t damage;   /* First unreadable offset, after PYR_ERR_CORRUPT or PYR_ERR_IO. */
 };
 
-/** Set up @scrub to read @stretch_bytes, a multiple of BLOCK_BYTES, from the disk at once.
- * PYR_ERR_NO_MEMORY. Gives: segment_scrub_deinit. */
+/** Initialize @scrub with a read size of @stretch_bytes, a multiple of BLOCK_BYTES. Free it with
+ * segment_scrub_deinit. May return PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err segment_scrub_init(struct segment_scrub *scrub,
                                            struct io *io,
                                            size_t stretch_bytes);
 
-/** Free what @scrub holds; zeroed memory is accepted. No step is planned. */
+/** Free the buffers of @scrub, which may be zeroed. No step may be in progress. */
 void segment_scrub_deinit(struct segment_scrub *scrub, struct io *io);
 
-/** Begin with @log at @offset, or where it begins behind that. Before the first plan of each log.
- */
+/** Start scrubbing @log at @offset, or at its first segment if that is later. */
 void segment_scrub_begin(struct segment_scrub *scrub,
                          const struct segment_log *log,
                          int64_t offset);
 
-/** Plan to check about @bytes_max more bytes of @log; false if there is nothing more in it. */
+/** Plan to check about @bytes_max more bytes. Returns false when @log is finished. */
 bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, uint64_t bytes_max);
 
-/** Read and check. Any thread; blocks. */
+/** Read and verify the planned range. Blocks; any thread. */
 void segment_scrub_run(struct segment_scrub *scrub);
 
-/**
- * Fold the step in.
- *
- * PYR_ERR_CORRUPT: damage; the message names file, position and offset. PYR_ERR_IO: it could not be
- * read. After both the rest of the segment is passed over. PYR_ERR_NO_MEMORY: plan it again later.
- */
+/** Finish the step. After PYR_ERR_CORRUPT or PYR_ERR_IO the rest of the segment is skipped. After
+ * PYR_ERR_NO_MEMORY, plan the step again later. */
 MUST_CHECK enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
                                             struct segment_log *log,
                                             struct pyr_error *reterr);

@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/segment - the state table and the making of segments.
- */
 #include "segment/segment.h"
 
 #include "base/assert.h"
 #include "segment/file_cache.h"
 
-/* Row: from; bit: to. */
+/* For each state, a bitmask of the states that it may change to. */
 static const uint8_t state_edges[SEGMENT_STATE_COUNT] = {
     [SEGMENT_STATE_OPEN] = 1 << SEGMENT_STATE_FULL | 1 << SEGMENT_STATE_DELETED,
     [SEGMENT_STATE_FULL] =

@@ -1,22 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/sync - what is flushed onto stable storage, in order.
+ * Makes written segment data durable.
  *
- * A sync takes the segments that are FULL, oldest first, gives each its END point and its true
- * size, and syncs its four files; then, if it got through them, the .log and .digest of the OPEN
- * one. Names come last: the epoch file and the folder. The synced end moves only when all of it
- * succeeded, so a claim never names bytes whose file, size or name could be lost.
+ * A sync seals the FULL segments, oldest first, then saves the active segment's tail block
+ * (segment/tail.h) and syncs its .log and .digest, and finally syncs the epoch file and the
+ * directory. The synced end advances only if every step succeeds. The active segment's Kafka
+ * indexes are not synced, because recovery rebuilds them.
  *
- *     FULL   FULL   OPEN            one sync
- *      1      2      3   names 4
- *
- * A sync that fails is an input/output error whatever its errno, and final: the kernel may have
- * dropped the bytes, and a second call would not say so.
- *
- * The OPEN one's last block will be rewritten by the next append, so it is copied first
- * (segment/tail).
- *
- * Kafka's index files of the OPEN segment are not synced: opening makes them anew if they differ.
+ * A failed fsync is permanent: the kernel may have dropped the dirty pages, and a retry would not
+ * report it.
  */
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -26,7 +18,7 @@
 
 /* -- Plan -- */
 
-/* Copy the epoch table if the file is behind. */
+/* Copy the epoch table if the epoch file is out of date. */
 static enum pyr_err copy_epochs(struct segment_log *log, struct segment_sync *job)
 {
     ASSERT(!job->epochs);
@@ -172,7 +164,7 @@ static enum pyr_err sync_one(struct segment_sync *job, uint32_t index)
     return index < job->full_count ? seal(job, index) : sync_open(job, index);
 }
 
-/* Put the names on stable storage: those of segments, and that of the epoch file. */
+/* Write the epoch file and fsync the directory, if needed. */
 static enum pyr_err sync_names(struct segment_sync *job)
 {
     ASSERT(job->err == PYR_OK);
@@ -190,7 +182,7 @@ static enum pyr_err sync_names(struct segment_sync *job)
     }
     int number = io_sync_folder(job->io, job->folder);
     if (number != 0) {
-        (void)err_set_errno(&job->error, number, "sync the folder '%s'", job->folder);
+        (void)err_set_errno(&job->error, number, "sync directory '%s'", job->folder);
         return err_recode(&job->error, PYR_ERR_IO);
     }
     return PYR_OK;
@@ -222,7 +214,7 @@ static void seal_planned(struct segment_log *log, struct segment_sync *job)
         bool is_there = row < log->count && log->rows[row]->shape.identity.offset_base ==
                                                 job->shapes[index].identity.offset_base;
         if (!is_there) {
-            continue; /* An empty one: it holds no offset yet. */
+            continue; /* The segment is still empty. */
         }
         struct segment *segment = log->rows[row];
         if (index < job->full_count) {

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/tail - writing and reading the two slots.
- */
 #include "segment/tail.h"
 
 #include "base/assert.h"
@@ -65,7 +62,7 @@ enum pyr_err segment_tail_save(struct io *io,
     }
     if (got != count) {
         return err_set(reterr, PYR_ERR_IO,
-                       "copy the end of segment %020lld: the file ends %zu bytes before",
+                       "copy the end of segment %020lld: the file is %zu bytes too short",
                        (long long)shape->identity.offset_base, count - got);
     }
     struct bytes bytes = {.data = data, .count = count};
@@ -85,15 +82,14 @@ enum pyr_err segment_tail_save(struct io *io,
                                        (long long)shape->identity.offset_base);
 }
 
-/* What a slot holds. */
+/* A decoded tail block copy. */
 struct slot {
     uint8_t data[BLOCK_BYTES];
     uint32_t position;
     uint32_t turn;
-    size_t count; /* 0: nothing whole. */
+    size_t count; /* 0 if the slot is invalid. */
 };
 
-/* Read slot @turn modulo 2. */
 static int read_slot(struct io *io,
                      struct io_file *digest,
                      const struct segment_identity *identity,
@@ -126,7 +122,7 @@ static int read_slot(struct io *io,
     return number;
 }
 
-/* Hold @bytes against the .log at @position and write them where they differ. */
+/* Write @bytes at @position unless the .log already has them. */
 static int put_back(struct io *io,
                     struct io_file *log,
                     struct bytes bytes,
@@ -143,7 +139,7 @@ static int put_back(struct io *io,
     bool is_same = true;
     int error = io_bytes(io, log, &log_bytes);
     if (error != 0 || log_bytes < position + (int64_t)bytes.count) {
-        return error; /* A torn write shortens nothing: this is other damage. */
+        return error; /* A torn write never shortens a file, so this is other corruption. */
     }
     for (size_t at = 0; at < bytes.count && is_same; at += sizeof there) {
         size_t got = 0;
@@ -228,7 +224,7 @@ enum pyr_err segment_tail_turn(struct io *io,
     }
     io_close(io, digest);
     if (number != 0) {
-        return err_set_errno(reterr, number, "look for the copy of a segment's end");
+        return err_set_errno(reterr, number, "read a segment's tail block copy");
     }
     *ret_turn = newest;
     return err;

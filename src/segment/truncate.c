@@ -1,15 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/truncate - the log cut back to an offset.
+ * Truncates the log to an offset. The caller has already recorded the truncation in the WAL.
  *
- * The owner has made the truncation durable in its journal before. Segments that go are removed
- * from the last one down, so that at each moment what is left is a prefix of the log; then the one
- * that holds the offset is walked from its last point below and cut, its side files with it, and
- * synced. It is OPEN again. A segment that ends exactly at the offset stays as it is, and the next
- * append begins a new one.
- *
- *      |  seg 0  |  seg 1  |  seg 2  | seg 3 |          order: 3, 2, then cut 1
- *                     ^ offset
+ * Segments are deleted newest first, so a crash always leaves a prefix of the log. The segment that
+ * contains the offset is then truncated, synced and reopened. A segment that ends exactly at the
+ * offset is left unchanged.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -35,7 +30,8 @@ static enum pyr_err can_truncate(const struct segment_log *log,
     bool is_busy = log->is_appending || log->is_syncing || log->is_preparing ||
                    log->is_truncating || log->is_removing || log->is_compacting;
     if (is_busy) {
-        return err_set(reterr, PYR_ERR_BUSY, "'%s' is being worked on", log->folder);
+        return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress",
+                       log->folder);
     }
     if (offset < log->offset_start || offset > segment_log_point(log).offset) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "offset %" PRId64 " is not in '%s'", offset,
@@ -48,7 +44,7 @@ static enum pyr_err can_truncate(const struct segment_log *log,
         }
         if (segment->state == SEGMENT_STATE_CLEANED) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "offset %" PRId64 " of '%s' lies in what was compacted", offset,
+                           "offset %" PRId64 " of '%s' is in a compacted segment", offset,
                            log->folder);
         }
     }
@@ -120,7 +116,7 @@ enum pyr_err segment_truncate_plan(struct segment_log *log,
 
 /* -- Run -- */
 
-/* Find the place of the cut, with the side files cut there; the .log is as it was. */
+/* Find the truncation position and truncate the indexes there, leaving the .log unchanged. */
 static enum pyr_err find_cut(struct segment_truncate *job)
 {
     ASSERT(job->cuts);
@@ -149,7 +145,7 @@ static enum pyr_err find_cut(struct segment_truncate *job)
     return err;
 }
 
-/* Copy the block in which the log will end: the next append rewrites it. */
+/* Save the new tail block, which the next append will rewrite. */
 static enum pyr_err save_tail(struct segment_truncate *job)
 {
     ASSERT(job->cuts);
@@ -169,7 +165,7 @@ static enum pyr_err save_tail(struct segment_truncate *job)
     return err;
 }
 
-/* Cut the .log and sync all four files. */
+/* Truncate the .log and sync all four files. */
 static enum pyr_err cut(struct segment_truncate *job)
 {
     ASSERT(job->cuts);
@@ -186,7 +182,9 @@ static enum pyr_err cut(struct segment_truncate *job)
             &(struct segment_file_name){job->folder, job->shape.identity.offset_base, kind},
             IO_OPEN_READ | IO_OPEN_WRITE, &file, &job->error);
         if (err != PYR_OK || !file) {
-            return err != PYR_OK ? err : err_set(&job->error, PYR_ERR_CORRUPT, "a file vanished");
+            return err != PYR_OK ? err
+                                 : err_set(&job->error, PYR_ERR_CORRUPT,
+                                           "a segment file disappeared during truncation");
         }
         int number =
             kind == SEGMENT_KIND_LOG ? io_truncate(job->io, file, job->shape.end.position) : 0;
@@ -195,7 +193,7 @@ static enum pyr_err cut(struct segment_truncate *job)
         }
         io_close(job->io, file);
         if (number != 0) {
-            (void)err_set_errno(&job->error, number, "cut '%s'", job->folder);
+            (void)err_set_errno(&job->error, number, "truncate '%s'", job->folder);
             return err_recode(&job->error, PYR_ERR_IO);
         }
     }
@@ -223,7 +221,7 @@ void segment_truncate_run(struct segment_truncate *job)
     if (job->err == PYR_OK && !MUTANT(no_folder_sync)) {
         int number = io_sync_folder(job->io, job->folder);
         if (number != 0) {
-            (void)err_set_errno(&job->error, number, "sync the folder '%s'", job->folder);
+            (void)err_set_errno(&job->error, number, "sync directory '%s'", job->folder);
             job->err = PYR_ERR_IO;
         }
     }
@@ -243,9 +241,10 @@ static void fold_in(struct segment_log *log, struct segment_truncate *job)
     struct segment *last = segment_log_last(log);
     if (job->cuts) {
         ASSERT(last->shape.identity.offset_base == job->shape.identity.offset_base);
-        segment_files_drop(log->files, last); /* Opened for reading, or mapped longer than it is. */
+        /* The handle may be read-only or map past the new end. */
+        segment_files_drop(log->files, last);
         last->shape = job->shape;
-        last->serial = ++log->serial_last; /* Cursors into what was cut hold no more. */
+        last->serial = ++log->serial_last; /* Invalidate existing cursors. */
         if (last->state != SEGMENT_STATE_OPEN) {
             segment_state_set(last, SEGMENT_STATE_OPEN);
         }
@@ -272,7 +271,7 @@ enum pyr_err segment_truncate_apply(struct segment_log *log,
         fold_in(log, job);
     } else {
         if (job->err != PYR_ERR_INVALID) {
-            log->has_failed = true; /* SEG-6: files may be cut and the list does not know. */
+            log->has_failed = true; /* SEG-6: the files may no longer match the in-memory state. */
         }
         segment_give_error(reterr, &job->error);
     }

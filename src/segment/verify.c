@@ -1,11 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/verify - the pass over a folder.
- *
- * A sealed segment is read like a reader would, from its first batch to its END point; the last
- * one, which may have no END point, is walked for as long as batches are good, without a point to
- * hold it against but those it has.
- */
 #include "segment/verify.h"
 
 #include <inttypes.h>
@@ -15,17 +8,17 @@
 #include "segment/read.h"
 #include "segment/rebuild_index.h"
 
-/* The pass over a folder. */
+/* State of one verification. */
 struct pass {
     struct io *io;
     const char *folder;
     struct segment_verdict *verdict;
     int64_t *bases;
     size_t count;
-    struct segment_point end; /* Of the segment before; the appended history's digest. */
+    struct segment_point end; /* End of the previous segment, with its pre-compaction digest. */
     bool has_end;
     struct bytes_mut buffer;
-    int64_t offset_end; /* What is synced ends here, says the owner; -1: it does not. */
+    int64_t offset_end; /* The recovery point; -1 if unknown. */
 };
 
 static void find(struct pass *pass, enum pyr_err err, int64_t segment, const char *text)
@@ -36,7 +29,7 @@ static void find(struct pass *pass, enum pyr_err err, int64_t segment, const cha
 
     struct segment_verdict *verdict = pass->verdict;
     if (pass->offset_end >= 0 && segment >= pass->offset_end) {
-        return; /* What a crash left of it is cut, and comes from the journal again. */
+        return; /* Past the recovery point: recovery truncates it and replays the WAL. */
     }
     if (verdict->finding_count < SEGMENT_FINDINGS_MAX) {
         struct segment_finding *finding = &verdict->findings[verdict->finding_count];
@@ -47,7 +40,7 @@ static void find(struct pass *pass, enum pyr_err err, int64_t segment, const cha
     verdict->finding_count++;
 }
 
-/* Note that there is @what about the file of segment @base that ends in @ending. */
+/* Report the problem @what in the file of segment @base with the extension @ending. */
 static void find_in(struct pass *pass, int64_t base, const char *ending, const char *what)
 {
     char text[PATH_BYTES_MAX + 256];
@@ -59,7 +52,6 @@ static void find_in(struct pass *pass, int64_t base, const char *ending, const c
     find(pass, PYR_ERR_CORRUPT, base, text);
 }
 
-/* Sort one name; @pass has room for its base. */
 static void sort_name(struct pass *pass, const char *name)
 {
     int64_t base = 0;
@@ -82,7 +74,7 @@ static void sort_name(struct pass *pass, const char *name)
     }
 }
 
-/* Sort the names: segments to @pass, the rest to the counters. */
+/* List the directory: collect segment base offsets and count other files. */
 static enum pyr_err list_names(struct pass *pass, struct pyr_error *reterr)
 {
     ASSERT(!pass->bases);
@@ -101,7 +93,7 @@ static enum pyr_err list_names(struct pass *pass, struct pyr_error *reterr)
     return pass->bases ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to verify");
 }
 
-/* Read a segment whose shape is known from its first batch to its last. */
+/* Read and verify every batch of a segment. */
 static enum pyr_err read_through(struct pass *pass, struct segment_view *view)
 {
     ASSERT(pass->buffer.data);
@@ -134,7 +126,7 @@ static enum pyr_err read_through(struct pass *pass, struct segment_view *view)
     return err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO ? err : PYR_OK;
 }
 
-/* Check that @shape goes on where the segment before it ended. */
+/* Check that the segment continues from the end of the previous one. */
 static void check_joined(struct pass *pass, const struct segment_shape *shape)
 {
     ASSERT(shape->identity.offset_base >= 0);
@@ -151,7 +143,7 @@ static void check_joined(struct pass *pass, const struct segment_shape *shape)
         find_in(pass, shape->identity.offset_base, ".log", text);
     } else if (shape->start.digest != pass->end.digest || shape->start.epoch != pass->end.epoch) {
         find_in(pass, shape->identity.offset_base, ".digest",
-                "it does not go on where the segment before it ends");
+                "does not continue from the end of the previous segment");
     }
 }
 
@@ -179,7 +171,7 @@ static enum pyr_err verify_sealed(struct pass *pass, const struct segment_shape 
         find(pass, PYR_ERR_CORRUPT, shape->identity.offset_base, error.message);
     } else if (wrong > 0) {
         find_in(pass, shape->identity.offset_base, "",
-                "an index file is missing or wrong (opening makes it anew)");
+                "an index file is missing or wrong (opening the log rebuilds it)");
     }
     pass->verdict->cleaned += shape->is_cleaned;
     pass->end = shape->end;
@@ -188,7 +180,7 @@ static enum pyr_err verify_sealed(struct pass *pass, const struct segment_shape 
     return PYR_OK;
 }
 
-/* Walk a segment without an END point for as long as its batches are good. */
+/* Scan an unsealed segment up to its first invalid batch. */
 static enum pyr_err verify_open(struct pass *pass, const struct segment_shape *seen, bool is_last)
 {
     ASSERT(seen->identity.offset_base >= 0);
@@ -204,7 +196,7 @@ static enum pyr_err verify_open(struct pass *pass, const struct segment_shape *s
     }
     if (start.offset != offset_base) {
         pass->has_end = false;
-        return PYR_OK; /* The gap was found already. */
+        return PYR_OK; /* The gap was already reported. */
     }
     struct segment_rebuild rebuild = {
         .io = pass->io,
@@ -228,7 +220,7 @@ static enum pyr_err verify_open(struct pass *pass, const struct segment_shape *s
     pass->verdict->records += rebuild.records;
     pass->verdict->bytes += rebuild.bytes_scanned;
     pass->verdict->bytes_behind = rebuild.bytes_behind;
-    /* An END point is there before a sync goes past it. */
+    /* A segment is sealed before the recovery point passes it. */
     bool must_be_sealed = pass->offset_end < 0 || rebuild.shape.end.offset < pass->offset_end;
     if (!is_last && must_be_sealed) {
         find_in(pass, offset_base, ".digest", "it is missing or damaged");
@@ -261,7 +253,7 @@ static enum pyr_err verify_segment(struct pass *pass, size_t index, struct pyr_e
     return verify_open(pass, &shape, index + 1 == pass->count);
 }
 
-/* Hold what was found against what the owner says is there: @offset_start to @offset_end. */
+/* Check that the log covers the expected range. */
 static void check_ends(struct pass *pass, int64_t offset_start, int64_t offset_end)
 {
     char text[PATH_BYTES_MAX + 128];

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/write_buffer - gathering, and the choice of the way for each block.
- */
 #include "segment/write_buffer.h"
 
 #include <errno.h>
@@ -42,7 +39,7 @@ void segment_stream_lend(struct segment_stream *stream,
     stream->lead = (size_t)(stream->position % BLOCK_BYTES);
 }
 
-/* Move on by @count bytes that are written, and give the device the pieces that they complete. */
+/* Advance past @count written bytes, and write back each chunk that they complete. */
 static int advance(struct segment_stream *stream, size_t count)
 {
     ASSERT(count > 0);
@@ -53,13 +50,12 @@ static int advance(struct segment_stream *stream, size_t count)
     stream->position += (int64_t)count;
     for (; !stream->direct && piece + bytes <= stream->position; piece += bytes) { /* SEG-16 */
         if (io_write_back(stream->io, stream->file, piece, bytes) != 0) {
-            return EIO; /* Whatever it was: bytes of before are lost, and no retry brings them. */
+            return EIO; /* Earlier writes may be lost, so this is never retryable. */
         }
     }
     return 0;
 }
 
-/* Write the bytes of the buffer in [@first, @end) with @file. */
 static int write_range(struct segment_stream *stream,
                        struct io_file *file,
                        size_t first,
@@ -80,7 +76,7 @@ static int write_range(struct segment_stream *stream,
     return io_write_whole(stream->io, file, span, position, false);
 }
 
-/* Write whole blocks past the page cache and the ends through it. */
+/* Write whole blocks with direct I/O, and partial blocks through the page cache. */
 static int write_blocks(struct segment_stream *stream)
 {
     ASSERT(stream->direct);
@@ -95,7 +91,7 @@ static int write_blocks(struct segment_stream *stream)
     int number = write_range(stream, stream->file, stream->lead, blocks_first);
     if (number == 0) {
         number = write_range(stream, stream->direct, blocks_first, blocks_end);
-        if (number == EINVAL) { /* The file system takes the flag but not the write. */
+        if (number == EINVAL) { /* The file system accepts O_DIRECT but rejects the write. */
             number = write_range(stream, stream->file, blocks_first, blocks_end);
         }
     }
@@ -124,7 +120,6 @@ int segment_stream_flush(struct segment_stream *stream)
     return number;
 }
 
-/* Copy @data behind what is gathered. There is room. */
 static void take(struct segment_stream *stream, struct bytes data)
 {
     ASSERT(stream->buffer);
@@ -134,7 +129,7 @@ static void take(struct segment_stream *stream, struct bytes data)
     stream->count += data.count;
 }
 
-/* Take @data in pieces that fill the buffer, so that writes end at a block. */
+/* Fill the buffer completely before each flush, so that writes end on a block boundary. */
 static int put_direct(struct segment_stream *stream, struct bytes data)
 {
     ASSERT(stream->direct);

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * segment/writer - gathering, and the making of the side files.
- */
 #include "segment/writer.h"
 
 #include "base/assert.h"
@@ -15,7 +12,7 @@ enum {
     TIMES_BYTES = SEGMENT_POINTS_BUFFERED * SEGMENT_TIME_ENTRY_BYTES,
 };
 
-/* -- Small steps -- */
+/* -- Helpers -- */
 
 static enum pyr_err file_error(const struct segment_writer *writer,
                                enum segment_kind kind,
@@ -34,7 +31,6 @@ static enum pyr_err file_error(const struct segment_writer *writer,
     return err_set_errno(reterr, number, "%s '%s'", what, path);
 }
 
-/* Open the file of @kind unless it is open. */
 static enum pyr_err need_file(struct segment_writer *writer,
                               enum segment_kind kind,
                               uint32_t flags,
@@ -85,9 +81,8 @@ static enum pyr_err write_at(struct segment_writer *writer,
 
 /* -- The .log -- */
 
-/* Reserve space, so that blocks lie together. A disk without room or without the call shows it when
- * the batches are written; it is asked once, since one that is nearly full may take and give back
- * all that it has left before it refuses. */
+/* Preallocate to reduce fragmentation. Failure is ignored, since the write will report a full disk.
+ * It is not retried, because each attempt can briefly consume all remaining space. */
 static void allocate_ahead(struct segment_writer *writer, int64_t bytes)
 {
     ASSERT(bytes >= 0);
@@ -110,7 +105,6 @@ static void allocate_ahead(struct segment_writer *writer, int64_t bytes)
     shape->bytes_allocated = writer->is_refused ? bytes : want;
 }
 
-/* Take @data, which goes right behind what is gathered. */
 static enum pyr_err gather(struct segment_writer *writer,
                            struct bytes data,
                            struct pyr_error *reterr)
@@ -143,7 +137,7 @@ static enum pyr_err flush_log(struct segment_writer *writer, struct pyr_error *r
     return number == 0 ? PYR_OK : file_error(writer, SEGMENT_KIND_LOG, number, "write", reterr);
 }
 
-/* -- The side files -- */
+/* -- Index files -- */
 
 static enum pyr_err flush_sides(struct segment_writer *writer, struct pyr_error *reterr)
 {
@@ -181,7 +175,7 @@ static enum pyr_err flush_sides(struct segment_writer *writer, struct pyr_error 
     return PYR_OK;
 }
 
-/* Hold @point, and what Kafka's files say of it, for the next write. */
+/* Buffer a digest entry and its .index and .timeindex entries. */
 static enum pyr_err hold_point(struct segment_writer *writer,
                                const struct segment_point *point,
                                struct pyr_error *reterr)
@@ -215,7 +209,7 @@ static enum pyr_err hold_point(struct segment_writer *writer,
     return PYR_OK;
 }
 
-/* -- The calls -- */
+/* -- Public functions -- */
 
 enum pyr_err segment_writer_open(struct segment_writer *writer,
                                  struct io *io,
@@ -298,7 +292,7 @@ enum pyr_err segment_writer_begin(struct segment_writer *writer, struct pyr_erro
         }
         int number = io_truncate(writer->io, writer->files[kind], 0);
         if (number != 0) {
-            return file_error(writer, kind, number, "cut", reterr);
+            return file_error(writer, kind, number, "truncate", reterr);
         }
     }
     segment_digest_header_put(head, &header);
@@ -378,7 +372,6 @@ enum pyr_err segment_writer_flush(struct segment_writer *writer, struct pyr_erro
     return err;
 }
 
-/* Cut the file of @kind to @bytes, opening it if need be. */
 static enum pyr_err cut_file(struct segment_writer *writer,
                              enum segment_kind kind,
                              int64_t bytes,
@@ -392,7 +385,7 @@ static enum pyr_err cut_file(struct segment_writer *writer,
         return err;
     }
     int number = io_truncate(writer->io, writer->files[kind], bytes);
-    return number == 0 ? PYR_OK : file_error(writer, kind, number, "cut", reterr);
+    return number == 0 ? PYR_OK : file_error(writer, kind, number, "truncate", reterr);
 }
 
 enum pyr_err segment_writer_end(struct segment_writer *writer, struct pyr_error *reterr)
@@ -448,7 +441,8 @@ enum pyr_err segment_writer_sync(struct segment_writer *writer, struct pyr_error
         int number = io_sync(writer->io, writer->files[kind]);
         if (number != 0) {
             (void)file_error(writer, kind, number, "sync", reterr);
-            return err_recode(reterr, PYR_ERR_IO); /* It is final, whatever its errno. */
+            /* A failed fsync is permanent, whatever its errno. */
+            return err_recode(reterr, PYR_ERR_IO);
         }
     }
     return PYR_OK;
@@ -473,7 +467,6 @@ void segment_writer_close(struct segment_writer *writer)
 
 /* -- Small whole files -- */
 
-/* Write @data as a new file at @path and sync it. */
 static enum pyr_err write_new(struct io *io,
                               const char *path,
                               struct bytes data,
@@ -498,7 +491,7 @@ static enum pyr_err write_new(struct io *io,
     return number == 0 ? PYR_OK : err_set_errno(reterr, number, "write '%s'", path);
 }
 
-/* Replace the file without the sync of the folder. */
+/* Replace the file atomically, without syncing the directory. */
 static enum pyr_err replace(struct io *io,
                             const char *folder,
                             const char *name,
@@ -538,7 +531,7 @@ enum pyr_err segment_file_replace(struct io *io,
         return err;
     }
     int number = io_sync_folder(io, folder);
-    return number == 0 ? PYR_OK : err_set_errno(reterr, number, "sync the folder '%s'", folder);
+    return number == 0 ? PYR_OK : err_set_errno(reterr, number, "sync directory '%s'", folder);
 }
 
 enum pyr_err segment_epochs_write(struct io *io,
