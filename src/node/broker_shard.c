@@ -143,7 +143,7 @@ static void greeting_take(struct station *station, const struct wire_message *me
                    !node_id_equal(sender->node, station->node->self.node);
     struct neighbour *neighbour = station_neighbour(station, sender->node);
     if (!is_good || (!neighbour && station->neighbour_count == CLUSTER_SEATS_MAX)) {
-        station_tell(station, "greeting_refused",
+        station_tell(station, "handshake_rejected",
                      "rejected handshake from node %d: invalid or incompatible, or too many peers",
                      sender->node.value);
         return;
@@ -164,7 +164,7 @@ static void greeting_take(struct station *station, const struct wire_message *me
     string_take(hello->client_address, neighbour->client_address, sizeof neighbour->client_address);
     string_take(hello->rack, neighbour->rack, sizeof neighbour->rack);
     if (!beats_begin(station, neighbour)) {
-        station_tell(station, "beat_lost", "out of memory tracking heartbeats of node %d",
+        station_tell(station, "heartbeat_error", "out of memory tracking heartbeats of node %d",
                      sender->node.value);
     }
 }

@@ -160,7 +160,7 @@ static void mends_tell(struct resident *resident)
     if (counts->mends > resident->mends) {
         resident->station->numbers->mends += counts->mends - resident->mends;
         resident->mends = counts->mends;
-        station_tell(resident->station, "log_mended",
+        station_tell(resident->station, "log_repaired",
                      "log '%s': corrupt data on this disk was repaired from another replica; "
                      "replace the disk if this happens again",
                      name);
@@ -182,12 +182,12 @@ static void suspect_tell(struct resident *resident)
     ASSERT(resident->station);
 
     if (is_suspect && !resident->is_suspect) {
-        station_tell(resident->station, "replica_suspect",
+        station_tell(resident->station, "replica_recovering",
                      "log '%s' may have lost acknowledged, unsynced writes in an unclean shutdown; "
                      "it will not vote until it has caught up",
                      name);
     } else if (!is_suspect && resident->is_suspect) {
-        station_tell(resident->station, "replica_cleared",
+        station_tell(resident->station, "replica_recovered",
                      "log '%s' votes again: it has recovered all pre-crash records that the other "
                      "replicas have",
                      name);

@@ -249,8 +249,8 @@ static enum pyr_err start_plan(const struct server *server, struct pyr_error *re
     memory_plan_put(&plan, &text);
     ASSERT(plan.total > 0);
     LOG(server->options.logger, LOGGER_INFO, "memory_plan",
-        LOGGER_NUMBER("mib_at_most", plan.total / (uint64_t)MIB),
-        LOGGER_NUMBER("mib_there", server->options.host.memory_bytes / (uint64_t)MIB),
+        LOGGER_NUMBER("mib_max", plan.total / (uint64_t)MIB),
+        LOGGER_NUMBER("mib_available", server->options.host.memory_bytes / (uint64_t)MIB),
         LOGGER_WORDS("parts", words));
     return memory_plan_check(&plan, &server->options.host, reterr);
 }
@@ -549,7 +549,7 @@ bool server_stop(struct server *server)
     struct logger *logger = server->options.logger;
     ASSERT(server->progress == PROGRESS_HTTP);
     atomic_store(&server->is_stopping, true);
-    LOG(logger, LOGGER_INFO, "node_stops",
+    LOG(logger, LOGGER_INFO, "node_stopping",
         LOGGER_WORDS("text", "transferring leaderships; signal again to stop immediately"));
     bool is_stopped = server_undo(server);
     LOG(logger, is_stopped ? LOGGER_INFO : LOGGER_WARNING,

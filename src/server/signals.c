@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/signals - a signalfd, and an eventfd beside it for the process's own news.
- *
- * Process number 1 of a container is spared signals that it neither handles nor blocks; blocked
- * ones reach the descriptor there, too.
+ * Uses a signalfd, and an eventfd for wakeups. This also works as PID 1 in a container, which only
+ * receives signals that it handles or blocks.
  */
 #include "server/signals.h"
 
@@ -25,12 +23,12 @@ enum pyr_err signals_open(struct signals *ret_signals, struct pyr_error *reterr)
     (void)sigaddset(&set, SIGHUP);
     int error = pthread_sigmask(SIG_BLOCK, &set, NULL);
     ASSERT(error == 0);
-    (void)signal(SIGPIPE, SIG_IGN); /* It can only fail for a signal that does not exist. */
+    (void)signal(SIGPIPE, SIG_IGN); /* Fails only for an invalid signal number. */
 
     struct signals signals = {.signals = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK),
                               .wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
     if (signals.signals < 0 || signals.wake < 0) {
-        enum pyr_err err = err_set_errno(reterr, errno, "take over the signals");
+        enum pyr_err err = err_set_errno(reterr, errno, "set up signal handling");
         signals_close(&signals);
         return err;
     }
@@ -72,5 +70,6 @@ void signals_wake(const struct signals *signals)
     uint64_t one = 1;
     ASSERT(signals->wake >= 0);
     ssize_t count = write(signals->wake, &one, sizeof one);
-    ASSERT(count == (ssize_t)sizeof one || errno == EAGAIN); /* Full: it is awake already. */
+    /* EAGAIN: a wakeup is already pending. */
+    ASSERT(count == (ssize_t)sizeof one || errno == EAGAIN);
 }

@@ -1,24 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/signals - what the operator wants of the process: stop, or look at your files again.
+ * Signal handling for the server process.
  *
- *      SIGTERM, SIGINT    stop in order; the second one: at once
- *      SIGHUP             reopen the log file, read again what can change while running
- *      SIGPIPE            ignored: a broken connection is an error of its write
+ *      SIGTERM, SIGINT    stop gracefully; a second signal stops immediately
+ *      SIGHUP             reopen the log file and reload the dynamic settings
+ *      SIGPIPE            ignored, so that writes return an error instead
  *
- * No handler runs, so nothing has to be safe for one. The signals are blocked, before any thread is
- * started that would inherit another mask, and the main thread reads them from a descriptor.
- *
- * Threads: the main one, which begins before it starts another; signals_wake any.
+ * There are no signal handlers. The main thread blocks the signals before it starts any other
+ * thread, and reads them from a signalfd. Only signals_wake may be called from other threads.
  */
 #ifndef SERVER_SIGNALS_H
 #define SERVER_SIGNALS_H
 
 #include "base/err.h"
 
-/* What signals_wait brought. */
+/* Result of signals_wait. */
 enum signals_news {
-    SIGNALS_NOTHING, /* The time is up. */
+    SIGNALS_NOTHING, /* Timed out. */
     SIGNALS_STOP,
     SIGNALS_RELOAD,
     SIGNALS_WOKEN, /* By signals_wake. */
@@ -30,17 +28,16 @@ struct signals {
     int wake;
 };
 
-/** Take the signals over from their defaults, for the whole process. Gives: signals_close. */
+/** Block the signals and open their descriptor. The caller must call signals_close. */
 MUST_CHECK enum pyr_err signals_open(struct signals *ret_signals, struct pyr_error *reterr);
 
-/** Close @signals. The signals stay blocked: what still arrives is left to the end of the process.
- */
+/** Close @signals. The signals stay blocked until the process exits. */
 void signals_close(struct signals *signals);
 
-/** Wait for news, @timeout_ms at most, below 0 without end. */
+/** Wait up to @timeout_ms for a signal or wakeup; a negative value waits forever. */
 enum signals_news signals_wait(struct signals *signals, int timeout_ms);
 
-/** Make signals_wait return. Any thread. */
+/** Make signals_wait return. Thread-safe. */
 void signals_wake(const struct signals *signals);
 
 #endif /* SERVER_SIGNALS_H */

@@ -1,12 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/status - /status: everything the shards know, as one JSON object.
- *
- *   {"node":1, ..., "requests":{"produce":{...}}, "shards":[...], "peers":[...],
- * "partitions":[...]}
- *
- * Counts go on from the node's start, so that who asks twice has rates. Epochs are told as
- * round.node, as in log lines and histories.
+ * Renders /status as one JSON object. Counters are cumulative since startup. Epochs are formatted
+ * as round.node, as in the logs.
  */
 #include <inttypes.h>
 
@@ -48,7 +43,7 @@ static void put_words(const char *name, const char *words, struct text *text)
     text_put_json_string(text, bytes_of_text(words));
 }
 
-/* Put the percentiles of @times as an object, in microseconds. */
+/* Write the percentiles of @times as an object, in microseconds. */
 static void put_times(const char *name, const struct histogram *times, struct text *text)
 {
     static const struct {
@@ -67,7 +62,7 @@ static void put_times(const char *name, const struct histogram *times, struct te
     text_put(text, "}");
 }
 
-/* Put what all shards did for one kind of requests. */
+/* Write the totals of all shards for one request category. */
 static void put_requests(struct pages_look *look, enum board_request kind, struct text *text)
 {
     struct board_requests all = {.done_count = 0};
@@ -101,11 +96,11 @@ static void put_shard(const struct board_view *view, struct text *text)
     put_number("append_bytes", journal->append_bytes, text);
     put_number("flushes", journal->flush_count, text);
     put_number("flush_bytes", journal->flush_bytes, text);
-    put_number("journal_files_begun", journal->roll_count, text);
+    put_number("wal_files_started", journal->roll_count, text);
     put_times("append_us", &journal->append_ns, text);
     put_times("flush_us", &journal->flush_ns, text);
-    put_number("letters", view->numbers.letters_received, text);
-    put_number("letters_refused", view->numbers.letters_refused, text);
+    put_number("messages", view->numbers.letters_received, text);
+    put_number("messages_rejected", view->numbers.letters_refused, text);
     put_number("elections", view->numbers.elections_begun, text);
     put_number("elections_won", view->numbers.elections_won, text);
     put_number("cache_bytes", view->numbers.cache_bytes, text);
@@ -139,7 +134,7 @@ static void put_partition(const struct board_partition *row, struct text *text)
     put_offset("commit", row->commit, text);
     put_offset("end", row->end, text);
     put_number("bytes", row->bytes, text);
-    put_flag("is_suspect", row->is_suspect, text);
+    put_flag("is_recovering", row->is_suspect, text);
     if (row->has_digest) {
         put_offset("digest_offset", row->digest_offset, text);
         put_name("digest", text);
@@ -154,7 +149,6 @@ static void put_partition(const struct board_partition *row, struct text *text)
     text_put(text, "]}");
 }
 
-/* Return what the shard of @view knows of @node, or NULL. */
 static const struct board_link *link_in(const struct board_view *view, uint32_t node)
 {
     size_t index = 0;
@@ -165,7 +159,7 @@ static const struct board_link *link_in(const struct board_view *view, uint32_t 
     return index < view->link_count ? &view->links[index] : NULL;
 }
 
-/* Return what some shard knows of @node, or NULL. */
+/* Return the first shard's statistics that include peer @node, or NULL. */
 static const struct board_link *link_find(const struct pages_look *look, uint32_t node)
 {
     const struct board_link *link = NULL;
@@ -263,14 +257,14 @@ const char *pages_unready(const struct pages_look *look, const struct pages_fact
 {
     ASSERT(look->count > 0);
     if (facts->is_stopping) {
-        return "the node stops";
+        return "the node is stopping";
     }
     for (size_t index = 0; index < look->count; index++) {
         if (look->views[index]->waiting[0] != '\0') {
             return look->views[index]->waiting;
         }
     }
-    return look->views[0]->time_ns > 0 ? NULL : "the node starts";
+    return look->views[0]->time_ns > 0 ? NULL : "the node is starting";
 }
 
 void pages_look(struct board *board, struct pages_look *ret_look)

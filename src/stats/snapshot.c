@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * stats/snapshot - three views a slot, and the swap of numbers that hands them on.
+ * `ready` holds the index of the buffer between writer and reader, plus a bit that marks it as new.
+ * The writer always swaps its buffer for it, and the reader does so only if it is new, so each
+ * buffer has exactly one owner.
  *
- * `ready` holds the number of the view between writer and reader, and a bit that says that it is
- * new. Both sides exchange their own view for it: the writer always, the reader only if it is new.
- * So each of the three always has exactly one holder.
- *
- * Histograms are large (37 KiB each) and most stand still, so that only those which have counted
- * since the view was last written are copied.
+ * Histograms are large (37 KiB each) and mostly idle, so only changed ones are copied.
  */
 #include "stats/snapshot.h"
 
@@ -25,7 +22,7 @@
 #define ROWS_FIRST  16U
 #define CACHE_LINE  64U
 
-/* One view, and the room of its rows. */
+/* A snapshot and the capacity of its arrays. */
 struct board_page {
     struct board_view view;
     size_t partition_room;
@@ -34,12 +31,12 @@ struct board_page {
 
 struct board_slot {
     struct io *io;
-    struct board_numbers numbers; /* The owner's. */
+    struct board_numbers numbers; /* Owned by the writer. */
     struct board_page pages[VIEW_COUNT];
-    uint32_t draft; /* The owner's page. */
+    uint32_t draft; /* The writer's buffer. */
     uint64_t due_ns;
     alignas(CACHE_LINE) _Atomic uint32_t ready;
-    alignas(CACHE_LINE) uint32_t shown; /* The reader's page. */
+    alignas(CACHE_LINE) uint32_t shown; /* The reader's buffer. */
 };
 
 struct board {
@@ -57,13 +54,13 @@ enum pyr_err board_create(struct io *io,
 
     struct board *board = io_alloc(io, sizeof *board, alignof(struct board));
     if (!board) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the board");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for statistics");
     }
     *board = (struct board){.io = io, .slot_count = slot_count};
     board->slots = io_alloc(io, slot_count * sizeof *board->slots, alignof(struct board_slot));
     if (!board->slots) {
         board_destroy(board);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the board's %zu slots",
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the statistics of %zu shards",
                        slot_count);
     }
     for (size_t index = 0; index < slot_count; index++) {
@@ -133,7 +130,7 @@ bool board_is_due(const struct board_slot *slot, uint64_t now_ns)
     return now_ns >= slot->due_ns;
 }
 
-/* Bring @to up to @from, whose counts only grow. */
+/* Copy @from if it has changed; its count only grows. */
 static void copy_histogram(struct histogram *to, const struct histogram *from)
 {
     ASSERT(to->count <= from->count);
@@ -142,7 +139,6 @@ static void copy_histogram(struct histogram *to, const struct histogram *from)
     }
 }
 
-/* Bring @to up to @from: all counts, and the histograms that moved. */
 static void copy_numbers(struct board_numbers *to, const struct board_numbers *from)
 {
     ASSERT(to != from);
@@ -170,7 +166,7 @@ void board_begin(struct board_slot *slot, uint64_t now_ns)
     view->waiting[0] = '\0';
 }
 
-/* Make room in @rows for one row of @row_bytes more than @count. Return whether there is. */
+/* Grow @rows to hold one more row. Return false if out of memory. */
 static bool rows_reserve(struct io *io, void **rows, size_t row_bytes, size_t count, size_t *room)
 {
     ASSERT(count <= *room);
@@ -246,7 +242,7 @@ void board_publish(struct board_slot *slot)
     slot->due_ns = view->time_ns + shares * BOARD_INTERVAL_MS * NS_PER_MS;
     uint32_t old = atomic_exchange(&slot->ready, slot->draft | VIEW_IS_NEW);
     slot->draft = old & VIEW_NUMBER;
-    ASSERT(slot->draft < VIEW_COUNT); /* BRD-1: it is neither ready nor shown. */
+    ASSERT(slot->draft < VIEW_COUNT); /* BRD-1: the reader cannot hold this buffer. */
 }
 
 const struct board_view *board_look(struct board *board, size_t index)

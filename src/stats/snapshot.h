@@ -1,34 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * stats/snapshot - what each shard of a node says of itself, for all who look.
+ * Lock-free publication of per-shard statistics.
  *
- * Part of the path:  shards (src/node), transport -> [board] -> /metrics, /status, the dashboard
+ * A shard's state has no locks, so other threads must not read it. Instead the shard updates
+ * private counters and, every BOARD_INTERVAL_MS, copies them into its slot along with one row per
+ * partition and peer. A slot is a triple buffer: neither side ever waits, and the reader always
+ * sees a consistent snapshot.
  *
- * A shard has no locks, so nobody may read its state from outside. It counts into numbers of its
- * own as it works, and every BOARD_INTERVAL_MS it copies them, with a row for each partition and
- * each link, into its slot. A slot has three views: one that the shard writes, one that is ready,
- * one that is being read. Publishing and looking swap a number each, so that neither ever waits for
- * the other, and what is read is of one moment:
+ * A shard publishes like this:
  *
- *      shard:  board_begin -> rows -> board_publish       reader:  board_look
- *              [draft] --------- swap ---------> [ready] --------- swap ---------> [shown]
- *
- * What a shard does, in its loop:
- *
- *      struct board_numbers *numbers = board_numbers(slot);          once
- *      board_count(numbers, BOARD_REQUEST_PRODUCE, &(...){...});     for each request answered
- *      if (board_is_due(slot, now_ns)) {                             after each turn
+ *      if (board_is_due(slot, now_ns)) {
  *          board_begin(slot, now_ns);
- *          struct board_partition *row = board_add_partition(slot);  for each; NULL: no memory
+ *          row = board_add_partition(slot);      once per partition
  *          board_publish(slot);
  *      }
  *
  * Invariants:
- *   BRD-1  A view that is looked at does not change, and no older one is shown after it.
- *   BRD-2  A partition that found no memory for its row is counted as hidden.
+ *   BRD-1  A snapshot does not change while it is being read, and a later read never returns an
+ *          older one.
+ *   BRD-2  A partition whose row could not be allocated is counted as hidden.
  *
- * Threads: numbers and a slot's writing calls belong to the shard's thread; board_look to one
- * reader at a time.   Memory: three views a slot, whose rows grow with what is published.
+ * Threads: only the shard's thread writes to its slot; one reader at a time calls board_look.
  */
 #ifndef STATS_SNAPSHOT_H
 #define STATS_SNAPSHOT_H
@@ -41,69 +33,68 @@
 struct board;
 struct board_slot;
 
-/* What clients ask for, in groups that are worth their own latency. */
+/* Request categories with separate latency histograms. */
 enum board_request {
     BOARD_REQUEST_PRODUCE,
-    BOARD_REQUEST_FETCH, /* The time that it waited for records to come does not count. */
-    BOARD_REQUEST_META,  /* Metadata, offsets: small questions. */
-    BOARD_REQUEST_ADMIN, /* What changes topics or members. */
+    BOARD_REQUEST_FETCH, /* Excludes time spent waiting for new records. */
+    BOARD_REQUEST_META,  /* Metadata and offset lookups. */
+    BOARD_REQUEST_ADMIN, /* Changes to topics or replica sets. */
     BOARD_REQUEST_GROUP, /* Consumer groups and their offsets. */
     BOARD_REQUEST_KV,
     BOARD_REQUEST_COUNT,
 };
 
-/* What a replica is. */
 enum board_role {
     BOARD_ROLE_FOLLOWER,
     BOARD_ROLE_CANDIDATE,
     BOARD_ROLE_LEADER,
     BOARD_ROLE_LEARNER,
-    BOARD_ROLE_FAILED, /* Its log has failed; only a restart mends it. */
+    BOARD_ROLE_FAILED, /* The log has failed and needs a restart. */
     BOARD_ROLE_COUNT,
 };
 
-/* Requests of one kind. */
+/* Counters for one request category. */
 struct board_requests {
     uint64_t done_count;
-    uint64_t failed_count; /* Answered with an error. */
-    uint64_t records;      /* Taken or handed out. */
+    uint64_t failed_count;
+    uint64_t records; /* Records written or returned. */
     uint64_t bytes;
-    struct histogram latency_ns; /* From the whole request to its answer; done ones only. */
+    struct histogram latency_ns; /* Successful requests only. */
 };
 
-/* The journal of one shard, since its start. */
+/* WAL counters of one shard since startup. */
 struct board_journal {
-    uint64_t append_count; /* Batches that became durable. */
+    uint64_t append_count; /* Batches made durable. */
     uint64_t append_bytes;
-    uint64_t flush_count; /* Writes with a sync. */
+    uint64_t flush_count; /* Each flush is a write and an fsync. */
     uint64_t flush_bytes;
-    uint64_t roll_count;        /* Files begun. */
-    uint64_t active_bytes;      /* Of the file that is written. */
-    struct histogram append_ns; /* From the append to its durability. */
-    struct histogram flush_ns;  /* One write and its sync. */
+    uint64_t roll_count;        /* WAL files started. */
+    uint64_t active_bytes;      /* Size of the active WAL file. */
+    struct histogram append_ns; /* Time from append until durable. */
+    struct histogram flush_ns;  /* Duration of one flush. */
 };
 
-/* What a shard counts while it works. */
+/* The live counters of one shard. */
 struct board_numbers {
     struct board_requests requests[BOARD_REQUEST_COUNT];
     struct board_journal journal;
-    uint64_t letters_received; /* By its mailbox. */
-    uint64_t letters_refused;  /* The mailbox was full. */
+    uint64_t letters_received; /* Mailbox messages. */
+    uint64_t letters_refused;  /* Rejected because the mailbox was full. */
     uint64_t elections_begun;
     uint64_t elections_won;
-    uint64_t mends;           /* Damaged parts of logs that other replicas gave back. */
-    uint64_t aside;           /* Of the first shard: what lies in the store's quarantine. */
-    uint64_t cache_bytes;     /* Appends in memory now. */
-    uint64_t cache_bytes_max; /* What they may take. */
+    uint64_t mends;       /* Corrupt ranges repaired from other replicas. */
+    uint64_t aside;       /* Files in the data directory's quarantine; shard 0 only. */
+    uint64_t cache_bytes; /* Current size of the write cache. */
+    uint64_t cache_bytes_max;
 };
 
-/* What a leader knows of one follower. */
+/* The leader's view of one follower. */
 struct board_follower {
     uint32_t node;
     bool is_live;
     bool is_learner;
-    int64_t end;     /* Up to here it has acknowledged. */
-    uint64_t lag_ns; /* For how long it has been behind; 0: level. */
+    int64_t end;     /* Acknowledged log end offset. */
+    uint64_t lag_ns; /* 0 if in sync. */
 };
 
 /* One replica of one partition. */
@@ -111,43 +102,42 @@ struct board_partition {
     char topic[TOPIC_NAME_BYTES_MAX + 1];
     uint32_t number;
     enum board_role role;
-    bool is_suspect; /* Its log may lack what it once acknowledged. */
+    bool is_suspect; /* It may have lost acknowledged records. */
     bool has_digest;
     int32_t epoch;
-    uint32_t leader; /* Its node; 0: none known. */
-    int64_t start;   /* The oldest record kept. */
-    int64_t commit;  /* Readers see up to here. */
-    int64_t end;     /* Appended up to here. */
-    uint64_t bytes;  /* On disk. */
-    uint64_t aside;  /* Files in its quarantine. */
+    uint32_t leader; /* Node id; 0 if unknown. */
+    int64_t start;   /* Log start offset. */
+    int64_t commit;  /* High watermark. */
+    int64_t end;     /* Log end offset. */
+    uint64_t bytes;  /* Size on disk. */
+    uint64_t aside;  /* Number of quarantined files. */
     int64_t digest_offset;
-    uint64_t digest; /* Of all batches before digest_offset: equal on every replica. */
+    uint64_t digest; /* Hash of all batches before digest_offset; equal on every replica. */
     uint32_t follower_count;
-    struct board_follower followers[QUORUM_MEMBERS_MAX]; /* Of a leader. */
+    struct board_follower followers[QUORUM_MEMBERS_MAX]; /* Set only on the leader. */
 };
 
-/* What a shard knows of another node. What went over the wire is counted by the transport, whom the
- * server asks by itself. */
+/* A shard's view of a peer node. Traffic counters come from the transport instead. */
 struct board_link {
     uint32_t node;
-    bool is_live;           /* By the failure detector. */
-    uint64_t silent_ns;     /* Since it was last heard. */
-    uint64_t round_trip_ns; /* Of the last beat; 0: none yet. */
+    bool is_live;           /* According to the failure detector. */
+    uint64_t silent_ns;     /* Time since its last heartbeat response. */
+    uint64_t round_trip_ns; /* Of the last timed heartbeat; 0 if none. */
 };
 
-/* All that one slot shows, of one moment. */
+/* One consistent snapshot of a shard. */
 struct board_view {
-    uint64_t time_ns; /* Of the monotonic clock; 0: never published. */
+    uint64_t time_ns; /* Monotonic time; 0 if never published. */
     struct board_numbers numbers;
     struct board_partition *partitions;
     size_t partition_count;
-    size_t partitions_hidden;              /* There was no memory for their rows. */
-    char waiting[BOARD_WAITING_BYTES_MAX]; /* Why the node cannot serve yet; "": it can. */
+    size_t partitions_hidden;              /* Omitted for lack of memory. */
+    char waiting[BOARD_WAITING_BYTES_MAX]; /* Why the node is not ready; empty if it is. */
     struct board_link *links;
     size_t link_count;
 };
 
-/* One answered request, for board_count. */
+/* One completed request, for board_count. */
 struct board_answer {
     bool is_failed;
     uint64_t records;
@@ -155,58 +145,58 @@ struct board_answer {
     uint64_t latency_ns;
 };
 
-/** Create a board of @slot_count slots: one a shard, and one for whoever else publishes. Gives:
+/** Create @slot_count slots, one per publishing thread. The caller must free them with
  * board_destroy. */
 MUST_CHECK enum pyr_err board_create(struct io *io,
                                      size_t slot_count,
                                      struct board **ret_board,
                                      struct pyr_error *reterr);
 
-/** Destroy @board (NULL does nothing). Nobody publishes or looks any more. */
+/** Free @board, which may be NULL. No thread may still use it. */
 void board_destroy(struct board *board);
 
-/** Return how many slots @board has. */
+/** Return the number of slots. */
 size_t board_slot_count(const struct board *board);
 
 /** Return slot @index. It lives as long as @board. */
 struct board_slot *board_slot(struct board *board, size_t index);
 
-/** Return the numbers into which the owner of @slot counts; they are published with the rest. */
+/** Return the live counters of @slot, which are included in each snapshot. */
 struct board_numbers *board_numbers(struct board_slot *slot);
 
-/** Count @answer to a request of @kind. */
+/** Record a completed request of @kind. */
 void board_count(struct board_numbers *numbers,
                  enum board_request kind,
                  const struct board_answer *answer);
 
-/** Return whether the owner of @slot should publish again: each BOARD_INTERVAL_MS, and less often
- * where there are thousands of partitions. */
+/** Return whether it is time to publish: every BOARD_INTERVAL_MS, or less often with thousands of
+ * partitions. */
 bool board_is_due(const struct board_slot *slot, uint64_t now_ns);
 
-/** Begin the next view of @slot, without rows. */
+/** Start a new, empty snapshot. */
 void board_begin(struct board_slot *slot, uint64_t now_ns);
 
-/** Return a zeroed row for the next partition, to be filled before the next call; NULL if there is
- * no memory, and then the partition counts as hidden (BRD-2). */
+/** Add a zeroed partition row, valid until the next call. If out of memory, return NULL and count
+ * the partition as hidden (BRD-2). */
 struct board_partition *board_add_partition(struct board_slot *slot);
 
-/** Return a zeroed row for the next link, likewise. */
+/** Add a zeroed peer row, or return NULL if out of memory. */
 struct board_link *board_add_link(struct board_slot *slot);
 
-/** Say that the node cannot serve yet, for the reason @words. Borrows. */
+/** Mark the node as not ready, copying the reason @words. */
 void board_wait_for(struct board_slot *slot, const char *words);
 
-/** Show what was begun. Never waits. */
+/** Publish the snapshot. Never blocks. */
 void board_publish(struct board_slot *slot);
 
-/** Return the newest view of slot @index, which stays as it is until the next look at this slot.
- * One reader at a time. */
+/** Return the latest snapshot of slot @index, valid until the next call for that slot. One reader
+ * at a time. */
 const struct board_view *board_look(struct board *board, size_t index);
 
-/** Return the word for @role: "leader". */
+/** Return the name of @role, such as "leader". */
 const char *board_role_name(enum board_role role);
 
-/** Return the word for @kind: "produce". */
+/** Return the name of @kind, such as "produce". */
 const char *board_request_name(enum board_request kind);
 
 #endif /* STATS_SNAPSHOT_H */

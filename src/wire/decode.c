@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wire/decode - bytes as a message: the same loop as in encode.c, with nothing believed.
- *
- * Every number is checked against the bytes that are left before it is used: so many rows must fit
- * into them by the least that one takes. Thus the memory touched for a lie is bounded by the frame.
+ * The decoder treats every frame as untrusted. Each count is checked against the remaining bytes,
+ * using the minimum row size, so a forged count cannot use more memory than the frame's size
+ * justifies.
  */
 #include <string.h>
 
@@ -13,14 +12,13 @@
 
 enum { ROOM_ALIGNMENT = 8 };
 
-/* The fields being read, up to where. */
 struct cursor {
     struct bytes fields;
     size_t at;
     struct wire_room *room;
 };
 
-/* Read a value of @bytes bytes. Return whether it can be one: a flag is 0 or 1. */
+/* Read a fixed-size value. Return false for a flag other than 0 or 1. */
 static bool value_get(const struct wire_field *field, const uint8_t *data, void *value)
 {
     uint32_t half;
@@ -44,7 +42,7 @@ static bool value_get(const struct wire_field *field, const uint8_t *data, void 
     }
 }
 
-/* Return zeroed memory for @count rows of @body, NULL if the room is too small. */
+/* Return zeroed memory for @count rows of @body, or NULL if @room is too small. */
 static void *rows_make(struct wire_room *room, const struct wire_body *body, uint32_t count)
 {
     ASSERT(count > 0);
@@ -59,7 +57,7 @@ static void *rows_make(struct wire_room *room, const struct wire_body *body, uin
     return memset(room->data + first, 0, bytes);
 }
 
-/* Read a text or make room for rows, @count of them, of @field in the struct at @value. */
+/* Read a string of @count bytes, or allocate @count rows, for @field. */
 static enum pyr_err more_get(struct cursor *cursor,
                              struct wire_walk *walk,
                              const struct wire_field *field,
@@ -100,7 +98,7 @@ static enum pyr_err fields_get(struct cursor *cursor,
         char *value = bytes_unconst(place);
         const uint8_t *data = cursor->fields.data + cursor->at;
         if (cursor->fields.count - cursor->at < field->bytes) {
-            return err_set(reterr, PYR_ERR_CORRUPT, "%s: the fields end at %zu", field->name,
+            return err_set(reterr, PYR_ERR_CORRUPT, "%s: fields truncated at byte %zu", field->name,
                            cursor->fields.count);
         }
         size_t at = cursor->at;
@@ -117,31 +115,32 @@ static enum pyr_err fields_get(struct cursor *cursor,
         }
     }
     if (cursor->at < cursor->fields.count) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "the fields end at %zu of %zu bytes", cursor->at,
-                       cursor->fields.count);
+        return err_set(reterr, PYR_ERR_CORRUPT, "trailing data: the fields end at %zu of %zu bytes",
+                       cursor->at, cursor->fields.count);
     }
     return PYR_OK;
 }
 
-/* Return PYR_OK if @frame is of the kind of @row, and may be. */
+/* Check the frame's kind, version, sender and payload against the schema. */
 static enum pyr_err frame_check(const struct frame *frame,
                                 const struct wire_kind_row *row,
                                 struct pyr_error *reterr)
 {
     const struct frame_header *header = &frame->header;
     if (!row) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED, "a message of kind %u", header->kind);
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "unknown message kind %u", header->kind);
     }
     if (header->version > WIRE_VERSION || header->version < row->since) {
-        return err_set(reterr, PYR_ERR_VERSION, "%s in version %u, this program speaks %d to %d",
-                       row->name, header->version, WIRE_VERSION_LEAST, WIRE_VERSION);
+        return err_set(reterr, PYR_ERR_VERSION,
+                       "%s has protocol version %u; supported are %d to %d", row->name,
+                       header->version, WIRE_VERSION_LEAST, WIRE_VERSION);
     }
     if (((header->flags & FRAME_HAS_SENDER) != 0) != row->is_peer) {
         return err_set(reterr, PYR_ERR_CORRUPT, "%s: %s", row->name,
-                       row->is_peer ? "no sender" : "a sender");
+                       row->is_peer ? "missing sender" : "unexpected sender");
     }
     if (frame->payload.count > 0 && !row->has_payload) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "%s: %zu bytes behind the fields", row->name,
+        return err_set(reterr, PYR_ERR_CORRUPT, "%s: unexpected payload of %zu bytes", row->name,
                        frame->payload.count);
     }
     return PYR_OK;

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wire/encode - a message as bytes: one loop over its fields, straight into the caller's buffer.
- *
- * A value is as wide on the wire as in its struct, so that the width alone says how it is written.
- * A text or rows are a u32 of how many, and then they.
+ * A fixed-size value has the same width on the wire as in its struct. Strings and arrays are
+ * prefixed with a u32 count.
  */
 #include <string.h>
 
@@ -11,7 +9,7 @@
 #include "wire/messages.h"
 #include "wire/schema.h"
 
-/* Write a value of @bytes bytes; those of 16 are ids, which have no byte order. */
+/* Write a fixed-size value. 16-byte values are ids and have no byte order. */
 static void value_put(uint8_t bytes, const char *value, uint8_t *out)
 {
     uint32_t half;
@@ -35,7 +33,6 @@ static void value_put(uint8_t bytes, const char *value, uint8_t *out)
     }
 }
 
-/* Write the fields to @out; return the error, or set *@ret_bytes to what was written. */
 static enum pyr_err fields_put(struct wire_walk *walk,
                                struct bytes_mut out,
                                uint32_t *ret_bytes,
@@ -52,12 +49,12 @@ static enum pyr_err fields_put(struct wire_walk *walk,
         }
         struct wire_more more = wire_more_get(field, value);
         if (more.count > field->most) {
-            return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: %zu, the most is %u", field->name,
-                           more.count, field->most);
+            return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: length %zu exceeds the limit of %u",
+                           field->name, more.count, field->most);
         }
         if (out.count - at < field->bytes + more.text.count) {
-            return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: no room behind %zu bytes", field->name,
-                           at);
+            return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: buffer full after %zu bytes",
+                           field->name, at);
         }
         put_le32(out.data + at, (uint32_t)more.count);
         at += field->bytes;
@@ -73,20 +70,21 @@ static enum pyr_err fields_put(struct wire_walk *walk,
     return PYR_OK;
 }
 
-/* Return the row of the kind of @message if it may be said so, else NULL. */
+/* Return the schema row for @message, or NULL if its kind, payload or version is invalid. */
 static const struct wire_kind_row *kind_check(const struct wire_message *message,
                                               struct pyr_error *reterr,
                                               enum pyr_err *ret_err)
 {
     const struct wire_kind_row *row = wire_kind_row(message->kind);
     if (!row || (message->payload.count > 0 && !row->has_payload)) {
-        *ret_err = err_set(reterr, PYR_ERR_INVALID, "%s (%u) with %zu bytes of payload",
-                           wire_kind_name(message->kind), message->kind, message->payload.count);
+        *ret_err =
+            err_set(reterr, PYR_ERR_INVALID, "invalid message: %s (%u) with %zu bytes of payload",
+                    wire_kind_name(message->kind), message->kind, message->payload.count);
         return NULL;
     }
     if (message->version < row->since || message->version > WIRE_VERSION) {
-        *ret_err =
-            err_set(reterr, PYR_ERR_VERSION, "%s in version %u", row->name, message->version);
+        *ret_err = err_set(reterr, PYR_ERR_VERSION, "%s is not available in protocol version %u",
+                           row->name, message->version);
         return NULL;
     }
     return row;
@@ -133,7 +131,7 @@ enum pyr_err wire_encode(const struct wire_message *message,
                           .payload = message->payload};
     size_t fields_at = frame_fields_at(frame.header.flags);
     if (out.count < fields_at) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: no room for its header", row->name);
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: buffer too small for the header", row->name);
     }
     struct wire_walk walk;
     wire_walk_begin(&walk, row->body, &message->as, message->version);
@@ -146,8 +144,9 @@ enum pyr_err wire_encode(const struct wire_message *message,
     size_t bytes = fields_at + frame.header.field_bytes;
     if (frame.header.field_bytes > FRAME_FIELDS_BYTES_MAX ||
         message->payload.count > FRAME_BYTES_MAX - bytes) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: %zu bytes and %zu of payload", row->name,
-                       bytes, message->payload.count);
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "%s: frame too large: %zu bytes plus %zu of payload", row->name, bytes,
+                       message->payload.count);
     }
     ASSERT(bytes <= out.count);
     frame_seal(&frame, out.data);

@@ -1,10 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * wire/frame - reading and writing the envelope; the byte table stands in the header.
- *
- * The checksum lies in the middle of what it covers: it goes over the eight bytes before it, then
- * over all from behind it to the end of the fields.
- */
 #include "wire/frame.h"
 
 #include <string.h>
@@ -21,7 +15,7 @@ enum {
     AT_SHARD = 12,
     AT_CORRELATION = 16,
     AT_FIELD_BYTES = 24,
-    /* In the sender. */
+    /* Offsets within the sender. */
     AT_STORAGE = 16,
     AT_NODE = 32,
     AT_INCARNATION = 36,
@@ -29,9 +23,9 @@ enum {
 };
 
 ASSERT_STATIC(AT_FIELD_BYTES + 4 == FRAME_HEADER_BYTES, "the header has no gap");
-ASSERT_STATIC(AT_RUN + 8 == FRAME_SENDER_BYTES, "nor has the sender");
+ASSERT_STATIC(AT_RUN + 8 == FRAME_SENDER_BYTES, "the sender has no gap");
 
-/* Return the checksum of a frame whose fields end at @end. */
+/* Return the checksum of the bytes up to @end, skipping the checksum field. */
 static uint32_t checksum_of(const uint8_t *data, size_t end)
 {
     ASSERT(end >= FRAME_HEADER_BYTES);
@@ -64,23 +58,24 @@ enum pyr_err frame_peek(struct bytes data,
 {
     ASSERT(bytes_max <= FRAME_BYTES_MAX);
     if (data.count < FRAME_HEADER_BYTES) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "no frame: %zu bytes, no header", data.count);
+        return err_set(reterr, PYR_ERR_CORRUPT, "invalid frame: %zu bytes are too few for a header",
+                       data.count);
     }
     uint32_t rest = get_le32(data.data);
     uint32_t field_bytes = get_le32(data.data + AT_FIELD_BYTES);
     uint8_t flags = data.data[AT_FLAGS];
     uint32_t least = frame_fields_at(flags) - AT_VERSION;
     if ((flags & ~FRAME_HAS_SENDER) != 0 || data.data[AT_VERSION] == 0) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "no frame: version %u, flags %u",
+        return err_set(reterr, PYR_ERR_CORRUPT, "invalid frame: version %u, flags %u",
                        data.data[AT_VERSION], flags);
     }
     if (rest > bytes_max - AT_VERSION) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "a frame of %u bytes, the most is %u", rest,
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "frame of %u bytes exceeds the limit of %u", rest,
                        bytes_max);
     }
     if (rest < least || field_bytes > rest - least) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "no frame: %u bytes with %u bytes of fields", rest,
-                       field_bytes);
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "invalid frame: %u bytes cannot hold %u bytes of fields", rest, field_bytes);
     }
     ASSERT(least + field_bytes <= rest); /* WIR-1 */
     *ret_header = (struct frame_header){
@@ -99,7 +94,8 @@ enum pyr_err frame_peek(struct bytes data,
 enum pyr_err frame_open(struct bytes data, struct frame *ret_frame, struct pyr_error *reterr)
 {
     if (data.count < FRAME_HEADER_BYTES || get_le32(data.data) != data.count - AT_VERSION) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "no frame: %zu bytes that say they are others",
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "invalid frame: its length field does not match its %zu bytes",
                        data.count); /* WIR-1 */
     }
     struct frame_header header = {.bytes = 0};
@@ -112,7 +108,7 @@ enum pyr_err frame_open(struct bytes data, struct frame *ret_frame, struct pyr_e
     ASSERT(header.bytes == data.count);
     ASSERT(end <= data.count); /* WIR-1 */
     if (checksum_of(data.data, end) != header.checksum) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "a frame of kind %u with a wrong checksum",
+        return err_set(reterr, PYR_ERR_CORRUPT, "checksum mismatch in a frame of kind %u",
                        header.kind);
     }
     ret_frame->header = header;

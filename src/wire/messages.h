@@ -1,33 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wire/messages - what nodes and clients say: one struct a message, into bytes and out of them.
- *
- * Part of the path:  client, node -> wire_encode -> transport ... transport -> wire_decode -> node
+ * Message structs, and their encoding and decoding.
  *
  *     struct wire_message message = {.kind = WIRE_FETCH, .version = 1, .correlation = 7,
  *                                    .as.fetch = {.log = log, .offset = 42, .bytes_max = 65536}};
- *     err = wire_encode(&message, out, &bytes, reterr);      head into `out`, then the payload
+ *     err = wire_encode(&message, out, &bytes, reterr);
  *
- *     struct wire_room room = {memory, sizeof memory, 0};
- *     err = wire_decode(frame, &room, &message, reterr);
- *     switch (message.kind) { case WIRE_FETCH: ... message.as.fetch.offset ...
+ * messages.def defines each message, from which its struct, kind and `as` member are generated.
+ * Decoded strings point into the frame, arrays go into memory that the caller provides, and the
+ * payload is never touched. The functions are pure and do not allocate.
  *
- * All messages stand in messages.def, with the meaning of each field: struct wire_fetch, the kind
- * WIRE_FETCH, and `as.fetch`; kinds that hold the same have one struct. Texts are views into the
- * frame, rows are laid out in memory that the caller gives, the payload is never touched.
- *
- * Versions: a frame says in which version it is written, and a node speaks to each peer the newest
- * that both know (wire_version_common). Fields that are younger are left out, and are zero for who
- * reads. HELLO and CLIENT_HELLO are always spoken in version 1, and their answers too.
- *
- * Only version 1 exists so far. Until the first release, changes go into version 1.
+ * Each frame states its protocol version, and two parties use the highest that both support
+ * (wire_version_common). Newer fields are omitted and decode as zero. Handshakes always use version
+ * 1. Only version 1 exists so far; until the first release, changes go into it.
  *
  * Invariants:
- *   WIR-3  What was decoded, encoded again in its version, gives the same bytes
- *   WIR-4  Whatever the bytes, decoding ends in a message or in an error, and takes no memory but
- *          the room it was given
- *
- * Threads: pure functions.   Memory: the caller's; none is allocated.
+ *   WIR-3  Re-encoding a decoded message in its version yields the same bytes
+ *   WIR-4  Decoding any input yields a message or an error, and uses only the memory provided
  */
 #ifndef WIRE_MESSAGES_H
 #define WIRE_MESSAGES_H
@@ -38,10 +27,10 @@
 #include "base/strbuf.h"
 #include "wire/frame.h"
 
-/* How new what is read has to be, as FETCH has it. */
+/* Consistency levels of FETCH. */
 enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
 
-/* The versions that this program speaks. */
+/* Supported protocol versions. */
 #define WIRE_VERSION_LEAST 1
 #define WIRE_VERSION       1
 
@@ -49,10 +38,10 @@ enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
  * with this text. */
 #define WIRE_NOT_FORMED "cluster not formed yet"
 
-/* Decoded rows take at most so many times the bytes of the fields. */
+/* Upper bound on the memory of decoded rows, as a multiple of their encoded size. */
 #define WIRE_ROOM_FACTOR 4
 
-/* How fields stand in structs. */
+/* The C type of each field type. */
 #define WIRE_C_U8      uint8_t
 #define WIRE_C_U32     uint32_t
 #define WIRE_C_U64     uint64_t
@@ -79,7 +68,7 @@ enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
     ;
 #include "wire/messages.def"
 
-/* WIRE_<KIND>: the numbers on the wire. */
+/* Message kinds, numbered as on the wire. */
 enum wire_kind {
     WIRE_NO_KIND,
 
@@ -87,7 +76,7 @@ enum wire_kind {
 #include "wire/messages.def"
 };
 
-/* What the coordinator of a group says to a request: the field `verdict`, see messages.def. */
+/* Result codes of group requests; see the field `verdict` in messages.def. */
 enum wire_verdict {
     WIRE_VERDICT_DONE,
     WIRE_VERDICT_WAIT,
@@ -102,14 +91,14 @@ enum wire_verdict {
     WIRE_VERDICT_NO_GROUP,
 };
 
-/* One message, with what its frame says. */
+/* A message and its frame header fields. */
 struct wire_message {
     enum wire_kind kind;
-    uint8_t version;            /* In which it was written, or is to be. */
-    uint32_t shard;             /* Of the receiver. */
-    uint64_t correlation;       /* An answer has its question's; of a beat: the sender's shard. */
-    struct frame_sender sender; /* Between nodes; from and to clients it is zero. */
-    struct bytes payload;       /* Whole batches, where the kind has them. */
+    uint8_t version;            /* Protocol version. */
+    uint32_t shard;             /* Destination shard. */
+    uint64_t correlation;       /* Echoed in the response; in heartbeats, the sender's shard. */
+    struct frame_sender sender; /* Zero in client messages. */
+    struct bytes payload;       /* Whole batches, if the kind has a payload. */
 
     union {
 #define WIRE_BODY(body, help) struct wire_##body body;
@@ -117,34 +106,32 @@ struct wire_message {
     } as;
 };
 
-/* Memory for the rows of decoded messages. It is filled from the front; `used` = 0 empties it. */
+/* Arena for the arrays of decoded messages. Set `used` to 0 to reset it. */
 struct wire_room {
     uint8_t *data; /* Aligned as by malloc. */
     size_t bytes;
     size_t used;
 };
 
-/** Return whether @kind is spoken between nodes, and not with clients. False for unknown ones. */
+/** Return whether @kind is a known node-to-node message. */
 bool wire_is_peer(uint32_t kind);
 
 /** Return the name of @kind, such as "FETCH_ANSWER"; "UNKNOWN" if there is none. */
 const char *wire_kind_name(uint32_t kind);
 
-/** Return the newest version that this program and one that speaks @least to @most have in common;
- * 0: none. */
+/** Return the highest version supported both here and in the range @least to @most, or 0. */
 uint8_t wire_version_common(uint32_t least, uint32_t most);
 
-/** Return the bytes of @message's frame without its payload: the room that wire_encode needs.
- * Borrows. */
+/** Return the encoded size of @message without its payload. */
 size_t wire_head_bytes(const struct wire_message *message);
 
 /**
- * Write @message as a frame to @out, all but the payload, which is to follow the *@ret_bytes bytes
- * written. Borrows.
+ * Encode @message into @out, except for the payload, which the caller sends after the *@ret_bytes
+ * bytes written.
  *
- * PYR_ERR_TOO_LARGE: @out has too little room, or a text, rows or the frame are above their limit.
- * PYR_ERR_VERSION: the kind is younger than the version, or the version is not spoken here.
- * PYR_ERR_INVALID: there is no such kind, or it has no payload and one was given.
+ * Fails with PYR_ERR_TOO_LARGE if @out is too small or a limit is exceeded, PYR_ERR_VERSION if the
+ * version is unsupported or predates the kind, and PYR_ERR_INVALID for an unknown kind or
+ * unexpected payload.
  */
 MUST_CHECK enum pyr_err wire_encode(const struct wire_message *message,
                                     struct bytes_mut out,
@@ -152,20 +139,19 @@ MUST_CHECK enum pyr_err wire_encode(const struct wire_message *message,
                                     struct pyr_error *reterr);
 
 /**
- * Read the frame @data, which may hold anything. Texts and payload lie in @data, rows in @room:
- * both are borrowed as long as @ret_message is used.
+ * Decode the untrusted frame @data. @ret_message points into @data and @room, which must outlive
+ * it.
  *
- * PYR_ERR_CORRUPT: damaged, or not what the table says; the message names field and position.
- * PYR_ERR_VERSION: written in a version that is not spoken here.
- * PYR_ERR_UNSUPPORTED: of a kind that is not known.
- * PYR_ERR_TOO_LARGE: @room is too small; WIRE_ROOM_FACTOR times the header's field_bytes is enough.
+ * Fails with PYR_ERR_CORRUPT (naming the field and position), PYR_ERR_VERSION, PYR_ERR_UNSUPPORTED
+ * for an unknown kind, or PYR_ERR_TOO_LARGE if @room is too small. WIRE_ROOM_FACTOR times the
+ * header's field_bytes is always enough.
  */
 MUST_CHECK enum pyr_err wire_decode(struct bytes data,
                                     struct wire_room *room,
                                     struct wire_message *ret_message,
                                     struct pyr_error *reterr);
 
-/** Put @message as one line: its kind, and its fields by name. Borrows. */
+/** Format @message as one line with its kind and named fields. */
 void wire_put(const struct wire_message *message, struct text *text);
 
 #endif /* WIRE_MESSAGES_H */

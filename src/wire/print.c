@@ -1,12 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wire/print - a message as one line, for logs and for who looks for a mistake.
+ * Formats a message as one line for logs and debugging. Nested fields are named by their path:
  *
- *     FETCH v1 #7 shard=0 log=3f.. offset=42 bytes_max=65536 bytes_min=1 wait_ms=500 level=1
- *     VOTE v1 #8 shard=2 node=3 replica.log=3f.. replica.epoch=1027 ... log.epoch=1025 log.end=9
  *     METADATA v1 #9 shard=0 topics=2 topics[0].name="a" topics[1].name="b"
- *
- * A value inside a row has the whole way to it before its name, as C would write it.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -69,7 +65,7 @@ static void unsigned_put(const struct wire_field *field, const char *value, stru
     }
 }
 
-/* Put the value of @field at @value, and go on with its rows if it has some. */
+/* Write the value of @field and, for an array, descend into its rows. */
 static void value_put(struct wire_walk *walk,
                       const struct wire_field *field,
                       const char *value,

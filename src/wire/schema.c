@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wire/schema - messages.def as constant tables, and the walk over them.
- *
- * A row stands above the bodies that hold it, so that they can point at what came before; hence
- * nothing holds itself, and a walk always ends.
+ * A row is defined before the bodies that use it, so no type is recursive and every walk
+ * terminates.
  */
 #include "wire/schema.h"
 
@@ -14,7 +12,7 @@
 
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 
-/* least_<body>: the bytes of what every version has, without texts and rows. */
+/* least_<body>: the minimum encoded size, with empty strings and arrays. */
 #define SINCE_ONE(from, bytes)                      ((from) == 1 ? (int)(bytes) : 0)
 #define WIRE_BODY(of, text)                         enum { least_##of =
 #define WIRE_ROW(of, text)                          enum { least_##of =
@@ -112,7 +110,7 @@ const char *wire_kind_name(uint32_t kind)
 
 uint8_t wire_version_common(uint32_t least, uint32_t most)
 {
-    ASSERT_STATIC(WIRE_VERSION_LEAST <= WIRE_VERSION, "some version is spoken");
+    ASSERT_STATIC(WIRE_VERSION_LEAST <= WIRE_VERSION, "the version range must not be empty");
     uint32_t common = most < WIRE_VERSION ? most : WIRE_VERSION;
     return common >= least && common >= WIRE_VERSION_LEAST ? (uint8_t)common : 0;
 }
@@ -152,7 +150,7 @@ void wire_walk_enter(struct wire_walk *walk,
     }
 }
 
-/* Go on to the next row, or up where there is none. Return whether anything is left. */
+/* Advance to the next row or up one level. Return false at the end. */
 static bool row_next(struct wire_walk *walk)
 {
     struct wire_level *level = &walk->levels[walk->depth];
@@ -170,7 +168,7 @@ static bool row_next(struct wire_walk *walk)
     return true;
 }
 
-/* Return the next field of the present row, that of a part in it too; NULL behind the last. */
+/* Return the next field of the current row, entering parts, or NULL. */
 static const struct wire_field *field_next(struct wire_walk *walk, const char **ret_value)
 {
     struct wire_level *level = &walk->levels[walk->depth];

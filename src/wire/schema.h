@@ -1,23 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wire/schema - the table of messages as data, and the walk over a message's fields.
+ * The message definitions as tables, and a depth-first iterator (a walk) over a message's fields.
  *
- * messages.def becomes structs for those who use messages (messages.h), and rows here for those who
- * handle all of them alike: encoder, decoder, printer, the tests' generator and the pages. Each of
- * them is one loop over a walk, which goes through a body field by field, down into its rows and up
- * again, and leaves out what the version spoken does not have:
- *
- *     metadata_answer: error, message, cluster, controller, nodes -> node: node, address, rack
- *                                                                    node: ...
- *                      topics -> topic: error, ..., partitions -> partition: ...
- *
- * A field that holds rows comes first itself, so that a decoder can make room for them; then it
- * says walk_enter, or the rows are passed over.
+ * The encoder, decoder, printer and test generator are each one loop over a walk. A walk skips
+ * fields that are newer than its protocol version. It returns an array field before the array's
+ * rows, so that a decoder can allocate them; the rows are visited only if the caller then calls
+ * wire_walk_enter.
  *
  * Invariants:
- *   WIR-2  Rows nest WIRE_DEPTH_MAX deep at most, so that a walk has a fixed state
- *
- * Threads: the table is constant; a walk has one owner.
+ *   WIR-2  Rows nest at most WIRE_DEPTH_MAX deep, so a walk has a fixed size
  */
 #ifndef WIRE_SCHEMA_H
 #define WIRE_SCHEMA_H
@@ -28,7 +19,7 @@
 
 #include "base/bytes.h"
 
-/* A body, and rows in rows in rows. */
+/* A body plus three levels of nested rows. */
 #define WIRE_DEPTH_MAX 4
 
 enum wire_type {
@@ -43,9 +34,9 @@ enum wire_type {
     WIRE_TYPE_LOG,
     WIRE_TYPE_STORAGE,
     WIRE_TYPE_UUID,
-    WIRE_TYPE_TEXT, /* A u32 of bytes, and they. */
-    WIRE_TYPE_PART, /* One row in place. */
-    WIRE_TYPE_ROWS, /* A u32 of rows, and they. */
+    WIRE_TYPE_TEXT, /* A u32 length, then the bytes. */
+    WIRE_TYPE_PART, /* One embedded row. */
+    WIRE_TYPE_ROWS, /* A u32 count, then the rows. */
 };
 
 struct wire_body;
@@ -53,24 +44,24 @@ struct wire_body;
 struct wire_field {
     const char *name;
     const char *help;
-    const struct wire_body *body; /* PART, ROWS: what the rows are. */
-    uint32_t most;                /* TEXT: bytes, ROWS: rows. */
-    uint16_t at;                  /* In the struct. */
-    uint16_t count_at;            /* ROWS: of their number. */
+    const struct wire_body *body; /* PART, ROWS: the row type. */
+    uint32_t most;                /* TEXT: maximum bytes; ROWS: maximum rows. */
+    uint16_t at;                  /* Offset in the struct. */
+    uint16_t count_at;            /* ROWS: offset of the count in the struct. */
     uint8_t type;
-    uint8_t bytes; /* Of the value, in the struct and on the wire; of a text's or rows' number. */
-    uint8_t since; /* The version that brought it. */
+    uint8_t bytes; /* Size of the value, or of the count for TEXT and ROWS. */
+    uint8_t since; /* Protocol version that introduced the field. */
 };
 
 struct wire_body {
     const char *name;
     const struct wire_field *fields;
     uint32_t field_count;
-    uint32_t bytes;       /* Of the struct. */
-    uint32_t bytes_least; /* On the wire, in any version. */
+    uint32_t bytes;       /* Size of the struct. */
+    uint32_t bytes_least; /* Minimum encoded size in any version. */
 };
 
-/* A body or a row as the pages show it. */
+/* A body or row with its help text, for the reference page. */
 struct wire_entry {
     const struct wire_body *body;
     const char *help;
@@ -87,22 +78,22 @@ struct wire_kind_row {
     bool has_payload;
 };
 
-/** Return the row of message @kind, NULL if there is none. */
+/** Return the definition of message @kind, or NULL. */
 const struct wire_kind_row *wire_kind_row(uint32_t kind);
 
-/** Return body or row @index of the table in its order, NULL behind the last. */
+/** Return body or row number @index in definition order, or NULL past the end. */
 const struct wire_entry *wire_entry_at(size_t index);
 
 /* -- Walking -- */
 
-/* One level: the rows that are being gone through, and where. */
+/* The position within one nesting level. */
 struct wire_level {
     const struct wire_body *body;
-    const struct wire_field *from; /* The field that holds them; NULL: none, it is the message. */
-    const char *row;               /* The struct of the present one. */
+    const struct wire_field *from; /* The enclosing field; NULL at the top level. */
+    const char *row;               /* The current row's struct. */
     uint32_t row_index;
     uint32_t row_count;
-    uint32_t field; /* The next one. */
+    uint32_t field; /* Index of the next field. */
 };
 
 struct wire_walk {
@@ -111,18 +102,19 @@ struct wire_walk {
     struct wire_level levels[WIRE_DEPTH_MAX];
 };
 
-/** Begin a walk over the struct @value of @body, as @version has it. Borrows @value for the walk.
- */
+/** Start a walk over @value, a struct of type @body, in protocol @version. @value must outlive the
+ * walk. */
 void wire_walk_begin(struct wire_walk *walk,
                      const struct wire_body *body,
                      const void *value,
                      uint8_t version);
 
-/** As wire_walk_next, by the long way: into parts, on to the next row, and up. */
+/** Return the next field when that needs a change of row or level. This is the slow path of
+ * wire_walk_next. */
 const struct wire_field *wire_walk_on(struct wire_walk *walk, const char **ret_value);
 
-/** Return the next field, and where it lies in @ret_value; NULL at the end. A PART is entered, and
- * never returned. */
+/** Return the next field and store its address in @ret_value, or return NULL at the end. A PART is
+ * entered automatically and never returned. */
 static inline const struct wire_field *wire_walk_next(struct wire_walk *walk,
                                                       const char **ret_value)
 {
@@ -137,24 +129,24 @@ static inline const struct wire_field *wire_walk_next(struct wire_walk *walk,
     return field;
 }
 
-/** Go through the @count rows at @rows next, which belong to the field @field returned last. */
+/** Descend into the @count @rows of @field, which must be the field returned last. */
 void wire_walk_enter(struct wire_walk *walk,
                      const struct wire_field *field,
                      const void *rows,
                      uint32_t count);
 
-/* -- Texts and rows, which are more than a number -- */
+/* -- Variable-length fields -- */
 
 struct wire_more {
     struct bytes text;
     const void *rows;
-    size_t count; /* Of the text's bytes, or of the rows; 0 for all other fields. */
+    size_t count; /* Bytes or rows; 0 for fixed-size fields. */
 };
 
-/** Return what the TEXT or ROWS @field at @value holds, zeros for others. */
+/** Return the contents of a TEXT or ROWS @field, or zeros for other types. */
 struct wire_more wire_more_get(const struct wire_field *field, const char *value);
 
-/** Let the ROWS @field at @value hold the @count rows at @rows. */
+/** Point the ROWS @field at @value to @count @rows. */
 void wire_rows_set(const struct wire_field *field, char *value, const void *rows, uint32_t count);
 
 #endif /* WIRE_SCHEMA_H */

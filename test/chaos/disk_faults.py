@@ -151,7 +151,7 @@ class Disks:
 
         def verdict():
             node.must_run()
-            has_forgotten = "has forgotten something" in json.dumps(pyralog(self.cluster, "why", "--json"))
+            has_forgotten = "disk has lost" in json.dumps(pyralog(self.cluster, "why", "--json"))
             return "forgotten" if has_forgotten else self.is_whole() and "whole"
 
         return harness.wait_for(f"it is known whether node {number} has forgotten something", verdict,
@@ -172,7 +172,7 @@ class Disks:
             if not is_right:
                 harness.wait_for("who has another's folder ends", lambda: not any(node.is_running() for node in nodes))
                 for node in nodes:
-                    if "this is the folder of node" not in node.said():
+                    if "this directory belongs to node" not in node.said():
                         raise harness.Trouble(f"node {node.number} does not say whose folder it has\n{node.said()}")
 
 

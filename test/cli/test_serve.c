@@ -64,7 +64,7 @@ TEST(serve, starts_and_stops)
 
     (void)log_until(log, text, "node_started");
     const char *line = log_until(log, text, "cluster_formed");
-    CHECK(strstr(text, "node 1: memory_plan mib_at_most=") != NULL);
+    CHECK(strstr(text, "node 1: memory_plan mib_max=") != NULL);
     CHECK(strstr(text, "node 1: node_started clients=127.0.0.1:") != NULL);
     CHECK(line != NULL);
     CHECK_INT(kill(node, SIGHUP), 0);
@@ -72,7 +72,7 @@ TEST(serve, starts_and_stops)
     CHECK_INT(kill(node, SIGTERM), 0);
 
     CHECK_INT(program_end(node), 0);
-    (void)log_until(log, text, "node_stopped in_order=true");
+    (void)log_until(log, text, "node_stopped clean=true");
     (void)close(log);
     free(text);
 }
@@ -203,7 +203,7 @@ TEST(serve, takes_no_harm_from_strangers)
     char *text = calloc(1, LOG_BYTES);
     CHECK_INT(chdir(case_folder()), 0);
     pid_t node = node_start(&log);
-    (void)log_until(log, text, "pages=127.0.0.1:");
+    (void)log_until(log, text, "http=127.0.0.1:");
 
     for (size_t which = 0; which < sizeof ports / sizeof *ports; which++) {
         const char *port = strstr(text, ports[which]);

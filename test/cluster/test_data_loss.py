@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Where records may be lost because somebody chose so: the cluster waits rather than guess, says why, and readers are told."""
+"""Tests recovery from possible data loss: the cluster waits for the operator, explains why, and reports lost records
+to consumers."""
 import json
 import shutil
 import signal
@@ -12,7 +13,7 @@ SECONDS_MAX = 120
 
 
 class Loss(unittest.TestCase):
-    """Three nodes, and the commands of a user."""
+    """Runs CLI commands against a three-node cluster."""
 
     def setUp(self):
         self.cluster = harness.Cluster(3, with_proxy=False)
@@ -28,7 +29,7 @@ class Loss(unittest.TestCase):
         harness.wait_for("all copies are level", lambda: self.cluster.type("cluster", "check").returncode == 0, SECONDS_MAX)
 
     def elect_without(self, nodes):
-        """Give the order until it is taken: at first the others may not be missed yet."""
+        """Retry a forced election until it is accepted. The missing nodes must be detected as down first."""
         harness.wait_for("the order is taken", lambda: "orders-0: node 1 continues" in self.cluster.type(
             "cluster", "elect", f"--without={nodes}", "--accept-loss").stdout, SECONDS_MAX)
 
@@ -38,7 +39,8 @@ class Loss(unittest.TestCase):
             "produce", "--json", "orders", lines="a\n").splitlines()[0])["copies_durable"] < 2, SECONDS_MAX)
 
     def test_from_memory(self):
-        """loss: after a crash of all, copies that answered from memory wait for the last one, or for an order"""
+        """loss: after all nodes crash with unsynced acknowledgements, replicas wait for the last node or a forced
+        election"""
         self.create_hasty()
         before = self.succeed("consume", "orders")
         self.wait_whole()
@@ -50,13 +52,13 @@ class Loss(unittest.TestCase):
 
         harness.wait_for("why says what is waited for",
                          lambda: "acknowledging unsynced writes" in self.cluster.type("why", "--json", "orders").stdout, SECONDS_MAX)
-        self.assertIn("replica_suspect", self.cluster.nodes[1].said())
+        self.assertIn("replica_recovering", self.cluster.nodes[1].said())
         self.elect_without(gone)
         self.succeed("produce", "orders", lines="b\n")
         self.assertEqual(self.succeed("consume", "orders"), before + "b\n")
 
     def empty(self, *numbers):
-        """Kill all nodes, and start them again, these with an empty folder."""
+        """Kill all nodes, wipe the data directories of @numbers, and restart all."""
         self.succeed("produce", "orders", lines="a\n")
         self.succeed("consume", "orders")
         self.wait_whole()
@@ -73,7 +75,8 @@ class Loss(unittest.TestCase):
         harness.wait_for(f"why says {texts}", is_said, SECONDS_MAX)
 
     def order_until_whole(self, nodes):
-        """Give the order as long as something lacks: young topics are known only once the cluster's own log has a leader."""
+        """Repeat the forced election until the cluster is healthy. New topics appear only once the metadata log has
+        a leader."""
         def is_whole():
             self.cluster.type("cluster", "elect", f"--without={nodes}", "--accept-loss")
             return self.cluster.type("cluster", "check").returncode == 0
@@ -81,16 +84,16 @@ class Loss(unittest.TestCase):
         harness.wait_for("all copies are level", is_whole, SECONDS_MAX)
 
     def test_new_disk(self):
-        """loss: copies that wait for a disk that was replaced say so, though its node runs"""
+        """loss: `why` reports replicas that wait for a replaced disk, although its node is up"""
         self.create_hasty()
         self.empty(3)
         self.wait_why("acknowledging unsynced writes", "Node 3 is up but has lost its replica", "cluster elect --without=3")
         self.order_until_whole("3")
 
     def test_two_disks(self):
-        """loss: with two disks of three gone, an order makes the whole cluster again of what the third has"""
+        """loss: after two of three disks are lost, a forced election rebuilds the cluster from the third"""
         self.succeed("topic", "create", "orders")
-        self.empty(1, 2)  # Those that are asked first know nothing.
+        self.empty(1, 2)  # The client contacts these empty nodes first.
         self.wait_why("only node 3 is available", "Node 1 is up but has lost its replica", "cluster elect")
         refused = self.cluster.type("cluster", "elect", "--without=2,3", "--accept-loss")
         self.assertEqual(refused.returncode, 1)
@@ -106,7 +109,7 @@ class Loss(unittest.TestCase):
         self.assertEqual(self.succeed("consume", "orders"), "a\nb\n")
 
     def test_reader_is_told(self):
-        """loss: a reader is told that what it read was given up, though the log has grown past that again"""
+        """loss: a consumer is notified that records it read were lost, even after the log has regrown"""
         self.succeed("topic", "create", "orders")
         self.succeed("produce", "orders", lines="kept\n")
         self.wait_whole()
@@ -129,4 +132,4 @@ class Loss(unittest.TestCase):
                 reader.kill()
 
         self.assertEqual((reader.returncode, read), (1, ""), said)
-        self.assertIn("was lost with the disks that had it", said)
+        self.assertIn("were lost with their disks", said)

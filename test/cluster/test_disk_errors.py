@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What users are told when a disk is full or broken, and that they notice nothing of a restart of all nodes."""
+"""Tests what users see when a disk is full or fails, and that a rolling restart does not affect them."""
 import json
 import subprocess
 import threading
@@ -12,7 +12,7 @@ SMALL = {"storage.wal.file_bytes": 1 << 20, "storage.wal.files_max": 2}
 
 
 class Mishaps(unittest.TestCase):
-    """Each has a cluster of its own."""
+    """Each test starts its own cluster."""
 
     def start(self, cluster):
         self.addCleanup(cluster.close)
@@ -21,7 +21,7 @@ class Mishaps(unittest.TestCase):
         self.assertEqual(cluster.type("produce", "orders", lines="first\n").stderr, "")
 
     def test_full_disk(self):
-        """mishaps: a full disk is said in one line, reads go on, and appends when there is room again"""
+        """disk errors: a full disk gives a one-line error, reads still work, and appends resume when space is freed"""
         try:
             cluster = harness.Cluster(1, SMALL, {1: 32 << 20})
         except (OSError, subprocess.CalledProcessError):
@@ -40,7 +40,7 @@ class Mishaps(unittest.TestCase):
         self.assertTrue(cluster.type("consume", "orders").stdout.endswith("\nlast\n"))
 
     def test_failed_sync(self):
-        """mishaps: a node whose disk fails acknowledges nothing more, ends, and says why"""
+        """disk errors: after a failed fsync a node stops acknowledging, logs the error and exits"""
         cluster = harness.Cluster(1, {**SMALL, "storage.backend": "posix"})
         node = cluster.nodes[1]
         preload.give(node, preload.BROKEN)
@@ -57,7 +57,7 @@ class Mishaps(unittest.TestCase):
         self.assertEqual(cluster.type("consume", "orders").stdout, "first\n")
 
     def test_rolling_restart(self):
-        """mishaps: all nodes are restarted in turn under a producer, which loses nothing; their digests agree"""
+        """disk errors: a rolling restart under load loses no records, and the replicas' digests match"""
         cluster = harness.Cluster(3, SMALL)
         self.start(cluster)
         producer = subprocess.Popen(cluster.command("produce", "orders"), stdin=subprocess.PIPE, stdout=subprocess.PIPE,
@@ -89,4 +89,4 @@ class Mishaps(unittest.TestCase):
 
         rows = harness.wait_for("all is in segments", written)
         self.assertEqual(len({(row["digest"], row["bytes"]) for row in rows}), 1)
-        self.assertTrue(int(rows[0]["digest"], 16) and rows[0]["bytes"] > len(sent) and not rows[0]["is_suspect"])
+        self.assertTrue(int(rows[0]["digest"], 16) and rows[0]["bytes"] > len(sent) and not rows[0]["is_recovering"])

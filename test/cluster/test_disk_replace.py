@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A node whose disk was lost is started with an empty folder, and the cluster has as many copies as before."""
+"""Tests recovery from lost, rolled-back and corrupted disks, and adding a node to a cluster."""
 import contextlib
 import json
 import shutil
@@ -14,12 +14,12 @@ import wire
 
 SECONDS_MAX = 120
 PARTITIONS = 6
-TRIES_SECONDS = 4  # More than a replica that is alone waits after a start.
-RECORDS = 300  # Before the loss, and after it.
+TRIES_SECONDS = 4  # Longer than a sole replica's startup delay.
+RECORDS = 300  # Records per call of produce().
 
 
 class Disk(unittest.TestCase):
-    """Three nodes, and the commands of a user."""
+    """Runs CLI commands against a three-node cluster."""
 
     def setUp(self):
         self.cluster = harness.Cluster(3, with_proxy=False)
@@ -32,18 +32,18 @@ class Disk(unittest.TestCase):
                               timeout=SECONDS_MAX, **streams)
 
     def produce(self, first, width=1):
-        """Append RECORDS numbers from @first on, each of them acknowledged."""
+        """Produce RECORDS consecutive numbers starting at @first, and wait for the acknowledgements."""
         lines = "".join(f"{number:0{width}}\n" for number in range(first, first + RECORDS))
         done = self.run_one("produce", "orders", input=lines)
         self.assertEqual(done.returncode, 0, done.stderr)
 
     def check_rounds(self, count, *options):
-        """Check that the only partition has the numbers of @count rounds of produce, in their order."""
+        """Check that the only partition holds the output of @count produce() calls, in order."""
         read = self.run_one("consume", "--json", *options, "orders")
         self.assertEqual([int(json.loads(line)["value"]) for line in read.stdout.splitlines()], list(range(count * RECORDS)))
 
     def is_whole(self):
-        """Return whether any one node can be taken away without harm."""
+        """Return whether the cluster can tolerate the loss of any one node."""
         return self.run_one("cluster", "check").returncode == 0
 
     def lose_disk(self, number):
@@ -51,15 +51,15 @@ class Disk(unittest.TestCase):
         shutil.rmtree(self.cluster.nodes[number].data)
 
     def test_empty_folder(self):
-        """disk: a node with an emptied folder is taken back, then each other one can fall"""
+        """disk: a node rejoins with an empty data directory, after which another node may fail"""
         self.assertEqual(self.run_one("topic", "create", f"--partitions={PARTITIONS}", "orders").returncode, 0)
         self.produce(0)
-        for round_, number in enumerate((1, 3), 1):  # Who formed the cluster, and another.
+        for round_, number in enumerate((1, 3), 1):  # The node that bootstrapped the cluster, then another.
             self.lose_disk(number)
             self.produce(round_ * RECORDS)
             self.cluster.launch(number)
             harness.wait_for(f"node {number} has all copies", self.is_whole, SECONDS_MAX)
-        self.cluster.kill(2)  # The only one that was there all the time.
+        self.cluster.kill(2)  # The only node that still has its original disk.
 
         self.produce(3 * RECORDS)
         read = self.run_one("consume", "--json", "orders")
@@ -68,7 +68,7 @@ class Disk(unittest.TestCase):
         self.assertEqual(values, list(range(4 * RECORDS)), self.cluster.said())
 
     def test_older_folder(self):
-        """disk: a node that comes back with an older copy of its folder takes no part, and says why"""
+        """disk: a node restored from an old backup stays out of replication and reports why"""
         self.assertEqual(self.run_one("topic", "create", "orders").returncode, 0)
         self.produce(0)
         harness.wait_for("node 3 has a copy to grow old", self.is_whole, SECONDS_MAX)
@@ -85,21 +85,21 @@ class Disk(unittest.TestCase):
         self.cluster.launch(3)
 
         harness.wait_for("node 3 says that its disk has forgotten something",
-                         lambda: "has forgotten something" in self.run_one("why", "--json").stdout, SECONDS_MAX)
-        self.produce(2 * RECORDS)  # The others go on, and who comes to this one is sent to them.
+                         lambda: "disk has lost" in self.run_one("why", "--json").stdout, SECONDS_MAX)
+        self.produce(2 * RECORDS)  # The other nodes continue, and node 3 redirects clients to them.
         with self.cluster.connect(3) as client:
             asked = {"log": clients.find_partition(self.cluster, "orders", 0)["log"], "acks": clients.ACKS_ALL, "token": -1, "expected_end": -1}
             fields, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), timeout_ms=1000, **asked)
-        # A node whose metadata has stopped may never open the replica. At either answer a client asks another.
+        # A node with stale metadata may never open the replica. Either error makes a client try another node.
         self.assertIn(wire.TABLES.errors[fields["error"]], ("PYR_ERR_NOT_LEADER", "PYR_ERR_NOT_FOUND"))
-        harness.wait_for("its status says so", lambda: any(row["is_suspect"] for row in self.cluster.nodes[3].status()["partitions"]))
+        harness.wait_for("its status says so", lambda: any(row["is_recovering"] for row in self.cluster.nodes[3].status()["partitions"]))
 
     def holders(self):
-        """Return the nodes that hold the partition."""
+        """Return the nodes that host the partition."""
         return [replica["node"] for replica in clients.find_partition(self.cluster, "orders", 0)["replicas"]]
 
     def answers_to_appends(self, number, log):
-        """Return how node @number answers appends to @log, for longer than it would wait after a start."""
+        """Append to @log on node @number for longer than its startup delay. Return the set of result codes."""
         answers, until = set(), time.monotonic() + SECONDS_MAX
         while time.monotonic() < until:
             with contextlib.suppress(OSError, wire.WireError), self.cluster.connect(number) as client:
@@ -112,7 +112,8 @@ class Disk(unittest.TestCase):
         return answers
 
     def put_back_alone(self, change):
-        """Put back the folder of a node to when it had the only copy, after @change of (the partition's row, that node): it takes nothing."""
+        """Back up a sole replica's node, call @change(partition, node), restore the backup, and check that it
+        rejects writes."""
         self.assertEqual(self.run_one("topic", "create", "--replicas=1", "orders").returncode, 0)
         self.produce(0)
         row, (number,) = clients.find_partition(self.cluster, "orders", 0), self.holders()
@@ -131,14 +132,14 @@ class Disk(unittest.TestCase):
         self.check_rounds(3)
 
     def test_older_folder_of_the_only_copy(self):
-        """disk: a folder from when its node had the only copy does not lead beside the three of today"""
+        """disk: a restored backup of a sole replica does not lead after the topic has grown to three replicas"""
         def grow(_, __):
             self.assertEqual(self.run_one("topic", "alter", "--replicas=3", "orders").returncode, 0)
             harness.wait_for("all nodes have a copy", lambda: len(self.holders()) == 3 and self.is_whole(), SECONDS_MAX)
         self.put_back_alone(grow)
 
     def test_older_folder_of_a_copy_that_left(self):
-        """disk: nor beside another node to which that copy has moved"""
+        """disk: a restored backup of a sole replica does not lead after the partition has moved"""
         def move(row, number):
             def has_moved():
                 for node in self.cluster.nodes:
@@ -149,14 +150,14 @@ class Disk(unittest.TestCase):
         self.put_back_alone(move)
 
     def test_only_copy_that_starts_cut_off(self):
-        """disk: a node that starts and hears nobody cannot tell that its folder is of today, and its only copy waits until it can"""
+        """disk: a sole replica on a node that starts isolated rejects writes until its metadata is confirmed"""
         self.assertEqual(self.run_one("topic", "create", "--replicas=1", "orders").returncode, 0)
         self.produce(0)
         row, (number,) = clients.find_partition(self.cluster, "orders", 0), self.holders()
         others = [other for other in self.cluster.nodes if other != number]
         for other in others:
             self.cluster.kill(other)
-        self.produce(RECORDS)  # Who was told once goes on without the metadata.
+        self.produce(RECORDS)  # Once confirmed, the replica keeps working without a metadata quorum.
         self.cluster.stop(number)
         self.cluster.launch(number)
 
@@ -169,12 +170,12 @@ class Disk(unittest.TestCase):
         self.check_rounds(3)
 
     def test_repaired_journal(self):
-        """disk: a node whose journal was repaired does not help one that lacks records into the lead"""
+        """disk: a node whose WAL was repaired does not help elect a replica that lacks committed records"""
         self.assertEqual(self.run_one("topic", "create", "orders").returncode, 0)
         self.produce(0, width=20)
         harness.wait_for("all nodes have all copies", self.is_whole, SECONDS_MAX)
         self.cluster.kill(3)
-        for round_ in (1, 2):  # Only nodes 1 and 2 have these. The second says that the first was durable.
+        for round_ in (1, 2):  # Only nodes 1 and 2 get these. The second write proves that the first was synced.
             self.produce(round_ * RECORDS, width=20)
         self.cluster.kill(1, 2)
         data = Path(self.cluster.nodes[2].data)
@@ -191,16 +192,16 @@ class Disk(unittest.TestCase):
 
         read = self.run_one("consume", "orders")
         self.assertEqual([int(line) for line in read.stdout.splitlines()], list(range(3 * RECORDS)), self.cluster.said())
-        aside = data / "quarantine" / "store.0"  # Is a store as it was, and can still be cut.
+        aside = data / "quarantine" / "store.0"  # The quarantined copy is a complete store and can still be repaired.
         self.assertEqual(offline("verify", aside).returncode, 3)
         self.assertEqual(offline("repair", "--yes", "--accept-loss", aside).returncode, 0)
         self.assertIn(f"{RECORDS - 1:020}", offline("dump", "--wal", "--records", aside).stdout)
 
     def test_folders_agree(self):
-        """disk: the folders of a cluster that was killed under load agree, and one flipped bit shows"""
+        """disk: data directories match after a kill under load, and verify detects a flipped bit"""
         self.assertEqual(self.run_one("topic", "create", f"--partitions={PARTITIONS}", "orders").returncode, 0)
         self.produce(0)
-        self.cluster.stop(2)  # Its checkpoint is of now; the others hold the same in their journals alone.
+        self.cluster.stop(2)  # This writes a checkpoint. The other nodes have the same data only in their WALs.
         self.produce(RECORDS)
         self.cluster.launch(2)
         with subprocess.Popen([harness.program(), "produce", "orders", self.server], stdin=subprocess.PIPE, text=True,
@@ -209,7 +210,7 @@ class Disk(unittest.TestCase):
                 producer.stdin.write(f"{number}\n")
             self.cluster.kill(1, 2, 3)
             producer.kill()
-            with contextlib.suppress(BrokenPipeError):  # What it was not sent yet has nowhere to go.
+            with contextlib.suppress(BrokenPipeError):  # Buffered input can no longer be flushed.
                 producer.stdin.close()
         folders = [node.data for node in self.cluster.nodes.values()]
 
@@ -219,7 +220,7 @@ class Disk(unittest.TestCase):
             self.assertIn("they agree", done.stdout)
         path = min((Path(folders[1]) / "orders-0").glob("*.log"))
         data = bytearray(path.read_bytes())
-        data[70] ^= 1  # In the log's first batch, which the last checkpoint of node 2 claims.
+        data[70] ^= 1  # This is in the first batch, which node 2's last checkpoint records as synced.
         path.write_bytes(data)
 
         done = offline("verify", folders[0], folders[1])
@@ -228,10 +229,10 @@ class Disk(unittest.TestCase):
         self.assertIn(f"DIFFERENT  orders-0: '{path}' at position 0: ", done.stdout)
 
     def test_damaged_segments(self):
-        """disk: each node is damaged elsewhere in a log, and whoever leads reads all of it: others give back what it lacks"""
+        """disk: with different records corrupted on each node, repair from peers makes the whole log readable"""
         self.assertEqual(self.run_one("topic", "create", "--segment-size=32KiB", "orders").returncode, 0)
         nodes = self.cluster.nodes
-        for round_ in range(len(nodes) + 1):  # A file each. A start looks at the last one.
+        for round_ in range(len(nodes) + 1):  # One segment per round. Startup verifies only the last one.
             self.produce(round_ * RECORDS, width=200)
         harness.wait_for("all nodes have all copies", self.is_whole, SECONDS_MAX)
         for number in nodes:
@@ -246,7 +247,7 @@ class Disk(unittest.TestCase):
         values = [int(json.loads(line)["value"]) for line in read.stdout.splitlines()]
 
         self.assertEqual(values, list(range((len(nodes) + 1) * RECORDS)), read.stderr + self.cluster.said())
-        self.assertTrue(any("gave it back" in Path(node.log).read_text(encoding="utf-8") for node in nodes.values()))
+        self.assertTrue(any("was repaired from another replica" in Path(node.log).read_text(encoding="utf-8") for node in nodes.values()))
 
 
 def offline(*words):
@@ -255,7 +256,7 @@ def offline(*words):
 
 
 def damage(files, value):
-    """Change a byte of @value, of a record in one of @files."""
+    """Find the record value @value in @files and corrupt one byte of it."""
     for path in files:
         data = path.read_bytes()
         if value in data:
@@ -265,10 +266,10 @@ def damage(files, value):
 
 
 class Growth(unittest.TestCase):
-    """Clusters that get one node more."""
+    """Tests that add a node to a cluster."""
 
     def test_fourth_node(self):
-        """disk: a node that is added to cluster_nodes joins, and holds what is made from then on"""
+        """disk: a node added to cluster_nodes joins and hosts new topics"""
         cluster = harness.Cluster(4, with_proxy=False)
         self.addCleanup(cluster.close)
         seats = {number: str(node.peer) for number, node in cluster.nodes.items()}
@@ -277,7 +278,7 @@ class Growth(unittest.TestCase):
             cluster.nodes[number].configure({other: seats[other] for other in before}, {})
         cluster.launch(*before)
         cluster.wait_ready(*before)
-        for number in before:  # One after the other, as an operator does.
+        for number in before:  # Rolling restart.
             cluster.nodes[number].configure(seats, {})
             cluster.stop(number)
             cluster.launch(number)
@@ -291,7 +292,8 @@ class Growth(unittest.TestCase):
                                                                          timeout=SECONDS_MAX).returncode == 0, SECONDS_MAX)
 
     def test_repair_of_who_was_alone(self):
-        """disk: a node that is alone has its journal repaired in place, and is set aside once others count on it"""
+        """disk: repair fixes the WAL of a standalone node in place, but quarantines the store once the node has
+        peers"""
         cluster = harness.Cluster(2, with_proxy=False)
         self.addCleanup(cluster.close)
         first = cluster.nodes[1]

@@ -69,7 +69,7 @@ static uint64_t more_of(uint64_t one, uint64_t other)
 
 static void journal_take(const cJSON *shard, struct view_node *node)
 {
-    const cJSON *journal = cJSON_GetObjectItemCaseSensitive(shard, "journal");
+    const cJSON *journal = cJSON_GetObjectItemCaseSensitive(shard, "wal");
     uint64_t cache_bytes = number_of(shard, "cache_bytes");
     ASSERT(node->row != NULL);
     node->flushing_ms = more_of(node->flushing_ms, number_of(journal, "waiting_ms"));
@@ -150,7 +150,7 @@ static void replica_take(const cJSON *row, struct view_replica *replica)
     ASSERT(replica->node.value > 0);
     replica->has_answer = true;
     replica->is_joining = number_of(row, "joins") > 0;
-    replica->is_suspect = number_of(row, "suspect") > 0;
+    replica->is_suspect = number_of(row, "recovering") > 0;
     replica->awaited.value = (int32_t)number_of(row, "awaits");
     replica->is_changing = number_of(row, "changes") > 0;
     replica->is_unconfirmed = number_of(row, "unconfirmed") > 0;

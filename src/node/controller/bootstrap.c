@@ -20,7 +20,7 @@ static bool identity_keep(struct station *station, const struct identity *identi
     ASSERT(station->node->identity->state != IDENTITY_FORMED); /* NID-1 */
 
     if (identity_save(station->node->folder, identity, &error) != PYR_OK) {
-        station_tell(station, "formation_failed", "%s", error.message);
+        station_tell(station, "bootstrap_failed", "%s", error.message);
         return false;
     }
     struct identity *kept = station->node->identity;
@@ -109,7 +109,7 @@ static void cluster_propose(struct formation *formation)
     }
     if (missing > 0) {
         if (missing != formation->told_missing) {
-            station_tell(station, "formation_waits",
+            station_tell(station, "bootstrap_waiting",
                          "%" PRIu32 " of %" PRIu32 " nodes have not connected yet", missing,
                          node->seat_count);
         }
@@ -310,7 +310,7 @@ static void form_take(struct station *station, const struct wire_message *messag
         }
     }
     if (error.code != PYR_OK) {
-        station_tell(station, "formation_refused", "%s", error.message);
+        station_tell(station, "bootstrap_rejected", "%s", error.message);
     }
     answer_send(station, message->sender.node, &error);
 }
@@ -325,7 +325,7 @@ static void answer_take(struct formation *formation, const struct wire_message *
     const struct identity *identity = station->node->identity;
     const struct wire_outcome *outcome = &message->as.outcome;
     if (outcome->error != PYR_OK) { /* Log the rejection of any proposal. */
-        station_tell(station, "formation_refused", "node %d: %.*s", message->sender.node.value,
+        station_tell(station, "bootstrap_rejected", "node %d: %.*s", message->sender.node.value,
                      (int)outcome->message.count, (const char *)outcome->message.data);
         return;
     }

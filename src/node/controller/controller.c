@@ -281,7 +281,7 @@ static bool chore_decide(struct office *office)
     struct pyr_error error;
     enum pyr_err err = cluster_form(&desk, &self, &office->decision, &error);
     if (err != PYR_OK) {
-        station_tell(station, "chore_failed", "%s", error.message);
+        station_tell(station, "controller_error", "%s", error.message);
         return false;
     }
     if (office->decision.batch.count == 0) {

@@ -205,7 +205,7 @@ static void lead_update(struct resident *resident, struct neighbour *neighbour)
         return;
     }
     if (beats_out_lead(out, &led, &error) != PYR_OK) {
-        station_tell(resident->station, "beat_lost", "log '%s': %s", resident->partition->name,
+        station_tell(resident->station, "heartbeat_error", "log '%s': %s", resident->partition->name,
                      error.message);
     }
 }
@@ -427,7 +427,7 @@ void beat_take(struct station *station, const struct wire_message *message)
     /* Let them read the leader's last heartbeat time before its row is removed. */
     members_step(station, &beat);
     if (beats_in_take(&pair->in, &beat, station->now_ns, &is_new, &error) != PYR_OK) {
-        station_tell(station, "beat_lost", "node %d: %s", from.node.value, error.message);
+        station_tell(station, "heartbeat_error", "node %d: %s", from.node.value, error.message);
     }
     if (!is_new) {
         return;

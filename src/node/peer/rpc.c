@@ -55,7 +55,7 @@ static enum pyr_err letter_deliver(struct resident *resident, const struct membe
     ASSERT(resident->member);
 
     if (err == PYR_ERR_CORRUPT || err == PYR_ERR_INVALID) {
-        station_tell(resident->station, "letter_refused", "node %d, log '%s': %s",
+        station_tell(resident->station, "peer_message_rejected", "node %d, log '%s': %s",
                      letter->envelope.from.node.value, resident->partition->name, error.message);
     }
     return err;

@@ -64,7 +64,7 @@ static void put_journal(const struct station *station, struct text *text)
     ASSERT(numbers != NULL);
     text_format(text,
                 ",\"cache_bytes\":%" PRIu64 ",\"cache_bytes_max\":%" PRIu64
-                ",\"journal\":{\"appends\":%" PRIu64 ",\"append_bytes\":%" PRIu64
+                ",\"wal\":{\"appends\":%" PRIu64 ",\"append_bytes\":%" PRIu64
                 ",\"flushes\":%" PRIu64 ",\"flush_bytes\":%" PRIu64 ",\"waiting_ms\":%" PRIu64
                 ",\"full_ms\":%" PRIu64 ",",
                 counters.cache_bytes_unwritten, numbers->cache_bytes_max, counters.appends,
@@ -151,7 +151,7 @@ static void put_resident(const struct resident *resident, struct text *text)
         text_put(text, ",\"joins\":1");
     }
     if (replica_is_suspect(replica)) {
-        text_put(text, ",\"suspect\":1");
+        text_put(text, ",\"recovering\":1");
     }
     if (resident_is_unconfirmed(resident)) {
         text_put(text, ",\"unconfirmed\":1");

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * When a silent peer is suspected: on a calm machine soon, on a busy one not for nothing.
+ * Tests the adaptive timeout of node/peer/failure_detector.c.
  */
 #include "base/prng.h"
 #include "lib/case.h"
@@ -12,8 +12,8 @@ static const struct suspicion_bounds bounds = {.look_ns = 20 * MS,
                                                .least_ns = 200 * MS,
                                                .most_ns = 2000 * MS};
 
-/* Let @count beats come every 50 ms, each up to @jitter_ns late, with a look every 20 ms. Return
- * how often the peer was suspected, and the time in *@now_ns. */
+/* Deliver @count heartbeats at 50 ms intervals plus up to @jitter_ns, polling every 20 ms. Advance
+ * *@now_ns and return the number of false alarms. */
 static uint32_t beat(struct suspicion *suspicion,
                      struct prng *prng,
                      uint32_t count,
@@ -32,7 +32,7 @@ static uint32_t beat(struct suspicion *suspicion,
     return alarms;
 }
 
-/* Let nothing come from *@now_ns on, and return after how long that is suspected. SUS-2. */
+/* Stop the heartbeats and return the time until the peer is suspected (SUS-2). */
 static uint64_t silence(struct suspicion *suspicion, uint64_t *now_ns)
 {
     uint64_t since_ns = *now_ns;
@@ -43,7 +43,7 @@ static uint64_t silence(struct suspicion *suspicion, uint64_t *now_ns)
     return *now_ns - since_ns;
 }
 
-/* A calm peer that falls silent is missed at once: each failover waits for this. */
+/* The detection time adds to every failover. */
 TEST(suspicion, comes_soon_where_beats_are_regular)
 {
     struct prng prng = prng_of(1, 0);
@@ -57,15 +57,15 @@ TEST(suspicion, comes_soon_where_beats_are_regular)
     CHECK(after_ns <= 240 * MS);
 }
 
-/* A busy machine delays beats by more than the least time-out: it learns, and is not alarmed again.
- */
+/* Heartbeat delays above the minimum timeout stop causing false alarms once they have been
+ * observed. */
 TEST(suspicion, learns_what_a_busy_machine_does)
 {
     struct prng prng = prng_of(2, 0);
     struct suspicion suspicion;
     uint64_t now_ns = 1;
     suspicion_init(&suspicion, &bounds, now_ns);
-    (void)beat(&suspicion, &prng, 200, 400 * MS, &now_ns); /* It may be wrong at first. */
+    (void)beat(&suspicion, &prng, 200, 400 * MS, &now_ns); /* False alarms are allowed at first. */
 
     uint32_t alarms = beat(&suspicion, &prng, (uint32_t)case_scale(100000), 400 * MS, &now_ns);
     uint64_t busy_ns = silence(&suspicion, &now_ns);
@@ -75,10 +75,10 @@ TEST(suspicion, learns_what_a_busy_machine_does)
 
     CHECK_INT(alarms, 0);
     CHECK(busy_ns >= 600 * MS);
-    CHECK(calm_ns <= 240 * MS); /* What was long ago is forgotten. */
+    CHECK(calm_ns <= 240 * MS); /* Old delays are forgotten. */
 }
 
-/* Who was not run for seconds has heard nobody, and must not take all for dead. SUS-1. */
+/* SUS-1: a process that was paused must not suspect all its peers. */
 TEST(suspicion, does_not_blame_a_peer_for_our_own_pause)
 {
     struct prng prng = prng_of(3, 0);
@@ -92,5 +92,5 @@ TEST(suspicion, does_not_blame_a_peer_for_our_own_pause)
     uint64_t after_ns = silence(&suspicion, &now_ns);
 
     CHECK(!is_suspected);
-    CHECK(after_ns <= 240 * MS); /* But silence from then on counts. */
+    CHECK(after_ns <= 240 * MS); /* Silence after the pause still counts. */
 }

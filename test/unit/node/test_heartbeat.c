@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Heartbeats between two shards: the lists become alike, and nothing is confirmed that was not.
- * Covers node/peer/heartbeat_list.c.
+ * Tests node/peer/heartbeat_list.c: the two lists converge, and no leader is confirmed wrongly.
  */
 #include "base/endian.h"
 #include "base/prng.h"
@@ -13,7 +12,7 @@
 
 enum { ROWS_MAX = 64, LOGS = 40 };
 
-/* A beat or an answer under way, with its rows. */
+/* A heartbeat or response in flight, with storage for its rows. */
 struct letter {
     struct beat beat;
     struct beat_answer answer;
@@ -27,7 +26,7 @@ struct pair {
     struct beats_out out;
     struct beats_in in;
     uint64_t now_ns;
-    uint32_t rows_max; /* Of one beat. */
+    uint32_t rows_max; /* Per heartbeat. */
 };
 
 static void make_pair(struct pair *pair)
@@ -59,7 +58,6 @@ static void lead(struct pair *pair, uint32_t number, int32_t epoch, int64_t comm
     CHECK_INT(beats_out_lead(&pair->out, &led, NULL), PYR_OK);
 }
 
-/* Make the next beat in @letter. */
 static void send_beat(struct pair *pair, struct letter *letter)
 {
     pair->now_ns += 10;
@@ -69,7 +67,7 @@ static void send_beat(struct pair *pair, struct letter *letter)
     letter->beat.unleds = letter->unleds;
 }
 
-/* Take the beat of @letter, follow all that is new, and make the answer. */
+/* Apply the heartbeat in @letter, follow all new leaders, and build the response. */
 static void take_beat(struct pair *pair, struct letter *letter)
 {
     bool is_new = false;
@@ -81,7 +79,6 @@ static void take_beat(struct pair *pair, struct letter *letter)
     beats_in_answer(&pair->in, &letter->beat, letter->exceptions, ROWS_MAX, &letter->answer);
 }
 
-/* Exchange a beat and its answer. */
 static void exchange(struct pair *pair, struct letter *letter)
 {
     send_beat(pair, letter);
@@ -89,9 +86,9 @@ static void exchange(struct pair *pair, struct letter *letter)
     CHECK(beats_out_answer(&pair->out, &letter->answer));
 }
 
-/* -- One thing at a time -- */
+/* -- Single scenarios -- */
 
-/* The point of it all: where nothing changes, a beat is empty, and all are live and confirmed. */
+/* Idle logs add nothing to a heartbeat, yet stay confirmed. */
 TEST(beats, are_empty_where_nothing_changes)
 {
     struct pair pair;
@@ -118,7 +115,7 @@ TEST(beats, are_empty_where_nothing_changes)
     free_pair(&pair);
 }
 
-/* A busy log changes with every beat; its leader's lease must hold all the same. */
+/* A busy log changes with every heartbeat, and its leader's lease must still hold. */
 TEST(beats, confirm_a_log_whose_commit_end_moves)
 {
     struct pair pair;
@@ -137,8 +134,8 @@ TEST(beats, confirm_a_log_whose_commit_end_moves)
     free_pair(&pair);
 }
 
-/* A voter that promised another leader must not confirm this one, though nothing else changed; and
- * a new leadership counts only when the voter's replica has taken it. BEA-2. */
+/* BEA-2: a voter that promised a higher epoch stops confirming, and a new epoch is confirmed only
+ * once the voter follows it. */
 TEST(beats, name_logs_that_are_not_followed)
 {
     struct pair pair;
@@ -173,7 +170,7 @@ TEST(beats, name_logs_that_are_not_followed)
     free_pair(&pair);
 }
 
-/* An answer with more exceptions than fit would let some pass for confirmed: it confirms none. */
+/* Truncating the exceptions would wrongly confirm the omitted logs. */
 TEST(beats, confirm_nothing_if_the_exceptions_do_not_fit)
 {
     struct pair pair;
@@ -198,7 +195,7 @@ TEST(beats, confirm_nothing_if_the_exceptions_do_not_fit)
     free_pair(&pair);
 }
 
-/* A node that started anew has lost its list, or comes with another run: both begin again. */
+/* After either side restarts, the full list is sent again. */
 TEST(beats, begin_again_after_a_restart)
 {
     struct pair pair;
@@ -210,7 +207,7 @@ TEST(beats, begin_again_after_a_restart)
     struct beats_heard heard;
 
     beats_in_deinit(&pair.in);
-    exchange(&pair, &letter); /* Its answer says that there is no list. */
+    exchange(&pair, &letter); /* The response reports that it has no list. */
     CHECK(!beats_in_heard(&pair.in, &log, &heard));
     CHECK_INT(beats_out_confirmed_ns(&pair.out, &log, 1025), 0);
     exchange(&pair, &letter);
@@ -229,7 +226,7 @@ TEST(beats, begin_again_after_a_restart)
     free_pair(&pair);
 }
 
-/* Without memory for a list none is followed, and the next beat brings it whole. */
+/* After an allocation failure, the list is dropped and resent in full. */
 TEST(beats, survive_allocations_that_fail)
 {
     for (uint64_t nth = 1; nth <= 3; nth++) {
@@ -253,11 +250,11 @@ TEST(beats, survive_allocations_that_fail)
     }
 }
 
-/* -- All at once -- */
+/* -- Randomized test -- */
 
-/* What the model knows of one log: what is led, and what each beat's receiver knew. */
+/* The model's state of one log on the leader. */
 struct fact {
-    int32_t epoch; /* 0: not led. */
+    int32_t epoch; /* 0 if not led. */
     int64_t committed;
 };
 
@@ -269,15 +266,16 @@ struct world {
     struct fact facts[LOGS];
     int32_t epoch_next;
     struct letter copy;
-    struct letter letters[LETTERS]; /* Beats and answers that may still come, in any order. */
+    struct letter letters[LETTERS]; /* Messages in flight, delivered in any order. */
     bool is_beat[LETTERS];
     bool is_answer[LETTERS];
     uint64_t sent_ns[TURNS_MAX];
-    int32_t confirmed[TURNS_MAX][LOGS]; /* By beat: the epoch that its receiver followed. */
+    /* The epoch that the receiver followed at each heartbeat. */
+    int32_t confirmed[TURNS_MAX][LOGS];
     uint32_t turns;
 };
 
-/* Change something on the leader's side. */
+/* Make a random change on the leader. */
 static void change_world(struct world *world)
 {
     uint32_t number = (uint32_t)prng_below(&world->prng, LOGS);
@@ -295,8 +293,7 @@ static void change_world(struct world *world)
     lead(&world->pair, number, fact->epoch, fact->committed);
 }
 
-/* Let the receiver's replica of log @number follow or not; return the epoch that it follows, or 0.
- */
+/* Randomly follow the leader of log @number. Return the followed epoch, or 0. */
 static int32_t follow_or_not(struct world *world, uint32_t number)
 {
     struct log_id log = log_of(number);
@@ -309,7 +306,7 @@ static int32_t follow_or_not(struct world *world, uint32_t number)
     return is_followed ? heard.epoch : 0;
 }
 
-/* Let the receiver take a beat, its replicas follow or not; return whether it answers. */
+/* Deliver a heartbeat and return whether the receiver responds. */
 static bool take_in_world(struct world *world, struct letter *letter)
 {
     bool is_new = false;
@@ -321,7 +318,7 @@ static bool take_in_world(struct world *world, struct letter *letter)
     }
     for (uint32_t number = 0; number < LOGS && is_new; number++) {
         int32_t epoch = follow_or_not(world, number);
-        if (epoch != 0) { /* A receiver that started anew may hear a beat twice. */
+        if (epoch != 0) { /* A restarted receiver may accept a heartbeat twice. */
             world->confirmed[turn][number] = epoch;
         }
     }
@@ -329,7 +326,7 @@ static bool take_in_world(struct world *world, struct letter *letter)
     return is_new;
 }
 
-/* Check that all that the leader takes for confirmed was followed when it says. BEA-2. */
+/* BEA-2: check that the receiver really followed each confirmed log at that heartbeat. */
 static void check_confirmed(const struct world *world)
 {
     for (uint32_t number = 0; number < LOGS; number++) {
@@ -345,12 +342,12 @@ static void check_confirmed(const struct world *world)
     }
 }
 
-/* Let one thing happen to one letter: it is sent, comes, comes again, or is lost. */
+/* Send, deliver, duplicate or drop one random message. */
 static void move_letter(struct world *world)
 {
     uint32_t slot = (uint32_t)prng_below(&world->prng, LETTERS);
     struct letter *letter = &world->letters[slot];
-    bool is_kept = prng_chance(&world->prng, 1, 5); /* It will come again. */
+    bool is_kept = prng_chance(&world->prng, 1, 5); /* Duplicate it. */
     if (world->is_beat[slot]) {
         struct letter *copy = &world->copy;
         *copy = *letter;
@@ -363,7 +360,7 @@ static void move_letter(struct world *world)
         world->is_beat[other] = false;
         world->is_answer[other] = is_answered;
     } else if (world->is_answer[slot]) {
-        (void)beats_out_answer(&world->pair.out, &letter->answer); /* It may be late. */
+        (void)beats_out_answer(&world->pair.out, &letter->answer); /* It may be stale. */
         world->is_answer[slot] = is_kept;
     } else if (world->turns < TURNS_MAX) {
         send_beat(&world->pair, letter);
@@ -372,7 +369,7 @@ static void move_letter(struct world *world)
     }
 }
 
-/* Check that the receiver has what is led, and nothing else. BEA-1. */
+/* BEA-1: check that the receiver's list equals the leader's. */
 static void check_alike(const struct world *world)
 {
     for (uint32_t number = 0; number < LOGS; number++) {
@@ -387,7 +384,7 @@ static void check_alike(const struct world *world)
     }
 }
 
-/* Let leaderships come and go, and beats be lost, late and doubled. BEA-2. */
+/* Run random leadership changes over a link that loses, delays and duplicates messages. */
 static void live(struct world *world, uint64_t seed)
 {
     memset(world, 0, sizeof *world);
@@ -402,14 +399,14 @@ static void live(struct world *world, uint64_t seed)
             move_letter(world);
         }
         if (prng_chance(&world->prng, 1, 2000)) {
-            beats_in_deinit(&world->pair.in); /* The receiver starts anew. */
+            beats_in_deinit(&world->pair.in); /* The receiver restarts. */
         }
         check_confirmed(world);
     }
 }
 
-/* Also in lists that need several beats: no false confirmation, and once all is quiet both sides
- * agree. BEA-1, BEA-2, BEA-3. */
+/* BEA-1, BEA-2, BEA-3: nothing is confirmed wrongly and both sides converge, even if a list spans
+ * several heartbeats. */
 TEST(beats, keep_their_promises_on_a_bad_link)
 {
     struct world *world = calloc(1, sizeof *world);

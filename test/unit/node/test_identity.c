@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a node knows of itself must outlive it, and damage must not pass for a blank node.
+ * Tests node/identity.c: the identity survives restarts, and a corrupt file is never mistaken for a
+ * new node.
  */
 #include <stdio.h>
 
@@ -33,7 +34,7 @@ static void fixture_close(struct fixture *fixture)
     io_destroy(fixture->io);
 }
 
-/* Peers tell two starts apart by this number (NID-2). */
+/* NID-2: peers detect restarts by the incarnation. */
 TEST(identity, counts_starts)
 {
     struct fixture fixture;
@@ -49,7 +50,7 @@ TEST(identity, counts_starts)
     fixture_close(&fixture);
 }
 
-/* A node that has run with others may be counted on, whatever it is started with later. */
+/* Other nodes may depend on this one, even if it is later started alone. */
 TEST(identity, remembers_its_company)
 {
     struct fixture fixture;
@@ -65,7 +66,7 @@ TEST(identity, remembers_its_company)
     fixture_close(&fixture);
 }
 
-/* Who has lost this file alone must not begin as another node in the midst of its old logs. */
+/* A node that lost only its identity file must not start as a new node on its old logs. */
 TEST(identity, is_not_blank_beside_a_clusters_metadata)
 {
     struct fixture fixture;
@@ -82,7 +83,6 @@ TEST(identity, is_not_blank_beside_a_clusters_metadata)
     fixture_close(&fixture);
 }
 
-/* Every field comes back: the first voters of the metadata log are the seats. */
 TEST(identity, keeps_the_cluster)
 {
     struct fixture fixture;
@@ -109,7 +109,7 @@ TEST(identity, keeps_the_cluster)
     fixture_close(&fixture);
 }
 
-/* A damaged file taken for none would let a voter begin anew, and vote twice. */
+/* Treating a corrupt file as missing would let a voter vote twice. */
 TEST(identity, refuses_every_flipped_byte)
 {
     struct fixture fixture;
@@ -143,7 +143,7 @@ TEST(identity, refuses_every_flipped_byte)
     fixture_close(&fixture);
 }
 
-/* Two folders that changed places on their way to other machines would vote for each other. */
+/* Nodes with swapped data directories would vote under each other's identity. */
 TEST(node_identity, refuses_the_folder_of_another_node)
 {
     struct identity identity = {.state = IDENTITY_FORMED, .seat_count = 2};
@@ -155,9 +155,9 @@ TEST(node_identity, refuses_the_folder_of_another_node)
 
     self.node.value = 2;
     CHECK_INT(identity_check(&identity, &self, &error), PYR_ERR_FOREIGN);
-    CHECK_TEXT(error.message, "node.data_dir: this is the folder of node 1, and node.node_id is 2: "
-                              "give each node its own folder");
+    CHECK_TEXT(error.message, "node.data_dir: this directory belongs to node 1, but node.node_id "
+                              "is 2: give each node its own directory");
 
-    self.storage.value[0] = 9; /* An empty one: the node's disk was lost. */
+    self.storage.value[0] = 9; /* A replacement disk. */
     CHECK_INT(identity_check(&identity, &self, &error), PYR_OK);
 }

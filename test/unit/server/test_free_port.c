@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * server/free_port - free ports that are known before anybody listens.
+ * Tests port reservation in server/free_port.c.
  */
 #include <netinet/in.h>
 #include <stdlib.h>
@@ -11,7 +11,7 @@
 #include "lib/case.h"
 #include "server/free_port.h"
 
-/* Return a socket that listens at @port of this machine, as listeners of nodes do. */
+/* Listen on @port with SO_REUSEADDR, as a node does. */
 static int listener_at(long port)
 {
     const struct sockaddr_in here = {.sin_family = AF_INET,
@@ -26,7 +26,7 @@ static int listener_at(long port)
     return listener;
 }
 
-/* A node says where it is before it listens there: nobody may take the port in between. */
+/* A node advertises its port before listening, so no other socket may get it in between. */
 TEST(port_hold, keeps_a_free_port_for_its_listener)
 {
     struct port one;

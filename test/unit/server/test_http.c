@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The pages as a browser, a scraper and a prober get them; also server/endpoints, server/metrics,
- * server/status and server/dashboard, which make them.
+ * Tests the HTTP endpoints: server/http.c, server/endpoints.h, server/metrics.c, server/status.c
+ * and server/dashboard.h.
  */
 #include <arpa/inet.h>
 #include <cjson/cJSON.h>
@@ -44,7 +44,7 @@ static const char *give_health(void *ctx)
     return ((const struct http_case *)ctx)->problem;
 }
 
-/* Publish one partition that this node leads, with one follower a little behind. */
+/* Publish one partition that this node leads, with one lagging follower. */
 static void publish(struct board *board)
 {
     struct board_slot *slot = board_slot(board, 0);
@@ -100,7 +100,6 @@ static void end(struct http_case *c)
     free(c->answer);
 }
 
-/* Connect to the pages. */
 static int connect_to(const struct http_case *c)
 {
     struct sockaddr_in to = {.sin_family = AF_INET};
@@ -112,7 +111,7 @@ static int connect_to(const struct http_case *c)
     return file;
 }
 
-/* Send "@method @path" and return the body of the answer, whose status is @status. */
+/* Send a request, check that the status is @status, and return the body. */
 static const char *ask(struct http_case *c, const char *method, const char *path, int status)
 {
     char request[256];
@@ -146,7 +145,7 @@ static const char *words_at(const cJSON *object, const char *name)
     return cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(object, name));
 }
 
-/* The dashboard, pyralog top and people's scripts live on this. */
+/* The dashboard and user scripts depend on these fields. */
 TEST(http, tells_the_status_as_json)
 {
     struct http_case c;
@@ -181,8 +180,7 @@ TEST(http, tells_the_status_as_json)
     end(&c);
 }
 
-/* Check that each line of @text is what Prometheus takes, and that the lines of a metric stand
- * together. */
+/* Check that @text is valid Prometheus format, with each metric's samples adjacent. */
 static void check_metrics(char *text)
 {
     char metric[128] = "";
@@ -200,7 +198,7 @@ static void check_metrics(char *text)
     }
 }
 
-/* Dashboards of Grafana and alerts are written for these names. */
+/* Grafana dashboards and alerts depend on these names. */
 TEST(http, tells_the_metrics_to_prometheus)
 {
     static const char *const lines[] = {
@@ -228,14 +226,14 @@ TEST(http, tells_the_metrics_to_prometheus)
     end(&c);
 }
 
-/* /ready keeps clients away from a node that starts or stops, /health has one restarted. */
+/* /ready fails during startup and shutdown; /health fails only if a restart is needed. */
 TEST(http, answers_probes)
 {
     struct http_case c;
     begin(&c);
 
     CHECK_TEXT(ask(&c, "GET", "/health", 200), "ok\n");
-    CHECK_TEXT(ask(&c, "GET", "/ready", 503), "the node starts\n");
+    CHECK_TEXT(ask(&c, "GET", "/ready", 503), "the node is starting\n");
     publish(c.board);
     CHECK_TEXT(ask(&c, "GET", "/ready", 200), "ok\n");
     struct board_slot *slot = board_slot(c.board, 1);
@@ -246,14 +244,14 @@ TEST(http, answers_probes)
     board_begin(slot, 2);
     board_publish(slot);
     c.is_stopping = true;
-    CHECK_TEXT(ask(&c, "GET", "/ready", 503), "the node stops\n");
+    CHECK_TEXT(ask(&c, "GET", "/ready", 503), "the node is stopping\n");
     CHECK_TEXT(ask(&c, "GET", "/health", 200), "ok\n");
-    c.problem = "shard 0 stands still";
-    CHECK_TEXT(ask(&c, "GET", "/health", 503), "shard 0 stands still\n");
+    c.problem = "shard 0 is stalled";
+    CHECK_TEXT(ask(&c, "GET", "/health", 503), "shard 0 is stalled\n");
     end(&c);
 }
 
-/* The page needs nothing from elsewhere: a node may stand where there is no internet. */
+/* The dashboard must work without internet access. */
 TEST(http, shows_the_dashboard)
 {
     struct http_case c;
@@ -269,20 +267,18 @@ TEST(http, shows_the_dashboard)
     end(&c);
 }
 
-/* Nobody changes anything here, nor learns more than is offered. */
 TEST(http, refuses_what_it_does_not_offer)
 {
     struct http_case c;
     begin(&c);
 
-    CHECK_TEXT(ask(&c, "POST", "/status", 405), "only GET and HEAD\n");
+    CHECK_TEXT(ask(&c, "POST", "/status", 405), "only GET and HEAD are allowed\n");
     CHECK_TEXT(ask(&c, "GET", "/../etc/passwd", 404),
-               "not here; try /, /status, /metrics, /health or /ready\n");
+               "not found; try /, /status, /metrics, /health or /ready\n");
     CHECK_TEXT(ask(&c, "HEAD", "/status", 200), "");
     end(&c);
 }
 
-/* Who connects and says nothing takes a place, and no more: the others are served. */
 TEST(http, serves_on_while_some_connections_idle)
 {
     struct http_case c;
@@ -300,7 +296,6 @@ TEST(http, serves_on_while_some_connections_idle)
     end(&c);
 }
 
-/* The message of a start that fails has to say what to change. */
 TEST(http, names_an_address_that_it_cannot_have)
 {
     struct http_case c;
@@ -317,7 +312,7 @@ TEST(http, names_an_address_that_it_cannot_have)
     CHECK(strstr(error.message, "is in use by another program") != NULL);
     options.address = "9194";
     CHECK_INT(http_open(&options, &other, &error), PYR_ERR_INVALID);
-    CHECK_TEXT(error.message, "'9194' is no address: write host:port");
+    CHECK_TEXT(error.message, "invalid address '9194': expected host:port");
     options.address = "[::1]:http-nowhere";
     CHECK_INT(http_open(&options, &other, &error), PYR_ERR_INVALID);
     CHECK(other == NULL);

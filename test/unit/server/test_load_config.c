@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A node's configuration out of a file, the environment and --set.
+ * Tests server/load_config.c with a file, the environment and --set.
  */
 #include <stdio.h>
 
 #include "lib/case.h"
 #include "server/load_config.h"
 
-/* Keep @text in a file of the test's own; return its name. */
+/* Write @text to a temporary file and return its name. */
 static const char *file_with(const char *text, char name[512])
 {
     (void)snprintf(name, 512, "%s/node.json", case_folder());
@@ -18,7 +18,7 @@ static const char *file_with(const char *text, char name[512])
     return name;
 }
 
-/* An operator overrides a file for one start, and expects the nearest word to win. */
+/* --set overrides the environment, which overrides the file. */
 TEST(settings, are_taken_in_their_order)
 {
     static const char *const environment[] = {"PYRALOG_NODE_RACK=b", "PYRALOG_LOG_LEVEL=debug",
@@ -42,7 +42,7 @@ TEST(settings, are_taken_in_their_order)
     settings_free(settings);
 }
 
-/* One run shows all that is wrong, wherever it stands. */
+/* One run reports the errors from all sources. */
 TEST(settings, keep_all_problems)
 {
     static const char *const assignments[] = {"node.node_id=0"};
@@ -63,7 +63,7 @@ TEST(settings, keep_all_problems)
     settings_free(settings);
 }
 
-/* A file that is not there is no empty configuration. */
+/* A missing file is an error, not an empty configuration. */
 TEST(settings, name_the_file_that_is_missing)
 {
     struct settings_sources sources = {.file = "/nowhere/node.json"};

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Log lines as people and programs read them, and that nobody ever waits for the log.
+ * Tests server/logger.c: output formats, rate limiting, and that logging never blocks.
  */
 #include <fcntl.h>
 #include <pthread.h>
@@ -17,7 +17,7 @@ struct logger_case {
     struct io *io;
     struct logger *logger;
     char file[512];
-    char *text; /* What the file has. */
+    char *text; /* Contents of the log file. */
 };
 
 static void begin(struct logger_case *c, enum logger_format format, enum logger_level level)
@@ -33,7 +33,6 @@ static void begin(struct logger_case *c, enum logger_format format, enum logger_
     assert_int_equal(logger_open(c->io, &options, &c->logger, NULL), PYR_OK);
 }
 
-/* Read @path into the case's text. */
 static const char *read_all(struct logger_case *c, const char *path)
 {
     FILE *file = fopen(path, "r");
@@ -44,7 +43,7 @@ static const char *read_all(struct logger_case *c, const char *path)
     return c->text;
 }
 
-/* Close the log, so that all of it is written, and return its text. */
+/* Close the logger to flush it, and return the file's contents. */
 static const char *finish(struct logger_case *c)
 {
     logger_close(c->logger);
@@ -59,7 +58,6 @@ static void end(struct logger_case *c)
     free(c->text);
 }
 
-/* Count how often @needle stands in @text. */
 static size_t count_of(const char *text, const char *needle)
 {
     size_t count = 0;
@@ -69,7 +67,6 @@ static size_t count_of(const char *text, const char *needle)
     return count;
 }
 
-/* What people read: a time that sorts, a level, an event, and values that can be cut by blanks. */
 TEST(logger, writes_lines_for_people)
 {
     struct logger_case c;
@@ -90,7 +87,6 @@ TEST(logger, writes_lines_for_people)
     end(&c);
 }
 
-/* What programs read: one object a line. */
 TEST(logger, writes_lines_for_programs)
 {
     struct logger_case c;
@@ -107,7 +103,7 @@ TEST(logger, writes_lines_for_programs)
     end(&c);
 }
 
-/* log.level is for a quiet log, and can be turned while the node runs. */
+/* The level can be changed at run time. */
 TEST(logger, leaves_out_what_is_below_its_level)
 {
     struct logger_case c;
@@ -126,7 +122,7 @@ TEST(logger, leaves_out_what_is_below_its_level)
     end(&c);
 }
 
-/* LOG-2: a line stays one line and valid, whatever somebody sends us to log. */
+/* LOG-2: an oversized value must not make the line invalid. */
 TEST(logger, leaves_out_a_value_that_is_too_long)
 {
     struct logger_case c;
@@ -141,7 +137,7 @@ TEST(logger, leaves_out_a_value_that_is_too_long)
     end(&c);
 }
 
-/* LOG-2: a fault that comes a thousand times a second must not fill the disk, nor hide another. */
+/* LOG-2: a flood of one event must neither fill the disk nor hide other events. */
 TEST(logger, cuts_down_an_event_that_comes_too_often)
 {
     struct logger_case c;
@@ -169,7 +165,7 @@ TEST(logger, cuts_down_an_event_that_comes_too_often)
     end(&c);
 }
 
-/* Log lines of many kinds, so that none is suppressed. Return how many. */
+/* Log many lines under different events, to avoid the rate limit. Return their number. */
 static size_t write_many(struct logger *logger)
 {
     static char names[100][8];
@@ -184,7 +180,7 @@ static size_t write_many(struct logger *logger)
     return count;
 }
 
-/* LOG-1: a pager that nobody scrolls, or a dead log collector, must not stop a node. */
+/* LOG-1: a stalled log collector must not stop a node. */
 TEST(logger, never_waits_for_a_full_pipe)
 {
     struct logger_case c;
@@ -197,9 +193,9 @@ TEST(logger, never_waits_for_a_full_pipe)
 
     size_t written = 0;
     for (int round = 0; round < 3; round++) {
-        written += write_many(c.logger); /* It hangs here if it waits. */
+        written += write_many(c.logger); /* Hangs if logging blocks. */
     }
-    logger_close(c.logger); /* And here if the end does. */
+    logger_close(c.logger); /* Hangs if closing blocks. */
     c.logger = NULL;
 
     (void)close(ends[PIPE_WRITE]);
@@ -242,7 +238,6 @@ TEST(logger, reopens_its_file)
     end(&c);
 }
 
-/* A node whose log cannot be written says so at start, not when it is too late. */
 TEST(logger, names_the_file_that_it_cannot_open)
 {
     struct logger_case c;
@@ -273,7 +268,7 @@ static void *post(void *ctx)
     return NULL;
 }
 
-/* LOG-2: shards write at the same time; no line may run into another, and each keeps its order. */
+/* LOG-2: concurrent lines are not interleaved, and each thread's order is kept. */
 TEST(logger, keeps_lines_of_many_threads_apart)
 {
     struct logger_case c;

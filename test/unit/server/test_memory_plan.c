@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The memory plan follows the configuration, and one that is too large is refused.
+ * Tests server/memory_plan.c: the plan follows the configuration, and is rejected if it is too
+ * large.
  */
 #include "lib/case.h"
 #include "server/memory_plan.h"
@@ -17,7 +18,7 @@ static uint64_t pool_bytes(const struct memory_plan *plan, const char *name)
     return 0;
 }
 
-/* PLN-1: what is configured larger is planned larger, by that much. */
+/* PLN-1: raising a limit raises the total by the same amount. */
 TEST(memory_plan, adds_up_what_is_configured)
 {
     (void)config_begin(&loaded);
@@ -35,11 +36,10 @@ TEST(memory_plan, adds_up_what_is_configured)
     CHECK_INT(after.total - before.total, 3 * MIB);
 
     struct memory_plan two = memory_plan(&loaded.config, 2);
-    CHECK_INT(pool_bytes(&two, "journals"), 2 * pool_bytes(&after, "journals"));
+    CHECK_INT(pool_bytes(&two, "wal"), 2 * pool_bytes(&after, "wal"));
     CHECK_INT(pool_bytes(&two, "cache"), pool_bytes(&after, "cache"));
 }
 
-/* A node that is killed for its memory after a week is worse than one that does not start. */
 TEST(memory_plan, is_refused_with_its_sum_if_it_does_not_fit)
 {
     struct pyr_error error;
@@ -51,9 +51,10 @@ TEST(memory_plan, is_refused_with_its_sum_if_it_does_not_fit)
                                .total = (uint64_t)512 * MIB + 256 * KIB};
 
     CHECK_INT(memory_plan_check(&plan, &host, &error), PYR_ERR_NO_MEMORY);
-    CHECK_TEXT(error.message, "the node may take 512 MiB of memory, above the 512 MiB of the "
-                              "control group's limit: lower storage.cache_config.max_size (cache "
-                              "256 MiB + log 256 KiB + network 256 MiB)");
+    CHECK_TEXT(
+        error.message,
+        "the node may use 512 MiB of memory, above the 512 MiB of the control group's limit: lower "
+        "storage.cache_config.max_size (cache 256 MiB + log 256 KiB + network 256 MiB)");
     host.memory_bytes = plan.total;
     CHECK_INT(memory_plan_check(&plan, &host, &error), PYR_OK);
 }

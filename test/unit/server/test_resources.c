@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What the machine gives, from a system's files as containers and services have them.
+ * Tests server/resources.c against fake cgroup file systems.
  */
 #include <stdio.h>
 #include <string.h>
@@ -9,7 +9,7 @@
 #include "lib/case.h"
 #include "server/resources.h"
 
-/* Write @text to the file @name below @root, with the folders before it. */
+/* Write @text to the file @name below @root, creating its directories. */
 static void put(const char *root, const char *name, const char *text)
 {
     char path[1024];
@@ -26,7 +26,7 @@ static void put(const char *root, const char *name, const char *text)
     assert_int_equal(fclose(file), 0);
 }
 
-/* A service of a slice: the slice's bound holds for it, too. */
+/* A systemd slice's limit also applies to its services. */
 TEST(host, takes_the_least_bound_of_the_groups_above)
 {
     const char *root = case_folder();
@@ -43,7 +43,8 @@ TEST(host, takes_the_least_bound_of_the_groups_above)
     CHECK_TEXT(host_source_name(host.memory_source), "the control group's limit");
 }
 
-/* In a container the path is one of the host's; what is mounted is the container's own group. */
+/* In a container, the cgroup path is the host's, but the mount root is the container's own
+ * cgroup. */
 TEST(host, finds_the_bound_of_a_container)
 {
     const char *root = case_folder();
@@ -59,7 +60,7 @@ TEST(host, finds_the_bound_of_a_container)
     CHECK_INT(host.cores, 1);
 }
 
-/* Half a core more than one still runs two threads at once. */
+/* A fractional CPU quota is rounded up. */
 TEST(host, counts_the_cores_that_the_quota_pays_for)
 {
     const char *root = case_folder();
@@ -72,7 +73,7 @@ TEST(host, counts_the_cores_that_the_quota_pays_for)
     CHECK_INT(host_look(root).cores, 1);
 }
 
-/* Files that are missing, or say what we do not know, bound nothing. */
+/* Missing or unparsable files impose no limit. */
 TEST(host, falls_back_to_what_the_machine_has)
 {
     const char *root = case_folder();

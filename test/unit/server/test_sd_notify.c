@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a service manager hears, at a socket of the test's own.
+ * Tests server/sd_notify.c against a local socket.
  */
 #include <stddef.h>
 #include <stdio.h>
@@ -11,7 +11,7 @@
 #include "lib/case.h"
 #include "server/sd_notify.h"
 
-/* Listen at @address, whose first byte is 0 for a name without a file. */
+/* Bind to @address; a leading zero byte makes it abstract. */
 static int listen_at(const char *address, size_t count)
 {
     struct sockaddr_un at = {.sun_family = AF_UNIX};
@@ -31,7 +31,6 @@ static void check_heard(int file, const char *expected)
     (void)close(file);
 }
 
-/* systemd starts what depends on a node only once it hears this. */
 TEST(notify, sends_its_lines_as_one_datagram)
 {
     char path[100];
@@ -43,7 +42,6 @@ TEST(notify, sends_its_lines_as_one_datagram)
     check_heard(file, "READY=1\nSTATUS=leads 3");
 }
 
-/* In containers the socket has a name instead of a path. */
 TEST(notify, reaches_a_socket_without_a_file)
 {
     char name[100];
@@ -58,7 +56,7 @@ TEST(notify, reaches_a_socket_without_a_file)
     check_heard(file, "STOPPING=1");
 }
 
-/* Most nodes run without a service manager, and one that has gone away must not matter. */
+/* Running without systemd is normal; a bad socket is only an error code. */
 TEST(notify, does_nothing_without_a_socket)
 {
     struct pyr_error error;
@@ -66,7 +64,7 @@ TEST(notify, does_nothing_without_a_socket)
     CHECK_INT(notify_send("", "READY=1", NULL), PYR_OK);
     CHECK_INT(notify_send("/nowhere/notify", "READY=1", &error), PYR_ERR_NOT_FOUND);
     CHECK_INT(notify_send("notify", "READY=1", &error), PYR_ERR_INVALID);
-    CHECK_TEXT(error.message, "NOTIFY_SOCKET: 'notify' is no socket's name");
+    CHECK_TEXT(error.message, "NOTIFY_SOCKET: 'notify' is not a valid socket address");
 }
 
 TEST(notify, knows_how_often_the_watchdog_wants_to_hear)

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Signals become news for the main thread; each case runs in a child, since signals belong to the
- * whole process.
+ * Tests server/signals.c. Each case runs in a child process, because signal state is process-wide.
  */
 #include <signal.h>
 #include <sys/wait.h>
@@ -41,7 +40,6 @@ static int stop_and_reload(struct signals *signals)
     return signals_wait(signals, GENEROUS_MS) == SIGNALS_STOP ? 0 : 3;
 }
 
-/* None of them ends the process before it has put its house in order. */
 TEST(signals, are_told_and_end_nothing)
 {
     CHECK_INT(in_child(stop_and_reload), 0);
@@ -57,7 +55,7 @@ static int write_to_nobody(struct signals *signals)
     return write(ends[1], "x", 1) < 0 && signals_wait(signals, 0) == SIGNALS_NOTHING ? 0 : 2;
 }
 
-/* A client that goes away in the middle of its answer must not take the node along. */
+/* A client that disconnects during a response must not kill the node. */
 TEST(signals, leave_a_broken_pipe_to_its_writer)
 {
     CHECK_INT(in_child(write_to_nobody), 0);
@@ -73,7 +71,7 @@ static int wake(struct signals *signals)
                : 1;
 }
 
-/* A shard that has failed wants the main thread at once, and once. */
+/* Several wakeups are delivered as one. */
 TEST(signals, wait_can_be_woken)
 {
     CHECK_INT(in_child(wake), 0);

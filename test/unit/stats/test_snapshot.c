@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What shards publish, as a reader sees it: of one moment, never older than before, nobody waiting.
+ * Tests stats/snapshot.c: readers see consistent snapshots that never go back in time.
  */
 #include <pthread.h>
 #include <stdatomic.h>
@@ -40,7 +40,6 @@ static void publish(struct board_slot *slot, uint64_t now_ns, size_t count, int6
     board_publish(slot);
 }
 
-/* Before its first turn a shard has nothing to show, and a page that is asked then must say so. */
 TEST(board, shows_an_empty_view_before_the_first)
 {
     struct io *io;
@@ -54,7 +53,7 @@ TEST(board, shows_an_empty_view_before_the_first)
     board_end(io, board);
 }
 
-/* BRD-1: a page that is being written by HTTP must not change under its hands. */
+/* BRD-1: a snapshot must not change while an HTTP response is built from it. */
 TEST(board, keeps_what_is_looked_at_while_the_shard_goes_on)
 {
     struct io *io;
@@ -77,7 +76,7 @@ TEST(board, keeps_what_is_looked_at_while_the_shard_goes_on)
     board_end(io, board);
 }
 
-/* The three views take turns, and a histogram that stood still for some of them must catch up. */
+/* Unchanged histograms are not copied, but all three buffers must still catch up. */
 TEST(board, shows_all_that_was_counted)
 {
     struct io *io;
@@ -107,7 +106,7 @@ TEST(board, shows_all_that_was_counted)
     board_end(io, board);
 }
 
-/* BRD-2: a node short of memory goes on, and says that it does not show all. */
+/* BRD-2: running out of memory hides rows and reports how many. */
 TEST(board, counts_the_partitions_for_which_there_was_no_memory)
 {
     struct io *io;
@@ -123,7 +122,6 @@ TEST(board, counts_the_partitions_for_which_there_was_no_memory)
     board_end(io, board);
 }
 
-/* A node with many partitions must not spend its time on telling of them. */
 TEST(board, is_due_less_often_where_there_is_much_to_copy)
 {
     struct io *io;
@@ -146,7 +144,6 @@ static void add_without_begin(void *ctx)
     (void)board_add_partition(ctx);
 }
 
-/* A row outside of a view would be seen half written. */
 TEST(board, refuses_a_row_before_the_first_view_is_begun)
 {
     struct io *io;
@@ -162,7 +159,7 @@ struct writer {
     _Atomic bool is_done;
 };
 
-/* Publish views whose rows and counts all say the number of the view. */
+/* Publish snapshots in which every value is the snapshot's number. */
 static void *write_views(void *ctx)
 {
     struct writer *writer = ctx;
@@ -174,7 +171,7 @@ static void *write_views(void *ctx)
     return NULL;
 }
 
-/* BRD-1: under a writer that never stops, each look is of one moment and never of an older one. */
+/* BRD-1: reads stay consistent and monotonic under a concurrent writer. */
 TEST(board, is_read_whole_while_it_is_written)
 {
     struct io *io;
@@ -203,7 +200,6 @@ TEST(board, is_read_whole_while_it_is_written)
     board_end(io, board);
 }
 
-/* A node that waits for others must say so, and cease to once it does not. */
 TEST(board, says_what_the_node_waits_for)
 {
     struct io *io;
@@ -221,7 +217,7 @@ TEST(board, says_what_the_node_waits_for)
     board_end(io, board);
 }
 
-/* The words stand in what programs read. */
+/* These names appear in the status JSON. */
 TEST(board, names_roles_and_requests)
 {
     CHECK_TEXT(board_role_name(BOARD_ROLE_LEADER), "leader");

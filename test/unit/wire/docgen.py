@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""docgen.py - the page of the wire format, and samples of all messages that are never to change; TAP.
+"""Generate and check the wire format reference page and the golden message samples. Prints TAP.
 
-    docgen.py check PROGRAM     the page is what the table says; the samples are read, and written, as ever
-    docgen.py write PROGRAM     write the page anew, and add samples of what is new
+    docgen.py check PROGRAM     check that the page is current and that the samples round-trip
+    docgen.py write PROGRAM     regenerate the page and add samples for new messages
 
-PROGRAM is wire_pages of a build. Two read the samples: the program, and test/harness/wire.py, which has only the page.
+PROGRAM is the built wire_pages. The samples are also decoded by test/harness/wire.py, which uses only the page.
 """
 import os
 import shlex
@@ -21,7 +21,7 @@ AGAIN = "run test/unit/wire/docgen.py write PROGRAM"
 
 
 def run(program, *words):
-    # In a build for a foreign machine the suite names what runs its programs.
+    # Run PROGRAM, under PYRALOG_EMULATOR in a cross build.
     emulator = shlex.split(os.environ.get("PYRALOG_EMULATOR", ""))
     done = subprocess.run([*emulator, program, *words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True,
                           check=False)
@@ -34,7 +34,7 @@ def page_with(tables):
 
 
 def samples_of(text):
-    """Return {kind and version: both lines} of samples."""
+    """Return a map from "KIND version" to the sample's two lines."""
     lines = text.splitlines(keepends=True)
     return {" ".join(text.split()[:2]): text + data for text, data in zip(lines[::2], lines[1::2])}
 
@@ -44,13 +44,13 @@ def cases(program):
     yield "page_is_current", "" if PAGE.read_text() == page_with(tables) else f"{PAGE} is stale; {AGAIN}"
     kept, made = samples_of(SAMPLES.read_text()), samples_of(run(program, "samples")[1])
     missing = sorted(set(made) - set(kept))
-    yield "each_message_has_a_sample", f"none of {', '.join(missing)}; {AGAIN}" if missing or not made else ""
+    yield "each_message_has_a_sample", f"no sample for {', '.join(missing)}; {AGAIN}" if missing or not made else ""
     status, output = run(program, "check", SAMPLES)
-    yield "samples_are_read_and_written_as_ever", "" if (status, output) == (0, f"{len(kept)}\n") else output
+    yield "samples_round_trip", "" if (status, output) == (0, f"{len(kept)}\n") else output
     sys.path.insert(0, str(ROOT / "test" / "harness"))
-    import wire  # The page has to be there first.
+    import wire  # Imported late: it parses the page.
     problems = [f"{name}: {problem}" for name, problem in wire.check_samples(SAMPLES) if problem]
-    yield "who_has_only_the_page_reads_them_too", "\n".join(problems)
+    yield "independent_client_decodes_samples", "\n".join(problems)
 
 
 def main():

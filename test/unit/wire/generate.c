@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Messages drawn at random: the same walk over the table as the encoder's, filling instead of
- * reading.
+ * Generates random messages with the same schema walk as the encoder.
  */
 #include "generate.h"
 
@@ -92,7 +91,7 @@ void draw_message(struct prng *prng,
     }
 }
 
-/* Compare one field; both walks go on with its rows. */
+/* Compare one field and, for an array, descend into its rows in both walks. */
 static bool field_equal(struct wire_walk walks[2],
                         const struct wire_field *field,
                         const char *const values[2])

@@ -8,7 +8,7 @@ test('wire', executable('test_wire',
   include_directories: include_directories('..'), implicit_include_directories: false,
   dependencies: [wire_dep, case_dep]), protocol: 'tap', suite: 'unit')
 
-# The page of the format is current; old bytes are still understood, by this program and by one that has only the page.
+# Checks that the reference page is current and that the golden samples still decode.
 test('wire_pages', import('python').find_installation('python3'),
   args: [files('docgen.py'), 'check', executable('wire_pages', 'wire_docgen.c', dependencies: wire_dep)],
   protocol: 'tap', suite: 'unit')

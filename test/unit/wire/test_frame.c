@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The envelope: how long a frame is, where it goes, and what is none.
+ * Tests header parsing in wire/frame.c.
  */
 #include "base/endian.h"
 #include "lib/case.h"
@@ -10,7 +10,7 @@ enum { DATA_BYTES = 256, AT_FIELD_BYTES = 24 };
 
 static uint8_t data[DATA_BYTES];
 
-/* Put a frame of a client's ping into `data`. */
+/* Encode a client PING into `data`. */
 static struct bytes ping_make(void)
 {
     const struct wire_message message = {.kind = WIRE_PING,
@@ -23,7 +23,6 @@ static struct bytes ping_make(void)
     return (struct bytes){data, bytes};
 }
 
-/* The transport knows from the first bytes how much to read, and into which mailbox it goes. */
 TEST(frame_peek, tells_length_and_shard_from_the_header_alone)
 {
     struct bytes frame = ping_make();
@@ -40,7 +39,7 @@ TEST(frame_peek, tells_length_and_shard_from_the_header_alone)
     CHECK_INT(header.correlation, 7);
 }
 
-/* No memory is taken for a length that somebody made up. */
+/* A forged length must be rejected before memory is allocated. */
 TEST(frame_peek, refuses_what_is_too_long)
 {
     struct bytes frame = ping_make();
@@ -53,7 +52,7 @@ TEST(frame_peek, refuses_what_is_too_long)
     CHECK_INT(frame_peek(frame, FRAME_BYTES_MAX, &header, NULL), PYR_ERR_TOO_LARGE);
 }
 
-/* Numbers that do not fit together are found before anything is read by them (WIR-1). */
+/* WIR-1: inconsistent sizes are rejected before they are used. */
 TEST(frame_peek, refuses_numbers_that_do_not_fit)
 {
     struct frame_header header;
@@ -77,7 +76,7 @@ TEST(frame_peek, refuses_numbers_that_do_not_fit)
     }
 }
 
-/* An HTTP client, or a telnet, that lost its way is told apart from a frame. */
+/* HTTP and TLS clients may connect to the wrong port. */
 TEST(frame_peek, refuses_other_protocols)
 {
     static const char *const greetings[] = {"GET / HTTP/1.1\r\nHost: localhost:9192\r\n\r\n",

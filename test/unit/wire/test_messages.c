@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Every message of the table there and back, and what is refused: wire/encode and wire/decode.
+ * Tests wire/encode.c and wire/decode.c: round trips of all messages, and invalid input.
  */
 #include "generate.h"
 #include "lib/case.h"
@@ -33,8 +33,7 @@ static struct bytes encode(const struct wire_message *message)
     return (struct bytes){frame_data, bytes + message->payload.count};
 }
 
-/* What was said is what is heard, in every kind and version; and said again it is the same bytes
- * (WIR-3). */
+/* WIR-3: every kind round-trips in every version. */
 TEST(wire_messages, come_back_as_they_went)
 {
     uint32_t kinds = 0;
@@ -70,7 +69,7 @@ TEST(wire_messages, come_back_as_they_went)
     CHECK(kinds > 40);
 }
 
-/* Say @frame, which wire_decode took, again: nothing but those bytes may come out. */
+/* Check that re-encoding @heard yields exactly @frame. */
 static void check_same_again(struct bytes frame, const struct wire_message *heard)
 {
     static uint8_t again[ROOM_BYTES];
@@ -81,8 +80,7 @@ static void check_same_again(struct bytes frame, const struct wire_message *hear
     CHECK_BYTES(again, frame.data, bytes);
 }
 
-/* Every bit that is flipped shows in the checksum, but for those of the payload, which has its own;
- * and a frame that ends early is none. */
+/* The payload is excluded, because batches have their own checksums. */
 TEST(wire_decode, refuses_each_flip_and_each_end)
 {
     for (uint32_t kind = 0; kind < KINDS_END; kind++) {
@@ -110,8 +108,8 @@ TEST(wire_decode, refuses_each_flip_and_each_end)
     }
 }
 
-/* Who can make a checksum can write anything into the fields: what is taken is still a message, and
- * what is not is an error that says where (WIR-4). */
+/* WIR-4: corrupt fields with a valid checksum yield either a valid message or an error that names
+ * the kind. */
 TEST(wire_decode, takes_anything_with_a_good_checksum_as_message_or_error)
 {
     uint32_t taken = 0;
@@ -148,8 +146,7 @@ TEST(wire_decode, takes_anything_with_a_good_checksum_as_message_or_error)
     CHECK(refused > 0);
 }
 
-/* A program that is newer than this one, or sends what this one never heard of, is told so by name:
- * it can then go back to what both know. */
+/* Distinct errors let a newer peer fall back to a common version. */
 TEST(wire_decode, names_versions_and_kinds_that_it_does_not_know)
 {
     const struct wire_message message = {.kind = WIRE_PING, .version = 1};
@@ -167,10 +164,10 @@ TEST(wire_decode, names_versions_and_kinds_that_it_does_not_know)
     frame_data[AT_KIND] = 250;
     draw_seal(changed);
     CHECK_INT(wire_decode(frame, &room, &heard, &error), PYR_ERR_UNSUPPORTED);
-    CHECK_TEXT(error.message, "a message of kind 250");
+    CHECK_TEXT(error.message, "unknown message kind 250");
 }
 
-/* A flag of 2 would be true here and something else in another language. */
+/* Implementations in other languages could interpret a flag of 2 differently. */
 TEST(wire_decode, refuses_flags_that_are_neither_0_nor_1)
 {
     const struct wire_message message = {.kind = WIRE_VOTE_ANSWER, .version = 1};
@@ -186,7 +183,7 @@ TEST(wire_decode, refuses_flags_that_are_neither_0_nor_1)
     CHECK_TEXT(error.message, "VOTE_ANSWER: is_removed: corrupt data at 33 of 34 bytes");
 }
 
-/* Peers and clients do not get into each other's rooms: a client cannot claim to be a node. */
+/* A peer message without a sender is invalid. */
 TEST(wire_decode, refuses_a_client_that_says_it_is_a_node)
 {
     const struct wire_message ping = {.kind = WIRE_PING, .version = 1};
@@ -200,7 +197,6 @@ TEST(wire_decode, refuses_a_client_that_says_it_is_a_node)
     CHECK_INT(wire_decode(frame, &room, &heard, NULL), PYR_ERR_CORRUPT);
 }
 
-/* What could not be read on the other side is not sent. */
 TEST(wire_encode, refuses_what_nobody_could_read)
 {
     static char name[TOPIC_NAME_BYTES_MAX + 2];
@@ -213,7 +209,7 @@ TEST(wire_encode, refuses_what_nobody_could_read)
     struct pyr_error error;
 
     CHECK_INT(wire_encode(&message, out, &bytes, &error), PYR_ERR_TOO_LARGE);
-    CHECK_TEXT(error.message, "TOPIC_CREATE: name: 250, the most is 249");
+    CHECK_TEXT(error.message, "TOPIC_CREATE: name: length 250 exceeds the limit of 249");
 
     message.as.topic_create.name.count--;
     CHECK_INT(wire_encode(&message, out, &bytes, NULL), PYR_OK);
@@ -229,7 +225,6 @@ TEST(wire_encode, refuses_what_nobody_could_read)
     CHECK_INT(wire_encode(&message, out, &bytes, NULL), PYR_ERR_VERSION);
 }
 
-/* The reader's memory is its own to bound: too little of it is an error, not a crash. */
 TEST(wire_decode, says_when_the_room_is_too_small)
 {
     const struct wire_topic_name topics[3] = {{bytes_of_text("a")}, {bytes_of_text("b")}};

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Messages as people read them.
+ * Tests message formatting in wire/print.c.
  */
 #include "lib/case.h"
 #include "wire/messages.h"
@@ -14,7 +14,7 @@ static const char *print(const struct wire_message *message, size_t bytes_room)
     return line;
 }
 
-/* Numbers keep their sign, errors their names, and texts cannot break the line. */
+/* Numbers keep their sign, errors are printed by name, and strings are escaped. */
 TEST(wire_put, names_fields_and_values)
 {
     const struct wire_message message = {.kind = WIRE_PRODUCE_ANSWER,
@@ -34,7 +34,6 @@ TEST(wire_put, names_fields_and_values)
                "leader=3");
 }
 
-/* What lies in rows has the way to it before its name. */
 TEST(wire_put, shows_the_way_into_rows)
 {
     const struct wire_replica_node replicas[] = {{{2}}, {{3}}};
@@ -55,7 +54,7 @@ TEST(wire_put, shows_the_way_into_rows)
     CHECK(strstr(text, " topics[0].partitions[1].replicas[1].node=3"));
 }
 
-/* A text that is full ends the walk: a beat has thousands of rows, a log line has not. */
+/* Formatting stops when the buffer is full, since a heartbeat can have thousands of rows. */
 TEST(wire_put, stops_where_the_text_does)
 {
     const struct wire_message message = {.kind = WIRE_PING, .version = 1};

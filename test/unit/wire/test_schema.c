@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The table itself: what it must keep so that old and new nodes, and readers, understand it.
+ * Tests the properties of the message definitions (wire/schema.c) that decoding and compatibility
+ * rely on.
  */
 #include "lib/case.h"
 #include "wire/messages.h"
@@ -8,7 +9,7 @@
 
 enum { KINDS_END = 256 };
 
-/* Return the bytes that a row of @body takes in @version when its texts and rows are empty. */
+/* Return the encoded size of @body in @version, with empty strings and arrays. */
 static uint32_t bytes_in(const struct wire_body *body, uint8_t version)
 {
     static const uint64_t zeros[64];
@@ -24,9 +25,8 @@ static uint32_t bytes_in(const struct wire_body *body, uint8_t version)
     return bytes;
 }
 
-/* The decoder bounds rows by the least that one takes. And room of WIRE_ROOM_FACTOR times the
- * fields is enough for all of them: what aligning them costs is paid by the four bytes of their
- * number. */
+/* The decoder bounds row counts by the minimum row size, and WIRE_ROOM_FACTOR must cover every row
+ * type. The four bytes of an array's count pay for its alignment. */
 TEST(wire_schema, rows_take_bytes_and_bounded_room)
 {
     uint32_t rows = 0;
@@ -43,8 +43,6 @@ TEST(wire_schema, rows_take_bytes_and_bounded_room)
     CHECK(rows > 5);
 }
 
-/* Peers and clients have listeners of their own; a kind is for one of them, and its number says so.
- */
 TEST(wire_schema, kinds_of_clients_begin_at_64)
 {
     for (uint32_t kind = 0; kind < KINDS_END; kind++) {
@@ -78,7 +76,6 @@ TEST(wire_walk, skips_fields_of_newer_versions)
     CHECK_INT(bytes_in(&body, 2), 13);
 }
 
-/* Two programs speak the newest version that both know, or none. */
 TEST(wire_version_common, is_the_newest_of_both)
 {
     CHECK_INT(wire_version_common(1, 1), 1);

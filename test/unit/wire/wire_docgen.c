@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * wire_pages - the table of messages for other readers: for docgen.py.
+ * wire_pages, the helper program of docgen.py.
  *
- *   wire_pages markdown       the tables of docs/reference/formats/wire.md
- *   wire_pages samples        a sample of each kind in each version that changed it: what it says,
- *                             and its bytes
- *   wire_pages check FILE     decode the samples in FILE, print and encode them: the same comes out
+ *   wire_pages markdown       print the tables of docs/reference/formats/wire.md
+ *   wire_pages samples        print each kind, as text and hex, in each version that changed it
+ *   wire_pages check FILE     check that the samples in FILE round-trip
  *
- * A sample counts: its numbers go up from 1001, an id has the next sixteen bytes, a text is its own
- * name, and there are two of each row. So whatever is swapped or cut shows.
+ * In a sample, numbers count up from 1001, ids use consecutive bytes, strings hold their field
+ * name, and arrays have two rows. This exposes swapped or truncated fields.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -49,7 +48,7 @@ static void bodies_print(void)
 {
     for (size_t index = 0; wire_entry_at(index); index++) {
         const struct wire_entry *entry = wire_entry_at(index);
-        printf("\n### %s\n\n%s\n\n| field | type | since | what |\n|---|---|---|---|\n",
+        printf("\n### %s\n\n%s\n\n| field | type | since | description |\n|---|---|---|---|\n",
                entry->body->name, entry->help);
         for (uint32_t nth = 0; nth < entry->body->field_count; nth++) {
             const struct wire_field *field = &entry->body->fields[nth];
@@ -63,7 +62,7 @@ static void bodies_print(void)
 static void markdown_print(void)
 {
     printf("\nThe newest version is %d.\n", WIRE_VERSION);
-    printf("\n## Kinds\n\n| number | kind | fields | payload | since | what |\n"
+    printf("\n## Kinds\n\n| number | kind | fields | payload | since | description |\n"
            "|---|---|---|---|---|---|\n");
     for (uint32_t kind = 0; kind < KINDS_END; kind++) {
         const struct wire_kind_row *row = wire_kind_row(kind);
@@ -73,7 +72,7 @@ static void markdown_print(void)
                    row->help);
         }
     }
-    printf("\n## Errors\n\n| number | error | what |\n|---|---|---|\n");
+    printf("\n## Errors\n\n| number | error | description |\n|---|---|---|\n");
     for (int error = 0; strcmp(err_name((enum pyr_err)error), "PYR_ERR_UNKNOWN") != 0; error++) {
         printf("| %d | %s | %s |\n", error, err_name((enum pyr_err)error),
                err_text((enum pyr_err)error));
@@ -84,11 +83,11 @@ static void markdown_print(void)
 
 /* -- Samples -- */
 
-/* What the next number, id and so on are. */
+/* The next values to use in a sample. */
 struct counter {
     uint64_t number;
     uint8_t byte;
-    size_t used; /* Of the room. */
+    size_t used; /* Bytes used in the arena. */
 };
 
 static void id_count(struct counter *counter, void *value)
@@ -158,7 +157,7 @@ static void sample_make(struct wire_message *message)
     }
 }
 
-/* Encode @message with its payload, and print it as text and as bytes. Return whether it went. */
+/* Encode @message and print it as text and hex. Return false on failure. */
 static bool message_print(const struct wire_message *message, FILE *file)
 {
     struct text text = text_of(line, sizeof line);
@@ -179,7 +178,7 @@ static bool message_print(const struct wire_message *message, FILE *file)
     return !text.is_cut && (!file || fputs(line, file) >= 0);
 }
 
-/* Return whether a message of @row has in @version what it had not in the one before. */
+/* Return whether @version added the kind @row or any of its fields. */
 static bool is_new(const struct wire_kind_row *row, uint8_t version)
 {
     struct wire_message message = {.kind = (enum wire_kind)row->kind, .version = version};
@@ -192,7 +191,6 @@ static bool is_new(const struct wire_kind_row *row, uint8_t version)
     return bytes != wire_head_bytes(&message);
 }
 
-/* Print the samples of the kind of @row. */
 static bool kind_print(const struct wire_kind_row *row)
 {
     bool is_good = true;
@@ -223,7 +221,7 @@ static uint8_t digit_of(char digit)
     return (uint8_t)(digit <= '9' ? digit - '0' : digit - 'a' + 10);
 }
 
-/* Decode the bytes in the second line of `expected`, and say them again into `line`. */
+/* Decode the hex line of `expected` and check that it round-trips. */
 static bool sample_check(size_t line_bytes)
 {
     static uint8_t data[ROOM_BYTES];
@@ -245,7 +243,7 @@ static bool sample_check(size_t line_bytes)
     return message_print(&message, NULL) && strcmp(line, expected) == 0;
 }
 
-/* Return how many samples of the file @name come out as they stand there, -1 if one does not. */
+/* Return the number of samples in file @name, or -1 if one does not round-trip. */
 static int file_check(const char *name)
 {
     FILE *file = fopen(name, "r");
@@ -264,7 +262,7 @@ static int file_check(const char *name)
             good = -1;
         }
     }
-    (void)fclose(file); /* Only read. */
+    (void)fclose(file); /* Read-only, so errors do not matter. */
     return good;
 }
 
