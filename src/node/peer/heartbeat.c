@@ -205,8 +205,8 @@ static void lead_update(struct resident *resident, struct neighbour *neighbour)
         return;
     }
     if (beats_out_lead(out, &led, &error) != PYR_OK) {
-        station_tell(resident->station, "heartbeat_error", "log '%s': %s", resident->partition->name,
-                     error.message);
+        station_tell(resident->station, "heartbeat_error", "log '%s': %s",
+                     resident->partition->name, error.message);
     }
 }
 
