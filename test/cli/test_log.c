@@ -362,9 +362,9 @@ TEST(log_verify, misses_a_log)
 {
     store_make();
     CHECK_INT(unlink("store/load-0/partition.metadata"), 0);
-    check_refused("load-0: 'store/load-0' is no log's folder", 3, "has no partition.metadata");
+    check_refused("load-0: 'store/load-0' is not a log directory", 3, "has no partition.metadata");
     CHECK_INT(rename("store/load-0", "elsewhere"), 0);
-    check_refused("load-0: 'store/load-0' is no log's folder", 3, "has no partition.metadata");
+    check_refused("load-0: 'store/load-0' is not a log directory", 3, "has no partition.metadata");
 }
 
 /* Each directory is intact by itself; only the names are swapped. */

@@ -120,8 +120,8 @@ TEST(serve, says_why_it_does_not_start)
     CHECK_INT(chdir(case_folder()), 0);
     check_refused("--set=storage.cache_config.max_size=1024TiB",
                   "lower storage.cache_config.max_size", 1);
-    check_refused("--set=network.client_address=0.0.0.0:0", "network.allow_insecure true", 2);
-    check_refused("--set=network.client_address=192.0.2.1:9", "allowed: an address of this machine",
+    check_refused("--set=network.client_address=0.0.0.0:0", "set network.allow_insecure", 2);
+    check_refused("--set=network.client_address=192.0.2.1:9", "allowed: a loopback address",
                   2);
     check_refused("--set=log.file=nowhere/node.log", "log.file: open the log file", 1);
     CHECK_INT(mkdir("strange", 0700), 0);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * CRC32C against published vectors and against a bit-by-bit oracle, and the two hashes. Covers
- * base/checksum_x86.c or, on another machine, base/checksum_other.c, through the same names.
+ * Tests CRC32C against published vectors and a bitwise reference, and the hashes. Covers
+ * base/checksum_x86.c or base/checksum_other.c, depending on the CPU.
  */
 #ifdef __x86_64__
 #include <cpuid.h>
@@ -58,7 +58,7 @@ static void check_against_oracle(crc_way way)
 }
 
 #ifdef __x86_64__
-/* Ask the processor which parts of its state are in use (XGETBV with 1, bit 2). */
+/* Check XGETBV(1) bit 2: whether the upper halves of the AVX registers are in use. */
 __attribute__((target("xsave"))) static bool upper_halves_are_in_use(void)
 {
     unsigned eax = 0;
@@ -67,7 +67,7 @@ __attribute__((target("xsave"))) static bool upper_halves_are_in_use(void)
     unsigned edx = 0;
     bool is_known = __get_cpuid_count(0xD, 1, &eax, &ebx, &ecx, &edx) && (eax & 4U);
     if (!is_known) {
-        case_skip("this processor does not say which of its state is in use");
+        case_skip("this CPU does not report which register state is in use");
     }
     return (_xgetbv(1) & 4) != 0;
 }
@@ -87,8 +87,7 @@ static void skip_without_instruction(void)
 
 /* -- CRC32C -- */
 
-/* The check value of the CRC catalogue and the vectors of RFC 3720, B.4, fix polynomial, bit order
- * and inversion all at once. */
+/* The standard check value and the vectors of RFC 3720, B.4. */
 TEST(checksum_crc32c, gives_the_published_vectors)
 {
     static const uint8_t read_command[48] = {
@@ -116,7 +115,7 @@ TEST(checksum_crc32c, gives_the_published_vectors)
     }
 }
 
-/* SUM-1: the table way runs where nothing else does, so that nobody would notice it wrong here. */
+/* SUM-1. */
 TEST(checksum_crc32c, table_agrees_with_the_oracle)
 {
     check_against_oracle(checksum_crc32c_table);
@@ -138,8 +137,7 @@ TEST(checksum_crc32c, fold_agrees_with_the_oracle)
     check_against_oracle(checksum_crc32c_fold);
 }
 
-/* SUM-4: with their upper halves in use, the thread's SSE code runs six times slower, without any
- * sign of why. */
+/* SUM-4: dirty upper AVX halves make later SSE code six times slower. */
 TEST(checksum_crc32c, leaves_the_vector_registers_clean)
 {
     skip_without_instruction();
@@ -152,13 +150,13 @@ TEST(checksum_crc32c, leaves_the_vector_registers_clean)
     CHECK(!is_in_use);
 }
 
-/* SUM-1: the choice among the ways, on both sides of the border. */
+/* SUM-1: sizes on both sides of the dispatch threshold. */
 TEST(checksum_crc32c, chosen_way_agrees_with_the_oracle)
 {
     check_against_oracle(checksum_crc32c);
 }
 
-/* SUM-2: a frame is checked piece by piece as it is gathered, and as a whole when it is read. */
+/* SUM-2. */
 TEST(checksum_crc32c, extends_across_any_border)
 {
     uint8_t data[700];
@@ -174,7 +172,7 @@ TEST(checksum_crc32c, extends_across_any_border)
 
 /* -- Hash and digest -- */
 
-/* The hash stands in files, so that it may never change: these values are XXH3's own. */
+/* The hash is stored on disk, so it must never change. */
 TEST(checksum_hash64, gives_the_values_of_xxh3)
 {
     CHECK(checksum_hash64(0, (struct bytes){NULL, 0}) == UINT64_C(0x2D06800538D394C2));
@@ -182,7 +180,7 @@ TEST(checksum_hash64, gives_the_values_of_xxh3)
           checksum_hash64(1, bytes_of_text("123456789")));
 }
 
-/* SUM-3: two replicas that took the same steps in another order must not look alike. */
+/* SUM-3. */
 TEST(checksum_digest64, depends_on_steps_order_and_borders)
 {
     uint64_t a_then_b =
@@ -202,7 +200,7 @@ TEST(checksum_digest64, depends_on_steps_order_and_borders)
     CHECK(checksum_digest64(0, bytes_of_text("a")) == checksum_digest64(0, bytes_of_text("a")));
 }
 
-/* The digest stands in files: a change of its definition is a change of the format. */
+/* The digest is stored on disk, so changing it changes the format. */
 TEST(checksum_digest64, keeps_its_value)
 {
     CHECK(checksum_digest64(0, bytes_of_text("pyralog")) == UINT64_C(0x4431D7065EF51AB4));

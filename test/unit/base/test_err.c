@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The error table and the building of messages; and that an assertion aborts (base/assert.c).
+ * Tests error codes and messages, and that a failed assertion aborts (base/assert.c).
  */
 #include <errno.h>
 
@@ -14,7 +14,6 @@ static void break_an_assertion(void *ctx)
     ASSERT(*number == 1);
 }
 
-/* A release build must abort on a broken invariant just as a test build does. */
 TEST(assert, aborts_in_every_build)
 {
     int number = 2;
@@ -22,7 +21,6 @@ TEST(assert, aborts_in_every_build)
     EXPECT_ABORT(break_an_assertion, &number);
 }
 
-/* A level above adds what it was doing, in front. */
 TEST(err_wrap, puts_the_outer_text_first)
 {
     struct pyr_error error;
@@ -34,7 +32,6 @@ TEST(err_wrap, puts_the_outer_text_first)
     CHECK_TEXT(error.message, "open segment 'p3/0.log': bad magic 7");
 }
 
-/* A level that knows better what an error means changes its code and keeps its text. */
 TEST(err_recode, keeps_the_text)
 {
     struct pyr_error error;
@@ -47,7 +44,7 @@ TEST(err_recode, keeps_the_text)
     CHECK_INT(err_recode(NULL, PYR_ERR_IO), PYR_ERR_IO);
 }
 
-/* EDQUOT and a file-size limit are a full disk to the user: appends resume when there is room. */
+/* Quota and file size limits count as a full disk, so appends resume when space is freed. */
 TEST(err_from_errno, treats_every_kind_of_full_disk_alike)
 {
     CHECK_INT(err_from_errno(ENOSPC), PYR_ERR_DISK_FULL);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The histogram against sorted values.
+ * Tests the histogram against a sorted array.
  */
 #include "base/histogram.h"
 #include "base/prng.h"
@@ -59,7 +59,7 @@ TEST(histogram_percentile, is_within_one_part_in_128_of_the_sorted_values)
     free(histogram);
 }
 
-/* A thousand values have a 99.9th percentile that is the 999th, whatever 99.9 is in binary. */
+/* p99.9 of 1,000 values is the 999th, despite floating-point error. */
 TEST(histogram_percentile, is_not_moved_by_rounding)
 {
     struct histogram *histogram = histogram_new();
@@ -80,7 +80,7 @@ TEST(histogram_percentile, is_zero_without_values)
     free(histogram);
 }
 
-/* The borders of the buckets are where an index goes wrong by one. */
+/* Bucket boundaries are prone to off-by-one errors. */
 TEST(histogram_record, keeps_every_power_of_two_and_its_neighbours)
 {
     struct histogram *histogram = histogram_new();
@@ -100,7 +100,6 @@ TEST(histogram_record, keeps_every_power_of_two_and_its_neighbours)
     free(histogram);
 }
 
-/* An outage longer than an hour must neither be lost nor pass for an hour. */
 TEST(histogram_record, counts_too_large_values_apart)
 {
     struct histogram *histogram = histogram_new();
@@ -114,7 +113,7 @@ TEST(histogram_record, counts_too_large_values_apart)
     free(histogram);
 }
 
-/* HIS-2: each thread has its own, and the report is about all. */
+/* HIS-2. */
 TEST(histogram_merge, equals_recording_in_one)
 {
     struct histogram *whole = histogram_new();
@@ -141,7 +140,6 @@ TEST(histogram_merge, equals_recording_in_one)
     free(empty);
 }
 
-/* Reports print all counts: none may be skipped, and the buckets must not overlap. */
 TEST(histogram_next, shows_every_count_in_order)
 {
     struct histogram *histogram = histogram_new();

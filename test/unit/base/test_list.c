@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The intrusive list, against an array that does the same.
+ * Tests the intrusive list against an array model.
  */
 #include "base/list.h"
 #include "base/prng.h"
@@ -43,7 +43,6 @@ TEST(list, aborts_when_a_node_is_pushed_twice_or_removed_from_nowhere)
     EXPECT_ABORT(remove_unlinked, NULL);
 }
 
-/* Timers are removed by the walk that fires them. */
 TEST(list, lets_a_walk_remove_the_node_it_stands_on)
 {
     struct list list;
@@ -68,7 +67,7 @@ TEST(list, lets_a_walk_remove_the_node_it_stands_on)
     CHECK(!list_is_linked(&nodes[0]));
 }
 
-/* An array of node numbers that does what the list should do. */
+/* Reference model: an array of node indexes. */
 struct oracle {
     size_t order[NODES];
     size_t count;

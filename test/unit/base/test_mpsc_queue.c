@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The queue between threads. The cases with threads are also run under the thread sanitizer.
+ * Tests the MPSC queue. The threaded cases also run under ThreadSanitizer.
  */
 #include <pthread.h>
 #include <sched.h>
@@ -58,7 +58,7 @@ static uint64_t *word(uint64_t *words, size_t index)
 
 /* -- One thread -- */
 
-/* RNG-3: back-pressure, never growth; and the ring goes on after it was full. */
+/* RNG-3. */
 TEST(ring_push, refuses_when_full)
 {
     struct ring ring;
@@ -81,7 +81,6 @@ TEST(ring_push, refuses_when_full)
     }
 }
 
-/* A busy consumer must not be woken by a system call for each item, a sleeping one exactly once. */
 TEST(ring_push, asks_for_a_wake_once_and_only_when_armed)
 {
     struct ring ring;
@@ -104,7 +103,6 @@ TEST(ring_push, asks_for_a_wake_once_and_only_when_armed)
     CHECK(!must_wake);
 }
 
-/* A consumer woken by a timer is awake. */
 TEST(ring_disarm, takes_back_the_wish_to_be_woken)
 {
     struct ring ring;
@@ -126,12 +124,12 @@ static void sleep_until_woken(struct stage *stage)
 {
     int result = -1;
     while (result != 0) {
-        result = sem_wait(&stage->wake); /* A signal may end it early. */
+        result = sem_wait(&stage->wake); /* Retry if a signal interrupts the wait. */
     }
 }
 
-/* Pop everything, asleep whenever the ring allows it. Return whether each producer's items came in
- * their order; count the sleeps. */
+/* Pop all items, sleeping whenever allowed. Return whether each producer's items arrived in
+ * order. */
 static bool consume(struct stage *stage, uint64_t *sleeps)
 {
     int expected[PRODUCERS] = {0};
@@ -150,8 +148,7 @@ static bool consume(struct stage *stage, uint64_t *sleeps)
     return is_ordered;
 }
 
-/* RNG-1 and RNG-2: nothing is lost, doubled or reordered, and the consumer, which sleeps without a
- * limit whenever it may, never sleeps through an item: a lost wake hangs this test. */
+/* RNG-1 and RNG-2. The consumer sleeps without a timeout, so a lost wakeup hangs this test. */
 TEST(ring, carries_everything_in_order_between_threads)
 {
     struct stage *stage = calloc(1, sizeof *stage);
@@ -172,7 +169,7 @@ TEST(ring, carries_everything_in_order_between_threads)
 
     CHECK(is_ordered);
     CHECK(!ring_pop(&stage->ring));
-    CHECK(stage->wakes >= sleeps); /* One may come just after the consumer looked. */
+    CHECK(stage->wakes >= sleeps); /* Spurious wakeups are allowed. */
     (void)sem_destroy(&stage->wake);
     free(stage);
 }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The switch for deliberate mistakes. The choice is made once a process, so that each case asks in
- * a child of its own.
+ * Tests mutant selection. It happens once per process, so each case runs in a child process.
  */
 #include "base/mutant.h"
 #include "lib/case.h"
@@ -16,7 +15,7 @@ static void abort_if_named_mutant_is_on(void *ctx)
 
 #ifndef PYR_MUTANTS
 
-/* MUT-1: a variable in somebody's environment must not change what a release build does. */
+/* MUT-1. */
 TEST(mutant, is_off_without_the_build_option)
 {
     char name[] = "ack_before_durable";
@@ -34,7 +33,7 @@ TEST(mutant, is_on_when_named)
     CHECK(case_aborts(abort_if_named_mutant_is_on, name));
 }
 
-/* MUT-2: with two mistakes on at once nobody knows which one was found. */
+/* MUT-2. */
 TEST(mutant, is_off_when_another_is_named)
 {
     char name[] = "no_folder_sync";
@@ -42,7 +41,7 @@ TEST(mutant, is_off_when_another_is_named)
     CHECK(!case_aborts(abort_if_named_mutant_is_on, name));
 }
 
-/* A typing error in the script must not count as a mistake that the suite did not find. */
+/* A typo must not be reported as a surviving mutant. */
 TEST(mutant, refuses_an_unknown_name)
 {
     char name[] = "no_such_mistake";

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Strict reading of what a person typed, and the sentences that say what is wrong.
+ * Tests the parsers for numbers, sizes and durations, and their error messages.
  */
 #include "base/limits.h"
 #include "base/parse.h"
@@ -99,7 +99,7 @@ TEST(parse_duration_ns, reads_every_unit)
     check_reads(parse_duration_ns, "7d", INT64_C(604800000000000));
 }
 
-/* A bare 10 would be read as milliseconds by one person and as seconds by the next. */
+/* A bare 10 could mean milliseconds or seconds. */
 TEST(parse_duration_ns, refuses_a_number_without_its_unit)
 {
     check_refuses(
@@ -117,7 +117,6 @@ TEST(parse_duration_ns, refuses_a_number_without_its_unit)
     check_refuses(parse_duration_ns, "1ms", "'1ms' is above 65535 ns");
 }
 
-/* The message is the help that the user needs. */
 TEST(parse_choice, lists_the_choices)
 {
     static const char *const names[] = {"always", "batch", "os"};
@@ -125,7 +124,7 @@ TEST(parse_choice, lists_the_choices)
     size_t index = 9;
 
     CHECK_INT(parse_choice("never", names, 3, &index, &error), PYR_ERR_INVALID);
-    CHECK_TEXT(error.message, "'never' is none of always, batch or os");
+    CHECK_TEXT(error.message, "'never' is not one of always, batch or os");
     CHECK_INT(index, 9);
     CHECK_INT(parse_choice("os", names, 3, &index, &error), PYR_OK);
     CHECK_INT(index, 2);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The seeded generator: repeatable, without bias, independent by stream.
+ * Tests that the random number generator is deterministic and unbiased, with independent streams.
  */
 #include "base/prng.h"
 #include "lib/case.h"
@@ -21,7 +21,7 @@ TEST(prng_next, gives_the_numbers_of_xoshiro256)
     CHECK(prng_next(&prng) == UINT64_C(1215971899390074240));
 }
 
-/* RND-1: a seed in a bug report must give the same run in a year, so that these never change. */
+/* RND-1: a seed from an old bug report must still reproduce the run. */
 TEST(prng_of, gives_the_same_numbers_for_ever)
 {
     struct prng prng = prng_of(42, 1);
@@ -33,7 +33,7 @@ TEST(prng_of, gives_the_same_numbers_for_ever)
     CHECK_BYTES(data, "\x9E\x70\x59\x4C\xEA\xF7\x7A\xB7\xC3\xDF\xBD", sizeof data);
 }
 
-/* RND-3: seeds and streams are small numbers that people count up; no two may coincide. */
+/* RND-3: consecutive small seeds and streams must not collide. */
 TEST(prng_of, gives_different_numbers_for_each_seed_and_stream)
 {
     enum { SIDE = 24, COUNT = SIDE * SIDE };
@@ -54,8 +54,8 @@ TEST(prng_of, gives_different_numbers_for_each_seed_and_stream)
     CHECK_INT(same, 0);
 }
 
-/* RND-2: a range of three quarters of the type is where a wrong method is plainly wrong: a plain
- * modulo would give the lower third twice as often, a plain product every third number. */
+/* RND-2: a range of 3/4 of 2^64 exposes bias. Plain modulo would favor the lower third, and plain
+ * multiplication every third number. */
 TEST(prng_below, has_no_bias)
 {
     enum { DRAWS = 300000, TOLERANCE = 6 * 258 }; /* Six standard deviations. */
@@ -74,7 +74,6 @@ TEST(prng_below, has_no_bias)
     CHECK(abs(multiples_of_3 - DRAWS / 3) < TOLERANCE);
 }
 
-/* The middle of the range, where rounding of the product and redrawing meet. */
 TEST(prng_below, reaches_every_number_of_a_small_range)
 {
     struct prng prng = prng_of(1, 2);
@@ -97,7 +96,7 @@ TEST(prng_below, aborts_on_an_empty_range)
     EXPECT_ABORT(draw_below_zero, &prng);
 }
 
-/* The widest range has no end that fits into the type. */
+/* The width of the full range overflows 64 bits. */
 TEST(prng_between, includes_both_ends_of_any_range)
 {
     struct prng prng = prng_of(1, 4);
@@ -117,7 +116,6 @@ TEST(prng_between, includes_both_ends_of_any_range)
     CHECK(has_last);
 }
 
-/* Fault rates are given as chances: never and always must be exact. */
 TEST(prng_chance, is_exact_at_never_and_always)
 {
     struct prng prng = prng_of(1, 5);
@@ -135,7 +133,6 @@ TEST(prng_chance, is_exact_at_never_and_always)
     CHECK(hits < 2750);
 }
 
-/* A part of a word at the end is filled, and not a byte more. */
 TEST(prng_fill, fills_exactly_the_bytes_given)
 {
     struct prng prng = prng_of(1, 6);

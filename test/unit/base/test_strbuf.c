@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The bounded text builder and JSON's escapes.
+ * Tests the bounded string builder and JSON escaping.
  */
 #include "base/prng.h"
 #include "base/strbuf.h"
 #include "lib/case.h"
 
-/* TXT-1: whatever is added and however small the buffer, the byte behind it is untouched. */
+/* TXT-1. */
 TEST(text, never_leaves_its_buffer)
 {
     char buffer[24];
@@ -26,7 +26,6 @@ TEST(text, never_leaves_its_buffer)
     }
 }
 
-/* A gap in the middle would make a cut text look whole. */
 TEST(text, adds_nothing_after_it_was_cut)
 {
     char buffer[8];
@@ -43,7 +42,7 @@ TEST(text, adds_nothing_after_it_was_cut)
     CHECK(!text.is_cut);
 }
 
-/* Exactly full is not cut. */
+/* An exact fit is not truncation. */
 TEST(text, fills_its_buffer_to_the_last_byte)
 {
     char buffer[8];
@@ -56,7 +55,7 @@ TEST(text, fills_its_buffer_to_the_last_byte)
     CHECK(!text.is_cut);
 }
 
-/* TXT-2: the escapes that JSON demands, and the bytes that are no text. */
+/* TXT-2: required escapes and invalid UTF-8. */
 TEST(text_put_json_string, escapes_what_json_cannot_hold)
 {
     static const struct {
@@ -70,7 +69,7 @@ TEST(text_put_json_string, escapes_what_json_cannot_hold)
         {"gr\xC3\xBC\xC3\x9F \xE2\x82\xAC \xF0\x9F\x90\x8D",
          "\"gr\xC3\xBC\xC3\x9F \xE2\x82\xAC \xF0\x9F\x90\x8D\""},
         {"\xFF", "\"\\ufffd\""},
-        {"a\xC3", "\"a\\ufffd\""},                                /* Cut in the middle. */
+        {"a\xC3", "\"a\\ufffd\""},                                /* Truncated character. */
         {"\xC0\xAF", "\"\\ufffd\\ufffd\""},                       /* Overlong. */
         {"\xE0\x80\xAF", "\"\\ufffd\\ufffd\\ufffd\""},            /* Overlong. */
         {"\xED\xA0\x80", "\"\\ufffd\\ufffd\\ufffd\""},            /* A surrogate. */
@@ -87,7 +86,6 @@ TEST(text_put_json_string, escapes_what_json_cannot_hold)
     }
 }
 
-/* A zero inside is data. */
 TEST(text_put_json_string, takes_zero_bytes)
 {
     char buffer[32];
@@ -98,7 +96,6 @@ TEST(text_put_json_string, takes_zero_bytes)
     CHECK_TEXT(buffer, "\"a\\u0000b\"");
 }
 
-/* Half a string would make the whole document unreadable. */
 TEST(text_put_json_string, leaves_out_a_string_that_does_not_fit)
 {
     char buffer[12];

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Kafka's variable-length numbers.
+ * Tests Kafka's variable-length integer encoding.
  */
 #include "base/prng.h"
 #include "base/varint.h"
@@ -12,7 +12,7 @@ struct row {
     uint8_t bytes[VARINT64_BYTES_MAX];
 };
 
-/* The borders of each length, and the examples of the Protocol Buffers page. */
+/* Boundary values of each length, and the Protocol Buffers examples. */
 static const struct row rows[] = {
     {0, 1, {0x00}},
     {-1, 1, {0x01}},
@@ -36,7 +36,7 @@ static bool fits_32(int64_t value)
     return value >= INT32_MIN && value <= INT32_MAX;
 }
 
-/* VAR-1: the very bytes, since Kafka's clients read them. */
+/* VAR-1: the exact bytes matter, because Kafka clients decode them. */
 TEST(varint_put, writes_the_known_bytes)
 {
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
@@ -65,8 +65,7 @@ TEST(varint_get, reads_the_known_bytes)
     }
 }
 
-/* VAR-2: a record cut by the end of its batch; the bytes lie at the end of their own allocation, so
- * that the address sanitizer sees a read past them. */
+/* VAR-2: the input ends its allocation, so AddressSanitizer catches any overread. */
 TEST(varint_get, refuses_a_number_that_is_cut)
 {
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
@@ -85,7 +84,6 @@ TEST(varint_get, refuses_a_number_that_is_cut)
     }
 }
 
-/* A number that never ends would otherwise shift bits out of the type unseen. */
 TEST(varint_get, refuses_what_is_longer_than_the_type)
 {
     static const uint8_t endless[16] = {0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80,
@@ -101,7 +99,7 @@ TEST(varint_get, refuses_what_is_longer_than_the_type)
     CHECK_INT(varint_get32((struct bytes){bit_32, sizeof bit_32}, &narrow), 0);
 }
 
-/* Kafka's readers accept zero groups at the end; a producer's batch must not be refused for it. */
+/* Kafka accepts non-minimal encodings, so producers may send them. */
 TEST(varint_get, accepts_zero_groups_within_the_type)
 {
     static const uint8_t padded[5] = {0x82, 0x80, 0x80, 0x80, 0x00};

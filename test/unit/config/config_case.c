@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * config/config_case - the two tables, and the checks.
+ * Implements the configuration test fixture.
  */
 #include "config/config_case.h"
 

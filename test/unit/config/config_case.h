@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * config/config_case - a configuration in a test: read a text, settle it, look at its problems.
+ * Fixture for configuration tests: parse a string and check the errors.
  *
- * Besides the table of all keys there is one for types that no key has yet: texts, lists of texts.
+ * A second key table exercises types that no real key uses yet.
  */
 #ifndef CONFIG_CONFIG_CASE_H
 #define CONFIG_CONFIG_CASE_H
@@ -11,13 +11,13 @@
 #include "config/keys.h"
 #include "config/read.h"
 
-/* What the other table describes. */
+/* Values of the test-only key table. */
 struct config_other {
     char name[CONFIG_TEXT_BYTES_MAX];
     struct config_texts nodes;
 };
 
-/* One configuration under test. Large: let it be static. */
+/* Too large for the stack; declare it static. */
 struct config_case {
     struct config_loaded loaded;
     struct config_other other;
@@ -27,19 +27,20 @@ struct config_case {
     struct config_problems problems;
 };
 
-/** Begin with the defaults of all keys. */
+/** Initialize with the defaults of the real keys. */
 void config_case_begin(struct config_case *at);
 
-/** Begin with the other table: "node.name", a text of 1 to 8 bytes, "node.nodes", 1 to 3 texts. */
+/** Initialize with the test-only keys: "node.name" (1 to 8 bytes) and "node.nodes" (1 to 3
+ * strings). */
 void config_case_begin_other(struct config_case *at);
 
-/** Read @text as the file "c.json"; it must not fail for want of memory. */
+/** Parse @text as the file "c.json". */
 void config_case_read(struct config_case *at, const char *text);
 
-/** Read @input likewise. */
+/** Parse @input, which may contain NUL bytes, as the file "c.json". */
 void config_case_read_bytes(struct config_case *at, struct bytes input);
 
-/** Check that there is exactly the problem @message, none if it is NULL. */
+/** Check that @message is the only error, or that there is none if it is NULL. */
 void config_case_check(const struct config_case *at, const char *message);
 
 #endif /* CONFIG_CONFIG_CASE_H */

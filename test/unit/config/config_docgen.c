@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * config_pages - print the schema or the Markdown of all keys, or check files: for docgen.py.
+ * Helper program for docgen.py.
  *
- *   config_pages schema | markdown
- *   config_pages check FILE...        the problems of the files, one a line; exit status 1 if any
+ *   config_pages schema | markdown    print the JSON Schema or the Markdown key table
+ *   config_pages check FILE...        print the files' errors; exit with 1 if there are any
  */
 #include <stdio.h>
 #include <string.h>
@@ -12,14 +12,14 @@
 #include "config/read.h"
 #include "config/validate.h"
 
-/* More than both pages need; a cut one fails the comparison. */
+/* Large enough for either output. */
 static char room[1 << 18];
 
 static struct config_loaded loaded;
 static struct config_scan scan;
 static struct config_problems problems;
 
-/* Print the problems of the file @name and return how many there are. */
+/* Print the errors in the file @name and return their number. */
 static size_t check(const char *name)
 {
     FILE *file = fopen(name, "rb");
@@ -28,7 +28,7 @@ static size_t check(const char *name)
         return 1;
     }
     size_t count = fread(room, 1, sizeof room, file);
-    (void)fclose(file); /* Only read. */
+    (void)fclose(file);
     struct config_target target = config_begin(&loaded);
     problems = (struct config_problems){0};
     struct bytes input = {(const uint8_t *)room, count};

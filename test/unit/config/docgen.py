@@ -1,13 +1,12 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""docgen.py - what is made of the table of keys, and the configurations that are shipped; TAP.
+"""Checks or regenerates the files generated from the configuration key table. Prints TAP.
 
-    docgen.py check PROGRAM     docs/reference/configuration.md and configs/schema.json are what the table says
-    docgen.py write PROGRAM     write both anew
+    docgen.py check PROGRAM     check that docs/reference/configuration.md and configs/schema.json are current
+    docgen.py write PROGRAM     regenerate both
 
-PROGRAM is config_pages of a build. The check also holds the schema against configs/*.json and
-against files that it must refuse, with a checker of the part of JSON Schema that is used; and the
-reader (config/docgen.c, config/read.c) against the schema: both must be of one mind.
+PROGRAM is a build's config_pages. The check also verifies that the schema (config/docgen.c) and the parser
+(config/read.c) agree on configs/*.json and on a list of valid and invalid inputs.
 """
 import json
 import re
@@ -21,7 +20,7 @@ PAGE = ROOT / "docs" / "reference" / "configuration.md"
 SCHEMA = ROOT / "configs" / "schema.json"
 BEGIN, END = "<!-- keys: begin -->\n", "<!-- keys: end -->\n"
 
-# What the schema and the reader must refuse, both.
+# Inputs that both the schema and the parser must reject.
 BAD = [
     {"tls": {}}, {"storage": {"shrads": 1}}, {"storage": 5}, {"storage": {"wal": []}}, [], 1,
     {"storage": {"shards": -1}}, {"storage": {"shards": 65}}, {"storage": {"shards": "1"}},
@@ -57,7 +56,7 @@ def is_of_type(value, name):
 
 
 def fits(value, schema):
-    """Return whether @value is what @schema allows; an unknown word of the schema is an error."""
+    """Return whether @value satisfies @schema. Raises on an unsupported schema keyword."""
     for word, rule in schema.items():
         if word in ("$schema", "title", "description"):
             continue
@@ -110,9 +109,9 @@ def run(program, *words):
     return done.returncode, done.stdout
 
 
-def no_doubles(pairs):
+def reject_duplicates(pairs):
     if len({name for name, _ in pairs}) != len(pairs):
-        raise ValueError("a doubled name")
+        raise ValueError("duplicate key")
     return dict(pairs)
 
 
@@ -122,15 +121,15 @@ def page_with(table):
     return head + BEGIN + table + END + rest.split(END)[1]
 
 
-def reader_takes(program, value, folder):
-    path = Path(folder) / "c.json"
+def parser_accepts(program, value, directory):
+    path = Path(directory) / "c.json"
     path.write_text(json.dumps(value))
     status, output = run(program, "check", path)
     return status == 0, output
 
 
 def cases(program, table, schema_text):
-    schema = json.loads(schema_text, object_pairs_hook=no_doubles)
+    schema = json.loads(schema_text, object_pairs_hook=reject_duplicates)
     again = "; run test/unit/config/docgen.py write PROGRAM"
     yield "page_is_current", PAGE.read_text() == page_with(table) or f"{PAGE} is stale{again}"
     yield "schema_is_current", SCHEMA.read_text() == schema_text or f"{SCHEMA} is stale{again}"
@@ -144,10 +143,10 @@ def cases(program, table, schema_text):
         yield f"{name}_fits_the_schema", fits(json.loads(text), schema) or "it does not"
         status, output = run(program, "check", path)
         yield f"{name}_is_read", status == 0 or output
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         for value in GOOD + BAD:
             is_good = value in GOOD and value != []
-            taken, output = reader_takes(program, value, folder)
+            taken, output = parser_accepts(program, value, directory)
             both = fits(value, schema) == is_good and taken == is_good
             yield f"{'good' if is_good else 'bad'}_{json.dumps(value)[:60]}", both or (
                 f"schema {fits(value, schema)}, reader {taken}: {output}")

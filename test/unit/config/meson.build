@@ -12,7 +12,7 @@ test('config', executable('test_config',
   include_directories: include_directories('..'), implicit_include_directories: false,
   dependencies: [config_dep, embed_dep, case_dep, dep_cjson]), protocol: 'tap', suite: 'unit')
 
-# The pages made of the table are current, and the shipped files are what the schema allows.
+# Checks that the generated documentation is current and that the shipped configurations match the schema.
 test('config_pages', import('python').find_installation('python3'),
   args: [files('docgen.py'), 'check', executable('config_pages', 'config_docgen.c', dependencies: config_dep)],
   protocol: 'tap', suite: 'unit')

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The schema and the pages of types that no key has yet; those of all keys are docgen.py's.
+ * Tests schema and Markdown generation for types that no real key uses. docgen.py covers the real
+ * keys.
  */
 #include "config/config_case.h"
 #include "config/docgen.h"
@@ -49,7 +50,7 @@ TEST(config_put_markdown, describes_texts_and_lists)
     config_put_markdown(one.target.table, &text);
 
     CHECK_TEXT(text.data,
-               "| key | of a | default | allowed | what it is |\n|---|---|---|---|---|\n"
+               "| key | scope | default | allowed values | description |\n|---|---|---|---|---|\n"
                "| `node.name` | node | `\"one\"` | a text of 1 to 8 bytes | A name. |\n"
                "| `node.nodes` | node | `[]` | a list of 1 to 3 texts of 1 to 255 bytes | The "
                "nodes. |\n");

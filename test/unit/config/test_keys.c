@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The table: each key with its default, its bounds and the field that it reaches; names that cannot
- * be confused (config/keys.c).
+ * Tests each key's default, bounds and field, and that key names are unambiguous (config/keys.c).
  */
 #include <stdio.h>
 
@@ -12,23 +11,23 @@
 #include "config/value.h"
 #include "lib/case.h"
 
-/* A key, written down a second time by hand. */
+/* An independent, hand-written description of a key. */
 struct expected_key {
     const char *path;
     size_t offset;
-    const char *initial; /* As a file would have it. */
+    const char *initial; /* The default, as JSON. */
     const char *least;   /* Allowed. */
     const char *most;    /* Allowed, and not the default. */
     int64_t most_value;
-    const char *below; /* Not allowed; NULL: all is, but for what is longer than a line. */
+    const char *below; /* Invalid value, or NULL if there is no short one. */
     const char *above; /* Likewise. */
 };
 
 #define AT(field)                   offsetof(struct config, field)
 #define FLAG(initial, other, value) initial, "false", other, value, "1", "yes"
 
-/* Of a text the value is how many bytes it has, of nodes how many there are. */
-#define LONG_TEXT "sixty-five-letters-are-one-too-many-for-the-name-of-a-whole-cluster"
+/* The numeric value of a string is its length; of a node list, its node count. */
+#define LONG_TEXT "sixty-five-symbols-are-one-too-many-for-the-name-of-a-whole-cluster"
 
 static const struct expected_key expected_keys[] = {
     {"node.node_id", AT(node.node_id), "1", "1", "1023", 1023, "0", "1024"},
@@ -119,7 +118,7 @@ static int64_t value_at(const struct config_key *key, size_t offset)
     return *(const int64_t *)(const void *)field;
 }
 
-/* CFG-1: a key without its line above fails, too. */
+/* CFG-1. Also fails if a key is missing from the list above. */
 TEST(config_keys, each_has_its_default_its_bounds_and_its_field)
 {
     CHECK_INT(sizeof expected_keys / sizeof *expected_keys, CONFIG_KEY_COUNT);
@@ -145,7 +144,7 @@ TEST(config_keys, each_has_its_default_its_bounds_and_its_field)
     }
 }
 
-/* Two sources of defaults would drift apart. */
+/* Keeps the two sets of defaults in sync. */
 TEST(config_keys, have_the_defaults_of_the_embedded_log)
 {
     struct pyr_store_options store;
@@ -178,7 +177,8 @@ TEST(config_keys, have_the_defaults_of_the_embedded_log)
     CHECK_INT(config->topic.retention_bytes, log.retention_bytes);
 }
 
-/* CFG-2: a_b.c and a.b_c would be one variable; a section that is a key could not be written. */
+/* CFG-2: a_b.c and a.b_c would share an environment variable, and a key cannot also be a
+ * section. */
 TEST(config_keys, cannot_be_confused)
 {
     const struct config_table *table = config_table();
@@ -198,8 +198,7 @@ TEST(config_keys, cannot_be_confused)
     }
 }
 
-/* Check that the keys before the one at @last that begin with the @count letters of @path stand
- * right before it. */
+/* Check that the keys before @last that share the first @count bytes of @path are contiguous. */
 static void check_together(size_t last, const char *path, size_t count)
 {
     bool has_left = false;
@@ -210,7 +209,7 @@ static void check_together(size_t last, const char *path, size_t count)
     }
 }
 
-/* A section that came twice in the table would come twice in the schema. */
+/* A split section would appear twice in the schema. */
 TEST(config_keys, of_one_section_stand_together)
 {
     for (size_t last = 0; last < CONFIG_KEY_COUNT; last++) {
@@ -221,7 +220,6 @@ TEST(config_keys, of_one_section_stand_together)
     }
 }
 
-/* Every sentence of help is one. */
 TEST(config_keys, have_a_sentence_of_help)
 {
     for (size_t index = 0; index < CONFIG_KEY_COUNT; index++) {

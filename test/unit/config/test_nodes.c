@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The list of a cluster's nodes, in its spellings.
+ * Tests parsing and formatting of node.cluster_nodes.
  */
 #include "config/config_case.h"
 #include "config/nodes.h"
@@ -14,7 +14,6 @@ static const struct config_nodes *nodes(void)
     return &one.loaded.config.node.cluster_nodes;
 }
 
-/* Numbers are enough on one machine, objects say where the others are. */
 TEST(config_nodes, are_read_from_a_file)
 {
     config_case_begin(&one);
@@ -35,8 +34,7 @@ TEST(config_nodes, are_read_from_a_file)
     CHECK_INT(config_nodes_find(nodes(), 8), 2);
 }
 
-/* A node that is there twice, or has an address where the others have none, is a slip of the pen.
- */
+/* Duplicates, wrong types, a mix of nodes with and without addresses, and too many nodes. */
 TEST(config_nodes, refuse_what_contradicts_itself)
 {
     static const char *const lists[] = {
@@ -61,7 +59,6 @@ TEST(config_nodes, refuse_what_contradicts_itself)
     }
 }
 
-/* What is shown can be put into a file. */
 TEST(config_nodes, are_typed_and_shown)
 {
     static const struct {

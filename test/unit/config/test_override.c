@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Who wins, what is refused, and what is left to others.
+ * Tests environment and --set overrides: precedence, errors and ignored variables.
  */
 #include "config/config_case.h"
 #include "config/docgen.h"
@@ -19,7 +19,6 @@ static void check_origin(const char *path, const char *expected)
     CHECK_TEXT(text.data, expected);
 }
 
-/* File, environment, command line: the later wins, and each value knows its origin. */
 TEST(config_override, wins_over_what_came_before)
 {
     static const char *const environment[] = {"HOME=/root", "PYRALOG_STORAGE_SHARDS=3",
@@ -42,7 +41,7 @@ TEST(config_override, wins_over_what_came_before)
     check_origin("storage.backend", "default");
 }
 
-/* What `config print` prints. */
+/* The output of `config print`. */
 TEST(config_put_values, shows_each_value_with_its_origin)
 {
     static const char *const environment[] = {"PYRALOG_STORAGE_SHARDS=3", NULL};
@@ -62,7 +61,7 @@ TEST(config_put_values, shows_each_value_with_its_origin)
     CHECK(strstr(text.data, some) != NULL);
 }
 
-/* A misspelt variable that is passed over would be a setting that its user believes in. */
+/* Silently ignoring a misspelled variable would mislead the operator. */
 TEST(config_environment, refuses_what_is_wrong_or_unknown_in_its_sections)
 {
     static const struct {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Files, good and bad: each mistake has its line, its column, its key, and one sentence
+ * Tests parsing of valid and invalid files, including the position and text of each error
  * (config/read.c, config/json_scan.c, config/errors.c).
  */
 #include <cjson/cJSON.h>
@@ -24,7 +24,7 @@ struct bad_file {
 #define VALUE "expected a value: \"text\", 16, true, false, {...} or [...]"
 
 static const struct bad_file bad_files[] = {
-    /* No JSON. */
+    /* Invalid JSON. */
     {"", "c.json:1:1: the file is empty; allowed: one object, {...}"},
     {" \n\n ", "c.json:3:2: the file is empty; allowed: one object, {...}"},
     {"// nothing", "c.json:1:11: the file is empty; allowed: one object, {...}"},
@@ -34,17 +34,17 @@ static const struct bad_file bad_files[] = {
     {"{\"\xED\xA0\x80\": 1}", "c.json:1:3: bytes that are not UTF-8; allowed: UTF-8 text"},
     {"{\"\xF4\x90\x80\x80\": 1}", "c.json:1:3: bytes that are not UTF-8; allowed: UTF-8 text"},
     {"{\"\xE2\x82", "c.json:1:3: bytes that are not UTF-8; allowed: UTF-8 text"},
-    {"{} {}", "c.json:1:4: found '{'; expected nothing behind the first value"},
-    {"{}\nmore", "c.json:2:1: found 'more'; expected nothing behind the first value"},
+    {"{} {}", "c.json:1:4: found '{'; expected end of file after the top-level value"},
+    {"{}\nmore", "c.json:2:1: found 'more'; expected end of file after the top-level value"},
     {"{", "c.json:1:2: the file ends too early; expected a key in double quotes"},
-    {"{\"storage\"", "c.json:1:11: the file ends too early; expected ':' behind the key"},
+    {"{\"storage\"", "c.json:1:11: the file ends too early; expected ':' after the key"},
     {"{\"storage\":", "c.json:1:12: the file ends too early; expected a value"},
     {"{\"storage\": {}", "c.json:1:15: the file ends too early; expected ',' or '}'"},
     {"[1", "c.json:1:3: the file ends too early; expected ',' or ']'"},
-    {"{\"a\" 1}", "c.json:1:6: found '1'; expected ':' behind the key"},
+    {"{\"a\" 1}", "c.json:1:6: found '1'; expected ':' after the key"},
     {"{\"a\": 1 \"b\": 2}", "c.json:1:9: found '\"'; expected ',' or '}'"},
-    {"{\"a\": 1,}", "c.json:1:9: a comma before the end; leave it out"},
-    {"[1,]", "c.json:1:4: a comma before the end; leave it out"},
+    {"{\"a\": 1,}", "c.json:1:9: trailing comma; remove it"},
+    {"[1,]", "c.json:1:4: trailing comma; remove it"},
     {"{,}", "c.json:1:2: found ','; expected a key in double quotes"},
     {"{storage: 1}", "c.json:1:2: found 'storage'; expected a key in double quotes"},
     {"{'a': 1}", "c.json:1:2: found '''; expected a key in double quotes"},
@@ -93,18 +93,18 @@ static const struct bad_file bad_files[] = {
                               "'replication.quorum.write_quorum'?"},
     {"{\"tls\": {\"a\": 1, \"b\": 2}}",
      "c.json:1:2: tls: unknown key; docs/reference/configuration.md has all keys"},
-    {"{\"storage.shards\": 1}", "c.json:1:2: storage.shards: unknown key; a dot is no part of a "
-                                "name, write sections as objects: 'storage.shards'"},
+    {"{\"storage.shards\": 1}", "c.json:1:2: storage.shards: unknown key; key names cannot contain "
+                                "dots, use nested objects for 'storage.shards'"},
     {"{\"\": 1}", "c.json:1:2: unknown key; docs/reference/configuration.md has all keys"},
     {"{\"Storage\": {}}", "c.json:1:2: Storage: unknown key; did you mean 'storage'?"},
     {"{\"x\\ny\\u001b[1m\": 1}",
      "c.json:1:2: x?y?[1m: unknown key; docs/reference/configuration.md has all keys"},
     {"{\"storage\": {\"shards\": 1,\n \"shards\": 2}}",
-     "c.json:2:2: storage.shards: doubled key; it stands in line 1 before, allowed: once"},
+     "c.json:2:2: storage.shards: duplicate key; first set on line 1"},
     {"{\"storage\": {\"shards\": 1},\n\n \"storage\": {\"must_exist\": true}}",
-     "c.json:3:2: storage: doubled key; it stands in line 1 before, allowed: once"},
+     "c.json:3:2: storage: duplicate key; first set on line 1"},
     {"{\"storage\": {\"shards\": 1, \"shar\\u0064s\": 2}}",
-     "c.json:1:27: storage.shards: doubled key; it stands in line 1 before, allowed: once"},
+     "c.json:1:27: storage.shards: duplicate key; first set on line 1"},
     /* Values. */
     {"{\"storage\": {\"shards\": 65}}",
      "c.json:1:24: storage.shards: found 65; allowed: a whole number from 0 to 64"},
@@ -156,7 +156,7 @@ static const struct bad_file bad_files[] = {
      "as 10 or \"10ms\", from 0ms on"},
 };
 
-/* The sentence is all that a user has at the start that failed. CFG-5 */
+/* CFG-5. */
 TEST(config_read, names_place_key_fault_and_what_is_allowed)
 {
     for (size_t index = 0; index < sizeof bad_files / sizeof *bad_files; index++) {
@@ -167,13 +167,12 @@ TEST(config_read, names_place_key_fault_and_what_is_allowed)
 
         CHECK_TEXT(one.problems.list[0].message, bad_files[index].problem);
         CHECK_INT(one.problems.count, 1);
-        /* The first of two doubled keys was taken. */
+        /* The first of two duplicate keys was applied. */
         one.loaded.config.node.shards = before.node.shards;
         CHECK_BYTES(&before, &one.loaded.config, sizeof before);
     }
 }
 
-/* Columns are what an editor shows: characters, not bytes. */
 TEST(config_read, counts_columns_in_characters)
 {
     config_case_begin(&one);
@@ -184,7 +183,7 @@ TEST(config_read, counts_columns_in_characters)
                "c.json:1:33: storage.shards: found 65; allowed: a whole number from 0 to 64");
 }
 
-/* A zero ends a text for C, and would hide what stands behind it. */
+/* A NUL would hide the rest of the file from C string functions. */
 TEST(config_read, refuses_a_zero_byte)
 {
     static const char text[] = "{}\n\0{\"storage\": 1}";
@@ -207,7 +206,7 @@ TEST(config_read, holds_its_limits)
     config_case_read_bytes(&one, (struct bytes){(const uint8_t *)text, sizeof text});
     config_case_check(&one, "c.json:1:1: the file is too large; allowed: 65536 bytes");
 
-    /* A list, and so many elements that the values are one too many. */
+    /* A list at the value limit, then one past it. */
     memset(text, '1', sizeof text);
     text[0] = '[';
     const size_t end = (size_t)CONFIG_VALUES_MAX * 2;
@@ -225,7 +224,7 @@ TEST(config_read, holds_its_limits)
     config_case_check(&one, "c.json:1:2048: too many values; allowed: 1024 in a file");
 }
 
-/* One mistake a start would be ten starts. CFG-3 */
+/* CFG-3. */
 TEST(config_read, reports_all_problems_and_keeps_a_bounded_number)
 {
     static char text[CONFIG_FILE_BYTES_MAX];
@@ -257,7 +256,7 @@ TEST(config_read, reports_all_problems_and_keeps_a_bounded_number)
     CHECK_INT(config_problems_end(&one.problems, &error), PYR_OK);
 }
 
-/* What a name or a value holds must not flood the line, nor be cut within a character. */
+/* Truncation must not split a UTF-8 character. */
 TEST(config_read, shows_the_beginning_of_what_is_long)
 {
     config_case_begin(&one);
@@ -268,7 +267,7 @@ TEST(config_read, shows_the_beginning_of_what_is_long)
                             "123456789012345...; allowed: \"auto\", \"posix\" or \"uring\"");
 }
 
-/* A path that fits into no buffer is unknown, not cut to one that is known. */
+/* An overlong key must not be truncated into a known one. */
 TEST(config_read, takes_no_part_of_a_long_name)
 {
     static char text[4 * CONFIG_PATH_BYTES_MAX];
@@ -287,7 +286,6 @@ TEST(config_read, takes_no_part_of_a_long_name)
 
 /* -- Good files -- */
 
-/* The places are what an error, and `config print`, would name. */
 TEST(config_read, takes_values_and_remembers_where_they_stand)
 {
     config_case_begin(&one);
@@ -333,7 +331,6 @@ TEST(config_read, does_not_round_numbers)
     CHECK(one.loaded.config.topic.retention_ms == INT64_MAX);
 }
 
-/* An empty configuration is a good one. */
 TEST(config_read, takes_an_empty_object)
 {
     config_case_begin(&one);
@@ -391,7 +388,7 @@ TEST(config_read, refuses_texts_and_lists_that_are_too_long_or_of_others)
 
 /* -- Memory -- */
 
-/* How many allocations of cJSON may still succeed, and how many blocks are out. */
+/* cJSON allocations that may still succeed, and blocks not yet freed. */
 static int allocations_left;
 static int allocations_out;
 
@@ -411,7 +408,7 @@ static void counted_free(void *block)
     free(block);
 }
 
-/* Each allocation fails once: the call says so, nothing has changed, nothing is left behind. */
+/* Fail each allocation in turn: nothing may change or leak. */
 TEST(config_read, says_that_memory_is_missing_whichever_allocation_fails)
 {
     static const char text[] = "{\"storage\": {\"shards\": 2, \"backend\": \"posix\"}}";

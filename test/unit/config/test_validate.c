@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What several keys must be together.
+ * Tests derived defaults and cross-key validation.
  */
 #include <stdio.h>
 
@@ -19,7 +19,7 @@ static void settle(const char *text)
     config_settle(&one.target, &one.problems);
 }
 
-/* Defaults: one node W = R = 1, three nodes W = R = 2. CFG-6 */
+/* CFG-6. */
 TEST(config_settle, takes_the_majority_for_a_quorum_that_is_not_given)
 {
     for (int64_t replicas = 1; replicas <= REPLICATION_FACTOR_MAX; replicas++) {
@@ -33,7 +33,6 @@ TEST(config_settle, takes_the_majority_for_a_quorum_that_is_not_given)
     }
 }
 
-/* A cluster that says nothing of replicas has some: who has three nodes wants to lose one. */
 TEST(config_settle, takes_a_replica_a_node_up_to_three)
 {
     static const struct {
@@ -53,7 +52,7 @@ TEST(config_settle, takes_a_replica_a_node_up_to_three)
     }
 }
 
-/* CFG-6: against the definition, for all that the table allows. */
+/* CFG-6, for every combination of N, W and R. */
 TEST(config_settle, allows_quorums_that_meet)
 {
     for (int number = 0; number < 7 * 7 * 7 * 2; number++) {
@@ -73,7 +72,6 @@ TEST(config_settle, allows_quorums_that_meet)
     }
 }
 
-/* The problem stands where the value that has to change came from. */
 TEST(config_settle, names_the_key_and_where_it_came_from)
 {
     settle("{\"replication\": {\"quorum\": {\"replication_factor\": 3,\n\"write_quorum\": 4}}}");
@@ -84,10 +82,10 @@ TEST(config_settle, names_the_key_and_where_it_came_from)
                             "most replication_factor, which is 3");
     settle("{\"replication\": {\"quorum\": {\"replication_factor\": 3,\n\"write_quorum\": 1, "
            "\"read_quorum\": 1}}}");
-    config_case_check(&one, "c.json:2:17: replication.quorum.write_quorum: found 1; allowed: more "
-                            "than replication_factor 3 together with read_quorum 1; or "
-                            "unclean_election true, where a failover may lose acknowledged "
-                            "records");
+    config_case_check(
+        &one, "c.json:2:17: replication.quorum.write_quorum: found 1; allowed: write_quorum + "
+              "read_quorum > replication_factor (3), where read_quorum is 1; or set "
+              "unclean_election to accept that a failover may lose acknowledged records");
     settle("{\"replication\": {\"quorum\": {\"replication_factor\": 3, \"write_quorum\": 1, "
            "\"read_quorum\": 1, \"unclean_election\": true}}}");
     config_case_check(&one, NULL);
@@ -98,11 +96,11 @@ TEST(config_settle, names_the_key_and_where_it_came_from)
                             "replication_factor, which is 1");
 }
 
-/* As the embedded log refuses them. */
+/* The embedded store rejects the same combinations. */
 TEST(config_settle, refuses_policies_that_exclude_each_other)
 {
-    settle("{\"topics\": {\"defaults\": {\"hand_over_at_once\": true}}}");
-    config_case_check(&one, "c.json:1:47: topics.defaults.hand_over_at_once: found true; allowed: "
+    settle("{\"topics\": {\"defaults\": {\"hand_over_at_once\":\ntrue}}}");
+    config_case_check(&one, "c.json:2:1: topics.defaults.hand_over_at_once: found true; allowed: "
                             "true only where topics.defaults.sync is \"os\"");
     settle("{\"topics\": {\"defaults\": {\"hand_over_at_once\": true, \"sync\": \"os\"}}}");
     config_case_check(&one, NULL);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Where a node listens and finds its peers (config/validate_node.c).
+ * Tests validation of a node's listeners and peers (config/validate_node.c).
  */
 #include "config/config_case.h"
 #include "config/validate.h"
@@ -18,7 +18,6 @@ static const struct config_node *settle(const char *text)
     return &one.loaded.config.node;
 }
 
-/* With nothing configured a node runs by itself, for this machine alone. */
 TEST(config_settle_node, gives_a_lone_node_the_default_ports)
 {
     const struct config_node *node = settle("{\"node\": {\"node_id\": 5}}");
@@ -32,7 +31,6 @@ TEST(config_settle_node, gives_a_lone_node_the_default_ports)
     CHECK_TEXT(node->http_address, "127.0.0.1:9194");
 }
 
-/* Three files that differ in one number make a cluster on one machine. */
 TEST(config_settle_node, keeps_the_nodes_of_one_machine_apart)
 {
     const struct config_node *node =
@@ -46,8 +44,7 @@ TEST(config_settle_node, keeps_the_nodes_of_one_machine_apart)
     CHECK_TEXT(node->http_address, "127.0.0.1:9214");
 }
 
-/* Where the others expect a node, there it listens; behind a translated address it is told apart.
- */
+/* The listen address defaults to the one in cluster_nodes, but may differ, as behind NAT. */
 TEST(config_settle_node, listens_where_its_peers_look_for_it)
 {
     const struct config_node *node =
@@ -65,14 +62,12 @@ TEST(config_settle_node, listens_where_its_peers_look_for_it)
     CHECK_TEXT(node->cluster_nodes.nodes[1].address, "b:2");
 }
 
-/* Who opens a node to the world without authentication has to say so. */
 TEST(config_settle_node, refuses_other_machines_unless_they_are_allowed)
 {
     (void)settle("{\"network\": {\"client_address\": \"0.0.0.0:9192\"}}");
     config_case_check(&one, "c.json:1:32: network.client_address: found \"0.0.0.0:9192\"; allowed: "
-                            "an address of this machine alone, such as 127.0.0.1:9193; or "
-                            "network.allow_insecure true, which lets everybody who reaches it do "
-                            "all");
+                            "a loopback address such as 127.0.0.1:9193; or set "
+                            "network.allow_insecure to give anyone who can connect full access");
     (void)settle("{\"network\": {\"http_address\": \"127.example.com:9194\"}}");
     CHECK_INT(one.problems.count, 1);
     (void)settle("{\"network\": {\"http_address\": \":9194\"}}");
@@ -86,15 +81,14 @@ TEST(config_settle_node, refuses_other_machines_unless_they_are_allowed)
     config_case_check(&one, NULL);
 }
 
-/* What can never work is said at once, at the key that has to change. */
 TEST(config_settle_node, refuses_what_contradicts_itself)
 {
     (void)settle("{\"node\": {\"node_id\": 4, \"cluster_nodes\": [1, 2, 3]}}");
-    config_case_check(&one, "c.json:1:22: node.node_id: found 4; allowed: a node of "
-                            "node.cluster_nodes");
+    config_case_check(
+        &one, "c.json:1:22: node.node_id: found 4; allowed: an id listed in node.cluster_nodes");
     (void)settle("{\"replication\": {\"quorum\": {\"replication_factor\": 3}}}");
     config_case_check(&one, "c.json:1:51: replication.quorum.replication_factor: found 3; allowed: "
-                            "at most the nodes of node.cluster_nodes, which are 1");
+                            "at most the number of nodes in node.cluster_nodes (1)");
     (void)settle("{\"replication\": {\"election_timeout_ms\": 100, \"heartbeat_ms\": 34}}");
     config_case_check(&one, "c.json:1:62: replication.heartbeat_ms: found \"34ms\"; allowed: at "
                             "most a third of replication.election_timeout_ms");

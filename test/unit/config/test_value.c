@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Values from text and back.
+ * Tests parsing and formatting of single values.
  */
 #include "config/config_case.h"
 #include "config/value.h"
@@ -19,7 +19,6 @@ static void check_shown(const char *path, const char *typed, const char *shown)
     CHECK_TEXT(text.data, shown);
 }
 
-/* What is printed can be put into a file. */
 TEST(config_value, is_shown_as_a_file_would_have_it)
 {
     config_case_begin(&one);
@@ -62,7 +61,7 @@ static void set_bad_default(void *ctx)
     config_value_default(&key, &one.loaded.config);
 }
 
-/* CFG-1: a default out of range is a mistake of the table. */
+/* CFG-1: an out-of-range default is a bug in keys.def. */
 TEST(config_value, asserts_that_a_default_is_allowed)
 {
     size_t index = 0;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The log under test: jobs run in line, records that prove themselves.
+ * Implements the segment test fixture. Jobs run synchronously.
  */
 #include "log_case.h"
 
@@ -68,7 +68,7 @@ int64_t log_case_end(const struct log_case *subject)
     return segment_log_end(subject->log).offset;
 }
 
-/* The value of the record at @offset: text, then filling. */
+/* Generate the value of the record at @offset: text, then padding. */
 static size_t value_of(int64_t offset, int32_t epoch, uint32_t extra, char *value, size_t room)
 {
     size_t count =
@@ -103,7 +103,7 @@ struct bytes log_case_batch(struct log_case *subject, struct bytes_mut memory, i
     return (struct bytes){.data = batch.data, .count = batch.count};
 }
 
-/* Run one append job over @parts; *@ret_taken bytes were. */
+/* Run one append job. *@ret_taken is the number of bytes consumed. */
 static enum pyr_err append_once(struct log_case *subject,
                                 const struct bytes *parts,
                                 size_t count,
@@ -203,7 +203,7 @@ int64_t log_case_check(struct bytes data, int64_t offset, int64_t offset_end, si
     assert_int_equal(batch_verify(data, &header, NULL), PYR_OK);
     walk_init(&walk, &header, batch_records(data, &header));
     while (walk_next(&walk, &view)) {
-        /* The text must be that of the offset and epoch; behind it only its filling. */
+        /* Expect the text for this offset and epoch, followed only by padding. */
         size_t bytes = value_of(view.offset, header.epoch, 0, value, sizeof value);
         assert_true(view.value.count >= bytes);
         assert_memory_equal(view.value.data, value, bytes);

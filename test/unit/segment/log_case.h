@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/log_case - a log under test, whose records say by themselves whether they are right.
+ * Fixture for segment tests: a log whose records verify themselves.
  *
- * The value of each record follows from its offset, its epoch and a salt, so that a reader needs no
- * list to tell a wrong record from a right one, also after crashes and truncations.
+ * Each value is derived from its offset and epoch, so a reader can detect a wrong record without a
+ * reference list, even after crashes and truncations.
  */
 #ifndef SEGMENT_LOG_CASE_H
 #define SEGMENT_LOG_CASE_H
@@ -19,63 +19,63 @@ struct log_case {
     struct segment_files files;
     struct segment_log_options options;
     struct segment_log *log;
-    struct segment_report report; /* Of the last open. */
-    struct pyr_error error;       /* Of the last call that failed. */
-    struct segment_end claim;     /* What the last sync returned. */
-    int64_t start;                /* Of the next claim. */
+    struct segment_report report; /* From the last open. */
+    struct pyr_error error;       /* From the last failed call. */
+    struct segment_end claim;     /* Recovery point: the result of the last sync. */
+    int64_t start;                /* Log start offset for the next open. */
     bool may_scan;
     bool may_mend;
     int32_t epoch;
     int64_t clock_ms;
-    int64_t timestamp_ms;      /* Of the next batch. */
-    uint32_t records_of_batch; /* 0 stands for 3. */
-    uint32_t value_bytes;      /* Beyond its text; filled up. */
-    const char *key;           /* Of each record; NULL: none. */
+    int64_t timestamp_ms;      /* Timestamp of the next batch. */
+    uint32_t records_of_batch; /* 0 means 3. */
+    uint32_t value_bytes;      /* Padding added to each value. */
+    const char *key;           /* Key of every record, or NULL. */
 };
 
-/** Set up @subject in @io with a new log in @folder, segments of @segment_bytes, not yet open. */
+/** Create a log in @folder with segments of @segment_bytes, without opening it. */
 void log_case_init(struct log_case *subject,
                    struct io *io,
                    const char *folder,
                    int64_t segment_bytes);
 
-/** Open with the claim; return the error. */
+/** Open the log at the saved recovery point. */
 enum pyr_err log_case_open(struct log_case *subject);
 
-/** Close, if it is open. */
+/** Close the log if it is open. */
 void log_case_close(struct log_case *subject);
 
-/** Append @batches, in one job or as many as it takes; return the error. */
+/** Append @batches batches, using as many jobs as needed. */
 enum pyr_err log_case_append(struct log_case *subject, uint32_t batches);
 
-/** Sync, and take the result as the claim; return the error. */
+/** Sync the log and save the new recovery point. */
 enum pyr_err log_case_sync(struct log_case *subject);
 
-/** Truncate; return the error. */
+/** Truncate the log to @offset. */
 enum pyr_err log_case_truncate(struct log_case *subject, int64_t offset);
 
-/** Return the end's offset. */
+/** Return the log end offset. */
 int64_t log_case_end(const struct log_case *subject);
 
-/** Read all records from @offset to the end in pieces of @bytes_max; check each; return how many
- * there were, or -1 with the error in subject->error. */
+/** Read and verify all records from @offset, @bytes_max at a time. Return their number, or -1 with
+ * subject->error set. */
 int64_t log_case_read(struct log_case *subject, int64_t offset, size_t bytes_max);
 
-/** Check the batch at the front of @data; return how many of its records lie in [@offset,
- * @offset_end), and its bytes in *@ret_bytes. */
+/** Verify the first batch in @data. Return the number of its records in [@offset, @offset_end), and
+ * its size in *@ret_bytes. */
 int64_t log_case_check(struct bytes data, int64_t offset, int64_t offset_end, size_t *ret_bytes);
 
-/** Build a batch of @records records from @offset on into @memory, as log_case_append does. */
+/** Build a batch at @offset in @memory, as log_case_append does. */
 struct bytes log_case_batch(struct log_case *subject, struct bytes_mut memory, int64_t offset);
 
 /** Return the path of a segment's file, in one of a few rotating buffers. */
 const char *log_case_path(struct log_case *subject, int64_t base, enum segment_kind kind);
 
-/** Read a whole file into memory for free(); *@ret_count bytes. NULL if it is not there. */
+/** Read a whole file, or return NULL if it is missing. The caller must free() the result. */
 uint8_t *log_case_load(struct io *io, const char *path, size_t *ret_count);
 
-/** Write @data at @position of the file at @path, making it if need be, or cut it to position if
- * @data is empty. */
+/** Write @data at @position of the file @path, creating it if needed. Empty @data truncates the
+ * file there. */
 void log_case_poke(struct io *io, const char *path, int64_t position, struct bytes data);
 
 #endif /* SEGMENT_LOG_CASE_H */

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The segments' suite, once per implementation of the seam.
+# The segment tests run once per I/O backend.
 segment_tests = files(
   'log_case.c',
   'test_bounds.c',

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Bounds of a segment: the last byte that Kafka's positions can say, and the points that replicas
- * compare (segment/append.c, segment/chain.c).
+ * Tests the maximum segment size and the digest entries at stride boundaries (segment/append.c,
+ * segment/chain.c).
  */
 #include "base/limits.h"
 #include "lib/case.h"
@@ -22,8 +22,8 @@ static void end(struct log_case *subject)
     io_destroy(subject->io);
 }
 
-/* A file of 2 GiB or more could not be told to Kafka's tools: the batch that would not fit below is
- * the next segment's, to the byte. The segment is taken to hold a hole up to there. */
+/* Kafka's index cannot address 2 GiB or more. The test uses a sparse file to get close to the
+ * limit. */
 TEST(segment_append, ends_a_segment_one_byte_below_two_gibibytes)
 {
     for (int64_t spare = -1; spare <= 0; spare++) {
@@ -52,15 +52,15 @@ TEST(segment_append, ends_a_segment_one_byte_below_two_gibibytes)
         if (fits) {
             CHECK_INT(job->shape.end.position, SEGMENT_BYTES_MAX);
         }
-        job->err = PYR_ERR_DISK_FULL; /* Nothing of it counts. */
+        job->err = PYR_ERR_DISK_FULL; /* Discard the job's result. */
         CHECK_INT(segment_append_apply(subject.log, job, &subject.error), PYR_ERR_DISK_FULL);
         free(job);
         end(&subject);
     }
 }
 
-/* Replicas compare digests at the first batch end at or past each multiple of the stride: a replica
- * that kept another point, or none, could not be compared. */
+/* Replicas compare digests at the first batch end at or past each multiple of the stride, so all
+ * must store the same entries. */
 TEST(segment_points, stand_at_each_stride_of_offsets)
 {
     enum { BATCHES = 280, RECORDS = 999 };

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Compaction: what stays, what goes, and what a reader sees meanwhile; held against a plain list of
- * the newest value of each key. Covers segment/compact.c, segment/offset_map.c and segment/compact_filter.c.
+ * Tests compaction against a model of the latest value per key, and with concurrent readers. Covers
+ * segment/compact.c, segment/offset_map.c and segment/compact_filter.c.
  */
 #include <stdio.h>
 
@@ -22,7 +22,7 @@ struct fixture {
     struct io *io;
     struct log_case log;
     struct prng prng;
-    int key[RECORDS_MAX];      /* Of each record; -1: none; -2: not written by append. */
+    int key[RECORDS_MAX];      /* Key of each record; -1: no key; -2: not appended. */
     bool is_null[RECORDS_MAX]; /* A tombstone. */
     int64_t count;
 };
@@ -54,7 +54,7 @@ static size_t value_text(int64_t offset, char *text)
     return (size_t)snprintf(text, 64, "value of the record at offset %lld", (long long)offset);
 }
 
-/* Pack the records of @batch with LZ4 into @out. */
+/* Compress the builder's records with LZ4 into @out. */
 static struct bytes pack(struct builder *builder,
                          const struct batch_stamp *stamp,
                          struct bytes_mut out)
@@ -107,7 +107,8 @@ static void add_keyed(struct fixture *fixture, struct builder *builder)
     fixture->count++;
 }
 
-/* Append batches of random keys; every fourth packed, every fifth record a tombstone or so. */
+/* Append batches with random keys. Every fourth batch is compressed, and about one record in five
+ * is a tombstone. */
 static void append_keyed(struct fixture *fixture, int batches)
 {
     static uint8_t memory[BATCH_ROOM];
@@ -166,7 +167,7 @@ static struct segment_compact_report compact(struct fixture *fixture,
     return report;
 }
 
-/* Whether the record at @offset must still be there, after compaction up to @limit. */
+/* Return whether the record at @offset must survive compaction up to @limit. */
 static bool must_stay(const struct fixture *fixture, int64_t offset, int64_t limit, int64_t purge)
 {
     int key = fixture->key[offset];
@@ -181,7 +182,7 @@ static bool must_stay(const struct fixture *fixture, int64_t offset, int64_t lim
     return !(fixture->is_null[offset] && offset < purge);
 }
 
-/* Note and check one record that was read. */
+/* Verify one record and mark it as seen. */
 static void check_record(const struct fixture *fixture, const struct record_view *view, bool *seen)
 {
     char text[64];
@@ -272,10 +273,9 @@ static void check_all(struct fixture *fixture, int64_t limit, int64_t purge)
     }
 }
 
-/* -- What stays -- */
+/* -- Surviving records -- */
 
-/* After each of several compactions with appends between them, exactly the newest record of each
- * key is there, in a log opened again too (mutant compaction_drops_newest). */
+/* Repeats appends, compaction and reopening (mutant compaction_drops_newest). */
 TEST(segment_compact, keeps_exactly_the_newest_of_each_key)
 {
     static struct fixture fixture;
@@ -307,7 +307,6 @@ TEST(segment_compact, keeps_exactly_the_newest_of_each_key)
     end(&fixture);
 }
 
-/* Tombstones go below the purge horizon only. */
 TEST(segment_compact, drops_tombstones_below_the_horizon_only)
 {
     static struct fixture fixture;
@@ -324,7 +323,6 @@ TEST(segment_compact, drops_tombstones_below_the_horizon_only)
     end(&fixture);
 }
 
-/* A map without room for all keys ends the range, and the next compaction goes on there. */
 TEST(segment_compact, goes_on_where_the_map_was_full)
 {
     struct segment_keymap map;
@@ -347,7 +345,7 @@ TEST(segment_compact, goes_on_where_the_map_was_full)
     io_destroy(io);
 }
 
-/* Append a record alone: key number @key, with a value or none. */
+/* Append a single-record batch with @key, as a tombstone if @is_null. */
 static void append_one(struct fixture *fixture, int key, bool is_null)
 {
     static uint8_t memory[256];
@@ -371,11 +369,11 @@ static void append_one(struct fixture *fixture, int key, bool is_null)
     append_bytes(fixture, (struct bytes){batch.data, batch.count});
 }
 
-/* Where the map was full, deletions stay: what they delete was not looked for. In the next
- * compaction both are known, and go (mutant purge_past_the_map). */
+/* Tombstones beyond a full offset map must stay until a later compaction covers them (mutant
+ * purge_past_the_map). */
 TEST(segment_compact, keeps_deletions_that_the_map_does_not_know)
 {
-    enum { ROOM = 768 }; /* Of the smallest map. */
+    enum { ROOM = 768 }; /* Capacity of the smallest offset map. */
     static struct fixture fixture;
     begin(&fixture, 8192);
     for (int key = 0; key < ROOM; key++) {
@@ -404,7 +402,7 @@ TEST(segment_compact, keeps_deletions_that_the_map_does_not_know)
 
 /* -- Batches that must not be touched -- */
 
-/* Count how often @text stands in the log. */
+/* Count the occurrences of @text in the log files. */
 static int count_text(struct fixture *fixture, const char *text)
 {
     int count = 0;
@@ -443,8 +441,8 @@ static struct bytes one_record(struct builder *builder,
     return (struct bytes){batch.data, batch.count};
 }
 
-/* A batch whose codec is not built in, or whose records are not what they say, is kept whole and
- * counted; a transaction's records supersede nothing; a producer's last batch stays as a header. */
+/* Undecodable batches are kept and counted, transactional records supersede nothing, and a
+ * producer's last batch keeps its header. */
 TEST(segment_compact, keeps_what_it_must_not_touch)
 {
     static struct fixture fixture;
@@ -457,7 +455,7 @@ TEST(segment_compact, keeps_what_it_must_not_touch)
 
     stamp.base_offset = 0;
     append_bytes(&fixture, one_record(&builder, room, &stamp, "a", "superseded"));
-    stamp.base_offset = 1; /* Records that are garbage under a good checksum. */
+    stamp.base_offset = 1; /* Invalid records with a valid checksum. */
     struct bytes batch = one_record(&builder, room, &stamp, "a", "undecodable");
     memory[BATCH_HEADER_BYTES] = 0x7f;
     struct batch_header header;
@@ -515,8 +513,8 @@ TEST(segment_compact, keeps_what_it_must_not_touch)
 
 /* -- With readers -- */
 
-/* A reader in the middle of a segment goes on with the files it opened; one that has not opened
- * them yet is waited for. */
+/* A reader keeps the files that it has open. Compaction waits for one that has not opened them
+ * yet. */
 TEST(segment_compact, lets_readers_finish)
 {
     static struct fixture fixture;

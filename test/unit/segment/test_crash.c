@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Crashes and failures on the simulated disk: after each of its operations, in a life that rolls,
- * syncs, truncates, compacts and removes, the disk as a crash would leave it opens under the claim
- * that was durable then, and holds exactly what it names. Covers segment/tail.c, which no other
- * test needs.
+ * Crash and fault injection on the simulated disk.
+ *
+ * A workload rolls, syncs, truncates, compacts and deletes segments. After a crash at each disk
+ * operation, the log must recover exactly to the recovery point that was durable at that time.
+ * Covers segment/tail.c.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -14,14 +15,14 @@
 #include "segment/compact.h"
 #include "sim/io/io.h"
 
-/* -- A life, with the owner's durable claims on the side -- */
+/* -- Workload -- */
 
 enum { CLAIMS_MAX = 64, COMPACT_STEP = 2000, KEYED_RECORDS = 60 };
 
-/* What the owner's checkpoint and journal say at one time. */
+/* The recovery point that the checkpoint and WAL hold at one moment. */
 struct known {
     struct segment_claim claim;
-    int64_t records_min; /* From start to end: fewer once compaction has gone over them. */
+    int64_t records_min; /* Minimum records expected, allowing for compaction. */
 };
 
 struct life {
@@ -30,9 +31,9 @@ struct life {
     struct log_case log;
     struct known known[CLAIMS_MAX];
     uint64_t known_count;
-    int64_t dropped_max; /* Records that compaction may have taken. */
-    bool is_direct;      /* Appends go past the page cache, in larger segments and batches. */
-    enum pyr_err err;    /* Of the first call that failed. */
+    int64_t dropped_max; /* Records that compaction may have dropped. */
+    bool is_direct;      /* Use direct I/O, with larger segments and batches. */
+    enum pyr_err err;    /* The first error. */
 };
 
 static void know(struct life *life, const struct segment_claim *claim, int64_t records_min)
@@ -43,7 +44,7 @@ static void know(struct life *life, const struct segment_claim *claim, int64_t r
     life->known_count++;
 }
 
-/* Make the present synced end the durable claim, as a checkpoint would. */
+/* Record the synced end as the recovery point, as a checkpoint would. */
 static void checkpoint(struct life *life)
 {
     struct segment_claim claim = {
@@ -74,7 +75,7 @@ static bool append_and_sync(struct life *life, uint32_t batches)
     return true;
 }
 
-/* Journal the truncation, then truncate. */
+/* Record the truncation first, as the WAL would, then truncate. */
 static bool truncate_to(struct life *life, int64_t offset)
 {
     struct segment_claim claim = {.offset_start = life->log.start, .offset_end = offset};
@@ -137,7 +138,7 @@ static void prepare(struct life *life)
     }
 }
 
-/* The life. Ends at the first failure. */
+/* Run the workload until the first failure. */
 static void live(struct life *life)
 {
     if (!append_and_sync(life, 4) || !append_and_sync(life, 20)) {
@@ -159,8 +160,7 @@ static void live(struct life *life)
     (void)append_and_sync(life, 3);
 }
 
-/* Set up @log in @sim; if @is_direct, so that its appends cover whole blocks past the page cache.
- */
+/* Set up @log in @sim, with direct I/O appends if @is_direct. */
 static void log_init(struct log_case *log, struct sim *sim, bool is_direct)
 {
     log_case_init(log, sim_io(sim), "/log", is_direct ? 5 * BLOCK_BYTES : 2048);
@@ -194,8 +194,8 @@ static void end(struct life *life)
 
 /* -- After a crash -- */
 
-/* Open @disk under @known and check that it holds what that names. Returns whether it does, and
- * prints why not. */
+/* Recover @disk at the recovery point @known and verify its contents. Prints the reason on
+ * failure. */
 static bool holds(struct sim_disk *disk,
                   const struct known *known,
                   bool is_direct,
@@ -217,7 +217,7 @@ static bool holds(struct sim_disk *disk,
             print_message("%s: end %lld, %lld records, %s\n", where, (long long)end_offset,
                           (long long)count, count < 0 ? log.error.message : "");
         }
-        /* It must go on, too. */
+        /* The recovered log must also accept appends. */
         log.epoch = 100;
         is_good = is_good && log_case_append(&log, 8) == PYR_OK && log_case_sync(&log) == PYR_OK;
         log_case_close(&log);
@@ -232,7 +232,7 @@ static bool holds(struct sim_disk *disk,
     return is_good;
 }
 
-/* Hold every operation of @life, recorded, with each kind of crash behind it, against its claim. */
+/* Verify recovery after each kind of crash at every recorded operation. */
 static void crash_everywhere(struct life *life)
 {
     static const enum sim_crash crashes[] = {SIM_CRASH_NONE, SIM_CRASH_ALL, SIM_CRASH_SECTORS,
@@ -256,7 +256,7 @@ static void crash_everywhere(struct life *life)
     CHECK_INT(bad, 0);
 }
 
-/* Record @life from its beginning to its end. */
+/* Run the workload, recording its disk operations. */
 static void record_life(struct life *life)
 {
     know(life, &(struct segment_claim){0}, 0);
@@ -267,7 +267,7 @@ static void record_life(struct life *life)
     sim_record_stop(life->disk);
 }
 
-/* Every operation of the life, each kind of crash behind it (mutant no_folder_sync). */
+/* Catches mutant no_folder_sync. */
 TEST(segment_crash, leaves_what_was_claimed)
 {
     static struct life life;
@@ -279,8 +279,7 @@ TEST(segment_crash, leaves_what_was_claimed)
     end(&life);
 }
 
-/* The same where blocks are written past the page cache: a block that holds claimed bytes must not
- * be among them (SEG-12). */
+/* Direct writes must never cover a block that holds synced data (SEG-12). */
 TEST(segment_crash, leaves_what_was_claimed_past_the_page_cache)
 {
     static struct life life;
@@ -294,8 +293,7 @@ TEST(segment_crash, leaves_what_was_claimed_past_the_page_cache)
 
 /* -- Failures -- */
 
-/* Fail the n-th operation of @kind, for every n: the life ends with an error, or goes on, and what
- * was claimed is there. */
+/* Fail each operation of @kind in turn, and check that no synced data is lost. */
 static void fail_each(enum sim_kind kind, int error)
 {
     static struct life life;
@@ -330,7 +328,7 @@ TEST(segment_failure, of_every_write_loses_nothing)
     fail_each(SIM_WRITE, 0);
 }
 
-/* A failed sync is final: after it, the log takes nothing (SEG-6). */
+/* A failed sync is permanent (SEG-6). */
 TEST(segment_failure, of_every_sync_loses_nothing)
 {
     fail_each(SIM_SYNC, 0);
@@ -352,7 +350,7 @@ TEST(segment_failure, of_every_open_and_read_loses_nothing)
     fail_each(SIM_ALLOCATE, 0);
 }
 
-/* The n-th allocation fails, for every n: an error, no leak, no loss. */
+/* Fail each allocation in turn: no leak and no data loss. */
 TEST(segment_failure, of_every_allocation_loses_nothing)
 {
     static struct life life;
@@ -383,7 +381,7 @@ TEST(segment_failure, of_every_allocation_loses_nothing)
     CHECK_INT(bad, 0);
 }
 
-/* A full disk refuses appends and nothing else; they resume by themselves when space returns. */
+/* A full disk fails only appends, which succeed again once space is freed. */
 TEST(segment_failure, of_space_passes)
 {
     static struct life life;
@@ -409,8 +407,8 @@ TEST(segment_failure, of_space_passes)
     end(&life);
 }
 
-/* A disk with less room than the next step refuses it, after it has gone through all that it has
- * left: asked for every batch, a store that fills up stands still (a close took minutes). */
+/* Regression: retrying a failed preallocation for every batch stalled a nearly full store for
+ * minutes. */
 TEST(segment_append, asks_for_space_that_is_refused_once_a_job)
 {
     struct sim_disk *disk = sim_disk_create();

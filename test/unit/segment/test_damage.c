@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Damage: every single-bit flip and every truncation of every file of a small log, with a segment
- * that is sealed, one that was compacted, and one that is open, is detected or harmless. A record
- * that is read is the one that was written, or the test fails inside log_case_read. Covers
- * segment/verify.c.
+ * Checks that bit flips and truncations in any file of a small log are detected or harmless. The
+ * log has compacted, sealed and active segments; log_case_read fails the test on any wrong record.
+ * Covers segment/verify.c.
  */
 #include <malloc.h>
 #include <stdio.h>
@@ -21,7 +20,7 @@
 struct patient {
     struct sim_disk *disk;
     struct segment_end claim;
-    int64_t records; /* That are there: compaction merges, and drops none of these. */
+    int64_t records; /* Records in the intact log. */
 };
 
 static void compact_below(struct log_case *log, int64_t limit)
@@ -44,7 +43,7 @@ static void compact_below(struct log_case *log, int64_t limit)
 static struct patient patient_create(void)
 {
     struct patient patient = {.disk = sim_disk_create()};
-    /* Tens of thousands of short lives: keep their memory instead of giving it back each time. */
+    /* The test opens tens of thousands of logs, so keep freed memory in the process. */
     (void)mallopt(M_MMAP_THRESHOLD, 32 << 20);
     (void)mallopt(M_TRIM_THRESHOLD, 256 << 20);
     struct sim *sim = sim_create(&(struct sim_options){.disk = patient.disk, .seed = 5});
@@ -57,10 +56,10 @@ static struct patient patient_create(void)
     log.epoch = 3;
     CHECK_INT(log_case_append(&log, 7), PYR_OK);
     CHECK_INT(log_case_sync(&log), PYR_OK);
-    compact_below(&log, 14); /* One record of the key is left below. */
+    compact_below(&log, 14); /* Leaves one record of the key. */
     log.key = NULL;
     log.epoch = 4;
-    log.value_bytes = 400; /* Several points a segment. */
+    log.value_bytes = 400; /* Several digest entries per segment. */
     log_case_close(&log);
     log.options.segment_bytes_max = 12000;
     CHECK_INT(log_case_open(&log), PYR_OK);
@@ -74,8 +73,8 @@ static struct patient patient_create(void)
     return patient;
 }
 
-/* Open the log and read all of it in a way that @turn chooses. Returns the records read, or the
- * error as a negative number. */
+/* Open and read the whole log, with read options chosen by @turn. Returns the record count, or -1
+ * on error. */
 static int64_t try_log(struct sim_disk *disk, const struct patient *patient, uint64_t turn)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 6});
@@ -92,7 +91,7 @@ static int64_t try_log(struct sim_disk *disk, const struct patient *patient, uin
     return count;
 }
 
-/* The files of the log, by index; false past the last. */
+/* Get the path and size of file @index. Returns false past the last file. */
 static bool file_at(const struct patient *patient, size_t index, char *path, int64_t *ret_bytes)
 {
     memset(path, 0, PATH_BYTES_MAX);
@@ -104,23 +103,21 @@ static bool file_at(const struct patient *patient, size_t index, char *path, int
     return true;
 }
 
-/* Whether the byte at @position of a .digest is the zeros between its parts: flips there are alike,
- * so that one in many is enough. */
+/* Return whether @position is in the mostly empty part of a .digest, where sampling is enough. */
 static bool is_gap(const char *path, int64_t position)
 {
     return strstr(path, ".digest") && position >= 300 && position < SEGMENT_POINTS_AT;
 }
 
-/* -- The damage -- */
+/* -- Corruption -- */
 
-/* What the damage came to. */
 struct sum {
     uint64_t turn;
     uint64_t detected;
     uint64_t wrong;
 };
 
-/* Flip each bit of the byte at @position, but those that others stand for. */
+/* Flip each bit of the byte at @position, sampling in repetitive regions. */
 static void flip_byte(const struct patient *patient,
                       const char *path,
                       int64_t position,
@@ -145,7 +142,7 @@ static void flip_byte(const struct patient *patient,
     }
 }
 
-/* Cut the file at @path to @length, if no other length stands for that. */
+/* Truncate the file to @length, sampling in repetitive regions. */
 static void cut_file(const struct patient *patient,
                      const char *path,
                      int64_t length,
@@ -165,7 +162,7 @@ static void cut_file(const struct patient *patient,
     sim_disk_destroy(disk);
 }
 
-/* Every bit. What opens and reads to the end reads all of it. */
+/* A log that reads without an error must return every record. */
 TEST(segment_damage, of_any_bit_is_detected_or_harmless)
 {
     struct patient patient = patient_create();
@@ -189,7 +186,6 @@ TEST(segment_damage, of_any_bit_is_detected_or_harmless)
     sim_disk_destroy(patient.disk);
 }
 
-/* Every length. */
 TEST(segment_damage, of_any_length_is_detected_or_harmless)
 {
     struct patient patient = patient_create();
@@ -209,9 +205,8 @@ TEST(segment_damage, of_any_length_is_detected_or_harmless)
     sim_disk_destroy(patient.disk);
 }
 
-/* Return the error of opening a log of which one sealed segment is cut to @length, or gone if that
- * is negative; what is opened has to read all before and behind it, and nothing of it that is
- * wrong. */
+/* Truncate a sealed segment to @length (delete it if negative) and return the result of opening the
+ * log. If it opens, that segment must read as corrupt and the next one intact. */
 static enum pyr_err open_shortened(const struct patient *patient, int64_t length, bool may_mend)
 {
     struct sim_disk *disk = sim_disk_copy(patient->disk);
@@ -245,8 +240,8 @@ static enum pyr_err open_shortened(const struct patient *patient, int64_t length
     return err;
 }
 
-/* Where other replicas give back what was lost, a segment that was cut short, or is gone, is
- * damaged like any: the log opens without it. A log alone says that it is not whole. */
+/* A replicated log opens despite a short or missing segment, which a peer can repair. An
+ * unreplicated one fails. */
 TEST(segment_damage, of_a_length_stops_no_replica)
 {
     struct patient patient = patient_create();
@@ -260,7 +255,7 @@ TEST(segment_damage, of_a_length_stops_no_replica)
     sim_disk_destroy(patient.disk);
 }
 
-/* -- Looking for it -- */
+/* -- Verification and scrubbing -- */
 
 static uint64_t findings_of(struct sim_disk *disk, struct segment_verdict *verdict)
 {
@@ -286,8 +281,7 @@ static bool is_missed(const struct patient *patient, const char *path, int64_t p
     return !is_found && !is_shorter;
 }
 
-/* Offline verification finds every flipped bit of every sealed segment's batches and digests, and
- * nothing in a sound log. */
+/* Covers the .log and .index files of sealed segments, and expects no findings in an intact log. */
 TEST(segment_verify, finds_damage_offline)
 {
     struct patient patient = patient_create();
@@ -305,7 +299,8 @@ TEST(segment_verify, finds_damage_offline)
 
     for (size_t file = 0; file_at(&patient, file, path, &bytes); file++) {
         bool is_checked = strstr(path, ".log") || strstr(path, ".index");
-        bool is_last = strstr(path, "00032") || strstr(path, "0004"); /* May end anywhere. */
+        /* The active segment may end anywhere. */
+        bool is_last = strstr(path, "00032") || strstr(path, "0004");
         for (int64_t position = 0; position < bytes && is_checked && !is_last; position += step) {
             missed += is_missed(&patient, path, position);
         }
@@ -315,7 +310,7 @@ TEST(segment_verify, finds_damage_offline)
     sim_disk_destroy(patient.disk);
 }
 
-/* The scrub goes through a log in steps and meets a flipped bit by name. */
+/* The error must name the corrupt file. */
 TEST(segment_scrub, finds_damage_step_by_step)
 {
     struct patient patient = patient_create();

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * An outside judge: a program in another language, written from Kafka's description of the formats
- * alone, reads a folder that we wrote.
+ * Checks Kafka compatibility with an independent Python reader, written only from Kafka's format
+ * documentation.
  */
 #include <stdio.h>
 #include <sys/stat.h>
@@ -10,7 +10,7 @@
 #include "log_case.h"
 #include "unit/io/backend.h"
 
-/* Run the judge over @folder; return its exit status and its line in @text. */
+/* Run the reader on @folder. Returns its exit status, and its output in @text. */
 static int judge(const char *folder, char *text, size_t room)
 {
     char command[1024];
@@ -26,11 +26,11 @@ static int judge(const char *folder, char *text, size_t room)
     return pclose(pipe);
 }
 
-/* Log, indexes and epoch file agree with each other by Kafka's rules; a changed index does not. */
+/* Also checks that the reader rejects a corrupted index. */
 TEST(segment_format, is_kafkas_to_an_outside_judge)
 {
     struct io *io = seam_create(&(struct seam_options){0});
-    char folder[PATH_BYTES_MAX]; /* Not from the heap: a skipped test returns from anywhere. */
+    char folder[PATH_BYTES_MAX]; /* On the stack, so that skipping the test leaks nothing. */
     char index[PATH_BYTES_MAX];
     struct stat stat_of;
     char text[512];
@@ -45,7 +45,7 @@ TEST(segment_format, is_kafkas_to_an_outside_judge)
     log.value_bytes = 300;
     CHECK_INT(log_case_append(&log, 60), PYR_OK);
     log.epoch = 2;
-    log.timestamp_ms = 500; /* A clock that ran back. */
+    log.timestamp_ms = 500; /* Timestamps go backward. */
     CHECK_INT(log_case_append(&log, 60), PYR_OK);
     log.timestamp_ms = 90000;
     CHECK_INT(log_case_append(&log, 60), PYR_OK);
@@ -54,7 +54,7 @@ TEST(segment_format, is_kafkas_to_an_outside_judge)
     log_case_close(&log);
 
     int status = judge(folder, text, sizeof text);
-    print_message("judge: %s", text);
+    print_message("reader: %s", text);
     CHECK_INT(status, 0);
     CHECK(strstr(text, "180 batches"));
     CHECK(strstr(text, "end 540"));

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The life of a log: append, roll, sync, close, open, read, truncate, remove; on each
- * implementation of the seam. Covers segment/append.c, segment/chain.c, segment/file_cache.c,
- * segment/find_time.c, segment/format.c, segment/log.c, segment/digest_index.c, segment/read.c,
- * segment/rebuild_index.c, segment/recover.c, segment/remove.c, segment/retention.c, segment/segment.c,
- * segment/sync.c, segment/truncate.c and segment/writer.c.
+ * Tests append, roll, sync, recovery, read, truncation and retention on each I/O backend. Covers
+ * segment/append.c, segment/chain.c, segment/file_cache.c, segment/find_time.c, segment/format.c,
+ * segment/log.c, segment/digest_index.c, segment/read.c, segment/rebuild_index.c,
+ * segment/recover.c, segment/remove.c, segment/retention.c, segment/segment.c, segment/sync.c,
+ * segment/truncate.c and segment/writer.c.
  */
 #include <errno.h>
 
@@ -43,7 +43,6 @@ static void reopen(struct fixture *fixture)
 
 /* -- Append and read -- */
 
-/* What went in comes out, from the first record and from the middle of a batch. */
 TEST(segment_log, reads_back_what_was_appended)
 {
     struct fixture fixture;
@@ -58,7 +57,6 @@ TEST(segment_log, reads_back_what_was_appended)
     end(&fixture);
 }
 
-/* The same through mappings, over segment borders, in pieces of one batch. */
 TEST(segment_log, reads_through_mappings)
 {
     struct fixture fixture;
@@ -76,11 +74,11 @@ TEST(segment_log, reads_through_mappings)
     end(&fixture);
 }
 
-/* A guard as the owner of a process gives it. */
+/* A fake SIGBUS guard. */
 struct watch {
     struct segment_guard guard;
     int runs;
-    int error; /* What a mapped page that cannot be read comes to. */
+    int error; /* Error to simulate for an unreadable page. */
 };
 
 static int watch_run(const struct segment_guard *guard, void (*work)(void *arg), void *arg)
@@ -93,8 +91,7 @@ static int watch_run(const struct segment_guard *guard, void (*work)(void *arg),
     return watch->error;
 }
 
-/* Mapped memory is touched under the owner's guard only, and what it caught is a read error that
- * names the file. Without a mapping there is nothing to guard. */
+/* The guard is used only with mmap, and the error names the file. */
 TEST(segment_guard, turns_a_fault_into_a_read_error)
 {
     for (int mapped = 0; mapped < 2; mapped++) {
@@ -117,7 +114,6 @@ TEST(segment_guard, turns_a_fault_into_a_read_error)
     }
 }
 
-/* A segment is full before the batch that would pass its bound, and the next one begins there. */
 TEST(segment_log, rolls_by_bytes)
 {
     struct fixture fixture;
@@ -144,7 +140,7 @@ TEST(segment_log, rolls_by_bytes)
     end(&fixture);
 }
 
-/* Age counts by the clock that the owner gives, and an empty segment never rolls. */
+/* Age is measured on the caller's clock. */
 TEST(segment_log, rolls_by_age)
 {
     struct fixture fixture;
@@ -164,7 +160,6 @@ TEST(segment_log, rolls_by_age)
     end(&fixture);
 }
 
-/* A segment bound above what Kafka's positions can say is capped, and the log says so. */
 TEST(segment_log, caps_the_segment_size)
 {
     struct fixture fixture;
@@ -177,7 +172,6 @@ TEST(segment_log, caps_the_segment_size)
     end(&fixture);
 }
 
-/* Batches that do not follow are refused, and nothing has changed. */
 TEST(segment_append, refuses_what_does_not_follow)
 {
     struct fixture fixture;
@@ -198,7 +192,6 @@ TEST(segment_append, refuses_what_does_not_follow)
     end(&fixture);
 }
 
-/* A prepared file is used by the roll, and leaves no trace. */
 TEST(segment_prepare, makes_the_next_file_ahead)
 {
     struct fixture fixture;
@@ -226,7 +219,6 @@ TEST(segment_prepare, makes_the_next_file_ahead)
 
 /* -- Find -- */
 
-/* Time finds the first batch that is late enough, across segments; beyond all there is none. */
 TEST(segment_view, finds_by_time)
 {
     struct fixture fixture;
@@ -247,7 +239,6 @@ TEST(segment_view, finds_by_time)
     end(&fixture);
 }
 
-/* A batch larger than the buffer is named with what it needs. */
 TEST(segment_view, says_which_buffer_a_batch_needs)
 {
     struct fixture fixture;
@@ -268,8 +259,7 @@ TEST(segment_view, says_which_buffer_a_batch_needs)
     end(&fixture);
 }
 
-/* A mapping made when there was less, which a view of then gave to the cache, does not serve a log
- * that has grown since and maps no more. */
+/* A cached mapping that is shorter than the segment must not be used after mmap is disabled. */
 TEST(segment_view, does_not_read_behind_an_old_mapping)
 {
     struct fixture fixture;
@@ -293,8 +283,7 @@ TEST(segment_view, does_not_read_behind_an_old_mapping)
     end(&fixture);
 }
 
-/* A point whose check is right but which no writer makes is no point: what goes by it may rely on
- * its bounds. */
+/* An entry with a valid checksum but out-of-range fields must be rejected. */
 TEST(segment_point, is_refused_out_of_its_bounds)
 {
     const struct segment_identity identity = {.offset_base = 100};
@@ -311,7 +300,6 @@ TEST(segment_point, is_refused_out_of_its_bounds)
     CHECK(!segment_point_get(data, &identity, 1, &got));
 }
 
-/* A reader sees nothing at or past its limit: batches that end above it are not handed out. */
 TEST(segment_view, stops_at_the_committed_end)
 {
     struct fixture fixture;
@@ -337,7 +325,7 @@ TEST(segment_view, stops_at_the_committed_end)
 
 /* -- Open -- */
 
-/* What lies beyond the claim is cut, since the journal brings it again. */
+/* WAL replay restores the truncated data. */
 TEST(segment_open, cuts_what_the_claim_does_not_name)
 {
     struct fixture fixture;
@@ -356,7 +344,7 @@ TEST(segment_open, cuts_what_the_claim_does_not_name)
     end(&fixture);
 }
 
-/* With leave to scan, what checks out is taken over, and only the torn rest is cut. */
+/* Only the torn last batch is truncated. */
 TEST(segment_open, takes_over_what_checks_out_if_it_may_scan)
 {
     struct fixture fixture;
@@ -387,7 +375,7 @@ TEST(segment_open, takes_over_what_checks_out_if_it_may_scan)
     end(&fixture);
 }
 
-/* A claim that the files do not bear out is corruption, not a shorter log. */
+/* Missing data below the recovery point is corruption, not a shorter log. */
 TEST(segment_open, refuses_a_claim_that_is_not_met)
 {
     struct fixture fixture;
@@ -408,7 +396,6 @@ TEST(segment_open, refuses_a_claim_that_is_not_met)
     end(&fixture);
 }
 
-/* Another log's folder is not touched. */
 TEST(segment_open, refuses_another_logs_folder)
 {
     struct fixture fixture;
@@ -426,7 +413,6 @@ TEST(segment_open, refuses_another_logs_folder)
     end(&fixture);
 }
 
-/* What nothing explains is put aside under its name, and never removed. */
 TEST(segment_open, moves_unknown_files_to_quarantine)
 {
     struct fixture fixture;
@@ -449,8 +435,8 @@ TEST(segment_open, moves_unknown_files_to_quarantine)
     end(&fixture);
 }
 
-/* Spoil the index @kind of the segment of @offset, and see that opening makes it anew: @cut is its
- * new length, or -1 to remove it, or 12 to add twelve bytes. */
+/* Damage the index @kind of the segment at @offset and check that recovery rebuilds it. @cut is the
+ * new length, except that -1 deletes the file and 12 appends twelve bytes. */
 static void check_index_rebuilt(int64_t offset, int64_t cut, enum segment_kind kind)
 {
     struct fixture fixture;
@@ -485,8 +471,7 @@ static void check_index_rebuilt(int64_t offset, int64_t cut, enum segment_kind k
     end(&fixture);
 }
 
-/* An index that is missing, cut, longer or older than its log is made anew, whatever it says
- * (mutant stale_index_trusted). */
+/* Missing, short and overlong indexes (mutant stale_index_trusted). */
 TEST(segment_open, rebuilds_indexes_that_are_wrong)
 {
     static const int64_t cuts[] = {-1, 0, 8, 12, 24};
@@ -498,7 +483,6 @@ TEST(segment_open, rebuilds_indexes_that_are_wrong)
     }
 }
 
-/* A digest file that is missing is made from the log, and still guards it. */
 TEST(segment_open, rebuilds_a_missing_digest)
 {
     for (int place = 0; place < 2; place++) {
@@ -519,7 +503,8 @@ TEST(segment_open, rebuilds_a_missing_digest)
 
         uint8_t *again = log_case_load(fixture.io, path, &count_again);
         CHECK_INT(count_again, count);
-        memset(good + SEGMENT_TAIL_AT, 0, 2 * (size_t)SEGMENT_TAIL_BYTES); /* Made by a sync. */
+        /* Only a sync writes the tail block copies. */
+        memset(good + SEGMENT_TAIL_AT, 0, 2 * (size_t)SEGMENT_TAIL_BYTES);
         CHECK_BYTES(again, good, count);
         CHECK(fixture.log.report.indexes_rebuilt > 0);
         free(good);
@@ -530,7 +515,7 @@ TEST(segment_open, rebuilds_a_missing_digest)
 
 /* -- Epochs -- */
 
-/* The table and Kafka's file follow appends, truncation and opening. */
+/* The table and leader-epoch-checkpoint must track appends, truncation and recovery. */
 TEST(segment_log, keeps_the_epoch_table)
 {
     struct fixture fixture;
@@ -566,7 +551,6 @@ TEST(segment_log, keeps_the_epoch_table)
 
 /* -- Truncate -- */
 
-/* At every batch border: what is below stays, the files agree, and the log goes on. */
 TEST(segment_truncate, cuts_at_every_batch)
 {
     for (int64_t offset = 0; offset <= 150; offset += 3) {
@@ -592,7 +576,6 @@ TEST(segment_truncate, cuts_at_every_batch)
     }
 }
 
-/* Inside a batch there is no place to cut. */
 TEST(segment_truncate, refuses_the_inside_of_a_batch)
 {
     struct fixture fixture;
@@ -607,7 +590,6 @@ TEST(segment_truncate, refuses_the_inside_of_a_batch)
     end(&fixture);
 }
 
-/* A view that has yet to open its segment holds a truncation off. */
 TEST(segment_truncate, waits_for_views)
 {
     struct fixture fixture;
@@ -639,7 +621,6 @@ static void remove_below_start(struct fixture *fixture)
     }
 }
 
-/* Whole segments below the start go; the start itself stays readable. */
 TEST(segment_removal, removes_whole_segments_below_the_start)
 {
     struct fixture fixture;
@@ -666,7 +647,6 @@ TEST(segment_removal, removes_whole_segments_below_the_start)
     end(&fixture);
 }
 
-/* Return how many files of the log's folder are named *.deleted. */
 static size_t count_deleted(struct fixture *fixture)
 {
     struct io_entries entries;
@@ -679,8 +659,8 @@ static size_t count_deleted(struct fixture *fixture)
     return count;
 }
 
-/* Opening only renames what lies beyond the end, since removing what is in the page cache takes its
- * time. The first removal takes it away; what is appended meanwhile under the same name stays. */
+/* Recovery only renames segments past the end, and the first removal job unlinks them. New segments
+ * with the same names must survive. */
 TEST(segment_removal, removes_what_opening_found_beyond_the_end)
 {
     struct fixture fixture;
@@ -698,12 +678,12 @@ TEST(segment_removal, removes_what_opening_found_beyond_the_end)
     CHECK_INT(count_deleted(&fixture), 0);
     CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), 330);
     reopen(&fixture);
-    reopen(&fixture); /* What no removal took is gone with the next opening. */
+    reopen(&fixture); /* Recovery deletes any leftovers. */
     CHECK_INT(count_deleted(&fixture), 0);
     end(&fixture);
 }
 
-/* Age goes by the log's clock: a client's year 2100, or 1970, changes nothing. */
+/* Record timestamps in 2100 or 1970 have no effect. */
 TEST(segment_retention, judges_age_by_the_logs_clock)
 {
     struct fixture fixture;
@@ -735,8 +715,7 @@ TEST(segment_retention, judges_age_by_the_logs_clock)
     end(&fixture);
 }
 
-/* When the first segment expires, and when the last is left for its age, is known ahead to the
- * millisecond: too early a look finds nothing, and too late a one keeps what should go. */
+/* Expiry and roll times must be exact to the millisecond. */
 TEST(segment_retention, knows_when_it_is_due)
 {
     struct fixture fixture;
@@ -758,7 +737,8 @@ TEST(segment_retention, knows_when_it_is_due)
     CHECK_INT(segment_retention_due_ms(log, start, 900000), 2900001);
     CHECK_INT(segment_retention_due_ms(log, 0, INT64_MAX), INT64_MAX);
     int64_t base = segment_log_end(log).segment;
-    CHECK_INT(segment_retention_due_ms(log, base, 900000), INT64_MAX); /* The last one stays. */
+    /* The last segment never expires. */
+    CHECK_INT(segment_retention_due_ms(log, base, 900000), INT64_MAX);
 
     int64_t found = -1;
     CHECK_INT(segment_roll_due_ms(log, &found), INT64_MAX);
@@ -776,7 +756,6 @@ TEST(segment_retention, knows_when_it_is_due)
 
 /* -- Open files -- */
 
-/* Many logs under a bound of few handles all work, and the bound holds. */
 TEST(segment_files, keeps_its_bound)
 {
     enum { LOGS = 20 };

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * How a read goes about it: how often it asks the disk, where it begins, and that no short cut goes
- * round a check. On the simulated disk, which counts. Covers segment/read.c, segment/digest_index.c and
- * reading once in segment/direct_reader.c.
+ * Tests how many disk reads a lookup needs, and that no shortcut skips verification. Covers
+ * segment/read.c, segment/digest_index.c and uncached reads in segment/direct_reader.c.
  */
 #include "base/prng.h"
 #include "lib/case.h"
@@ -18,11 +17,11 @@ struct fixture {
     struct sim *sim;
     struct log_case log;
     struct segment_cursor cursor;
-    struct segment_run run;   /* Of the last read. */
-    uint64_t reads;           /* That the last read made. */
-    uint8_t *memory;          /* Where runs are read to, */
-    size_t memory_bytes;      /* so much of it. */
-    struct bytes_mut stretch; /* If it has bytes, runs are read once, through it. */
+    struct segment_run run;   /* Result of the last read. */
+    uint64_t reads;           /* Disk reads that it needed. */
+    uint8_t *memory;          /* Read buffer. */
+    size_t memory_bytes;      /* Usable size of the buffer. */
+    struct bytes_mut stretch; /* If not empty, read through this direct I/O buffer. */
 };
 
 static void begin(struct fixture *fixture)
@@ -43,7 +42,7 @@ static void end(struct fixture *fixture)
     sim_disk_destroy(fixture->disk);
 }
 
-/* Read a run at @offset, through the cursor. */
+/* Read at @offset, using the cursor. */
 static enum pyr_err read_at(struct fixture *fixture, int64_t offset, size_t bytes_max)
 {
     struct segment_view view;
@@ -66,7 +65,7 @@ static enum pyr_err read_at(struct fixture *fixture, int64_t offset, size_t byte
     return err;
 }
 
-/* Read a run at @offset and check that it begins with the batch of it and holds what it should. */
+/* Read at @offset and verify the records returned. */
 static void expect_at(struct fixture *fixture, int64_t offset, size_t bytes_max)
 {
     CHECK_INT(read_at(fixture, offset, bytes_max), PYR_OK);
@@ -83,10 +82,9 @@ static void expect_at(struct fixture *fixture, int64_t offset, size_t bytes_max)
     CHECK_INT(fixture->run.offset_next, next);
 }
 
-/* -- How often -- */
+/* -- Number of disk reads -- */
 
-/* What is looked for lies between two points. They are found in one block of points, since there
- * are few; what lies between them is read at once, however many batches it is. */
+/* One read for the digest entries, and one for all batches between two of them. */
 TEST(segment_read, reads_what_lies_between_two_points_at_once)
 {
     struct prng prng = prng_of(1, 1);
@@ -106,8 +104,7 @@ TEST(segment_read, reads_what_lies_between_two_points_at_once)
     }
 }
 
-/* A reader that goes on where it ended needs no search: the bytes, and the points behind them, also
- * where there are many points. Up to the next point, which it has met, not even those. */
+/* Sequential reads use the cursor and need no index search. */
 TEST(segment_read, goes_on_without_a_search)
 {
     struct fixture fixture;
@@ -123,7 +120,7 @@ TEST(segment_read, goes_on_without_a_search)
         expect_at(&fixture, 0, bytes_max);
         while (fixture.run.offset_next < log_case_end(&fixture.log)) {
             expect_at(&fixture, fixture.run.offset_next, bytes_max);
-            CHECK(fixture.reads <= 3); /* The bytes, points, and the headers up to there. */
+            CHECK(fixture.reads <= 3); /* Data, digest entries, and headers up to the next entry. */
             reads += fixture.reads;
             runs++;
         }
@@ -133,7 +130,6 @@ TEST(segment_read, goes_on_without_a_search)
     end(&fixture);
 }
 
-/* What lies far ahead of the cursor is searched for: a walk would read all between. */
 TEST(segment_read, searches_rather_than_walks_far)
 {
     struct fixture fixture;
@@ -146,13 +142,12 @@ TEST(segment_read, searches_rather_than_walks_far)
     expect_at(&fixture, 2900, 1);
 
     CHECK(fixture.reads <= 10);
-    expect_at(&fixture, 100, 1); /* And back. */
+    expect_at(&fixture, 100, 1); /* And back again. */
     CHECK(fixture.reads <= 10);
     end(&fixture);
 }
 
-/* A batch that does not fit behind what was read before it is moved to the front of the buffer, and
- * what is missing of it is read, wherever it was cut. */
+/* A partly buffered batch is moved to the start of the buffer and completed. */
 TEST(segment_read, reads_on_for_a_larger_batch)
 {
     struct fixture fixture;
@@ -176,7 +171,7 @@ TEST(segment_read, reads_on_for_a_larger_batch)
     end(&fixture);
 }
 
-/* -- What is checked -- */
+/* -- Verification -- */
 
 /* Write @value over the byte at @at of the batch that begins at @offset. */
 static void poke_batch(struct fixture *fixture, int64_t offset, size_t at, uint8_t value)
@@ -196,8 +191,8 @@ static void poke_batch(struct fixture *fixture, int64_t offset, size_t at, uint8
     free(data);
 }
 
-/* SEG-9: an epoch is under no checksum of the batch. A reader that stands between two points still
- * meets the one behind. */
+/* SEG-9: the batch CRC does not cover the epoch, so a read from a cursor must still check the next
+ * digest entry. */
 TEST(segment_read, finds_a_changed_epoch_behind_the_cursor)
 {
     struct fixture fixture;
@@ -205,7 +200,8 @@ TEST(segment_read, finds_a_changed_epoch_behind_the_cursor)
     fixture.log.value_bytes = 100;
     CHECK_INT(log_case_append(&fixture.log, 60), PYR_OK);
     expect_at(&fixture, 90, 1);
-    int64_t last = fixture.cursor.goal.offset - 3; /* The next one's epoch is not walked to. */
+    /* The last batch before the next digest entry. */
+    int64_t last = fixture.cursor.goal.offset - 3;
     CHECK(last > 90);
 
     poke_batch(&fixture, last, BATCH_EPOCH_POSITION + 3, 1);
@@ -213,13 +209,13 @@ TEST(segment_read, finds_a_changed_epoch_behind_the_cursor)
     CHECK_INT(read_at(&fixture, last, 1), PYR_ERR_CORRUPT);
     CHECK(strstr(fixture.log.error.message, ".log' at position"));
     fixture.cursor = (struct segment_cursor){0};
-    CHECK_INT(read_at(&fixture, 90, 1), PYR_ERR_CORRUPT); /* Nor is what shares the stretch. */
+    /* Other batches between the same entries fail too. */
+    CHECK_INT(read_at(&fixture, 90, 1), PYR_ERR_CORRUPT);
     expect_at(&fixture, 0, 1);
     end(&fixture);
 }
 
-/* A cursor holds for what it was taken of. After a truncation the same offsets are other batches.
- */
+/* After a truncation, the same offsets hold different batches. */
 TEST(segment_read, forgets_the_cursor_over_a_truncation)
 {
     struct fixture fixture;
@@ -240,7 +236,7 @@ TEST(segment_read, forgets_the_cursor_over_a_truncation)
     end(&fixture);
 }
 
-/* Flip a bit of the point in @slot. */
+/* Flip a bit of the digest entry in @slot. */
 static void damage_point(struct fixture *fixture, uint32_t slot)
 {
     const char *path = log_case_path(&fixture->log, 0, SEGMENT_KIND_DIGEST);
@@ -254,8 +250,6 @@ static void damage_point(struct fixture *fixture, uint32_t slot)
     free(digest);
 }
 
-/* A damaged point is stepped over, in the search and behind the run: the walk is a little longer,
- * and no less checked. */
 TEST(segment_read, steps_over_a_damaged_point)
 {
     struct fixture fixture;
@@ -272,13 +266,12 @@ TEST(segment_read, steps_over_a_damaged_point)
             expect_at(&fixture, fixture.run.offset_next < 600 ? fixture.run.offset_next : 0, 9000);
             CHECK(fixture.reads <= 8);
         }
-        damage_point(&fixture, slot); /* And back. */
+        damage_point(&fixture, slot); /* And back again. */
     }
     end(&fixture);
 }
 
-/* Where the search had to go round damage, the point behind that it met may be far: the nearest one
- * is looked for before anything is walked. */
+/* After skipping corrupt entries, the read must still verify against the nearest valid one. */
 TEST(segment_read, proves_by_the_nearest_point)
 {
     struct fixture fixture;
@@ -286,7 +279,7 @@ TEST(segment_read, proves_by_the_nearest_point)
     fixture.log.value_bytes = 1500;
     CHECK_INT(log_case_append(&fixture.log, 200), PYR_OK);
     for (uint32_t slot = 100; slot < 104; slot++) {
-        damage_point(&fixture, slot); /* The first that is looked at, and those beside it. */
+        damage_point(&fixture, slot); /* Every entry of the search's first probe. */
     }
 
     expect_at(&fixture, 294, 1);
@@ -296,11 +289,11 @@ TEST(segment_read, proves_by_the_nearest_point)
     end(&fixture);
 }
 
-/* -- Once -- */
+/* -- Uncached reads -- */
 
 enum { ONCE_BYTES = 4 * BLOCK_BYTES };
 
-/* Begin with a log that is in no page cache, and is read once. */
+/* Set up a log that is not in the page cache, for uncached reads. */
 static void begin_once(struct fixture *fixture)
 {
     static _Alignas(BLOCK_BYTES) uint8_t stretch[ONCE_BYTES + SEGMENT_STAGE_SLACK_BYTES];
@@ -312,7 +305,7 @@ static void begin_once(struct fixture *fixture)
     sim_set_cold(fixture->sim, true);
 }
 
-/* What the page cache has comes from there; the rest through the stretch, in no more reads. */
+/* Direct I/O must not need more reads than buffered I/O. */
 TEST(segment_stage, reads_past_the_page_cache_only_what_that_lacks)
 {
     static const uint8_t untouched[BLOCK_BYTES];
@@ -336,7 +329,7 @@ TEST(segment_stage, reads_past_the_page_cache_only_what_that_lacks)
     end(&fixture);
 }
 
-/* Retention and compaction take a file's name while it is open. That is no damage; damage is. */
+/* Deleting or replacing a file that is open is not corruption. */
 TEST(segment_stage, believes_only_the_file_that_the_view_has)
 {
     struct fixture fixture;

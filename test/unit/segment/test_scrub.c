@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The scrub's steps against what happens to a log between them. Covers segment/scrub.c and
+ * Tests scrubbing while the log changes between steps. Covers segment/scrub.c and
  * segment/direct_reader.c.
  */
 #include "lib/case.h"
@@ -45,7 +45,6 @@ static enum pyr_err step(struct fixture *fixture, uint64_t bytes)
 
 /* -- Tests -- */
 
-/* Files that are removed between plan and run are no damage: the log has let go of them. */
 TEST(segment_scrub, takes_removed_files_for_no_damage)
 {
     struct fixture fixture;
@@ -66,7 +65,6 @@ TEST(segment_scrub, takes_removed_files_for_no_damage)
     end(&fixture);
 }
 
-/* A file that is gone although the log counts on it is damage, and named. */
 TEST(segment_scrub, takes_missing_files_for_damage)
 {
     struct fixture fixture;
@@ -82,8 +80,6 @@ TEST(segment_scrub, takes_missing_files_for_damage)
     end(&fixture);
 }
 
-/* Segments that a compaction has claimed are passed over: their names change under it, and it reads
- * them itself. */
 TEST(segment_scrub, passes_over_claimed_segments)
 {
     struct fixture fixture;
@@ -102,7 +98,7 @@ TEST(segment_scrub, passes_over_claimed_segments)
     end(&fixture);
 }
 
-/* What was read ahead of the segment's end, before it was written, is not taken for its bytes. */
+/* Readahead past the segment's end must not be mistaken for data appended later. */
 TEST(segment_scrub, reads_anew_what_was_written_since)
 {
     struct fixture fixture;
@@ -115,11 +111,12 @@ TEST(segment_scrub, reads_anew_what_was_written_since)
 
     CHECK_INT(step(&fixture, 100), PYR_OK);
     CHECK_INT(step(&fixture, 1 << 20), PYR_OK);
-    CHECK(!segment_scrub_plan(&fixture.scrub, fixture.log.log, 100)); /* It ends where it began. */
+    /* The target is fixed when the scrub starts. */
+    CHECK(!segment_scrub_plan(&fixture.scrub, fixture.log.log, 100));
     end(&fixture);
 }
 
-/* Two logs have segments of the same number: nothing of one is taken for the other's. */
+/* Segments of different logs can have the same serial number. */
 TEST(segment_scrub, keeps_two_logs_apart)
 {
     struct fixture fixture;
@@ -145,7 +142,7 @@ TEST(segment_scrub, keeps_two_logs_apart)
     end(&fixture);
 }
 
-/* A batch above the stretch that is read at once is read all the same. */
+/* Includes batches larger than the read buffer. */
 TEST(segment_scrub, reads_batches_of_any_size)
 {
     struct fixture fixture;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * segment/write_buffer on each implementation of the seam: whatever the way, the file holds what was put.
+ * Tests buffered and direct writes of segment/write_buffer.c on each I/O backend.
  */
 #include <errno.h>
 
@@ -14,7 +14,7 @@
 
 enum { BUFFER_BYTES = 3 * BLOCK_BYTES, FILE_BYTES = 16 * BLOCK_BYTES, BEFORE = 'b' };
 
-/* A file with bytes of before, and a stream behind them. */
+/* A file with existing data, and a write buffer positioned after it. */
 struct fixture {
     struct io *io;
     const char *path;
@@ -37,7 +37,7 @@ static void begin(struct fixture *fixture, int64_t position)
     CHECK_INT(io_open(fixture->io, fixture->path, flags | IO_OPEN_DIRECT, &fixture->direct), 0);
     fixture->buffer = io_alloc(fixture->io, BUFFER_BYTES, BLOCK_BYTES);
     assert_non_null(fixture->buffer);
-    memset(fixture->buffer, '?', BUFFER_BYTES); /* Of another file. */
+    memset(fixture->buffer, '?', BUFFER_BYTES); /* Stale data from an earlier use. */
     segment_stream_init(&fixture->stream, fixture->io, fixture->file, position);
     segment_stream_lend(&fixture->stream, fixture->direct,
                         (struct bytes_mut){.data = fixture->buffer, .count = BUFFER_BYTES});
@@ -52,7 +52,7 @@ static void end(struct fixture *fixture)
     io_destroy(fixture->io);
 }
 
-/* Put @pieces pieces of @bytes each, flush, and check the whole file. */
+/* Write @pieces pieces of @bytes each, flush, and verify the whole file. */
 static bool goes_through(int64_t position, size_t bytes, size_t pieces)
 {
     struct fixture fixture;
@@ -82,8 +82,7 @@ static bool goes_through(int64_t position, size_t bytes, size_t pieces)
     return is_good;
 }
 
-/* From any place, in pieces below, at and above a block and the buffer: the bytes before stay, and
- * all that was put is there, nothing behind it. */
+/* Covers start positions and write sizes around the block and buffer sizes. */
 TEST(segment_stream, puts_every_byte_in_its_place)
 {
     static const int64_t positions[] = {0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 700};
@@ -96,7 +95,6 @@ TEST(segment_stream, puts_every_byte_in_its_place)
     }
 }
 
-/* A stream goes on where it was flushed, in the middle of a block. */
 TEST(segment_stream, goes_on_behind_a_flush)
 {
     struct fixture fixture;
@@ -120,9 +118,7 @@ TEST(segment_stream, goes_on_behind_a_flush)
     end(&fixture);
 }
 
-/* Left to the kernel, half a minute of appends would reach the device at once, and stop the journal
- * (SEG-16). A piece that it refuses is lost whatever the reason: that is no full disk to wait out.
- */
+/* SEG-16. A failed writeback loses data, so even ENOSPC must be reported as EIO. */
 TEST(segment_stream, gives_the_device_each_whole_piece)
 {
     static uint8_t data[SEGMENT_WRITE_BACK_BYTES];
@@ -145,8 +141,7 @@ TEST(segment_stream, gives_the_device_each_whole_piece)
     end(&fixture);
 }
 
-/* Large batches past the page cache are read back like any others, and where the file system knows
- * no such writes they go the usual way. */
+/* Large batches use direct I/O, or buffered I/O if the file system lacks it. */
 TEST(segment_stream, carries_large_batches)
 {
     for (int without = 0; without < 2; without++) {
@@ -158,7 +153,7 @@ TEST(segment_stream, carries_large_batches)
         log.value_bytes = 100 << 10;
 
         CHECK_INT(log_case_append(&log, 1), PYR_OK);
-        CHECK_INT(log.files.buffer_count, 1); /* The batch is large enough. */
+        CHECK_INT(log.files.buffer_count, 1); /* The batch was large enough for direct I/O. */
         CHECK_INT(log_case_append(&log, 7), PYR_OK);
         CHECK_INT(log_case_sync(&log), PYR_OK);
 
