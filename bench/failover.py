@@ -140,7 +140,7 @@ class Stage:
         if at - struck > STRANGE_S:
             print(f"{at - struck:.1f} s without node {leader}, epoch {epoch}; the last refusals: "
                   f"{[(prober.number, prober.is_alive(), prober.trouble) for prober in self.probers]}\n"
-                  f"{self.cluster.said()}", file=sys.stderr)
+                  f"{self.cluster.log_tail()}", file=sys.stderr)
         mend(leader)
         harness.wait_for(f"node {leader} is level", lambda: self.is_level(leader), SECONDS_MAX)
         time.sleep(QUIET_S)
@@ -275,7 +275,7 @@ def behind(options):
         nodes.append(BUILD, leader.client, GIB // RECORD_BYTES)
         os.sync()
         begun = time.monotonic()
-        with open(shutil.copy(first_segment(cluster, row), cluster.folder), "rb") as copy:
+        with open(shutil.copy(first_segment(cluster, row), cluster.directory), "rb") as copy:
             os.fsync(copy.fileno())
             copied = os.fstat(copy.fileno()).st_size / (time.monotonic() - begun)
         yield cluster, row, away, copied
@@ -332,7 +332,7 @@ def copied_plainly(cluster, row, _, copied, goes_on):
     piece, begun, count = mmap.mmap(-1, PIECE_BYTES), time.monotonic(), 0
     looks = 0
     with open(os.open(first_segment(cluster, row), os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as source, \
-            open(os.open(cluster.folder / "bare", os.O_WRONLY | os.O_CREAT | os.O_DIRECT | os.O_DSYNC), "wb", buffering=0) as file:
+            open(os.open(cluster.directory / "bare", os.O_WRONLY | os.O_CREAT | os.O_DIRECT | os.O_DSYNC), "wb", buffering=0) as file:
         while goes_on() and source.readinto(piece) == PIECE_BYTES:
             count += file.write(piece)
             if time.monotonic() > begun + looks * LOOK_SECONDS:
@@ -349,7 +349,7 @@ def under_load(stage, work):
     all together, with or without @work; the worst is told beside it.
     """
     cluster, row, *_ = stage
-    report = cluster.folder / "load.json"
+    report = cluster.directory / "load.json"
     with subprocess.Popen([harness.program().with_name("pyralog-load"), f"--cluster={cluster.nodes[row['leader']].client}",
                            f"--topic={nodes.TOPIC}", "--rate=100000", "--batch=100", "--threads=4", f"--report={report}",
                            f"--duration={SETTLE_SECONDS + 2 * LOADED_SECONDS}s"], stdout=subprocess.DEVNULL) as load:
@@ -362,7 +362,7 @@ def under_load(stage, work):
         speed = work(*stage, lambda: load.poll() is None)
         ended = begun + max(1, round(time.monotonic() - since))
     if load.returncode != 0:
-        raise harness.Trouble(f"pyralog-load ended with {load.returncode}")
+        raise harness.ClusterError(f"pyralog-load ended with {load.returncode}")
     seconds = [second["p99_ns"] / 1e6 for second in json.loads(report.read_text())["append"]["over_time"]]
     before, during = seconds[SETTLE_SECONDS:begun], seconds[begun:ended]
     usual, now = statistics.median(before), statistics.median(during)

@@ -320,7 +320,7 @@ enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
     ASSERT(network->worker_count > 0);
     const struct transport_options options = {
         .io = network->io,
-        .carrier = (enum transport_carrier)network->config->carrier,
+        .carrier = (enum transport_carrier)network->config->network_backend,
         .limits = {.buffer_bytes_max = (uint64_t)network->config->network_bytes_max,
                    .connections_max = (uint32_t)network->config->connections_max},
         .callbacks = {.ctx = network,

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * transport/address - reading addresses.
- */
 #include "transport/address.h"
 
 #include <arpa/inet.h>
@@ -20,7 +17,7 @@ static bool text_begins(const char *text, const char *beginning)
     return strncmp(text, beginning, strlen(beginning)) == 0;
 }
 
-/* Return whether each letter of @host may stand in a name, or in an address of its kind. */
+/* Return whether @host is nonempty and has only letters, digits and characters from @others. */
 static bool host_is_plain(const char *host, const char *others)
 {
     for (const char *letter = host; *letter; letter++) {
@@ -43,7 +40,7 @@ static void url_add(struct address *address, const char *scheme, const char *res
     ASSERT(count > 0 && (size_t)count < sizeof address->urls[0]);
 }
 
-/* Read "host:port", whose last colon is at @colon. */
+/* Parse "host:port", whose last colon is at @colon. */
 static enum pyr_err address_read_host(struct address *address,
                                       const char *colon,
                                       struct pyr_error *reterr)
@@ -87,7 +84,7 @@ enum pyr_err address_read(const char *text, struct address *ret_address, struct 
     size_t count = strlen(text);
 
     if (count >= sizeof address.text) {
-        return err_set(reterr, PYR_ERR_INVALID, "an address of %zu letters: the most are %zu",
+        return err_set(reterr, PYR_ERR_INVALID, "address is too long: %zu characters (maximum %zu)",
                        count, sizeof address.text - 1);
     }
     memcpy(address.text, text, count + 1);
@@ -96,14 +93,15 @@ enum pyr_err address_read(const char *text, struct address *ret_address, struct 
     if (text_begins(text, IPC) && text[strlen(IPC)] == '/') {
         url_add(&address, "", text);
     } else if (text_begins(text, INPROC) && host_is_plain(text + strlen(INPROC), "-._")) {
-        /* The process's number keeps others from meeting there by accident. */
+        /* The PID keeps different processes from colliding. */
         char scheme[64];
         (void)snprintf(scheme, sizeof scheme, "abstract://pyralog-%ld-", (long)getpid());
         url_add(&address, scheme, text + strlen(INPROC));
     } else if (text_begins(text, IPC) || text_begins(text, INPROC)) {
-        return err_set(
-            reterr, PYR_ERR_INVALID,
-            "'%s': write ipc:///folder/name, or inproc:// and letters, digits, -, . or _", text);
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid address '%s': use ipc:///absolute/path, or inproc:// followed by "
+                       "letters, digits, -, . or _",
+                       text);
     } else if (!colon) {
         return err_set(reterr, PYR_ERR_INVALID, "'%s' has no port: write it as host:port", text);
     } else {

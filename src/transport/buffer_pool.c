@@ -1,18 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * transport/buffer_pool - taking buffers and giving them back.
- */
 #include "transport/buffer_pool.h"
 
 #include "base/assert.h"
 #include "base/limits.h"
 #include "io/io.h"
 
-/* The smallest class's bytes and the header that each has room for. */
+/* Payload size of the smallest class, and the header space that every class adds. */
 #define CLASS_BYTES_FIRST  256
 #define CLASS_BYTES_HEADER 256
 
-ASSERT_STATIC(sizeof(struct pool_buffer) % POOL_ALIGNMENT == 0, "the bytes behind it are aligned");
+ASSERT_STATIC(sizeof(struct pool_buffer) % POOL_ALIGNMENT == 0,
+              "the data after the struct is aligned");
 
 static uint32_t class_room(uint32_t class)
 {
@@ -21,7 +19,7 @@ static uint32_t class_room(uint32_t class)
     return ((uint32_t)CLASS_BYTES_FIRST << class) + CLASS_BYTES_HEADER;
 }
 
-/* Return the class of a frame of @count bytes; POOL_CLASSES if it is above all. */
+/* Return the smallest class that fits @count bytes, or POOL_CLASSES. */
 static uint32_t class_of(size_t count)
 {
     uint32_t class = 0;
@@ -53,7 +51,7 @@ static void buffer_free(struct pool *pool, struct pool_buffer *buffer)
     io_free(pool->io, buffer);
 }
 
-/* Free all that is kept. */
+/* Free all cached buffers. */
 static void pool_trim(struct pool *pool)
 {
     for (uint32_t i = 0; i < POOL_CLASSES; i++) {
@@ -112,7 +110,6 @@ static struct pool_buffer *class_pop(struct pool *pool, struct pool_class *class
     return buffer;
 }
 
-/* Make a buffer with room for @room bytes. */
 static struct pool_buffer *buffer_make(struct pool *pool, uint32_t class, uint32_t room)
 {
     uint32_t bytes = (uint32_t)sizeof(struct pool_buffer) + room;

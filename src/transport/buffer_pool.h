@@ -1,22 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/buffer_pool - the buffers of frames: counted holders, reuse, one bound for all.
+ * A pool of reference-counted frame buffers with a global memory limit.
  *
- * Buffers come in classes, each twice as large as the one before, and with room for a header beyond
- * the round number, since what is large about a frame is usually a batch of a round number of
- * bytes. What is given back is kept for the next of its class. Above the largest class a buffer is
- * made for its frame and freed after it.
+ * Size classes are powers of two plus 256 bytes for a header, because large frames usually carry a
+ * batch with a round size. Released buffers are cached per class. Buffers above the largest class
+ * are allocated exactly and not cached.
  *
- *   class 0: 512   1: 768   2: 1280   3: 2304   4: 4352  ...  12: 1 MiB + 256      beyond: as asked
+ *   class 0: 512   1: 768   2: 1280   3: 2304   4: 4352  ...  12: 1 MiB + 256
  *
- * Buffers for what arrives may take a share of all bytes only, so that a flood of requests leaves
- * memory for the answers that would end it.
+ * Receive buffers may use only part of the limit, so that a flood of requests leaves memory for the
+ * responses.
  *
  * Invariants:
- *   POOL-1  bytes of all buffers, held and kept, never exceed the pool's most
- *   POOL-2  a buffer is given back once, by its last holder
+ *   POOL-1  the total size of all buffers, in use and cached, never exceeds the pool's limit
+ *   POOL-2  a buffer is returned to the pool exactly once, when its last reference is released
  *
- * Threads: any. Each class has a lock of its own, under which nothing else is locked.
+ * Thread-safe. Each class has its own lock, and no other lock is taken under it.
  */
 #ifndef TRANSPORT_BUFFER_POOL_H
 #define TRANSPORT_BUFFER_POOL_H
@@ -28,19 +27,19 @@
 #include "transport/transport.h"
 
 #define POOL_CLASSES   13
-#define POOL_ALIGNMENT 16 /* Of a frame's bytes. */
+#define POOL_ALIGNMENT 16 /* Alignment of a frame's data. */
 
 struct connection;
 
-/* A buffer with the fields that its holders do not see. Its bytes follow it. */
+/* A buffer with its private fields. The data follows the struct. */
 struct pool_buffer {
     alignas(POOL_ALIGNMENT) struct transport_buffer shared;
     struct pool *pool;
-    struct connection *origin; /* Whose window it fills; NULL unless it was handed out there. */
-    struct pool_buffer *next;  /* In its class, while it is kept. */
+    struct connection *origin; /* Connection whose receive window it counts against, or NULL. */
+    struct pool_buffer *next;  /* Free list link. */
     _Atomic uint32_t holders;
-    uint32_t bytes; /* All that it takes of the pool. */
-    uint32_t class; /* POOL_CLASSES: made for one frame. */
+    uint32_t bytes; /* Size charged to the pool. */
+    uint32_t class; /* POOL_CLASSES: oversized and not cached. */
     bool is_received;
 };
 
@@ -53,36 +52,33 @@ struct pool {
     struct io *io;
     uint64_t bytes_max;
     uint64_t received_bytes_max;
-    _Atomic uint64_t bytes; /* Held and kept. */
+    _Atomic uint64_t bytes; /* In use plus cached. */
     _Atomic uint64_t bytes_most;
     _Atomic uint64_t kept_bytes;
-    _Atomic uint64_t received_bytes; /* Of buffers for what arrives, held. */
+    _Atomic uint64_t received_bytes; /* Receive buffers in use. */
     _Atomic uint64_t refused;
-    _Atomic uint64_t held; /* Buffers that somebody holds. */
+    _Atomic uint64_t held; /* Number of buffers in use. */
     struct pool_class classes[POOL_CLASSES];
 };
 
-/** Set up @pool for at most @bytes_max bytes. Keeps @io. Undone by pool_deinit. */
+/** Initialize @pool with a limit of @bytes_max. @io must stay valid until pool_deinit. */
 void pool_init(struct pool *pool, struct io *io, uint64_t bytes_max);
 
-/** Free what @pool keeps. Nobody holds a buffer any more. */
+/** Free the cached buffers. No buffer may be in use. */
 void pool_deinit(struct pool *pool);
 
-/** Return a buffer of @count bytes, of any content, for something that arrives or to be sent; NULL
- * if there is no memory for it. Gives: pool_release. */
+/** Return an uninitialized buffer of @count bytes, or NULL at the limit. The caller must release it
+ * with pool_release. */
 struct transport_buffer *pool_acquire(struct pool *pool, size_t count, bool is_received);
 
-/** Return the fields behind @buffer. */
+/** Return the pool_buffer that contains @buffer. */
 static inline struct pool_buffer *pool_buffer_of(struct transport_buffer *buffer)
 {
     return container_of(buffer, struct pool_buffer, shared);
 }
 
-/**
- * Let go of @buffer. If the caller was the last holder of one that arrived, return its origin and
- * set
- * *@ret_bytes to what it took; else return NULL.
- */
+/** Drop a reference to @buffer. If it was the last, set *@ret_bytes to the charged size and return
+ * the connection that it arrived on, if any. Otherwise return NULL. */
 struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_bytes);
 
 #endif /* TRANSPORT_BUFFER_POOL_H */

@@ -1,11 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * transport/connection - reading, writing, and the end of one connection.
- *
- * The functions come in the order of a connection's life. Whoever has `is_reading` or `is_writing`
- * carries that activity; connection_leave_* gives it up, and the last to leave a closed connection
- * ends it.
- */
 #include "transport/connection.h"
 
 #include <stdio.h>
@@ -37,9 +30,9 @@ static struct transport_from connection_from(const struct connection *connection
     };
 }
 
-/* -- The end -- */
+/* -- Closing -- */
 
-/* Close the stream, for @reason unless there is one already. Under the lock. */
+/* Close the stream, under the lock. An earlier reason takes precedence over @reason. */
 static void connection_shut(struct connection *connection, const char *reason)
 {
     ASSERT(reason);
@@ -54,15 +47,15 @@ static void connection_shut(struct connection *connection, const char *reason)
     stream_close(&connection->stream);
 }
 
-/* Return whether @connection is closed and nobody is at work on it: then the caller ends it if it
- * may call callbacks, or tells the keeper. Under the lock. */
+/* Return whether @connection is closed and idle, under the lock. If so, the caller must finalize it
+ * or wake the housekeeper. */
 static bool connection_is_over(const struct connection *connection)
 {
     return connection->state == CONNECTION_CLOSED && !connection->is_reading &&
            !connection->is_writing && !connection->is_finishing;
 }
 
-/* Tell that it is gone, and let go of all. The caller has set is_finishing. */
+/* Report the close and release all resources. The caller has set is_finishing. */
 static void connection_finish(struct connection *connection)
 {
     struct transport *transport = connection->transport;
@@ -97,8 +90,8 @@ static void connection_finish(struct connection *connection)
     transport_ended(transport, connection);
 }
 
-/* Give up *@activity, is_reading or is_writing, under the lock, which is released. If @connection
- * is over then, end it here if the caller @may_call callbacks, else leave that to the keeper. */
+/* Clear *@activity (is_reading or is_writing) and release the lock. If @connection is now closed
+ * and idle, finalize it if @may_call allows callbacks, or else wake the housekeeper. */
 static void connection_leave(struct connection *connection, bool *activity, bool may_call)
 {
     ASSERT(*activity); /* CON-2 */
@@ -117,7 +110,7 @@ static void connection_leave(struct connection *connection, bool *activity, bool
     }
 }
 
-/* Close the stream for @reason, and give up *@activity. */
+/* Close the stream for @reason, and clear *@activity. */
 static void connection_fail(struct connection *connection,
                             const char *reason,
                             bool *activity,
@@ -154,7 +147,7 @@ void connection_close(struct connection *connection,
 
 /* -- Writing -- */
 
-/* Count the frames of the batch, all of which is written. */
+/* Add the fully written batch to the frame counters. */
 static void connection_count_sent(struct connection *connection)
 {
     uint32_t count = connection->batch.frame_count;
@@ -168,7 +161,8 @@ static void connection_count_sent(struct connection *connection)
     }
 }
 
-/* Take the next frames out of the outbox. If there are none, give up writing and return false. */
+/* Refill the batch from the send queue. If the queue is empty, clear is_writing and return
+ * false. */
 static bool connection_refill(struct connection *connection, bool may_call)
 {
     ASSERT(connection->batch.span_next == connection->batch.span_count);
@@ -188,7 +182,7 @@ static bool connection_refill(struct connection *connection, bool may_call)
     return false;
 }
 
-/* Take note of @bytes that the kernel took. */
+/* Account for @bytes that the kernel accepted. */
 static void connection_wrote(struct connection *connection, size_t bytes)
 {
     ASSERT(bytes > 0);
@@ -203,8 +197,8 @@ static void connection_wrote(struct connection *connection, size_t bytes)
     (void)batch_written(&connection->batch, bytes);
 }
 
-/* See to it that the batch has spans to write. Return false if nothing waits: then writing was
- * given up. */
+/* Ensure that the batch has spans to write. If nothing is queued, clear is_writing and return
+ * false. */
 static bool connection_prepare(struct connection *connection, bool may_call)
 {
     struct batch *batch = &connection->batch;
@@ -221,8 +215,8 @@ static bool connection_prepare(struct connection *connection, bool may_call)
     return true;
 }
 
-/* Write what waits, for as long as the line takes it, then leave the rest to the carrier. The
- * caller has is_writing. */
+/* Write while the socket accepts data, then let the backend continue asynchronously. The caller
+ * owns is_writing. */
 static void connection_write(struct connection *connection, bool may_call)
 {
     struct batch *batch = &connection->batch;
@@ -249,7 +243,7 @@ static void connection_write(struct connection *connection, bool may_call)
     }
 }
 
-/* Called by the carrier: the line took @count bytes. */
+/* Backend callback: @count bytes were written. */
 static void connection_on_write(void *ctx, int error, size_t count)
 {
     struct connection *connection = ctx;
@@ -264,7 +258,7 @@ static void connection_on_write(void *ctx, int error, size_t count)
     connection_write(connection, true);
 }
 
-/* Put @frame into the outbox under the lock. A client that leaves too much unread is closed. */
+/* Queue @frame, under the lock. A client that exceeds the queue limit is disconnected. */
 static enum pyr_err connection_push(struct connection *connection,
                                     enum transport_priority priority,
                                     struct transport_buffer *frame)
@@ -277,7 +271,8 @@ static enum pyr_err connection_push(struct connection *connection,
     if (err == PYR_ERR_BUSY && connection->kind == TRANSPORT_CLIENT) {
         char reason[CONNECTION_REASON_BYTES];
         uint64_t bytes = connection->outbox.bytes + connection->bytes_busy;
-        (void)snprintf(reason, sizeof reason, "reads too slowly: %llu bytes of answers wait",
+        (void)snprintf(reason, sizeof reason,
+                       "client reads too slowly: %llu bytes of responses are queued",
                        (unsigned long long)bytes);
         connection_shut(connection, reason);
     }
@@ -304,7 +299,7 @@ enum pyr_err connection_send(struct connection *connection,
     bool must_write = err == PYR_OK && !connection->is_writing && !is_left;
     bool must_list = err == PYR_OK && !connection->is_writing && is_left;
     if (must_write) {
-        connection->is_writing = true; /* Not touched otherwise: who has it reads it unlocked. */
+        connection->is_writing = true; /* Write only here: its owner reads it without the lock. */
     }
     connection_unlock(connection);
 
@@ -324,7 +319,7 @@ void connection_flush(struct connection *connection)
     bool must_write = connection->state == CONNECTION_OPEN && !connection->is_writing &&
                       connection->outbox.count > 0;
     if (must_write) {
-        connection->is_writing = true; /* Not touched otherwise: who has it reads it unlocked. */
+        connection->is_writing = true; /* Write only here: its owner reads it without the lock. */
     }
     connection_unlock(connection);
 
@@ -343,7 +338,7 @@ uint64_t connection_bytes_queued(struct connection *connection, uint64_t id)
 
 /* -- Reading -- */
 
-/* The first frame of a peer's connection: who is it, and may it stay? */
+/* Handle a peer's first frame, which identifies it, and accept or reject the peer. */
 static void connection_greeted(struct connection *connection, struct transport_buffer *frame)
 {
     const struct transport_callbacks *callbacks = &connection->transport->callbacks;
@@ -368,7 +363,7 @@ static void connection_greeted(struct connection *connection, struct transport_b
     }
 }
 
-/* Give @frame to whom it is for. */
+/* Deliver @frame to the handshake handler or to on_frame. */
 static void connection_hand_out(struct connection *connection, struct transport_buffer *frame)
 {
     const struct transport_callbacks *callbacks = &connection->transport->callbacks;
@@ -389,7 +384,7 @@ static void connection_hand_out(struct connection *connection, struct transport_
     callbacks->on_frame(callbacks->ctx, &from, frame); /* TRP-1 */
 }
 
-/* Read again after a pause, unless somebody does already. */
+/* Resume reading, unless a read is already active. */
 static void connection_resume(struct connection *connection)
 {
     struct bytes_mut spans[INBOX_SPANS_MAX];
@@ -417,7 +412,7 @@ void connection_worked_off(struct connection *connection, uint32_t bytes)
     }
 }
 
-/* Read on, unless the window is full: then give up reading. The caller has is_reading. */
+/* Start the next read, or pause if the window is full. The caller owns is_reading. */
 static void connection_read(struct connection *connection)
 {
     ASSERT(connection->is_reading); /* CON-2 */
@@ -430,7 +425,7 @@ static void connection_read(struct connection *connection)
     if (!is_open || atomic_load(&connection->window_used) >= window) {
         connection_leave(connection, &connection->is_reading, true);
         if (is_open && atomic_load(&connection->window_used) <= window / 2) {
-            connection_resume(connection); /* It was all released meanwhile. */
+            connection_resume(connection); /* The window was freed in the meantime. */
         }
         return;
     }
@@ -439,7 +434,7 @@ static void connection_read(struct connection *connection)
     stream_read(&connection->stream, spans, span_count);
 }
 
-/* Hand out all whole frames that are there, then read on. The caller has is_reading. */
+/* Deliver all complete frames, then read more. The caller owns is_reading. */
 static void connection_receive(struct connection *connection)
 {
     const struct transport_limits *limits = &connection->transport->limits;
@@ -473,7 +468,7 @@ static void connection_receive(struct connection *connection)
     }
 }
 
-/* Called by the carrier: @count bytes arrived. */
+/* Backend callback: @count bytes were read. */
 static void connection_on_read(void *ctx, int error, size_t count)
 {
     struct connection *connection = ctx;
@@ -491,7 +486,7 @@ static void connection_on_read(void *ctx, int error, size_t count)
     connection_receive(connection);
 }
 
-/* -- Beginning, and being looked after -- */
+/* -- Opening and housekeeping -- */
 
 void connection_init(struct connection *connection, struct transport *transport, uint32_t index)
 {
@@ -535,16 +530,16 @@ void connection_begin(struct connection *connection,
 
     connection_lock(connection);
     atomic_store(&connection->id, id);
-    connection->is_reading = true; /* So that it does not end before it began. */
+    connection->is_reading = true; /* Prevents finalization during setup. */
     connection->state = CONNECTION_OPEN;
     connection_unlock(connection);
 
     if (options->greeting) {
-        /* Nobody else knows the id yet: it is first. */
+        /* No other thread knows the ID yet, so this frame goes first. */
         enum pyr_err err =
             connection_send(connection, id, TRANSPORT_URGENT, options->greeting, false);
         if (err != PYR_OK) {
-            connection_close(connection, id, "no memory for the greeting", true);
+            connection_close(connection, id, "out of memory for the handshake", true);
         }
     }
     if (options->link) {
@@ -590,7 +585,7 @@ void connection_check(struct connection *connection, uint64_t now_ns)
     if (is_over) {
         connection_finish(connection);
     } else if (must_beat) {
-        /* If it fails there is no need of a beat. */
+        /* If the connection is closed or its queue is full, no heartbeat is needed. */
         enum pyr_err err =
             connection_send(connection, id, TRANSPORT_URGENT, transport->beat, false);
         ASSERT(err == PYR_OK || err == PYR_ERR_CLOSED || err == PYR_ERR_BUSY);

@@ -1,30 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/connection - one connection from its first byte to its last callback.
+ * One connection: reading, writing and closing.
  *
- * A connection has two activities, reading and writing, each carried on by one thread at a time:
- * whoever sets its flag goes on until there is nothing to do, or hands it to the carrier, whose
- * callback goes on. Who finds the flag set leaves its frame in the outbox and goes its way.
+ * Reading and writing are each owned by at most one thread at a time. The thread that sets
+ * is_reading or is_writing continues until there is no more work, or passes the operation to the
+ * backend, whose callback continues it. A sender that finds is_writing set just queues its frame.
  *
- *            transport_close                   all is sent, or a second passed
+ *            transport_close                 queue drained, or after one second
  *   OPEN -----------------------> ENDING ---------------------------------------> CLOSED
  *     |                                                                             ^  |
- *     +--- an error, silence, a bad length, a slow reader, transport_stop ----------+  |
+ *     +--- error, idle timeout, oversized frame, slow reader, transport_stop -------+  |
  *                                                                                      |
- *   FREE <--- on_closed was called, everything let go <--- neither reads nor writes <--+
+ *   FREE <--- on_closed called, resources released <--- no read or write is active <---+
  *
- * The structs are used again and freed only with the transport. So a connection can be looked up by
- * its id without a count of users: under its lock the id says whether it is still the same.
+ * The structs are reused and freed only with the transport, so lookup by ID needs no reference
+ * count: the caller compares the ID under the connection's lock.
  *
- * Reading stops when the frames handed out and not released fill the window, and goes on when half
- * of it is free again: by the thread that released the frame.
+ * Reading pauses when unreleased frames fill the receive window. The thread whose release frees
+ * half of the window resumes it.
  *
  * Invariants:
- *   CON-1  a connection is ended once, by one thread, and only when nobody reads from it or writes
- *   CON-2  there is at most one read and one write under way
+ *   CON-1  a connection is finalized exactly once, and only when no read or write is active
+ *   CON-2  at most one read and one write are in progress
  *
- * Threads: any. `lock` guards what is listed below it; while it is held only the pool's locks are
- * taken and no callback is called.
+ * Thread-safe. `lock` guards the fields after it. While it is held, only the pool's locks are taken
+ * and no callback runs.
  */
 #ifndef TRANSPORT_CONNECTION_H
 #define TRANSPORT_CONNECTION_H
@@ -41,111 +41,111 @@
 struct link;
 
 enum connection_state {
-    CONNECTION_FREE,   /* Nobody's. */
-    CONNECTION_OPEN,   /* Frames come and go. */
-    CONNECTION_ENDING, /* What waits is still sent; nothing is taken any more. */
-    CONNECTION_CLOSED, /* The stream is closed; the callbacks under way are awaited. */
+    CONNECTION_FREE,   /* Unused slot. */
+    CONNECTION_OPEN,   /* Sending and receiving. */
+    CONNECTION_ENDING, /* Draining the send queue; accepts no new frames. */
+    CONNECTION_CLOSED, /* The stream is closed; waiting for pending callbacks. */
 };
 
 struct connection {
     struct transport *transport;
-    uint32_t index; /* Its place in the table. */
+    uint32_t index; /* Slot in the connection table. */
 
-    /* Set when it opens. The node of a PEER_IN follows with its greeting. */
+    /* Set on open. For PEER_IN, `node` is set by the handshake. */
     enum transport_kind kind;
     struct node_id node;
-    struct link *link; /* PEER_OUT: where its counters are. */
+    struct link *link; /* The peer's link, for PEER_OUT. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
     struct stream stream;
 
-    _Atomic uint64_t window_used; /* Bytes of buffers that arrived here and are held. */
-    _Atomic uint64_t reads;       /* That brought something; likewise writes. */
+    _Atomic uint64_t window_used; /* Bytes of received buffers not yet released. */
+    _Atomic uint64_t reads;       /* Counts successful reads, as `writes` counts writes. */
     _Atomic uint64_t writes;
 
-    /* Whether it is among those that transport_flush looks at, and who comes after it there. */
+    /* Membership in the list of connections that transport_flush must write. */
     _Atomic bool is_listed;
     struct connection *listed_next;
 
     pthread_mutex_t lock;
-    _Atomic uint64_t id; /* 0 while it is free. Changed under the lock, like the state. */
+    _Atomic uint64_t id; /* 0 while free. Changed under the lock, like `state`. */
     _Atomic enum connection_state state;
     bool is_reading;
     bool is_writing;
-    bool is_starved;     /* Reading waits for memory; the keeper goes on with it. */
-    bool is_finishing;   /* Somebody ends it. */
-    uint64_t bytes_busy; /* In the batch. */
+    bool is_starved;     /* Reading is waiting for memory; the housekeeper resumes it. */
+    bool is_finishing;   /* A thread is finalizing it. */
+    uint64_t bytes_busy; /* Bytes in `batch`. */
     struct outbox outbox;
     char reason[CONNECTION_REASON_BYTES];
 
-    /* Of whom reads. */
-    _Atomic bool is_known; /* Not a stranger: on_open was called, or is about to be. */
+    /* Owned by the reading thread. */
+    _Atomic bool is_known; /* Needs no handshake or has passed it, so on_open is called. */
     struct inbox inbox;
 
-    /* Of whom writes. */
+    /* Owned by the writing thread. */
     struct batch batch;
 
-    /* The keeper's: when what was last seen to move. */
+    /* The housekeeper's record of activity, for timeouts. */
     uint64_t reads_seen;
     uint64_t writes_seen;
     uint64_t opened_ns;
     uint64_t read_ns;
     uint64_t written_ns;
-    uint64_t moved_ns;  /* When writing last went on, or did not have to. */
-    uint64_t ending_ns; /* When it was first seen to end. */
+    uint64_t moved_ns;  /* Last time that writing made progress or was not needed. */
+    uint64_t ending_ns; /* Approximate start of the ENDING state. */
 };
 
-/* What a new connection is. */
+/* Parameters of a new connection. */
 struct connection_options {
     enum transport_kind kind;
     struct node_id node;
     struct link *link;
-    struct line line;                  /* Taken. */
-    struct transport_buffer *greeting; /* To be sent first; may be NULL. Held as long as needed. */
+    struct line line; /* Ownership passes to the connection. */
+    /* First frame to send, or NULL. The connection takes its own reference. */
+    struct transport_buffer *greeting;
 };
 
-/** Set up the zeroed @connection as number @index of @transport. Undone by connection_deinit. */
+/** Initialize the zeroed @connection as slot @index of @transport. */
 void connection_init(struct connection *connection, struct transport *transport, uint32_t index);
 
-/** Free what @connection has; it is free, and no callback runs. Blocks; not on the carrier's
- * threads. */
+/** Free the resources of the unused @connection. Blocks; must not be called on a backend thread. */
 void connection_deinit(struct connection *connection);
 
-/** Open the free @connection under @id: send the greeting, tell on_open unless a greeting is
- * expected, and read. Its stream has the line already. Calls callbacks. */
+/** Open the free @connection, whose stream is already attached, as @id: send the handshake, call
+ * on_open unless a handshake is expected, and start reading. */
 void connection_begin(struct connection *connection,
                       uint64_t id,
                       const struct connection_options *options);
 
-/** Send @frame by @connection if it is still the one with @id; if it @may_wait, leave it for
- * connection_flush unless there is enough for a write of its own. See transport_answer. */
+/** Send @frame if @connection still has @id. If @may_wait, defer the write to connection_flush
+ * unless enough is queued for a full write. Errors are those of transport_answer. */
 MUST_CHECK enum pyr_err connection_send(struct connection *connection,
                                         uint64_t id,
                                         enum transport_priority priority,
                                         struct transport_buffer *frame,
                                         bool may_wait);
 
-/** Write what was left to wait on @connection, if anything was. */
+/** Write any deferred frames of @connection. */
 void connection_flush(struct connection *connection);
 
-/** Close @connection if it is the one with @id, for @reason: at once, or once what waits is sent.
- */
+/** Close @connection for @reason if it still has @id: immediately if @is_at_once, or else after
+ * draining its send queue. */
 void connection_close(struct connection *connection,
                       uint64_t id,
                       const char *reason,
                       bool is_at_once);
 
-/** Return the bytes that wait to be sent on @connection, 0 if it is not the one with @id. */
+/** Return the unsent bytes of @connection, or 0 if it no longer has @id. */
 uint64_t connection_bytes_queued(struct connection *connection, uint64_t id);
 
-/** Say that a buffer of @bytes that arrived on @connection was released. */
+/** Return @bytes to the receive window, and resume reading if enough is free. */
 void connection_worked_off(struct connection *connection, uint32_t bytes);
 
-/** Take note of what moved on @connection since the last look, and return why it is dead at
- * @now_ns; NULL if it is not. Under the lock. For connection_check. */
+/** Update the activity times of @connection, and return why it has timed out, or NULL. The caller
+ * must hold its lock. */
 const char *connection_judge(struct connection *connection, uint64_t now_ns);
 
-/** Look after @connection at @now_ns: end it if it is over, let it go on if it was starved, send
- * beats, find silence. Calls callbacks. For the keeper. */
+/** Do the housekeeper's periodic work for @connection: finalize it if closed, resume it if starved,
+ * apply timeouts and send heartbeats. May run callbacks. */
 void connection_check(struct connection *connection, uint64_t now_ns);
 
 #endif /* TRANSPORT_CONNECTION_H */

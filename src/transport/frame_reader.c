@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * transport/frame_reader - where reads go, and frames out of what they brought.
- */
 #include "transport/frame_reader.h"
 
 #include <string.h>
@@ -10,11 +7,10 @@
 #include "base/endian.h"
 #include "transport/buffer_pool.h"
 
-/* While a frame of so many bytes is under way, the next is expected to be like it: then little is
- * read into the basin, since it would only be copied out of it. */
+/* After a frame this large, expect another one and read little ahead, to avoid copying it. */
 #define LARGE_FRAME_BYTES (16 * KIB)
 
-/* So many small reads in a row give the large basin back. */
+/* Release the large read buffer after this many consecutive small reads. */
 #define QUIET_READS_MAX 64
 
 void inbox_init(struct inbox *inbox, struct pool *pool)
@@ -48,7 +44,7 @@ static struct bytes_mut inbox_basin(struct inbox *inbox)
     return (struct bytes_mut){inbox->small, sizeof inbox->small};
 }
 
-/* Take the basin that suits what the last read brought, while next to nothing is in it. */
+/* Switch between the small and large read buffer. At most a partial length prefix is buffered. */
 static void inbox_choose_basin(struct inbox *inbox)
 {
     uint32_t count = inbox->end - inbox->first;
@@ -105,8 +101,7 @@ void inbox_arrived(struct inbox *inbox, size_t count)
     ASSERT(inbox->end <= inbox_basin(inbox).count); /* INB-1 */
 }
 
-/* Begin the frame of @bytes that the basin goes on with: its own buffer gets what is there of it.
- */
+/* Allocate a frame of @bytes and copy its already buffered part. Return false if out of memory. */
 static bool inbox_begin(struct inbox *inbox, uint32_t bytes)
 {
     struct transport_buffer *frame = pool_acquire(inbox->pool, bytes, true);
@@ -137,7 +132,7 @@ enum inbox_outcome inbox_next(struct inbox *inbox,
         uint64_t bytes =
             (uint64_t)get_le32(inbox_basin(inbox).data + inbox->first) + INBOX_LENGTH_BYTES;
         if (bytes == INBOX_LENGTH_BYTES) {
-            inbox->first += INBOX_LENGTH_BYTES; /* A beat. */
+            inbox->first += INBOX_LENGTH_BYTES; /* A heartbeat. */
             continue;
         }
         if (bytes > bytes_max) {

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/housekeeper - the thread that does what has to wait, and finds out what does not move.
+ * The transport's housekeeper thread: reconnects, heartbeats and idle timeouts.
  *
- * It comes round when something is due, when somebody has news, and some times in the time after
- * which silence counts as death. Its clock for silence runs no faster than it comes round: a
- * process that stood still, or a machine too busy to let it look, must not take its peers for dead.
+ * It runs when work is due, when it is woken, and several times per idle timeout. Its timeout clock
+ * advances by a bounded amount per pass, so a process that was paused or starved of CPU does not
+ * conclude that its peers are dead.
  */
 #include "base/assert.h"
 #include "base/time_units.h"
@@ -13,11 +13,9 @@
 
 /* -- Idle timeout -- */
 
-/*
- * Reads and writes only count; the keeper compares the counts with those it saw before, so that the
- * way of a frame has no look at a clock. A connection that we do not read from is not silent, and
- * one on which nothing waits is not stuck.
- */
+/* Reads and writes only increment counters, which this function samples, so the data path never
+ * reads the clock. The read timeout does not run while reading is paused, nor the write timeout
+ * while nothing is queued. */
 
 const char *connection_judge(struct connection *connection, uint64_t now_ns)
 {
@@ -51,13 +49,13 @@ const char *connection_judge(struct connection *connection, uint64_t now_ns)
     }
 
     if (now_ns - connection->read_ns > idle_ns) {
-        return "nothing came from the other end for too long";
+        return "idle timeout: nothing was received";
     }
     if (now_ns - connection->moved_ns > idle_ns) {
-        return "the other end takes nothing";
+        return "write timeout: the other end is not reading";
     }
     if (!connection->is_known && now_ns - connection->opened_ns > idle_ns) {
-        return "did not say who it is";
+        return "handshake timeout";
     }
     if (now_ns - connection->ending_ns > TRANSPORT_ENDING_MS * NS_PER_MS) {
         return "";
@@ -67,10 +65,10 @@ const char *connection_judge(struct connection *connection, uint64_t now_ns)
 
 /* -- The thread -- */
 
-/* Rounds within the time after which silence counts. */
+/* Housekeeper passes per idle timeout. */
 #define ROUNDS_PER_IDLE 16
 
-/* How soon to look again at what cannot go on just now. */
+/* Retry interval for blocked work. */
 #define RETRY_NS (20 * NS_PER_MS)
 
 void keeper_check(struct transport *transport, uint64_t now_ns)
@@ -90,7 +88,7 @@ void *keeper_run(void *arg)
     struct transport *transport = arg;
     uint64_t round_ns = transport->limits.idle_ms * NS_PER_MS / ROUNDS_PER_IDLE;
     uint64_t before_ns = io_now_mono_ns(transport->io);
-    uint64_t silence_ns = before_ns; /* The clock for silence. */
+    uint64_t silence_ns = before_ns; /* The clock used for timeouts. */
     ASSERT(round_ns > 0);
 
     while (!transport->is_stopping) {

@@ -1,19 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/internal - what the files of this room share: the transport itself, and its keeper.
+ * State and functions shared by the transport's files.
  *
- * The keeper is one thread of our own. It does what must wait or be waited for, which a carrier's
- * threads must not: it connects to peers and tries again, ends what others closed, sends beats and
- * finds silence. It sleeps until the next of these is due, or until somebody has news for it.
+ * The housekeeper thread does the work that must not run on a backend thread: it connects to peers
+ * and retries, finalizes closed connections, sends heartbeats and applies timeouts. Backend threads
+ * receive frames and finish writes that would have blocked. Callers' threads do all other writes.
  *
- *   carriers' threads: frames in, writes that had to wait  keeper: peers, beats, silence, ends
- *   callers' threads: writes
- *
- * Locks: a connection's, then the pool's. The transport's `lock` is taken with none of them held,
- * and none is taken under it but a connection's when it is given back.
+ * Lock order: a connection's lock, then the pool's. The transport's `lock` is taken with neither
+ * held. The only lock taken under it is that of a connection being freed.
  *
  * Invariants:
- *   KEEP-1  the keeper alone begins and ends attempts to reach a peer
+ *   KEEP-1  only the housekeeper starts and ends attempts to connect to a peer
  */
 #ifndef TRANSPORT_INTERNAL_H
 #define TRANSPORT_INTERNAL_H
@@ -30,40 +27,41 @@
 struct dial {
     struct transport *transport;
     struct stream_dialer dialer;
-    bool is_done; /* Under the transport's lock, like the rest. */
+    bool is_done; /* This and the following fields are guarded by the transport's lock. */
     int error;
     struct line line;
 };
 
 enum link_state {
-    LINK_WAITING, /* For the time to try again; or nobody wants it. */
+    LINK_WAITING, /* Backing off, or the peer was removed. */
     LINK_DIALING,
     LINK_OPEN,
 };
 
-/* The way to one peer. Stays in the table for the next of this node once it was made. */
+/* The outgoing connection state for one peer. Never freed before the transport; reused if the peer
+ * is added again. */
 struct link {
     struct node_id node;
-    _Atomic uint64_t connection; /* The id of the one that stands, 0 if none does. */
-    _Atomic bool is_gone;        /* Nobody listened there at the last attempt. */
-    _Atomic bool has_greeted;    /* The peer reached us since this connection stood last. */
+    _Atomic uint64_t connection; /* ID of the open connection; 0: none. */
+    _Atomic bool is_gone;        /* The last attempt was refused. */
+    _Atomic bool has_greeted;    /* The peer has connected to us since this link was last open. */
 
-    /* What is wanted. Written under the transport's lock. */
+    /* Desired state. Written under the transport's lock. */
     _Atomic bool is_wanted;
-    uint32_t generation; /* Counts the changes. */
+    uint32_t generation; /* Incremented on each change. */
     struct address address_wanted;
     struct transport_buffer *greeting;
 
-    /* The keeper's: what it works with, and how far it is. */
+    /* Actual state, owned by the housekeeper. */
     uint32_t generation_used;
     struct address address;
     struct transport_buffer *greeting_used;
     enum link_state state;
-    uint32_t url_next; /* The next of the address's to try. */
-    uint32_t failures; /* In a row. */
-    bool is_told;      /* on_trouble was told of them. */
-    bool is_late;      /* The attempt took too long. */
-    uint64_t due_ns;   /* When to try again, or to give an attempt up. */
+    uint32_t url_next; /* Index of the next URL to try. */
+    uint32_t failures; /* Consecutive failures. */
+    bool is_told;      /* on_trouble has reported these failures. */
+    bool is_late;      /* The attempt timed out. */
+    uint64_t due_ns;   /* Time of the next attempt, or the current one's deadline. */
     uint64_t opened_ns;
     struct dial dial;
 
@@ -77,19 +75,19 @@ struct link {
     } counters;
 };
 
-/* A listener of peers or of clients. */
+/* A listener for peers or for clients. */
 struct listener {
     struct transport *transport;
     enum transport_kind kind;
     struct stream_listener stream;
     struct address address;
     _Atomic bool is_open;
-    _Atomic bool is_stuck; /* An accept failed: the keeper begins the next. */
+    _Atomic bool is_stuck; /* An accept failed; the housekeeper restarts it. */
 };
 
-/* A place in the table of connections. */
+/* An entry in the connection table. */
 struct slot {
-    _Atomic(struct connection *) connection; /* NULL until it was first needed. */
+    _Atomic(struct connection *) connection; /* NULL until first used. */
 };
 
 struct transport {
@@ -98,31 +96,31 @@ struct transport {
     struct transport_callbacks callbacks;
     struct pool pool;
     struct transport_buffer *beat;
-    struct listener listeners[2]; /* Of peers, of clients. */
+    struct listener listeners[2]; /* For peers, for clients. */
     _Atomic(struct link *) links[EPOCH_NODES];
 
-    const struct stream_ops *carriers[2]; /* Of connections between nodes, and of clients. */
-    struct poller *poller;                /* NULL if nng carries all. */
+    const struct stream_ops *carriers[2]; /* For peer connections, for client connections. */
+    struct poller *poller;                /* NULL if only nng is used. */
     pthread_t keeper;
-    struct prng prng; /* The keeper's. */
+    struct prng prng; /* Used only by the housekeeper. */
 
     pthread_mutex_t lock;
-    pthread_cond_t news; /* For the keeper, for who connects, for who stops. */
-    bool has_news;       /* For the keeper. */
+    pthread_cond_t news; /* Wakes the housekeeper, transport_connect and transport_stop. */
+    bool has_news;       /* The housekeeper has work to do. */
     _Atomic bool is_stopping;
     _Atomic bool
-        is_starved;      /* Who lets go of a buffer wakes the keeper: a connection waits for it. */
+        is_starved;      /* A connection needs memory, so a buffer release wakes the housekeeper. */
     uint32_t connecting; /* Threads in transport_connect. */
-    uint64_t serial;     /* Of the last connection. */
-    uint32_t open_count; /* Connections that are not free, */
-    uint32_t open_counts[4]; /* and by kind. */
-    uint32_t slot_count;     /* Connections that were made. */
+    uint64_t serial;     /* Serial number of the newest connection. */
+    uint32_t open_count; /* Connections in use. */
+    uint32_t open_counts[4]; /* The same, by kind. */
+    uint32_t slot_count;     /* Connection structs allocated. */
     uint32_t slots_max;
     uint32_t free_count;
-    uint32_t *free_slots; /* The places of the free ones. */
+    uint32_t *free_slots; /* Indexes of the free slots. */
     struct slot *slots;
 
-    _Atomic(struct connection *) listed; /* Those on which frames wait for transport_flush. */
+    _Atomic(struct connection *) listed; /* Connections with frames deferred to transport_flush. */
 
     struct {
         _Atomic uint64_t accepted;
@@ -134,64 +132,65 @@ struct transport {
     } counters;
 };
 
-/** Return the carrier of connections of @kind. */
+/** Return the backend for connections of @kind. */
 const struct stream_ops *transport_carrier(const struct transport *transport,
                                            enum transport_kind kind);
 
-/** Wake the keeper: there is something to look at. */
+/** Wake the housekeeper. */
 void transport_wake(struct transport *transport);
 
-/** Return the connection that has or had the id @id; NULL if there was none. */
+/** Return the connection in the slot of @id, or NULL. The slot may have been reused. */
 struct connection *transport_find(const struct transport *transport, uint64_t id);
 
-/** Open a connection for @options, whose stream is taken, and return its id; 0 if there are too
- * many of its kind already, no memory, or the transport stops. Calls callbacks. */
+/** Open a connection, taking ownership of the socket in @options, and return its ID. Return 0 at
+ * the connection limit, if out of memory, or while stopping. May run callbacks. */
 uint64_t transport_open(struct transport *transport, const struct connection_options *options);
 
-/** Count one connection of @kind less: there is room for another when its end is told. */
+/** Decrement the count of connections of @kind. Called before on_closed, so that the callback sees
+ * the freed capacity. */
 void transport_closed(struct transport *transport, enum transport_kind kind);
 
-/** Let the next transport_flush look at @connection. */
+/** Add @connection to the list for the next transport_flush. */
 void transport_list(struct transport *transport, struct connection *connection);
 
-/** Take back @connection, which has ended. */
+/** Return the slot of the finalized @connection to the free list. */
 void transport_ended(struct transport *transport, struct connection *connection);
 
-/** Wait on @transport's news, whose lock is held, until @until_ns at the latest. */
+/** Wait for a wakeup or until @until_ns. The caller must hold the transport's lock. */
 void transport_wait(struct transport *transport, uint64_t until_ns);
 
-/** Begin @dial to @url, for a connection of @kind. Ended by dial_end, also if it fails. */
+/** Start connecting to @url. The caller must call dial_end, even after an error. */
 MUST_CHECK enum pyr_err dial_begin(struct dial *dial,
                                    struct transport *transport,
                                    enum transport_kind kind,
                                    const char *url);
 
-/** Free what @dial needed, once it is done or to give it up, and return its line, without ops if
- * there is none. Blocks; not on a carrier's threads. */
+/** Finish or abandon @dial and return its socket, whose ops is NULL on failure. Blocks; must not be
+ * called on a backend thread. */
 struct line dial_end(struct dial *dial);
 
-/** Carry on with the peers at @now_ns. Return when to come again at the latest. For the keeper. */
+/** Advance every peer link and return the next due time. Housekeeper only. */
 uint64_t links_step(struct transport *transport, uint64_t now_ns);
 
-/** Note that peer @node, if it is one, is there: it has opened a connection to us. Any thread. */
+/** Record that @node has connected to us, so that its link retries immediately. Thread-safe. */
 void link_greeted(struct transport *transport, struct node_id node);
 
-/** End all attempts, for good. The keeper is gone. */
+/** Abandon all connection attempts. The housekeeper must have exited. */
 void links_stop(struct transport *transport);
 
-/** Free the links, whose connections are gone. */
+/** Free the links. Their connections must be closed. */
 void links_free(struct transport *transport);
 
-/** The keeper's thread. */
+/** Run the housekeeper thread. */
 void *keeper_run(void *arg);
 
-/** Look after all connections at @now_ns. */
+/** Call connection_check on every connection. */
 void keeper_check(struct transport *transport, uint64_t now_ns);
 
-/** Close both listeners. No callback of theirs runs afterwards. Blocks. */
+/** Close both listeners and wait for their callbacks to finish. */
 void listeners_close(struct transport *transport);
 
-/** Go on accepting where that had failed. For the keeper. */
+/** Restart accepting on listeners whose accept failed. Housekeeper only. */
 void listeners_resume(struct transport *transport);
 
 #endif /* TRANSPORT_INTERNAL_H */

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/listener - taking connections of peers and of clients.
+ * Accepts connections from peers and clients.
  *
- * One accept is under way at a time. It is begun again before the new connection is looked at.
- * Where it fails, as for want of file descriptors, the keeper begins the next a little later: at
- * once would be a loop that takes a whole core.
+ * One accept is pending at a time, and the next starts before the new connection is set up. After a
+ * failure, such as running out of file descriptors, the housekeeper restarts it later; an immediate
+ * retry would spin.
  */
 #include "base/assert.h"
 #include "transport/internal.h"
@@ -16,7 +16,7 @@ static struct listener *listener_of(struct transport *transport, enum transport_
     return &transport->listeners[kind == TRANSPORT_CLIENT];
 }
 
-/* Called by the carrier: somebody connected. */
+/* Backend callback: an accept has completed. */
 static void listener_on_accept(void *ctx, int error, struct line line)
 {
     struct listener *listener = ctx;
@@ -33,7 +33,7 @@ static void listener_on_accept(void *ctx, int error, struct line line)
     (void)transport_open(transport, &options);
 }
 
-/* Listen at the first address that can be had. */
+/* Listen on the first of the address's URLs that works. */
 static enum pyr_err listener_begin(struct listener *listener, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_ERR_IO;

@@ -16,7 +16,7 @@ transport_lib = static_library('transport',
   'transport.c',
   implicit_include_directories: false, include_directories: includes,
   dependencies: [base_dep, io_dep, dep_threads], pic: true, gnu_symbol_visibility: 'hidden')
-# By itself: the library for programs takes nng_stub.c in its place.
+# A separate library, so that libpyralog can link nng_stub.c instead.
 transport_nng_lib = static_library('transport_nng', 'nng_stream.c',
   implicit_include_directories: false, include_directories: includes,
   dependencies: [base_dep, io_dep, dep_nng], pic: true, gnu_symbol_visibility: 'hidden')

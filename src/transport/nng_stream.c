@@ -1,25 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/nng_stream - the carrier of nng: its byte streams. The one file that calls nng.
+ * The stream backend built on nng's byte streams. No other file calls nng.
  *
- * What nng 1.5.2 (Debian 12) to 1.12 do, and what follows from it:
+ * Behavior of nng 1.5.2 (Debian 12) to 1.12, and how this file handles it:
  *
- *   two writes at once mix their bytes          one write and one read at a time
- *   a write or read may be partial              the caller goes on where it ended
- *   at most eight spans                         STREAM_SPANS_MAX
- *   Nagle's algorithm is on                     switched off on each listener and dialer
- *   time-outs hit the next operation            none; who waits too long closes the stream
- *   a write on a closed stream hangs            stream_cancel, until the callback came
- *   freeing waits for callbacks, which need     streams are freed anywhere, the rest only outside
- *     the very threads that wait                  of nng's threads
+ *   concurrent writes interleave              one write and one read at a time
+ *   reads and writes may be partial           the caller continues from there
+ *   at most eight I/O vectors                 STREAM_SPANS_MAX
+ *   Nagle's algorithm is on                   disabled on each listener and dialer
+ *   a timeout can hit the next operation      no timeouts; close the stream instead
+ *   a write on a closed stream hangs          stream_cancel until the callback runs
+ *   freeing waits for nng's own threads       only streams are freed on those threads
  *
- * nng completes an operation by a callback on one of its task threads, even if all was done at
- * once: a hop that nobody needs after a write. So stream_write_now uses an operation without a
- * callback, which completes where it is: by the calling thread itself if the line is free. Where it
- * is not, the operation is cancelled before a byte was taken, and stream_write waits for room with
- * a callback.
+ * nng runs completion callbacks on a task thread even if the operation finished immediately, which
+ * costs a needless thread switch per write. stream_write_now therefore uses an operation without a
+ * callback, which completes on the calling thread if the socket is writable. If it is not, the
+ * operation is canceled before any byte is written, and stream_write waits with a callback.
  *
- * Reference: src/platform/posix/posix_tcpconn.c and src/core/aio.c of nng 1.5.2, 1.10 and 1.12.
+ * See src/platform/posix/posix_tcpconn.c and src/core/aio.c in nng 1.5.2, 1.10 and 1.12.
  */
 #include <arpa/inet.h>
 #include <nng/nng.h>
@@ -42,7 +40,6 @@ static void stream_write_done(void *arg)
     stream->on_write(stream->ctx, nng_aio_result(stream->write), nng_aio_count(stream->write));
 }
 
-/* Free the operations of @stream. */
 static void deinit(struct stream *stream)
 {
     nng_aio_free(stream->read);
@@ -58,7 +55,7 @@ static enum pyr_err open_line(struct stream *stream)
     ASSERT(stream->line.nng);
 
     if (stream->read) {
-        return PYR_OK; /* Made for a line before this one. */
+        return PYR_OK; /* Reused from an earlier connection. */
     }
     if (nng_aio_alloc(&stream->read, stream_read_done, stream) != 0 ||
         nng_aio_alloc(&stream->write, stream_write_done, stream) != 0 ||
@@ -131,8 +128,8 @@ static int write_now(struct stream *stream,
     spans_set(aio, spans, span_count);
     nng_stream_send(stream->line.nng, aio);
     if (nng_aio_count(aio) == 0 && nng_aio_result(aio) == 0) {
-        /* Nothing was written: a partial write completes. If it completes just now, this does
-         * nothing, or spoils the result but not the count. */
+        /* Nothing was written, since a partial write also completes. If the write completes
+         * concurrently, canceling may change its result but not its byte count. */
         nng_aio_cancel(aio);
     }
     nng_aio_wait(aio);
@@ -190,7 +187,7 @@ static bool error_is_refusal(int error)
 
 /* -- Listening -- */
 
-/* Return the line that @aio brought, if it did. */
+/* Return the socket that @aio produced; its ops is NULL on failure. */
 static struct line line_of(nng_aio *aio)
 {
     if (nng_aio_result(aio) != 0) {
@@ -231,7 +228,7 @@ static enum pyr_err listen_at(struct stream_listener *listener,
         error = nng_stream_listener_alloc(&listener->nng, url);
     }
     if (error == 0) {
-        /* Each is for some kinds of streams only. */
+        /* Each option applies to only some stream types. */
         (void)nng_stream_listener_set_bool(listener->nng, NNG_OPT_TCP_NODELAY, true);
         (void)nng_stream_listener_set_int(listener->nng, NNG_OPT_IPC_PERMISSIONS, 0600);
         error = nng_stream_listener_listen(listener->nng);

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/nng_stub - in the place of nng_stream.c in the library for programs.
+ * Replaces nng_stream.c in libpyralog.
  *
- * A client's connections are plain sockets. nng carries what nodes say to each other, which no
- * program that links this library does: so it need not have nng, and what nng needs.
+ * Clients use plain sockets, and nng is only needed between nodes, so applications do not have to
+ * link it.
  */
 #include "transport/stream.h"
 
-/* Nobody calls these: see client_open. */
+/* Never called: the public client always selects the socket backend. */
 const struct stream_ops nng_stream_ops = {.open = NULL};

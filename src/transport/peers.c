@@ -1,26 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/peers - one connection to each peer, kept open and opened anew.
+ * Keeps one outgoing connection open to each peer, and reconnects when it is lost.
  *
  *                 due                      connected
  *   LINK_WAITING -----> LINK_DIALING ------------------> LINK_OPEN
- *        ^                  |  an address failed: the next one at once   |
+ *        ^                  |  one URL failed: try the next at once      |
  *        +------------------+  all failed: back off                      |
- *        +------------------- the connection is gone: back off ----------+
+ *        +------------------- connection lost: back off -----------------+
  *
- * The wait doubles with each failure in a row, and is drawn between its half and its whole, so that
- * a cluster that comes back does not do so in step. A connection that stood for as long as the
- * longest wait ends the row: one that is refused after its greeting does not. Who greets us while
- * we wait is there again, and tried at once: it is answered on our own connection to it.
+ * The backoff doubles with each consecutive failure and is jittered between 50% and 100%, so that
+ * nodes do not reconnect in lockstep. It resets only after a connection has stayed open for the
+ * maximum backoff, so a rejected handshake does not reset it. If the peer connects to us, we retry
+ * immediately, because our responses travel on our own connection.
  *
- * transport_peer_add and _remove only say what is wanted; the keeper brings it about.
+ * transport_peer_add and transport_peer_remove only set the desired state; the housekeeper applies
+ * it.
  */
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "io/io.h"
 #include "transport/internal.h"
 
-/* How far ahead the keeper plans when nothing is due. */
+/* Polling interval when nothing is due. */
 #define LINK_LOOK_NS (1000 * NS_PER_MS)
 
 #define RETRY_DOUBLINGS_MAX 16
@@ -35,7 +36,7 @@ static struct link *link_of(struct transport *transport, struct node_id node)
 
 /* -- One attempt -- */
 
-/* Called by the carrier: the attempt has ended. */
+/* Backend callback: the attempt has completed. */
 static void dial_on_dialed(void *ctx, int error, struct line line)
 {
     struct dial *dial = ctx;
@@ -77,9 +78,8 @@ struct line dial_end(struct dial *dial)
     return line;
 }
 
-/* -- The keeper's part -- */
+/* -- Housekeeper work -- */
 
-/* Wait before the next attempt. */
 static void link_back_off(struct transport *transport, struct link *link, uint64_t now_ns)
 {
     uint32_t doublings =
@@ -96,7 +96,7 @@ static void link_back_off(struct transport *transport, struct link *link, uint64
     link->state = LINK_WAITING;
 }
 
-/* Tell once that nobody answers. */
+/* Report a connection failure, once per outage. */
 static void link_tell(struct transport *transport, struct link *link, const char *reason)
 {
     const struct transport_callbacks *callbacks = &transport->callbacks;
@@ -113,7 +113,7 @@ static void link_tell(struct transport *transport, struct link *link, const char
     link->is_told = true;
 }
 
-/* An attempt failed: try the next address, or wait. */
+/* Handle a failed attempt: try the next URL, or back off. */
 static void link_failed(struct transport *transport,
                         struct link *link,
                         const char *reason,
@@ -148,7 +148,7 @@ static void link_dial(struct transport *transport, struct link *link, uint64_t n
     }
 }
 
-/* An attempt has ended: open the connection if it succeeded. */
+/* Handle a completed attempt, and open the connection if it succeeded. */
 static void link_dialed(struct transport *transport, struct link *link, uint64_t now_ns)
 {
     ASSERT(link->dial.is_done);
@@ -157,7 +157,8 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
     struct line line = dial_end(&link->dial);
     if (!line.ops) {
         atomic_store(&link->is_gone, !link->is_late && ops->error_is_refusal(link->dial.error));
-        const char *reason = link->is_late ? "does not answer" : ops->error_text(link->dial.error);
+        const char *reason =
+            link->is_late ? "connection timed out" : ops->error_text(link->dial.error);
         link_failed(transport, link, reason, now_ns);
         return;
     }
@@ -179,7 +180,7 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
     }
 }
 
-/* Take over what is wanted now, while nothing is under way. */
+/* Adopt the desired address and handshake. No attempt may be in progress. */
 static void link_refresh(struct transport *transport, struct link *link)
 {
     struct transport_buffer *before = link->greeting_used;
@@ -197,7 +198,6 @@ static void link_refresh(struct transport *transport, struct link *link)
     link->due_ns = 0;
 }
 
-/* Do what is due for @link. */
 static void link_step(struct transport *transport, struct link *link, uint64_t now_ns)
 {
     (void)pthread_mutex_lock(&transport->lock);
@@ -298,9 +298,9 @@ void links_free(struct transport *transport)
     }
 }
 
-/* -- The calls -- */
+/* -- Peer API -- */
 
-/* Return the link of @node, made if it is new; NULL if there is no memory. Under the lock. */
+/* Find or create the link of @node, under the lock. Return NULL if out of memory. */
 static struct link *link_make(struct transport *transport, struct node_id node)
 {
     struct link *link = link_of(transport, node);
@@ -331,9 +331,9 @@ enum pyr_err transport_peer_add(struct transport *transport,
     (void)pthread_mutex_lock(&transport->lock);
     struct link *link = link_make(transport, node);
     if (!link) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for peer %d", node.value);
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for peer %d", node.value);
     } else if (link->is_wanted) {
-        err = err_set(reterr, PYR_ERR_EXISTS, "peer %d was added before, at '%s'", node.value,
+        err = err_set(reterr, PYR_ERR_EXISTS, "peer %d was already added, at '%s'", node.value,
                       link->address_wanted.text);
     } else {
         link->address_wanted = wanted;
@@ -437,9 +437,9 @@ bool transport_peer_count(struct transport *transport,
     return true;
 }
 
-/* -- As a client -- */
+/* -- Client connections -- */
 
-/* Try one address of a server until @until_ns. PYR_ERR_IO: the next may answer. */
+/* Try one URL of a server until @until_ns. After PYR_ERR_IO the caller may try the next. */
 static enum pyr_err connect_once(struct transport *transport,
                                  const char *url,
                                  uint64_t until_ns,
@@ -464,13 +464,13 @@ static enum pyr_err connect_once(struct transport *transport,
 
     struct line line = dial_end(&dial);
     if (!line.ops) {
-        return is_late ? err_set(reterr, PYR_ERR_TIMEOUT, "nobody answered in time")
+        return is_late ? err_set(reterr, PYR_ERR_TIMEOUT, "connection timed out")
                        : err_set(reterr, PYR_ERR_IO, "%s", dial.dialer.ops->error_text(dial.error));
     }
     struct connection_options options = {.kind = TRANSPORT_SERVER, .line = line};
     uint64_t id = transport_open(transport, &options);
     if (id == 0) {
-        return err_set(reterr, PYR_ERR_BUSY, "there are too many connections");
+        return err_set(reterr, PYR_ERR_BUSY, "too many connections");
     }
     *ret_connection = (struct connection_id){id};
     return PYR_OK;

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * transport/poller - edges in, calls of `ready` out.
- */
 #include "transport/poller.h"
 
 #include <errno.h>
@@ -16,27 +13,27 @@
 #include "io/io.h"
 #include "io/system.h"
 
-/* The bits of a watch's word. What is ready has those of enum watch_what, what is wanted the same,
- * further left. */
+/* Bits of watch.state. The ready bits are the values of enum watch_what; the wanted bits are the
+ * same, shifted left. */
 #define READY_MASK UINT32_C(0x03)
 #define WANT_SHIFT 2
-#define ENDED      UINT32_C(0x10) /* The other end will say no more: reading finds out. */
+#define ENDED      UINT32_C(0x10) /* The peer hung up; a read will report it. */
 #define BUSY       UINT32_C(0x20)
-#define STOPPED    UINT32_C(0x40) /* `ready` is not called any more. */
+#define STOPPED    UINT32_C(0x40) /* `ready` must no longer be called. */
 
-/* Turns that one watch has in a row while others wait. */
+/* Consecutive callbacks for one watch before the others get a turn. */
 #define TURNS_MAX 16
 
 struct poller {
     struct io *io;
     int epoll;
-    struct watch wake; /* Of an eventfd, of which nothing is wanted but the end of the sleep. */
+    struct watch wake; /* An eventfd that only interrupts epoll_wait. */
     pthread_t thread;
     _Atomic bool is_stopping;
-    _Atomic bool is_asleep; /* Or about to be: a kick has to wake it. */
+    _Atomic bool is_asleep; /* Asleep or about to be, so a kick must write the eventfd. */
     _Atomic(struct watch *) kicked;
 
-    pthread_mutex_t lock; /* Held by a borrower's turn, and guards what follows. */
+    pthread_mutex_t lock; /* Held during poller_turn. Guards the fields below. */
     pthread_cond_t returned;
     _Atomic bool is_lent;
 };
@@ -53,14 +50,14 @@ static void poller_wake(struct poller *poller)
     }
 }
 
-/* Have the poller look at @watch. */
+/* Queue @watch for the polling thread. */
 static void watch_kick(struct watch *watch)
 {
     struct poller *poller = watch->poller;
     ASSERT(poller);
 
     if (atomic_exchange(&watch->is_kicked, true)) {
-        return; /* Who takes it off the list looks at its word after that. */
+        return; /* Already queued; its state is read after it is dequeued. */
     }
     struct watch *next = atomic_load(&poller->kicked);
     do {
@@ -69,9 +66,10 @@ static void watch_kick(struct watch *watch)
     poller_wake(poller);
 }
 
-/* -- What is ready, and what is wanted -- */
+/* -- Readiness -- */
 
-/* Return what of @watch is wanted and ready. If nothing is, leave it and return 0. */
+/* Return the directions that are both wanted and ready. If there are none, clear BUSY and return
+ * 0. */
 static uint32_t watch_next(struct watch *watch)
 {
     uint32_t state = atomic_load(&watch->state);
@@ -86,11 +84,11 @@ static uint32_t watch_next(struct watch *watch)
     return 0;
 }
 
-/* Do what is wanted and ready of @watch, after adding @edges to what is ready. */
+/* Add @edges to the ready bits, and run the operations that are wanted and ready. */
 static void watch_turn(struct watch *watch, uint32_t edges)
 {
     if ((atomic_fetch_or(&watch->state, edges | BUSY) & BUSY) != 0) {
-        return; /* POLL-1: who is at it sees them before he leaves. */
+        return; /* POLL-1: the busy thread sees the edges before it leaves. */
     }
     for (uint32_t turns = 0; turns < TURNS_MAX; turns++) {
         uint32_t due = watch_next(watch);
@@ -145,7 +143,8 @@ int watch_open(struct watch *watch, int fd)
     ASSERT(watch->ready);
     ASSERT(fd >= 0);
 
-    (void)atomic_fetch_and(&watch->state, BUSY); /* Whoever is at it since the last fd leaves. */
+    /* Keep BUSY: a thread may still be serving the old descriptor. */
+    (void)atomic_fetch_and(&watch->state, BUSY);
     watch->fd = fd;
     return epoll_ctl(watch->poller->epoll, EPOLL_CTL_ADD, fd, &event) == 0 ? 0 : errno;
 }
@@ -166,7 +165,7 @@ void watch_stop(struct watch *watch)
     ASSERT((state & STOPPED) == 0);
 
     while ((atomic_load(&watch->state) & BUSY) != 0) {
-        (void)sched_yield(); /* It hands out what it took, and comes to an end. */
+        (void)sched_yield(); /* The running callback finishes soon. */
     }
     watch_close(watch);
 }
@@ -189,7 +188,7 @@ static uint32_t edges_of(uint32_t events)
     return edges;
 }
 
-/* Take the kicks, after which there may be others. */
+/* Serve the watches queued so far. */
 static void poller_take_kicks(struct poller *poller)
 {
     struct watch *watch = atomic_exchange(&poller->kicked, NULL);
@@ -203,7 +202,7 @@ static void poller_take_kicks(struct poller *poller)
     }
 }
 
-/* Wait for edges, unless there are kicks. Return how many there are. */
+/* Wait for events, without sleeping if kicks are queued. Return the event count. */
 static uint32_t poller_wait(struct poller *poller, struct epoll_event *events, bool may_sleep)
 {
     atomic_store(&poller->is_asleep, true);
@@ -215,7 +214,6 @@ static uint32_t poller_wait(struct poller *poller, struct epoll_event *events, b
     return count > 0 ? (uint32_t)count : 0;
 }
 
-/* Wait for something to do, and do it. */
 static void poller_serve(struct poller *poller, bool may_sleep)
 {
     struct epoll_event events[POLLER_EVENTS_MAX];
@@ -228,7 +226,7 @@ static void poller_serve(struct poller *poller, bool may_sleep)
     poller_take_kicks(poller);
 }
 
-/* Rest while somebody else does the work. */
+/* Sleep while another thread does the polling. */
 static void poller_rest(struct poller *poller)
 {
     ASSERT(poller->epoll >= 0);
@@ -272,7 +270,7 @@ bool poller_turn(struct poller *poller)
     bool is_lent = poller->is_lent;
     if (is_lent) {
         poller_serve(poller, false);
-        atomic_store(&poller->is_asleep, true); /* A kick from now on ends the borrower's sleep. */
+        atomic_store(&poller->is_asleep, true); /* From here on, a kick wakes the borrower. */
         if (atomic_load(&poller->kicked)) {
             poller_wake(poller);
         }
@@ -308,9 +306,9 @@ enum pyr_err poller_start(struct io *io, struct poller **ret_poller, struct pyr_
 {
     struct poller *poller = io_alloc(io, sizeof *poller, _Alignof(struct poller));
     if (!poller) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a poller");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a poller");
     }
-    /* It is never read: each write is an edge. */
+    /* The eventfd is never read; each write produces an edge. */
     struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = &poller->wake};
     ASSERT(!poller->is_stopping);
 
@@ -325,7 +323,7 @@ enum pyr_err poller_start(struct io *io, struct poller **ret_poller, struct pyr_
         is_made ? kernel_thread_start(&poller->thread, "pyr-poller", poller_run, poller) : errno;
     if (error != 0) {
         poller_free(poller);
-        return err_set_errno(reterr, error, "start the poller of sockets");
+        return err_set_errno(reterr, error, "start the socket poller");
     }
     *ret_poller = poller;
     return PYR_OK;

@@ -1,28 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/poller - the thread that the kernel tells which sockets can be read or written.
+ * An edge-triggered epoll thread for the socket backend.
  *
- * A socket is registered once, for edges: the kernel tells of a change, not of a state. So there is
- * no system call beside epoll_wait and the read itself. What is known of a socket, and what is
- * wanted of it, stands in one word:
+ * Each socket is registered once, so the only system calls are epoll_wait and the I/O itself. One
+ * atomic word per watch holds its state:
  *
- *      READY_IN, READY_OUT     there was an edge, or the last try took all it was given
- *      WANT_IN, WANT_OUT       somebody waits for it
- *      BUSY                    a thread is at it, and looks at the word again before it leaves
+ *      ready bits (in, out)    an edge arrived, or the last I/O transferred all it asked for
+ *      wanted bits (in, out)   an operation is waiting
+ *      BUSY                    a thread is serving the watch, and rechecks before it leaves
  *
- * Where both are set, BUSY's owner takes both away and calls `ready`. Who wants something that is
- * ready already, while nobody is busy with it, kicks the poller: it puts the watch on a list.
+ * When a direction is both ready and wanted, the thread that owns BUSY calls `ready`. If a caller
+ * wants a direction that is already ready and no thread is busy, it "kicks" the poller by putting
+ * the watch on a list.
  *
- * The thread can be relieved: whoever borrows its work waits until `epoll` itself can be read, and
- * then takes a turn. It rests meanwhile, and gets its work back when the transport stops.
+ * Another thread can take over the polling (poller_borrow): it waits for the epoll descriptor to
+ * become readable and calls poller_turn. The poller's own thread sleeps until the transport stops.
  *
  * Invariants:
- *   POLL-1  `ready` of one watch never runs on two threads at once
- *   POLL-2  what is wanted and can be done is done: no edge is lost
+ *   POLL-1  a watch's `ready` callback never runs on two threads at once
+ *   POLL-2  an operation that is wanted and ready always runs: no edge is lost
  *
- * Threads: any; `ready` runs on the poller's, or the borrower's.   Memory: a watch stays where it
- * is until the poller has stopped, since a stale event may still name it; it may be opened again
- * meanwhile.
+ * Thread-safe. A watch must stay allocated until the poller has stopped, because a stale event can
+ * still point to it. It may be reopened in the meantime.
  */
 #ifndef TRANSPORT_POLLER_H
 #define TRANSPORT_POLLER_H
@@ -36,7 +35,7 @@
 struct io;
 struct poller;
 
-/* What can be wanted of a socket. */
+/* The direction of an operation. */
 enum watch_what {
     WATCH_IN = 1,  /* Reading, or accepting. */
     WATCH_OUT = 2, /* Writing. */
@@ -45,7 +44,7 @@ enum watch_what {
 struct watch {
     struct poller *poller;
     int fd;
-    /* Do what was wanted, as far as it goes; what is wanted anew is said by watch_want. */
+    /* Perform the wanted operation. Call watch_want again to continue. */
     void (*ready)(struct watch *watch, enum watch_what what);
 
     _Atomic uint32_t state;
@@ -53,49 +52,48 @@ struct watch {
     struct watch *kicked_next;
 };
 
-/** Start a poller. Errors: of the system. Gives: poller_stop. */
+/** Start a poller thread. The caller must call poller_stop and then poller_destroy. */
 MUST_CHECK enum pyr_err poller_start(struct io *io,
                                      struct poller **ret_poller,
                                      struct pyr_error *reterr);
 
-/** End the thread of @poller (NULL does nothing). All watches are closed. Blocks. */
+/** Stop and join the thread of @poller (NULL does nothing). All watches must be closed. */
 void poller_stop(struct poller *poller);
 
-/** Free @poller, whose thread has ended (NULL does nothing). */
+/** Free the stopped @poller (NULL does nothing). */
 void poller_destroy(struct poller *poller);
 
-/** Have the caller do what the thread of @poller did, which rests from now on: call poller_turn
- * whenever the descriptor that is returned can be read. */
+/** Take over polling from the poller's thread. Call poller_turn whenever the returned descriptor is
+ * readable. */
 int poller_borrow(struct poller *poller);
 
-/** Do what there is to do. Return false if the thread of @poller has its work back. The borrower's
- * thread only. */
+/** Handle pending events without blocking. Return false if the poller's thread has taken over
+ * again. Borrower only. */
 bool poller_turn(struct poller *poller);
 
-/** Give the thread of @poller its work back, if it was borrowed; the borrower may not know yet. Any
- * thread but one that is in `ready`; blocks for a turn. */
+/** Hand polling back to the poller's thread, if it was borrowed. Waits for a running poller_turn,
+ * so it must not be called from `ready`. */
 void poller_return(struct poller *poller);
 
-/** Look after @fd from now on with @watch, whose poller and ready are set. Return 0 or an errno
- * value. */
+/** Register @fd with @watch, whose poller and ready must be set. Return 0 or an errno value. */
 MUST_CHECK int watch_open(struct watch *watch, int fd);
 
-/** Forget the fd of @watch, which is the caller's again. Nothing is wanted of it. */
+/** Unregister the descriptor of @watch without closing it. No operation may be waiting. */
 void watch_close(struct watch *watch);
 
-/** As watch_close, though something may be wanted; return once `ready` does not run. Blocks; not on
- * the poller's thread. */
+/** Unregister like watch_close, even if an operation is waiting, and wait until `ready` is not
+ * running. Must not be called on the poller's thread. */
 void watch_stop(struct watch *watch);
 
-/** Have `ready` called once @what can be done. Any thread; does not block. */
+/** Request one call of `ready` when @what is possible. Thread-safe; does not block. */
 void watch_want(struct watch *watch, enum watch_what what);
 
-/** Say that @what is about to be tried: an edge from now on counts. Return a word for watch_tried.
- */
+/** Clear the ready bit before attempting @what, so that a new edge is not lost. Return the previous
+ * state for watch_tried. */
 uint32_t watch_try(struct watch *watch, enum watch_what what);
 
-/** Say that more of @what may be possible after a try that @word is of; @is_all: it took all that
- * it was given. Not called when it would have blocked. */
+/** Restore the ready bit after an attempt that did not block, if it transferred everything
+ * (@is_all) or @word shows a hangup. */
 void watch_tried(struct watch *watch, enum watch_what what, uint32_t word, bool is_all);
 
 #endif /* TRANSPORT_POLLER_H */

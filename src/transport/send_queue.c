@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * transport/send_queue - the queues, and cutting batches from them.
- */
 #include "transport/send_queue.h"
 
 #include <string.h>
@@ -24,7 +21,7 @@ static struct transport_buffer **queue_place(const struct outbox_queue *queue, u
     return &queue->frames[(queue->head + index) & (queue->room - 1)];
 }
 
-/* Make room for one more; false if there is no memory, or the queue has its most. */
+/* Ensure space for one more frame. Return false if out of memory or at the frame limit. */
 static bool queue_grow(struct outbox_queue *queue, struct io *io)
 {
     ASSERT(queue->count <= queue->room);
@@ -48,7 +45,7 @@ static bool queue_grow(struct outbox_queue *queue, struct io *io)
     return true;
 }
 
-/* -- Waiting -- */
+/* -- Queueing -- */
 
 void outbox_deinit(struct outbox *outbox, struct io *io)
 {
@@ -87,7 +84,7 @@ enum pyr_err outbox_push(struct outbox *outbox,
     return PYR_OK;
 }
 
-/* Return the queue whose frame goes next; NULL if all are empty. */
+/* Return the nonempty queue with the highest priority, or NULL. */
 static struct outbox_queue *outbox_next(struct outbox *outbox)
 {
     for (uint32_t i = 0; i < OUTBOX_PRIORITIES; i++) {
@@ -135,9 +132,9 @@ uint64_t outbox_fill(struct outbox *outbox, struct batch *batch)
     return bytes;
 }
 
-/* -- Being written -- */
+/* -- Writing -- */
 
-/* Return how many of the next frames are worth copying together, and fit into one buffer. */
+/* Return how many of the next frames are small enough to coalesce into one buffer. */
 static uint32_t batch_small_count(const struct batch *batch)
 {
     size_t bytes = 0;
@@ -155,7 +152,7 @@ static uint32_t batch_small_count(const struct batch *batch)
     return index - batch->frame_next;
 }
 
-/* Copy the next @count frames into @gather and let go of them. */
+/* Copy the next @count frames into @gather and release them. */
 static struct bytes batch_gather(struct batch *batch,
                                  uint32_t count,
                                  struct transport_buffer *gather)

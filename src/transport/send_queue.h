@@ -1,29 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/send_queue - what waits to be sent on one connection, and what is being written.
+ * A connection's outgoing frames: priority queues, and the batch that is being written.
  *
- *   transport_send -> outbox_push -> [queue by priority] -> outbox_fill -> batch -> the stream
+ * There is one queue per priority, and higher priorities go first. A frame that has been started is
+ * always finished. A batch is a group of frames dequeued together and written with up to eight I/O
+ * vectors. The vectors point at the frames themselves; only runs of small frames are copied into
+ * one buffer.
  *
- * There is a queue for each priority, and a higher one goes first; what was begun is finished, so
- * that frames stay whole. A batch is what is taken out at once; the kernel is given up to eight
- * spans of it, which are the frames themselves, without a copy. Only where many small ones wait are
- * they copied together.
- *
- *   queues    urgent: a         batch: | a | b c d e  (gathered) | f ...
- *             ack:    b c d e                                     ^ written up to here
- *             bulk:   f g
- *
- * The bulk may take all the room that there is, a higher priority a little more: a heartbeat never
- * finds the door shut because of appends.
+ * Bulk frames may fill the whole limit, and each higher priority may exceed it slightly, so appends
+ * never block a heartbeat.
  *
  * Invariants:
- *   OUT-1  frames of one priority leave in the order in which they came, each whole
- *   OUT-2  what waits never exceeds the most that was asked for, but for one frame where nothing
- *          waits, and the share of the higher priorities
+ *   OUT-1  frames of one priority are sent whole and in the order in which they were queued
+ *   OUT-2  queued bytes never exceed the limit, except for a single frame on an empty queue and the
+ *          reserve of higher priorities
  *
- * Threads: the connection's lock guards the outbox; the batch belongs to whom writes, without the
- * lock, under which no frame is let go of: it may have arrived on this very connection.
- * Memory: a frame in them is held once.
+ * The connection's lock guards the queues. The writing thread owns the batch and uses it without
+ * the lock. Frames must not be released under the lock, because releasing a frame that arrived on
+ * the same connection takes that lock. Each queued frame holds one reference.
  */
 #ifndef TRANSPORT_SEND_QUEUE_H
 #define TRANSPORT_SEND_QUEUE_H
@@ -37,38 +31,40 @@
 struct io;
 struct pool;
 
-/* A ring of frames, which doubles as it fills. */
+/* A ring buffer of frames that doubles when full. */
 struct outbox_queue {
     struct transport_buffer **frames;
-    uint32_t room; /* A power of two, or 0. */
-    uint32_t head; /* The first frame; counts on, and is cut to the ring. */
+    uint32_t room; /* Capacity: a power of two, or 0. */
+    uint32_t head; /* Index of the first frame, modulo the capacity. */
     uint32_t count;
 };
 
 struct outbox {
     struct outbox_queue queues[OUTBOX_PRIORITIES];
-    uint64_t bytes; /* In the queues. */
-    uint32_t count; /* Frames in the queues. */
+    uint64_t bytes; /* Total queued bytes. */
+    uint32_t count; /* Total queued frames. */
 };
 
-/* What was taken out of the queues at once, and the part of it that is being written. */
+/* Frames dequeued together, and the I/O vectors being written. */
 struct batch {
-    struct transport_buffer *frames[BATCH_FRAMES_MAX]; /* Those not yet in spans: from `next` on. */
+    /* Those from frame_next on are not in spans yet. */
+    struct transport_buffer *frames[BATCH_FRAMES_MAX];
     uint32_t frame_count;
     uint32_t frame_next;
-    struct bytes spans[BATCH_SPANS_MAX];             /* What is not written yet, */
-    struct transport_buffer *holds[BATCH_SPANS_MAX]; /* and what each lies in. */
+    struct bytes spans[BATCH_SPANS_MAX];             /* Unwritten data. */
+    struct transport_buffer *holds[BATCH_SPANS_MAX]; /* The buffer that each span points into. */
     uint32_t span_count;
     uint32_t span_next;
 };
 
-/** Free the tables of @outbox, which is empty. Accepts a zeroed one. */
+/** Free the rings of the empty or zeroed @outbox. */
 void outbox_deinit(struct outbox *outbox, struct io *io);
 
 /**
- * Put @frame at the end of its queue and hold it. @bytes_busy are being written already, and count.
+ * Queue a reference to @frame. @bytes_busy, which are already being written, count against the
+ * limit.
  *
- * PYR_ERR_BUSY if more than @bytes_max would wait, or there is no memory for the table.
+ * PYR_ERR_BUSY: @bytes_max would be exceeded, or the ring cannot grow.
  */
 MUST_CHECK enum pyr_err outbox_push(struct outbox *outbox,
                                     struct io *io,
@@ -77,21 +73,22 @@ MUST_CHECK enum pyr_err outbox_push(struct outbox *outbox,
                                     uint64_t bytes_busy,
                                     uint64_t bytes_max);
 
-/** Return whether enough waits in @outbox to be written without waiting for more. */
+/** Return whether enough is queued for a full write. */
 bool outbox_is_batch(const struct outbox *outbox);
 
-/** Move what goes next from @outbox into the empty @batch. Return its bytes, 0 if nothing waits. */
+/** Move the next frames from @outbox into the empty @batch. Return their size, or 0 if none are
+ * queued. */
 uint64_t outbox_fill(struct outbox *outbox, struct batch *batch);
 
-/** Make spans of the next frames of @batch, whose spans are all written; small ones are copied
- * together into a buffer of @pool, if it gives one. Return whether there are any. */
+/** Build spans from the next frames of @batch, once all previous spans are written. Small frames
+ * are coalesced if @pool has a buffer. Return whether there are any spans. */
 bool batch_pack(struct batch *batch, struct pool *pool);
 
-/** Say that the first @count bytes of the spans are written; let go of what is done. Return whether
- * all of them are. */
+/** Advance past @count written bytes and release the finished buffers. Return whether all spans are
+ * written. */
 bool batch_written(struct batch *batch, size_t count);
 
-/** Drop all that is in @outbox and @batch. Return how many frames are lost. */
+/** Discard everything in @outbox and @batch, and return the number of lost frames. */
 uint64_t outbox_drop(struct outbox *outbox, struct batch *batch);
 
 #endif /* TRANSPORT_SEND_QUEUE_H */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * transport/socket_address - URLs into addresses, and addresses into text.
- */
 #include "transport/socket_address.h"
 
 #include <arpa/inet.h>
@@ -17,7 +14,7 @@
 
 #define IPC      "ipc://"
 #define ABSTRACT "abstract://"
-#define TCP6     "tcp6://" /* And as long as that of the other kind. */
+#define TCP6     "tcp6://" /* Same length as "tcp4://". */
 
 static bool url_is(const char *url, const char *scheme)
 {
@@ -31,12 +28,12 @@ const char *socket_path(const char *url)
     return url_is(url, IPC) ? url + strlen(IPC) : NULL;
 }
 
-/* Make the address of a socket of this machine called @name. */
+/* Build the Unix socket address for @name. */
 static int local_address(const char *name, bool is_abstract, struct socket_address *ret_address)
 {
     struct sockaddr_un local = {.sun_family = AF_UNIX};
     size_t first =
-        is_abstract ? 1 : 0; /* Such a name begins with a zero and ends with its bytes. */
+        is_abstract ? 1 : 0; /* Abstract names start with a NUL and have no terminator. */
     size_t count = strlen(name);
     ASSERT(count > 0);
 
@@ -50,7 +47,7 @@ static int local_address(const char *name, bool is_abstract, struct socket_addre
     return 0;
 }
 
-/* Ask the resolver for @family's addresses of "host:port" or "[host]:port". */
+/* Resolve "host:port" or "[host]:port" for @family. */
 static int tcp_addresses(const char *text, int family, struct socket_addresses *ret_addresses)
 {
     char host[TRANSPORT_ADDRESS_BYTES_MAX];
@@ -83,7 +80,7 @@ int socket_addresses_find(const char *url, struct socket_addresses *ret_addresse
 {
     ASSERT(url);
 
-    ret_addresses->count = 0; /* And so it stays where there is an error. */
+    ret_addresses->count = 0; /* Stays 0 if resolution fails. */
     bool is_abstract = url_is(url, ABSTRACT);
     if (is_abstract || url_is(url, IPC)) {
         const char *name = is_abstract ? url + strlen(ABSTRACT) : socket_path(url);
@@ -102,8 +99,7 @@ int socket_make(const struct socket_address *address)
 
     int fd = socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd >= 0 && family != AF_UNIX) {
-        /* Without Nagle's algorithm, which lets a small frame wait for the answer to another. Where
-         * it cannot be had all is slower, but goes. */
+        /* Nagle's algorithm would delay small frames. A failure only costs latency. */
         (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     }
     return fd;

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/socket_address - what the kernel is told for one of our URLs.
+ * Converts transport URLs to socket addresses.
  *
- *   tcp4://host:port, tcp6://host:port    the resolver is asked; a number needs none
- *   ipc:///folder/name                    a socket in the folder
- *   abstract://name                       one without a file
+ *   tcp4://host:port, tcp6://host:port    resolved with getaddrinfo
+ *   ipc:///dir/name                       a Unix socket file
+ *   abstract://name                       an abstract Unix socket
  *
- * Threads: any. Blocks while the resolver does.
+ * Thread-safe. Name resolution blocks.
  */
 #ifndef TRANSPORT_SOCKET_ADDRESS_H
 #define TRANSPORT_SOCKET_ADDRESS_H
@@ -18,7 +18,7 @@
 
 #include "base/err.h"
 
-/* Addresses of one name that are tried. */
+/* Maximum addresses tried per host name. */
 #define SOCKET_ADDRESSES_MAX 4
 
 struct socket_address {
@@ -31,20 +31,19 @@ struct socket_addresses {
     struct socket_address addresses[SOCKET_ADDRESSES_MAX];
 };
 
-/** Find the addresses of @url, at least one. Return 0, or a number for socket_error_text. */
+/** Resolve @url to at least one address. Return 0, or an error for socket_error_text. */
 MUST_CHECK int socket_addresses_find(const char *url, struct socket_addresses *ret_addresses);
 
-/** Return the path of the socket that @url makes in a folder; NULL: none. It is part of @url. */
+/** Return the socket file path inside @url, or NULL if it is not an ipc:// URL. */
 const char *socket_path(const char *url);
 
-/** Make a socket for @address that does not block and sends at once what it is given. Return it, or
- * -1 with errno. */
+/** Create a nonblocking socket with TCP_NODELAY for @address. Return it, or -1 with errno set. */
 int socket_make(const struct socket_address *address);
 
-/** Write @address for people into @text of @text_bytes. */
+/** Format @address into @text. */
 void socket_address_text(const struct socket_address *address, char *text, size_t text_bytes);
 
-/** Return what @error means: an errno value, or below 0 one of the resolver. */
+/** Return the text for @error: an errno value, or a getaddrinfo error if negative. */
 const char *socket_error_text(int error);
 
 #endif /* TRANSPORT_SOCKET_ADDRESS_H */

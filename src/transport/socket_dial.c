@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/socket_dial - the life of an attempt: it is held by its thread and by its dialer, and
- * freed by the last.
+ * An attempt is referenced by its thread and by its dialer. The last of them frees it.
  */
 #include "transport/socket_dial.h"
 
@@ -18,17 +17,17 @@
 #include "transport/address.h"
 #include "transport/socket_address.h"
 
-/* How often an attempt looks whether it is still wanted. */
+/* How often an attempt checks whether it was abandoned. */
 #define LOOK_MS 50
 
 struct socket_attempt {
     char url[sizeof((struct address *)0)->urls[0]];
-    pthread_mutex_t lock;         /* Also held while the dialer is told. */
-    struct stream_dialer *dialer; /* NULL once it was told, or wants to know no more. */
+    pthread_mutex_t lock;         /* Also held during on_dialed. */
+    struct stream_dialer *dialer; /* NULL once notified or closed. */
     uint32_t holders;
 };
 
-/* Let go of @attempt, whose lock is held. */
+/* Drop a reference to @attempt and release its lock, which the caller holds. */
 static void attempt_release(struct socket_attempt *attempt)
 {
     ASSERT(attempt->holders > 0);
@@ -51,7 +50,7 @@ static bool attempt_is_wanted(struct socket_attempt *attempt)
     return is_wanted;
 }
 
-/* Tell the dialer of @attempt, if it wants to know, what came of it. Under the lock. */
+/* Report the result to the dialer, under the lock. Return false if it is no longer waiting. */
 static bool attempt_tell(struct socket_attempt *attempt, int error, int fd)
 {
     struct stream_dialer *dialer = attempt->dialer;
@@ -67,8 +66,8 @@ static bool attempt_tell(struct socket_attempt *attempt, int error, int fd)
 
 /* -- The thread -- */
 
-/* Return whether @fd was connected to itself: so it happens at a port that nobody listens at, if
- * the kernel chose the same one for this end. */
+/* Return whether @fd connected to itself. This happens when no process listens on the port and the
+ * kernel picks it as the source port. */
 static bool socket_is_own(int fd)
 {
     struct socket_address here = {.bytes = sizeof here.storage};
@@ -115,13 +114,13 @@ static int socket_connect(struct socket_attempt *attempt,
         if (error != EAGAIN || !attempt_is_wanted(attempt)) {
             return error;
         }
-        (void)poll(NULL, 0, 1); /* A socket of this machine whose listener is behind. */
+        (void)poll(NULL, 0, 1); /* The Unix socket's backlog is full. */
         error = 0;
     }
     return error == 0 && socket_is_own(fd) ? ECONNREFUSED : error;
 }
 
-/* Connect to the first address of @attempt that answers. Return 0 or an error. */
+/* Try the resolved addresses in order. Return 0 or the last error. */
 static int attempt_connect(struct socket_attempt *attempt, int *ret_fd)
 {
     struct socket_addresses found;
@@ -157,12 +156,12 @@ static void *attempt_run(void *arg)
     return NULL;
 }
 
-/* -- The slots -- */
+/* -- Backend operations -- */
 
 enum pyr_err socket_dial(struct stream_dialer *dialer, const char *url)
 {
     pthread_t thread;
-    /* Not of io, which may be gone before the resolver returns. */
+    /* Not io_alloc: the io may be destroyed before the resolver returns. */
     struct socket_attempt *attempt = calloc(1, sizeof *attempt);
     if (!attempt) {
         return PYR_ERR_NO_MEMORY;

@@ -1,15 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/socket_stream - the carrier of plain sockets: what can be read is read by the poller's
- * thread, which also hands the frames out.
+ * The stream backend built on plain sockets and epoll.
  *
- *   kernel --edge--> poller: recvmsg, on_read [frames to their shards], on to the next socket
- *   shard: sendmsg; what the kernel does not take --> poller, once there is room
- *
- * So from the kernel to the shard there is one hop between threads, where nng has two.
- *
- * Threads: as transport/stream.h says; the poller's is the carrier's only one, but that an attempt
- * to connect has its own (transport/socket_dial).
+ * The poller's thread reads and delivers frames directly to their shards, which takes one thread
+ * switch where nng takes two. Senders write from their own thread, and the poller finishes writes
+ * that would block. Only connection attempts use other threads (socket_dial.h).
  */
 #include <errno.h>
 #include <netinet/in.h>
@@ -28,7 +23,7 @@ static struct stream *stream_of(struct watch *watch)
     return container_of(watch, struct stream, watch);
 }
 
-/* Send what the line takes of the spans. Return as stream_write_now. */
+/* Implement stream_write_now. */
 static int write_now(struct stream *stream,
                      const struct bytes *spans,
                      uint32_t span_count,
@@ -52,7 +47,7 @@ static int write_now(struct stream *stream,
     return 0;
 }
 
-/* Read what is there into the spans that wait for it. */
+/* Perform the pending read. */
 static void stream_ready_in(struct stream *stream)
 {
     struct iovec parts[STREAM_SPANS_MAX];
@@ -71,7 +66,7 @@ static void stream_ready_in(struct stream *stream)
         watch_want(&stream->watch, WATCH_IN);
         return;
     }
-    int error = count < 0 ? errno : ECONNRESET; /* Or nothing comes any more. */
+    int error = count < 0 ? errno : ECONNRESET; /* A count of 0 is end of file. */
     if (count > 0) {
         watch_tried(&stream->watch, WATCH_IN, word, (size_t)count == room);
         error = 0;
@@ -79,7 +74,7 @@ static void stream_ready_in(struct stream *stream)
     stream->on_read(stream->ctx, error, count > 0 ? (size_t)count : 0);
 }
 
-/* Go on writing what the line had not taken. */
+/* Continue the pending write. */
 static void stream_ready_out(struct stream *stream)
 {
     size_t count = 0;
@@ -115,7 +110,7 @@ static enum pyr_err open_line(struct stream *stream)
 
 static void deinit(struct stream *stream)
 {
-    ASSERT(!stream->line.ops); /* There is nothing that lasts longer than a line. */
+    ASSERT(!stream->line.ops); /* Nothing to free: no state outlives the socket. */
 }
 
 static void address_text(const struct line *line, char *text, size_t text_bytes)
@@ -149,7 +144,7 @@ static void write_some(struct stream *stream, const struct bytes *spans, uint32_
     watch_want(&stream->watch, WATCH_OUT);
 }
 
-/* The edges that this makes end what is under way. */
+/* The resulting epoll events complete any pending operations. */
 static void close_line(struct stream *stream)
 {
     int result = shutdown(stream->line.socket, SHUT_RDWR);
@@ -158,7 +153,7 @@ static void close_line(struct stream *stream)
 
 static void cancel(struct stream *stream)
 {
-    ASSERT(stream->line.ops); /* Nothing hangs: see above. */
+    ASSERT(stream->line.ops); /* Nothing to do: shutdown completes all operations. */
 }
 
 static void free_line(const struct line *line)
@@ -179,7 +174,7 @@ static bool error_is_refusal(int error)
 {
     ASSERT(error != 0);
 
-    return error == ECONNREFUSED || error == ENOENT; /* The latter of a socket in a folder. */
+    return error == ECONNREFUSED || error == ENOENT; /* ENOENT: the socket file is missing. */
 }
 
 /* -- Listening -- */
@@ -203,7 +198,7 @@ static void listener_ready(struct watch *watch, enum watch_what what)
     listener->on_accept(listener->ctx, error, line);
 }
 
-/* Return whether the socket at @address was left by a process that is no more. */
+/* Return whether the socket file at @address was left behind by a dead process. */
 static bool address_is_dead(const struct socket_address *address)
 {
     int fd = socket_make(address);
@@ -218,7 +213,7 @@ static bool address_is_dead(const struct socket_address *address)
     return is_dead;
 }
 
-/* Give @fd, which is to listen, the address. Return 0 or an errno value. */
+/* Bind @fd, replacing a stale socket file. Return 0 or an errno value. */
 static int socket_bind(int fd, const struct socket_address *address, const char *path)
 {
     const int on = 1;
@@ -230,7 +225,7 @@ static int socket_bind(int fd, const struct socket_address *address, const char 
     if (address->storage.ss_family == AF_INET6) {
         (void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off);
     }
-    if (path && fchmod(fd, S_IRUSR | S_IWUSR) != 0) { /* The file gets the socket's mode. */
+    if (path && fchmod(fd, S_IRUSR | S_IWUSR) != 0) { /* The file inherits the socket's mode. */
         return errno;
     }
     if (bind(fd, name, address->bytes) == 0) {
@@ -301,7 +296,7 @@ static uint16_t listener_port(const struct stream_listener *listener)
     if (name.ss_family != AF_INET && name.ss_family != AF_INET6) {
         return 0;
     }
-    memcpy(&six, &name, sizeof six); /* The port is where an address of four bytes has it. */
+    memcpy(&six, &name, sizeof six); /* The port has the same offset in sockaddr_in. */
     return ntohs(six.sin6_port);
 }
 
@@ -319,7 +314,7 @@ static void listener_close(struct stream_listener *listener)
 
     watch_stop(&listener->watch);
     if (listener->path) {
-        (void)unlink(listener->path); /* Or somebody did before. */
+        (void)unlink(listener->path); /* It may already be gone. */
     }
     (void)close(fd);
 }

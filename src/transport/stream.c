@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * transport/stream - passing on to the carrier of a line, a listener or a dialer.
- */
 #include "transport/stream.h"
 
 #include "base/assert.h"

@@ -1,21 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/stream - byte streams as this room uses them, and the table that each carrier fills.
+ * The byte stream interface, implemented by two backends.
  *
- *                    +-- nng_stream.c      nng's own threads read and call back
- *   connection.c     |
- *   listener.c   --> ops
- *   peers.c          |
- *                    +-- socket_stream.c   plain sockets; our poller reads and calls back
+ *   nng_stream.c      nng's threads do the I/O and run the callbacks
+ *   socket_stream.c   plain sockets; the poller does the I/O and runs the callbacks
  *
- * What crosses the network is the same: the two ends need not have the same carrier.
+ * Both produce the same bytes on the network, so the two ends may use different backends.
  *
- * One read and one write at a time, which the owner sees to. Either may be partial; the caller goes
- * on where it ended. There are two ways to write: stream_write_now is done by the calling thread as
- * far as the line takes it; what it does not take stream_write leaves to a thread of the carrier.
- *
- * Threads: callbacks come on the carrier's threads.   Memory: what spans name stays untouched until
- * the callback.
+ * The owner must allow only one read and one write at a time. Either may be partial.
+ * stream_write_now writes on the calling thread without blocking; stream_write completes on a
+ * backend thread. The memory that spans point to must stay untouched until the callback.
  */
 #ifndef TRANSPORT_STREAM_H
 #define TRANSPORT_STREAM_H
@@ -33,31 +27,31 @@ struct nng_stream_listener;
 struct socket_attempt;
 struct stream_ops;
 
-/* An open byte stream that was accepted or dialed. */
+/* A connected socket of either backend. */
 struct line {
-    const struct stream_ops *ops; /* Of its carrier; NULL: there is none. */
-    struct nng_stream *nng;       /* nng's, */
-    int socket;                   /* or a socket. */
+    const struct stream_ops *ops; /* Its backend; NULL: no socket. */
+    struct nng_stream *nng;       /* For the nng backend. */
+    int socket;                   /* For the socket backend. */
 };
 
 /* -- Streams -- */
 
-/* What became of a read or a write: @error is 0, or a number for stream_error_text. */
+/* Completion of a read or write. @error is 0 or a code for stream_error_text. */
 typedef void stream_done(void *ctx, int error, size_t count);
 
-/* One line after another. */
+/* I/O state that is reused for successive sockets. */
 struct stream {
-    struct line line; /* Without ops while none is open. */
+    struct line line; /* Its ops is NULL while closed. */
     stream_done *on_read;
     stream_done *on_write;
     void *ctx;
 
-    /* Of nng: its operations, made with the first line of that carrier. */
+    /* For nng: operations, allocated on first use. */
     struct nng_aio *read;
     struct nng_aio *write;
     struct nng_aio *write_now;
 
-    /* Of sockets: what is to be done once the kernel says that it can be. */
+    /* For sockets: the pending read and write. */
     struct watch watch;
     struct bytes_mut read_spans[STREAM_SPANS_MAX];
     struct bytes write_spans[STREAM_SPANS_MAX];
@@ -74,7 +68,7 @@ struct stream_listener {
     struct nng_stream_listener *nng;
     struct nng_aio *accept;
     struct watch watch;
-    const char *path; /* Of the socket in a folder; in the URL. */
+    const char *path; /* Socket file path; points into the URL. */
 };
 
 struct stream_dialer {
@@ -84,10 +78,10 @@ struct stream_dialer {
 
     struct nng_stream_dialer *nng; /* NULL between attempts. */
     struct nng_aio *dial;
-    struct socket_attempt *attempt; /* Likewise. */
+    struct socket_attempt *attempt; /* NULL between attempts. */
 };
 
-/* A carrier. The functions below say what each slot does: they pass on to it. */
+/* A backend's operations. The wrapper functions below document each one. */
 struct stream_ops {
     enum pyr_err (*open)(struct stream *stream);
     void (*deinit)(struct stream *stream);
@@ -120,81 +114,81 @@ struct stream_ops {
 extern const struct stream_ops nng_stream_ops;
 extern const struct stream_ops socket_stream_ops;
 
-/** Set up @stream, which calls @on_read and @on_write with @ctx; @poller is for its sockets. Undone
- * by stream_deinit. */
+/** Initialize @stream, which calls @on_read and @on_write with @ctx. @poller serves the socket
+ * backend. */
 void stream_init(struct stream *stream,
                  struct poller *poller,
                  stream_done *on_read,
                  stream_done *on_write,
                  void *ctx);
 
-/** Undo stream_init, once no callback runs. Accepts a zeroed one. Blocks; not on nng's threads. */
+/** Free the resources of @stream, which may be zeroed. Waits for callbacks; must not be called on
+ * an nng thread. */
 void stream_deinit(struct stream *stream);
 
-/** Let @stream, which has none, carry on with @line. PYR_ERR_NO_MEMORY, or PYR_ERR_IO; then the
- * line is still the caller's. */
+/** Attach @line to the closed @stream. On error the caller still owns @line. */
 MUST_CHECK enum pyr_err stream_open(struct stream *stream, struct line line);
 
-/** Write the address of the other end of @stream into @text of @text_bytes. */
+/** Format the remote address of @stream into @text. */
 void stream_address(const struct stream *stream, char *text, size_t text_bytes);
 
-/** Read into the spans; on_read tells, always. */
+/** Start a read into @spans. on_read is always called. */
 void stream_read(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count);
 
-/** Write some of the spans; on_write tells, always. */
+/** Start a write of @spans, which may be partial. on_write is always called. */
 void stream_write(struct stream *stream, const struct bytes *spans, uint32_t span_count);
 
-/** Write what the line takes at once, without a callback: *@ret_count bytes, 0 if it takes none
- * now. Return 0 or an error. */
+/** Write without blocking and without a callback. *@ret_count is 0 if the socket is full. Return 0
+ * or an error. */
 int stream_write_now(struct stream *stream,
                      const struct bytes *spans,
                      uint32_t span_count,
                      size_t *ret_count);
 
-/** Shut what @stream has open; operations under way end with an error. */
+/** Shut down the socket, so that pending operations fail. */
 void stream_close(struct stream *stream);
 
-/** End operations that were begun just when the stream was closed, and that would hang. Again and
- * again until their callbacks came. */
+/** Cancel operations that raced with stream_close and would hang. Repeat until their callbacks have
+ * run. */
 void stream_cancel(struct stream *stream);
 
-/** Let go of the closed line of @stream; no operation is under way. Any thread. */
+/** Free the closed socket of @stream. No operation may be pending. Callable from any thread. */
 void stream_end(struct stream *stream);
 
-/** Return what @error, of @stream, means, as a sentence without a full stop. */
+/** Return the message for @error, without a final period. */
 const char *stream_error_text(const struct stream *stream, int error);
 
-/** Close and free @line, which no stream has. Any thread. */
+/** Close and free @line, which is not attached to a stream. Callable from any thread. */
 void line_free(struct line line);
 
 /* -- Listening -- */
 
-/** Listen at @url, which lasts as long as @listener; ops, poller, on_accept and ctx are set.
- * Accepts nobody yet. PYR_ERR_EXISTS: in use. Undone by stream_listener_close. */
+/** Listen on @url, which must outlive @listener, without accepting yet. Set ops, poller, on_accept
+ * and ctx first. PYR_ERR_EXISTS: the address is in use. */
 MUST_CHECK enum pyr_err stream_listen(struct stream_listener *listener,
                                       const char *url,
                                       struct pyr_error *reterr);
 
-/** Return the port that @listener took, 0 if it has none. */
+/** Return the bound port of @listener, or 0 if it has none. */
 uint16_t stream_listener_port(const struct stream_listener *listener);
 
-/** Accept one connection; on_accept tells. */
+/** Start accepting one connection; on_accept reports the result. */
 void stream_accept(struct stream_listener *listener);
 
-/** Stop listening. No callback runs afterwards. Blocks; not on the carrier's threads. */
+/** Stop listening and wait for callbacks to finish. Must not be called on a backend thread. */
 void stream_listener_close(struct stream_listener *listener);
 
 /* -- Connecting -- */
 
-/** Connect to @url; on_dialed, which is set like ops and ctx, tells if PYR_OK was returned.
- * Afterwards, and not in the callback, stream_dialer_close. */
+/** Start connecting to @url. Set ops, on_dialed and ctx first. After PYR_OK, on_dialed reports the
+ * result. Call stream_dialer_close afterward, outside the callback. */
 MUST_CHECK enum pyr_err stream_dial(struct stream_dialer *dialer, const char *url);
 
-/** Give the attempt up; on_dialed tells. Does nothing if there is none. */
+/** Abort the attempt, if any; on_dialed reports the result. */
 void stream_dialer_abort(struct stream_dialer *dialer);
 
-/** Free what an attempt needed. No callback runs afterwards. Blocks; not on the carrier's threads.
- */
+/** Free the attempt's resources and wait for its callback. Must not be called on a backend
+ * thread. */
 void stream_dialer_close(struct stream_dialer *dialer);
 
 #endif /* TRANSPORT_STREAM_H */

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/transport - creating and stopping, the table of connections, and the calls by id.
+ * The transport's lifecycle and connection table.
  *
- * The id of a connection is a number that only grows, with its place in the table in the low bits.
- * So it is found without a lock, and under its own lock it says whether it is still the one that
- * was meant.
+ * A connection ID is an increasing serial number with the table index in its low bits. A connection
+ * is found without a lock, and its ID is then verified under its own lock.
  */
 #include "transport/transport.h"
 
@@ -18,7 +17,7 @@
 #include "io/io.h"
 #include "transport/internal.h"
 
-/* How long a stop sleeps before it looks again at what does not end. */
+/* How often transport_stop rechecks connections that have not closed yet. */
 #define STOP_LOOK_NS (10 * NS_PER_MS)
 
 /* -- Buffers -- */
@@ -56,7 +55,7 @@ void transport_buffer_release(struct transport_buffer *buffer)
     }
 }
 
-/* -- News -- */
+/* -- Wakeups -- */
 
 void transport_wake(struct transport *transport)
 {
@@ -85,7 +84,8 @@ struct connection *transport_find(const struct transport *transport, uint64_t id
     return index < transport->slots_max ? atomic_load(&transport->slots[index].connection) : NULL;
 }
 
-/* Make one more connection for the table, under the lock. NULL if there is no memory. */
+/* Allocate a connection in a new slot, under the lock. Return NULL if memory or slots are
+ * exhausted. */
 static struct connection *slot_make(struct transport *transport)
 {
     ASSERT(transport->free_count == 0);
@@ -103,7 +103,7 @@ static struct connection *slot_make(struct transport *transport)
     return connection;
 }
 
-/* Return a free connection and its new id; NULL if @kind has its most. */
+/* Return a free connection and its new ID, or NULL if @kind is at its limit. */
 static struct connection *slot_take(struct transport *transport,
                                     enum transport_kind kind,
                                     uint64_t *ret_id)
@@ -169,14 +169,14 @@ void transport_ended(struct transport *transport, struct connection *connection)
     (void)pthread_mutex_unlock(&transport->lock);
 }
 
-/* -- Many frames at once -- */
+/* -- Coalescing writes -- */
 
 void transport_list(struct transport *transport, struct connection *connection)
 {
     ASSERT(connection->transport == transport);
 
     if (atomic_exchange(&connection->is_listed, true)) {
-        return; /* Who takes it off the list looks for frames after that. */
+        return; /* Already listed; its queue is checked after it is removed. */
     }
     struct connection *next = atomic_load(&transport->listed);
     do {
@@ -184,7 +184,7 @@ void transport_list(struct transport *transport, struct connection *connection)
     } while (!atomic_compare_exchange_weak(&transport->listed, &next, connection));
 }
 
-/* Take the list, and return the one that has been on it longest. */
+/* Detach the flush list and return it, oldest first. */
 static struct connection *listed_take(struct transport *transport)
 {
     struct connection *first = NULL;
@@ -252,17 +252,18 @@ static enum pyr_err limits_check(const struct transport_limits *limits, struct p
     ASSERT(limits->window_bytes > 0);
 
     if (limits->connections_max > TRANSPORT_CONNECTIONS_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "%u connections: the most are %d",
+        return err_set(reterr, PYR_ERR_INVALID, "too many connections: %u (maximum %d)",
                        limits->connections_max, TRANSPORT_CONNECTIONS_MAX);
     }
     if (limits->frame_bytes_max < TRANSPORT_GREETING_BYTES_MAX || limits->frame_bytes_max > GIB) {
-        return err_set(reterr, PYR_ERR_INVALID, "frames of at most %u bytes: choose %u to 1 GiB",
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid frame size limit %u: must be %u bytes to 1 GiB",
                        limits->frame_bytes_max, TRANSPORT_GREETING_BYTES_MAX);
     }
     uint64_t received_bytes_max = limits->buffer_bytes_max / 4 * TRANSPORT_RECEIVED_QUARTERS;
     if (received_bytes_max / 2 < limits->frame_bytes_max) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "buffers of %llu bytes do not hold a few frames of %u",
+                       "a buffer limit of %llu bytes is too small for frames of %u bytes",
                        (unsigned long long)limits->buffer_bytes_max, limits->frame_bytes_max);
     }
     return PYR_OK;
@@ -277,7 +278,7 @@ const struct stream_ops *transport_carrier(const struct transport *transport,
     return transport->carriers[is_client];
 }
 
-/* Choose who carries what, and start the poller if it is needed. */
+/* Select the backends, and start the poller if one needs it. */
 static enum pyr_err carriers_start(struct transport *transport,
                                    enum transport_carrier carrier,
                                    struct pyr_error *reterr)
@@ -293,7 +294,7 @@ static enum pyr_err carriers_start(struct transport *transport,
                : poller_start(transport->io, &transport->poller, reterr);
 }
 
-/* Make the locks, and the keeper, which takes none of the host's signals. */
+/* Initialize the locks and start the housekeeper with all signals blocked. */
 static enum pyr_err transport_start(struct transport *transport, struct pyr_error *reterr)
 {
     pthread_condattr_t attributes;
@@ -318,7 +319,6 @@ static enum pyr_err transport_start(struct transport *transport, struct pyr_erro
     return PYR_OK;
 }
 
-/* Free what the table of connections is made of. */
 static void transport_free(struct transport *transport)
 {
     struct io *io = transport->io;
@@ -347,7 +347,7 @@ enum pyr_err transport_create(const struct transport_options *options,
     struct io *io = options->io;
     struct transport *transport = io_alloc(io, sizeof *transport, _Alignof(struct transport));
     if (!transport) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a transport");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a transport");
     }
     transport->io = io;
     transport->limits = limits;
@@ -362,7 +362,7 @@ enum pyr_err transport_create(const struct transport_options *options,
     transport->beat = pool_acquire(&transport->pool, INBOX_LENGTH_BYTES, false);
     if (!transport->slots || !transport->free_slots || !transport->beat) {
         transport_free(transport);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a transport");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a transport");
     }
     put_le32(transport->beat->data, 0);
     err = carriers_start(transport, options->carrier, reterr);
@@ -380,7 +380,7 @@ enum pyr_err transport_create(const struct transport_options *options,
 
 /* -- Stopping -- */
 
-/* Close all connections and return when the last has ended. */
+/* Close all connections and wait until they are finalized. */
 static void connections_stop(struct transport *transport)
 {
     ASSERT(transport->is_stopping);
@@ -391,7 +391,7 @@ static void connections_stop(struct transport *transport)
         (void)pthread_mutex_unlock(&transport->lock);
         for (uint32_t i = 0; i < slot_count; i++) {
             struct connection *connection = transport->slots[i].connection;
-            connection_close(connection, connection->id, "this end stops", true);
+            connection_close(connection, connection->id, "shutting down", true);
         }
         uint64_t now_ns = io_now_mono_ns(transport->io);
         keeper_check(transport, now_ns);
@@ -415,8 +415,7 @@ void transport_stop(struct transport *transport)
     }
 
     if (transport->poller) {
-        poller_return(
-            transport->poller); /* What is left to be done does not wait for a borrower. */
+        poller_return(transport->poller); /* Shutdown must not depend on the inline poller. */
     }
     int error = pthread_join(transport->keeper, NULL);
     ASSERT(error == 0);
@@ -444,13 +443,13 @@ void transport_destroy(struct transport *transport)
     transport_free(transport);
 }
 
-/* -- Who reads -- */
+/* -- Inline polling -- */
 
 int transport_borrow(struct transport *transport)
 {
     ASSERT(transport);
 
-    /* Under the lock, so that a stop either comes first or takes the work back. */
+    /* Under the lock, so that a concurrent stop either comes first or takes polling back. */
     (void)pthread_mutex_lock(&transport->lock);
     int fd = transport->poller && !transport->is_stopping ? poller_borrow(transport->poller) : -1;
     (void)pthread_mutex_unlock(&transport->lock);

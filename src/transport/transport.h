@@ -1,54 +1,45 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/transport - moves frames between nodes, and between clients and nodes.
+ * Carries frames between nodes, and between clients and nodes.
  *
- * Part of the path:  node, client: transport_send -> [transport] -> on_frame: node, client
+ * A frame is a 4-byte little-endian length followed by that many bytes (see wire/frame.h). The
+ * transport does not interpret the contents. Each end sees a connection as one of four kinds:
  *
- * A frame is four bytes, little-endian, that count the bytes behind them, and those bytes
- * (wire/frame.h has the rest). This room cuts the byte stream into whole frames and knows nothing
- * of their meaning. There are four kinds of connections, each end seeing it as one of them:
+ *   transport_peer_add      PEER_OUT ------ frames ------> PEER_IN      peer listener
+ *   transport_connect       SERVER   <----- frames ------> CLIENT       client listener
  *
- *   transport_peer_add      PEER_OUT ------ frames ------> PEER_IN      listener of peers
- *   transport_connect       SERVER   <----- frames ------> CLIENT       listener of clients
+ * Two nodes have one connection per direction. The sender opens it, starts with a handshake that
+ * the receiver validates, and reconnects if it is lost. Responses usually travel on the opposite
+ * connection, but every connection is bidirectional (transport_answer).
  *
- * Between two nodes there is one connection for each direction, opened by the sender, kept open
- * and reopened by this room. It begins with a greeting, which the other node judges. What answers a
- * frame usually goes by the connection of the other direction, but any connection carries frames
- * both ways (transport_answer).
+ * Frames are reference-counted buffers, so one encoded frame can go to several followers and a
+ * received frame needs no copy. This also provides backpressure: a received frame counts against
+ * its connection's window until it is released, and reading pauses while the window is full. Hold a
+ * request's frame until you have responded.
  *
- * A frame is one buffer with a count of its holders: encoded once, it can be on its way to several
- * followers, and what arrived can stay where it is until it is worked off. That is also the
- * back-pressure. What arrived on a connection counts against its window until the buffer is
- * released; a connection whose window is full is not read from, so that its sender finds out. So
- * hold a request's frame until the request is answered.
+ * Delivery is at most once, and ordered per connection and priority. A frame accepted for sending
+ * can be lost with its connection. A full send queue returns PYR_ERR_BUSY. If there is no memory
+ * for an incoming frame, the connection waits.
  *
- * Nothing is promised of a frame that was taken for sending: it may be lost with its connection.
- * Frames of one priority on one connection arrive in their order, and at most once.
+ * An idle end sends heartbeats: empty frames of four zero bytes, which are not delivered. A
+ * connection is closed if reading or writing makes no progress for `idle_ms`, which detects
+ * failures even if the network silently drops packets.
  *
- * Beats: an end that had nothing to send for a while sends four zero bytes, an empty frame that is
- * not handed out. An end that hears nothing for `idle_ms`, though it reads, or gets nothing
- * written, closes the connection. So silence is found out even where the network swallows
- * everything.
+ * Addresses are "host:port", "192.0.2.7:9193" or "[::1]:9193", and for one machine
+ * "ipc:///dir/name" or "inproc://name". If a name resolves to several addresses, they are tried in
+ * order.
  *
- * Addresses are "host:port", "192.0.2.7:9193", "[::1]:9193", and for one machine and for tests
- * "ipc:///folder/name" and "inproc://name". Of a name with several addresses each is tried in turn.
- *
- * Life:            transport_create, transport_listen, transport_peer_add; transport_stop, after
- *                  which no callback runs; release what is still held; transport_destroy.
- * Failure modes:   connection lost -> on_closed with the reason; to a peer it is opened anew
- *                  full queue -> PYR_ERR_BUSY, nothing was taken
- *                  no memory for what arrives -> the connection waits
+ * To shut down, call transport_stop, release all buffers, and call transport_destroy.
  *
  * Invariants:
- *   TRP-1  on_open, on_frame and on_closed of one connection never overlap: on_open comes once and
- *          first, on_closed once and last
- *   TRP-2  no frame above the longest allowed is handed out, nor is memory taken for it
- *   TRP-3  after transport_stop no callback runs
+ *   TRP-1  one connection's on_open, on_frame and on_closed never overlap; on_open is called once
+ *          and first, on_closed once and last
+ *   TRP-2  a frame above the size limit is never delivered, and no memory is allocated for it
+ *   TRP-3  no callback runs after transport_stop returns
  *
- * Threads: every call from any thread, unless it says otherwise. Callbacks run on the threads of a
- * carrier, which serve all connections, or on that of a borrower (transport_borrow): they parse and
- * post, and never wait. They may call what
- * does not block: sending, answering, closing, buffers.
+ * Functions are thread-safe unless noted. Callbacks run on shared backend threads, or on the thread
+ * that called transport_borrow, and must not block. They may send, close connections and use
+ * buffers.
  */
 #ifndef TRANSPORT_TRANSPORT_H
 #define TRANSPORT_TRANSPORT_H
@@ -60,158 +51,160 @@
 struct io;
 struct transport;
 
-/* The longest text of an address, with its closing zero. */
+/* Maximum size of an address string, including the terminator. */
 #define TRANSPORT_ADDRESS_BYTES_MAX 256
 
-/* One connection, for as long as the process runs: never used again for another; 0 is none. */
+/* Identifies a connection. IDs are never reused; 0 means none. */
 struct connection_id {
     uint64_t value;
 };
 
-/* What a connection is, seen from this end. */
+/* The role of a connection, seen from this end. */
 enum transport_kind {
-    TRANSPORT_PEER_OUT, /* To a node that was added with transport_peer_add. */
-    TRANSPORT_PEER_IN,  /* From a node, by our listener of peers. */
-    TRANSPORT_CLIENT,   /* From a client, by our listener of clients. */
-    TRANSPORT_SERVER,   /* To a node as its client, by transport_connect. */
+    TRANSPORT_PEER_OUT, /* To a peer added with transport_peer_add. */
+    TRANSPORT_PEER_IN,  /* Accepted by the peer listener. */
+    TRANSPORT_CLIENT,   /* Accepted by the client listener. */
+    TRANSPORT_SERVER,   /* To a node, opened with transport_connect. */
 };
 
-/* What goes first when several frames wait. */
+/* Send priority, highest first. */
 enum transport_priority {
-    TRANSPORT_URGENT, /* Heartbeats and votes: late ones cost a leader its office. */
-    TRANSPORT_ACK,    /* Acknowledgements: somebody waits for them, and they are small. */
-    TRANSPORT_BULK,   /* Batches, requests and the answers to fetches. */
+    TRANSPORT_URGENT, /* Heartbeats and votes; delays can cause an election. */
+    TRANSPORT_ACK,    /* Acknowledgements, which are small and latency-sensitive. */
+    TRANSPORT_BULK,   /* Batches, requests and fetch responses. */
 };
 
 /* -- Buffers -- */
 
-/* The bytes of one frame, shared by all who hold it: written before it is first sent, and never
- * after. The transport keeps its own fields behind these. */
+/* A reference-counted frame. It must not be modified once it has been sent. */
 struct transport_buffer {
-    uint8_t *data;  /* The frame, the count of its bytes first. Aligned to 16 bytes. */
-    uint32_t count; /* Bytes at `data`: as asked for; may be lowered before the frame is sent. */
-    uint64_t tag;   /* For who received it: the transport does not look at it. */
+    uint8_t *data;  /* The frame, starting with its length prefix. 16-byte aligned. */
+    uint32_t count; /* Size of `data`. May be reduced before sending. */
+    uint64_t tag;   /* For the receiver's use; the transport ignores it. */
 };
 
 /**
- * Take a buffer of @count bytes, of any content, for a frame. Gives: transport_buffer_release.
+ * Allocate an uninitialized buffer of @count bytes. The caller must release it with
+ * transport_buffer_release.
  *
- * NULL if the transport's buffers hold their most already: try again once some are released.
+ * Return NULL at the memory limit; retry after buffers have been released.
  */
 struct transport_buffer *transport_buffer_acquire(struct transport *transport, size_t count);
 
-/** Hold @buffer once more; return it. Each holder releases it. */
+/** Take another reference to @buffer and return it. */
 struct transport_buffer *transport_buffer_retain(struct transport_buffer *buffer);
 
-/** Let go of @buffer (NULL does nothing). The last holder gives it back, and with it the room that
- * it took in its connection's window. */
+/** Drop a reference to @buffer (NULL does nothing). The last release frees it and its share of the
+ * receive window. */
 void transport_buffer_release(struct transport_buffer *buffer);
 
-/* -- News -- */
+/* -- Callbacks -- */
 
-/* Which connection a callback is about. Valid during the callback. */
+/* The connection that a callback concerns. Valid only during the callback. */
 struct transport_from {
     struct connection_id connection;
     enum transport_kind kind;
-    struct node_id node; /* PEER_OUT: as added. PEER_IN: as on_greeting said. Else 0. */
-    const char *address; /* The other end's, for people. */
+    struct node_id node; /* The peer's ID for PEER_OUT and PEER_IN; otherwise 0. */
+    const char *address; /* The remote address, for messages. */
 };
 
-/* Who is told what. Any may be NULL but on_frame, and on_greeting where peers are listened for. */
+/* on_frame is required, and so is on_greeting when listening for peers. The others may be NULL. */
 struct transport_callbacks {
-    void *ctx; /* The first argument of each. */
+    void *ctx; /* Passed to every callback. */
 
-    /* The first frame of a PEER_IN connection: say who it is in *@ret_node and return PYR_OK, or
-     * refuse it with the reason in @reterr, which on_closed does not repeat since on_open never
-     * came. An answer sent from here still goes out before the connection is closed. Borrows
-     * @frame. */
+    /* Validate the first frame of a PEER_IN connection. Set *@ret_node and return PYR_OK, or reject
+     * the peer with a reason in @reterr; then neither on_open nor on_closed is called. A response
+     * sent from here is delivered before the close. @frame is valid only during the call. */
     enum pyr_err (*on_greeting)(void *ctx,
                                 const struct transport_from *from,
                                 const struct transport_buffer *frame,
                                 struct node_id *ret_node,
                                 struct pyr_error *reterr);
 
-    /* A connection stands: to a peer, or greeted by one, from a client, to a server. */
+    /* A connection is established. For PEER_IN this follows the handshake. */
     void (*on_open)(void *ctx, const struct transport_from *from);
 
-    /* A whole frame arrived. Takes @frame: release it once what it asks for is done. */
+    /* A frame has arrived. The callee owns @frame and releases it when the request is done. */
     void (*on_frame)(void *ctx, const struct transport_from *from, struct transport_buffer *frame);
 
-    /* The connection is gone; @reason is a sentence for the log. */
+    /* The connection has closed; @reason is text for the log. */
     void (*on_closed)(void *ctx, const struct transport_from *from, const char *reason);
 
-    /* A connection did not come to stand: a peer that does not answer (told once until it does), or
-     * one that was refused. For the log. */
+    /* A connection was not established: a peer is unreachable (reported once per outage) or was
+     * rejected. For logging. */
     void (*on_trouble)(void *ctx, const struct transport_from *from, const char *reason);
 };
 
 /* -- The transport -- */
 
-/* Zeros stand for the defaults of base/limits.h. */
+/* Zero selects the default from base/limits.h. */
 struct transport_limits {
-    uint64_t buffer_bytes_max; /* All buffers. Three quarters of it at most hold what arrived, so
-                                  that answers always find some. */
-    uint64_t window_bytes; /* Arrived on one connection and not released; one frame may go over. */
-    uint64_t pending_bytes_max; /* Waiting to be sent on one connection. For a client that does not
-                                   read its answers this is the end. */
-    uint32_t connections_max;   /* That others opened, peers and clients each. */
-    uint32_t frame_bytes_max;   /* One frame, its count included. */
-    uint32_t idle_ms;           /* Silence after which a connection is closed. */
-    uint32_t retry_ms_min;      /* The first wait before a peer is tried again, */
-    uint32_t retry_ms_max;      /* and the longest. */
+    /* Limit for all buffers. Received frames may use three quarters, which leaves memory for
+     * responses. */
+    uint64_t buffer_bytes_max;
+    uint64_t window_bytes; /* Unreleased received bytes per connection; one frame may exceed it. */
+    /* Send queue limit per connection. A client that exceeds it is disconnected. */
+    uint64_t pending_bytes_max;
+    uint32_t connections_max; /* Incoming connections, for peers and clients separately. */
+    uint32_t frame_bytes_max; /* Maximum frame size, including the length prefix. */
+    uint32_t idle_ms;         /* Idle timeout. */
+    uint32_t retry_ms_min;    /* Initial reconnect backoff. */
+    uint32_t retry_ms_max;    /* Maximum reconnect backoff. */
 };
 
-/* What carries the bytes. The other end need not have the same: on the network it is one. */
+/* The stream backend. The two ends of a connection may use different ones. */
 enum transport_carrier {
-    TRANSPORT_CARRIER_AUTO,   /* Sockets for clients, nng between nodes: docs/decisions/0009. */
+    TRANSPORT_CARRIER_AUTO,   /* Sockets for clients, nng between nodes (decision 0009). */
     TRANSPORT_CARRIER_NNG,    /* nng's byte streams. */
-    TRANSPORT_CARRIER_SOCKET, /* Plain sockets, and a thread of ours that polls them. */
+    TRANSPORT_CARRIER_SOCKET, /* Plain sockets with our own epoll thread. */
 };
 
 struct transport_options {
-    struct io *io; /* For memory, the clock and the seed of the back-off's jitter. Kept. */
+    struct io *io; /* Allocator, clock and jitter seed. Must outlive the transport. */
     enum transport_carrier carrier;
     struct transport_limits limits;
     struct transport_callbacks callbacks;
 };
 
-/** Create a transport with no connection and no listener. Gives: transport_destroy. */
+/** Create a transport without connections or listeners. The caller must free it with
+ * transport_destroy. */
 MUST_CHECK enum pyr_err transport_create(const struct transport_options *options,
                                          struct transport **ret_transport,
                                          struct pyr_error *reterr);
 
-/** Close all listeners and connections, with on_closed for each that stood, and return once no
- * callback runs or will run. Whoever sends after that gets PYR_ERR_CLOSED. Blocks; not from a
- * callback. A second call does nothing. */
+/** Close all listeners and connections, calling on_closed for each established one, and wait until
+ * no callback is running. Later sends return PYR_ERR_CLOSED. Idempotent. Must not be called from a
+ * callback. */
 void transport_stop(struct transport *transport);
 
-/** Stop @transport and free it (NULL does nothing). All buffers were released, and nobody calls it
- * any more. Blocks; not from a callback. */
+/** Stop and free @transport (NULL does nothing). All buffers must have been released, and no other
+ * thread may be using it. Blocks; must not be called from a callback. */
 void transport_destroy(struct transport *transport);
 
 /**
- * Listen at @address for peers (TRANSPORT_PEER_IN) or clients (TRANSPORT_CLIENT). Borrows @address.
+ * Listen on @address for peers (TRANSPORT_PEER_IN) or clients (TRANSPORT_CLIENT). @address is
+ * copied.
  *
- * Port 0 takes a free one; transport_address says which. An address in use is PYR_ERR_EXISTS, and
- * the message names it. May wait for the resolver.
+ * Port 0 picks a free port; see transport_address. PYR_ERR_EXISTS: the address is in use. May block
+ * on name resolution.
  */
 MUST_CHECK enum pyr_err transport_listen(struct transport *transport,
                                          enum transport_kind kind,
                                          const char *address,
                                          struct pyr_error *reterr);
 
-/** Return where @transport listens for @kind, in a form that transport_peer_add and
- * transport_connect take; "" if it does not. Lasts as long as @transport. */
+/** Return the address that @transport listens on for @kind, or "" if none. It can be passed to
+ * transport_peer_add or transport_connect, and is valid as long as @transport. */
 const char *transport_address(const struct transport *transport, enum transport_kind kind);
 
 /* -- Peers -- */
 
 /**
- * Keep one connection open to the node @node at @address, from now on, each beginning with
- * @greeting. Borrows @address, holds @greeting until the peer is removed.
+ * Keep a connection open to @node at @address, sending @greeting first on each new connection.
+ * @address is copied; a reference to @greeting is held until the peer is removed.
  *
- * PYR_ERR_INVALID for an address that is none, PYR_ERR_EXISTS if the node was added before. Whether
- * anybody answers there shows later. Does not block.
+ * PYR_ERR_INVALID: the address is malformed. PYR_ERR_EXISTS: the node was already added. Does not
+ * block; connection failures go to on_trouble.
  */
 MUST_CHECK enum pyr_err transport_peer_add(struct transport *transport,
                                            struct node_id node,
@@ -219,31 +212,30 @@ MUST_CHECK enum pyr_err transport_peer_add(struct transport *transport,
                                            struct transport_buffer *greeting,
                                            struct pyr_error *reterr);
 
-/** Forget @node and close the connection to it. What waited for it is dropped. Does nothing if it
- * is not there. */
+/** Remove the peer @node, if present. Its connection is closed and its queued frames are
+ * dropped. */
 void transport_peer_remove(struct transport *transport, struct node_id node);
 
 /**
- * Send @frame to the peer @node. Holds @frame until it is sent or dropped; the caller's own hold
- * stays the caller's. Does not block; written by the calling thread itself where the line is free.
+ * Send @frame to the peer @node. The transport takes its own reference, and the caller keeps
+ * theirs. Does not block; the calling thread writes directly if no write is in progress.
  *
- * PYR_ERR_BUSY if too much waits for that peer already: higher priorities find some room then that
- * bulk does not. PYR_ERR_CLOSED while there is no connection, PYR_ERR_NOT_FOUND if the peer was
- * not added. In each case nothing was taken, and the caller drops the frame or tries again later.
+ * PYR_ERR_BUSY: the peer's send queue is full for this priority. PYR_ERR_CLOSED: there is no
+ * connection. PYR_ERR_NOT_FOUND: the peer was not added. On error nothing was queued.
  */
 MUST_CHECK enum pyr_err transport_send(struct transport *transport,
                                        struct node_id node,
                                        enum transport_priority priority,
                                        struct transport_buffer *frame);
 
-/* -- Single connections: answers to clients, requests to servers -- */
+/* -- Individual connections: responses to clients, requests to servers -- */
 
 /**
- * Connect to the listener of clients at @address and wait for it, at most @timeout_ms. Borrows
- * @address. The connection is not opened anew when it is lost: on_closed tells.
+ * Connect to the client listener at @address, waiting up to @timeout_ms. If the connection is lost,
+ * on_closed is called and it is not reopened.
  *
- * PYR_ERR_TIMEOUT if nobody answered in time, PYR_ERR_IO if it was refused, PYR_ERR_INVALID for an
- * address that is none. Blocks; not from a callback.
+ * PYR_ERR_TIMEOUT: the attempt timed out. PYR_ERR_IO: the connection was refused. PYR_ERR_INVALID:
+ * the address is malformed. Must not be called from a callback.
  */
 MUST_CHECK enum pyr_err transport_connect(struct transport *transport,
                                           const char *address,
@@ -252,94 +244,91 @@ MUST_CHECK enum pyr_err transport_connect(struct transport *transport,
                                           struct pyr_error *reterr);
 
 /**
- * Send @frame by @connection, whatever its kind. As transport_send, but that a client whose answers
- * exceed what may wait is closed as a slow reader, also with PYR_ERR_BUSY.
+ * Send @frame on @connection, of any kind, like transport_send. A client whose send queue overflows
+ * is also disconnected as a slow reader.
  *
- * PYR_ERR_CLOSED if the connection is gone.
+ * PYR_ERR_CLOSED: the connection is gone.
  */
 MUST_CHECK enum pyr_err transport_answer(struct transport *transport,
                                          struct connection_id connection,
                                          enum transport_priority priority,
                                          struct transport_buffer *frame);
 
-/** Close @connection after what waits on it was sent, and at the latest a second later. on_closed
- * gets @reason, which is copied. Does nothing if it is gone. */
+/** Close @connection once its queued frames are sent, or after one second. @reason is copied and
+ * passed to on_closed. Does nothing if it is already closed. */
 void transport_close(struct transport *transport,
                      struct connection_id connection,
                      const char *reason);
 
-/* -- Many frames at once -- */
+/* -- Coalescing writes -- */
 
-/** As transport_send, for one of several frames in a row: it may be left for transport_flush, so
- * that small ones are written together. Where enough waits for a write it is not left. */
+/** Send like transport_send, but allow the write to be deferred until transport_flush, so that
+ * small frames share a system call. A full write's worth is sent at once. */
 MUST_CHECK enum pyr_err transport_send_soon(struct transport *transport,
                                             struct node_id node,
                                             enum transport_priority priority,
                                             struct transport_buffer *frame);
 
-/** As transport_answer, and like transport_send_soon. */
+/** Send like transport_answer, deferring the write like transport_send_soon. */
 MUST_CHECK enum pyr_err transport_answer_soon(struct transport *transport,
                                               struct connection_id connection,
                                               enum transport_priority priority,
                                               struct transport_buffer *frame);
 
-/** Write what was left by the calls above, of any thread. Call it at the end of the row, before
- * waiting for anything. Does not block, and costs next to nothing if nothing was left. */
+/** Write the frames deferred by any thread. Call it before waiting for anything. Does not block,
+ * and is cheap if nothing was deferred. */
 void transport_flush(struct transport *transport);
 
-/** Return whether the connection to the peer @node is lost and its port refuses another: most
- * likely its process has ended. Any thread; does not block. */
+/** Return whether the peer @node is disconnected and refuses new connections, which usually means
+ * that its process has exited. Does not block. */
 bool transport_peer_is_gone(struct transport *transport, struct node_id node);
 
-/* -- Who reads -- */
+/* -- Inline polling -- */
 
-/**
- * Have the caller's thread read what arrives by plain sockets, and call the callbacks, instead of a
- * thread of the transport's: for who has nothing else to do than to wait for frames, so that there
- * is no other thread to be woken for each. From now on it calls transport_turn whenever the
- * descriptor that is returned can be read. -1: there are no such sockets, or the transport stops.
- */
+/** Read plain sockets and run their callbacks on the caller's thread, which saves a thread switch
+ * per frame. The caller must call transport_turn whenever the returned descriptor is readable.
+ * Return -1 if the socket backend is not used or the transport is stopping. */
 int transport_borrow(struct transport *transport);
 
-/** Read and hand out what has arrived. Return false once the transport stops, and no more calls are
- * needed. The borrower's thread only; not from a callback. */
+/** Read and deliver available frames. Return false once the transport is stopping and no more calls
+ * are needed. Only for the thread that called transport_borrow, outside callbacks. */
 bool transport_turn(struct transport *transport);
 
 /* -- Counters -- */
 
-/* What went between this node and one peer since the peer was added. */
+/* Traffic to one peer since it was added. */
 struct transport_peer_counters {
-    bool is_open;         /* Our connection to it stands. */
-    uint64_t opens;       /* How often it came to stand: less one, the reconnects. */
-    uint64_t failures;    /* Attempts to connect that failed. */
-    uint64_t frames_sent; /* Handed to the kernel. */
+    bool is_open;         /* The outgoing connection is established. */
+    uint64_t opens;       /* Connections established, including the first. */
+    uint64_t failures;    /* Failed connection attempts. */
+    uint64_t frames_sent; /* Written to the kernel. */
     uint64_t bytes_sent;
-    uint64_t frames_lost;  /* Taken, and dropped with their connection. */
-    uint64_t refused;      /* Not taken: PYR_ERR_BUSY or PYR_ERR_CLOSED. */
-    uint64_t bytes_queued; /* Waiting now. */
+    uint64_t frames_lost;  /* Queued but dropped when the connection closed. */
+    uint64_t refused;      /* Sends rejected with PYR_ERR_BUSY or PYR_ERR_CLOSED. */
+    uint64_t bytes_queued; /* Currently unsent. */
 };
 
-/* All connections together. */
+/* Totals over all connections. */
 struct transport_counters {
-    uint64_t buffer_bytes;      /* Held by buffers now. */
-    uint64_t buffer_bytes_most; /* The most they ever held. */
-    uint64_t acquires_refused;  /* Buffers not given because of buffer_bytes_max. */
-    uint64_t peers_open;        /* Connections that others opened, now. */
+    uint64_t buffer_bytes;      /* Current buffer memory. */
+    uint64_t buffer_bytes_most; /* Peak buffer memory. */
+    uint64_t acquires_refused;  /* Allocations rejected because of buffer_bytes_max. */
+    uint64_t peers_open;        /* Current incoming peer connections. */
     uint64_t clients_open;
-    uint64_t accepted; /* Connections taken by the listeners. */
-    uint64_t refused;  /* Closed at once: too many, or a greeting that was refused. */
+    uint64_t accepted; /* Connections accepted by the listeners. */
+    uint64_t refused;  /* Rejected for the connection limit or a bad handshake. */
     uint64_t frames_received;
     uint64_t bytes_received;
     uint64_t frames_sent;
     uint64_t bytes_sent;
 };
 
-/** Fill *@ret_counters with those of the peer @node. Return false if it was not added. */
+/** Read the counters of the peer @node. Return false if it was not added. */
 bool transport_peer_count(struct transport *transport,
                           struct node_id node,
                           struct transport_peer_counters *ret_counters);
 
-/** Return the counters of all connections together. */
+/** Return the totals over all connections. */
 struct transport_counters transport_count(struct transport *transport);
 
 #endif /* TRANSPORT_TRANSPORT_H */

@@ -35,53 +35,54 @@ import harness  # noqa: E402
 import reassigner  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
-CHAPTER_SECONDS = 60
+ROUND_SECONDS = 60
 RECOVERY_SECONDS_MAX = 60
 CHECK_SECONDS_MAX = 900
 MIB = 1 << 20
 # Scrub fast enough to find corruption in unread data before the round ends.
 SCRUB = {"storage.scrub.bytes_per_s": 64 * MIB, "storage.scrub.interval_ms": 2000}
 KEEP_MS = 8000
-ORDER_SECONDS = 8  # Wait this long for a partition before running `pyralog why`.
-FORGETFUL = {
+FORCE_AFTER_SECONDS = 8  # Wait this long for a partition before running `pyralog why`.
+# Topics that may lose records: (producer class, topic settings, properties for the checker).
+LOSSY_TOPICS = {
     "news": (clients.Producer, {"retention_ms": KEEP_MS, "segment_bytes": 32 << 10}, {"keep_ms": KEEP_MS}),
-    "states": (clients.Keeper, {"is_compacted": True, "segment_bytes": 32 << 10}, {"is_compacted": True}),
-    reassigner.HASTY: (clients.Gambler, {"sync": 1, "sync_interval_ms": 20, "segment_bytes": 32 << 10}, {}),
+    "states": (clients.KeyedProducer, {"is_compacted": True, "segment_bytes": 32 << 10}, {"is_compacted": True}),
+    reassigner.RELAXED_TOPIC: (clients.RelaxedProducer, {"sync": 1, "sync_interval_ms": 20, "segment_bytes": 32 << 10}, {}),
 }
 
 
-class Chapter:
+class Round:
     """One cluster, from its start to the final check."""
 
     def __init__(self, seed, options):
-        self.seed, self.options, self.draw = seed, options, random.Random(seed)
-        self.folder = options.folder / str(seed)
+        self.seed, self.options, self.rng = seed, options, random.Random(seed)
+        self.directory = options.directory / str(seed)
         self.counts, self.recoveries = collections.Counter(), []
-        self.topic, self.partitions, self.topics = "orders", self.draw.randrange(1, 4), options.topics
+        self.topic, self.partitions, self.topics = "orders", self.rng.randrange(1, 4), options.topics
         self.logs = [(topic, number) for topic in self.topics
                      for number in range(self.partitions if topic == self.topic else 1)]
-        self.places, self.ordered = {}, 0
+        self.places, self.forced_at = {}, 0
         self.producers, self.consumers, self.cluster, self.notes, self.disks = [], [], None, None, None
 
     def build(self):
         """Create the cluster and its topics, and start the clients."""
-        nodes = self.options.nodes or self.draw.choice((3, 3, 4, 5))
-        settings = {"storage.segment_config.max_size": self.draw.choice((MIB // 16, MIB, 8 * MIB)),
-                    "storage.wal.file_bytes": self.draw.choice((MIB, 16 * MIB)), **SCRUB, **self.options.settings}
+        nodes = self.options.nodes or self.rng.choice((3, 3, 4, 5))
+        settings = {"storage.segment_config.max_size": self.rng.choice((MIB // 16, MIB, 8 * MIB)),
+                    "storage.wal.file_bytes": self.rng.choice((MIB, 16 * MIB)), **SCRUB, **self.options.settings}
         small = {}
         if self.options.small_disks and self.seed % self.options.small_disks == 0:
             settings["storage.wal.file_bytes"] = MIB
-            small = {self.draw.randrange(1, nodes + 1): faults.SMALL_DISK_BYTES}
-        self.cluster = harness.Cluster(nodes, settings, small, keep=self.folder / "cluster")
+            small = {self.rng.randrange(1, nodes + 1): faults.SMALL_DISK_BYTES}
+        self.cluster = harness.Cluster(nodes, settings, small, keep=self.directory / "cluster")
         self.disks = disk_faults.Disks(self.cluster)
-        self.notes = clients.history.Recorder(self.folder / "faults.jsonl", "faults")
+        self.notes = clients.history.Recorder(self.directory / "faults.jsonl", "faults")
         self.cluster.start()
         clients.create_topic(self.cluster, self.topic, self.partitions)
         for number in range(self.partitions):
             self.load(self.topic, number, clients.Producer)
         self.producers.append(self.client(clients.Producer, "plain", self.topic, 0, has_id=False, window=3))
         self.consumers.append(self.client(clients.Consumer, "quorum", self.topic, 0, level="quorum"))
-        for topic, (kind, settings, limits) in FORGETFUL.items():
+        for topic, (kind, settings, limits) in LOSSY_TOPICS.items():
             if topic in self.topics:
                 clients.create_topic(self.cluster, topic, 1, settings)
                 self.notes.about(f"{topic}-0", **limits)
@@ -93,13 +94,13 @@ class Chapter:
         """Add two producers of class @kind and two consumers for a partition."""
         self.producers += [
             self.client(kind, "steady", topic, number, window=1),
-            self.client(kind, "busy", topic, number, window=self.draw.randrange(2, 9), bytes_max=3000)]
+            self.client(kind, "busy", topic, number, window=self.rng.randrange(2, 9), bytes_max=3000)]
         self.consumers += [self.client(clients.Consumer, level, topic, number, level=level) for level in ("leader", "local")]
 
     def client(self, kind, name, topic, number, **options):
-        return kind(self.cluster, f"{name}-{topic}-{number}", topic, number, self.folder, self.seed, **options)
+        return kind(self.cluster, f"{name}-{topic}-{number}", topic, number, self.directory, self.seed, **options)
 
-    def say(self, text):
+    def note(self, text):
         self.notes.note(text)
         self.notes.flush()
         if self.options.verbose:
@@ -108,21 +109,21 @@ class Chapter:
     def cycle(self):
         """Inject one or more faults, wait, and heal them. Usually also wait for recovery."""
         kills = 0
-        for fault in faults.drawn(self):
+        for fault in faults.choose(self):
             victims = fault(self)
             self.counts[fault.__name__] += bool(victims)
             if victims:
-                self.say(f"{fault.__name__}: {' '.join(map(str, victims))}")
+                self.note(f"{fault.__name__}: {' '.join(map(str, victims))}")
             kills += fault in faults.KILLS and bool(victims)
         self.counts["kill cycles"] += kills > 0
-        time.sleep(self.draw.choice((0, 0.1, 0.5, 1, 2, 4)) * self.draw.random())
-        self.obey()
+        time.sleep(self.rng.choice((0, 0.1, 0.5, 1, 2, 4)) * self.rng.random())
+        self.wipe_if_requested()
         for node in self.cluster.nodes.values():
             if node.process:
                 node.must_run()
         faults.heal(self.cluster)
-        self.say("healed")
-        if self.draw.random() < 0.7:
+        self.note("healed")
+        if self.rng.random() < 0.7:
             self.recover()
 
     def recover(self):
@@ -132,49 +133,49 @@ class Chapter:
 
         def is_well():
             self.clients_must_live()
-            self.obey()
-            self.order(begun)
+            self.wipe_if_requested()
+            self.force_if_stuck(begun)
             return all(client.last_begun_ns > healed_ns for client in self.producers)
 
         try:
-            harness.wait_for("each partition takes records again", is_well, RECOVERY_SECONDS_MAX)
-        except harness.Trouble as trouble:
+            harness.wait_for("every partition accepts writes again", is_well, RECOVERY_SECONDS_MAX)
+        except harness.ClusterError as trouble:
             late = [f"{client.name} ({client.trouble})" for client in self.producers if client.last_begun_ns <= healed_ns]
-            raise harness.Trouble(f"{trouble}: {', '.join(late)}\n{disk_faults.pyralog(self.cluster, 'why')[1]}") from None
+            raise harness.ClusterError(f"{trouble}: {', '.join(late)}\n{disk_faults.pyralog(self.cluster, 'why')[1]}") from None
         self.recoveries.append(time.monotonic() - begun)
 
-    def obey(self):
+    def wipe_if_requested(self):
         """Wipe and restart each node that refuses to start because its data is corrupt."""
         for node in self.cluster.nodes.values():
-            if self.disks.obey(node):
+            if self.disks.wipe_if_requested(node):
                 self.counts["emptied"] += 1
-                self.say(f"node {node.number} wanted an empty folder")
+                self.note(f"node {node.number} asked for an empty data directory and was wiped")
                 node.launch()
 
-    def order(self, healed):
+    def force_if_stuck(self, healed):
         """Force a reconfiguration if replicas still wait for a lost disk long after time @healed."""
-        if reassigner.HASTY in self.topics and time.monotonic() > max(healed, self.ordered) + ORDER_SECONDS:
-            self.ordered = time.monotonic()
-            if node := self.disks.bury(reassigner.HASTY):
-                self.counts["orders"] += 1
-                self.say(f"{reassigner.HASTY} goes on without the former copy of node {node}")
+        if reassigner.RELAXED_TOPIC in self.topics and time.monotonic() > max(healed, self.forced_at) + FORCE_AFTER_SECONDS:
+            self.forced_at = time.monotonic()
+            if node := self.disks.force_reconfigure(reassigner.RELAXED_TOPIC):
+                self.counts["forced elections"] += 1
+                self.note(f"{reassigner.RELAXED_TOPIC} was reconfigured without the lost replica on node {node}")
 
-    def serves(self):
-        self.obey()
+    def all_ready(self):
+        self.wipe_if_requested()
         return all(node.is_ready() for node in self.cluster.nodes.values())
 
     def clients_must_live(self):
         for client in self.producers + self.consumers:
             if client.problem:
-                raise harness.Trouble(client.problem)
+                raise harness.ClusterError(client.problem)
 
     def finish(self):
         """Read every replica to its end, stop all nodes, and run the checker."""
         faults.heal(self.cluster)
-        harness.wait_for("all nodes are ready", self.serves)
+        harness.wait_for("all nodes are ready", self.all_ready)
         self.recover()
         if len(self.cluster.nodes) >= faults.QUORUM_NODES:
-            self.places = reassigner.settle(self.cluster, self.draw, self.topics)
+            self.places = reassigner.settle(self.cluster, self.rng, self.topics)
             self.disks.settle()
         for client in self.producers + self.consumers:
             client.stopping.set()
@@ -195,8 +196,8 @@ class Chapter:
         reader.start()
         reader.join()
         if not reader.is_done:
-            raise harness.Trouble(f"{reader.log_name}: {level} reader of node {node or 'any'} came to {reader.position}, "
-                                  f"the log's end is {end}: {reader.problem or reader.trouble or 'time is up'}")
+            raise harness.ClusterError(f"{reader.log_name}: {level} reader of node {node or 'any'} stopped at {reader.position}, "
+                                  f"the log's end is {end}: {reader.problem or reader.trouble or 'timed out'}")
         return reader.end
 
     def holders(self, log):
@@ -204,24 +205,24 @@ class Chapter:
         return self.places.get("{}-{}".format(*log)) or list(self.cluster.nodes)
 
     def check(self):
-        if reassigner.HASTY in self.topics:
-            falls = [(at, node.number) for node in self.cluster.nodes.values() for at in node.falls_ns]
-            self.notes.about(f"{reassigner.HASTY}-0", falls=falls)
+        if reassigner.RELAXED_TOPIC in self.topics:
+            crashes = [(at, node.number) for node in self.cluster.nodes.values() for at in node.crashes_ns]
+            self.notes.about(f"{reassigner.RELAXED_TOPIC}-0", crashes=crashes)
             self.notes.flush()
-        words = [sys.executable, HERE / "checker.py", *sorted(self.folder.glob("*.jsonl"))]
+        words = [sys.executable, HERE / "checker.py", *sorted(self.directory.glob("*.jsonl"))]
         for log in self.logs:
             name = "{}-{}".format(*log)
             words += ["--replicas", name, *(self.cluster.nodes[node].data / name for node in self.holders(log))]
         done = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                               timeout=CHECK_SECONDS_MAX, check=False)
-        self.say(done.stdout.strip())
+        self.note(done.stdout.strip())
         if done.returncode != 0:
-            raise harness.Trouble(done.stdout.strip())
+            raise harness.ClusterError(done.stdout.strip())
 
     def run(self, is_over):
         """Inject faults until @is_over returns true. Return the round's results, including any failure."""
-        shutil.rmtree(self.folder, ignore_errors=True)
-        self.folder.mkdir(parents=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
+        self.directory.mkdir(parents=True)
         begun, problem = time.monotonic(), ""
         try:
             self.build()
@@ -229,93 +230,74 @@ class Chapter:
             while not is_over(self, time.monotonic() - begun):
                 self.cycle()
             self.finish()
-        except (harness.Trouble, TimeoutError, subprocess.SubprocessError) as trouble:
+        except (harness.ClusterError, TimeoutError, subprocess.SubprocessError) as trouble:
             problem = str(trouble)
             if self.cluster:
-                problem += "\n" + self.cluster.said()
-            self.say(problem)
+                problem += "\n" + self.cluster.log_tail()
+            self.note(problem)
         finally:
             for client in self.producers + self.consumers:
                 client.stopping.set()
             if self.cluster:
                 self.cluster.close()
         if not problem:
-            shutil.rmtree(self.folder)
+            shutil.rmtree(self.directory)
         return {"seed": self.seed, "problem": problem, "seconds": round(time.monotonic() - begun, 1),
                 "nodes": len(self.cluster.nodes) if self.cluster else 0, "counts": dict(self.counts),
                 "recovery_s": sorted(round(seconds, 3) for seconds in self.recoveries)}
 
 
-class Story:
+class Results:
     """The results of all rounds, saved in a file so that an interrupted run can be resumed."""
 
     def __init__(self, path):
-        self.path, self.chapters = path, []
+        self.path, self.rounds = path, []
         if path and path.exists():
-            self.chapters = json.loads(path.read_text())
+            self.rounds = json.loads(path.read_text())
 
-    def add(self, chapter):
-        self.chapters.append(chapter)
+    def add(self, result):
+        self.rounds.append(result)
         if self.path:
-            self.path.with_suffix(".new").write_text(json.dumps(self.chapters, indent=1))
+            self.path.with_suffix(".new").write_text(json.dumps(self.rounds, indent=1))
             self.path.with_suffix(".new").replace(self.path)
 
     def count(self):
-        return sum((collections.Counter(chapter["counts"]) for chapter in self.chapters), collections.Counter())
+        return sum((collections.Counter(result["counts"]) for result in self.rounds), collections.Counter())
 
     def seconds(self):
-        return sum(chapter["seconds"] for chapter in self.chapters)
+        return sum(result["seconds"] for result in self.rounds)
 
     def failed(self):
-        return [chapter["seed"] for chapter in self.chapters if chapter["problem"]]
+        return [result["seed"] for result in self.rounds if result["problem"]]
 
-    def verdict(self):
+    def summary(self):
         count, failed = self.count(), self.failed()
-        text = (f"{len(self.chapters)} chapters, {self.seconds():.0f} s, {count['kill cycles']} kill cycles, "
+        text = (f"{len(self.rounds)} rounds, {self.seconds():.0f} s, {count['kill cycles']} kill cycles, "
                 f"{count['acknowledged']} acknowledged: ")
         return text + (f"seeds {failed} failed" if failed else "no violation")
-
-    def page(self, command):
-        """Return the page of results."""
-        recoveries = sorted(seconds for chapter in self.chapters for seconds in chapter["recovery_s"])
-        version = subprocess.run([harness.program(), "--version"], stdout=subprocess.PIPE, text=True, check=False)
-        rows = [("verdict", f"**{self.verdict()}**"), ("command", f"`{command}`"),
-                ("build", version.stdout.splitlines()[0] if version.stdout else "unknown"),
-                ("until all partitions took records again after a fault",
-                 f"median {recoveries[len(recoveries) // 2]:.2f} s, longest {recoveries[-1]:.2f} s"
-                 if recoveries else "never measured")]
-        lines = ["# Real processes under torture", "",
-                 "Made by `test/chaos/chaos.py --results`: clusters of three to five nodes under load, with faults, "
-                 "judged by `test/chaos/checker.py`.", "", "| | |", "|---|---|",
-                 *(f"| {name} | {text} |" for name, text in rows), "", "| fault | times |", "|---|---|",
-                 *(f"| {fault.__doc__} | {self.count()[fault.__name__]} |" for fault in faults.WEIGHTS)]
-        return "\n".join(lines) + "\n"
 
 
 def options_of(arguments):
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--seed", type=int, help="of the first chapter; the next have the next numbers")
-    parser.add_argument("--seconds", type=float, help="how long, all chapters together")
-    parser.add_argument("--kills", type=int, help="go on until there were so many cycles with kill -9")
-    parser.add_argument("--chapter-seconds", type=float, default=CHAPTER_SECONDS)
-    parser.add_argument("--nodes", type=int, help="default: 3 to 5, drawn")
-    parser.add_argument("--faults", type=lambda text: text.split(","), help="only these")
-    parser.add_argument("--topics", type=lambda text: text.split(","), default=["orders", *FORGETFUL],
-                        help="orders keeps all, news what is young, states the newest of each key; clicks answers from memory")
-    parser.add_argument("--pause-ms", type=float, default=0, help="of a producer after each answer: a lighter load for long runs")
+    parser.add_argument("--seed", type=int, help="seed of the first round; later rounds increment it")
+    parser.add_argument("--seconds", type=float, help="total duration of all rounds")
+    parser.add_argument("--kills", type=int, help="run until this many fault cycles have killed a node")
+    parser.add_argument("--round-seconds", type=float, default=ROUND_SECONDS)
+    parser.add_argument("--nodes", type=int, help="number of nodes (default: random, 3 to 5)")
+    parser.add_argument("--faults", type=lambda text: text.split(","), help="comma-separated faults to inject (default: all)")
+    parser.add_argument("--topics", type=lambda text: text.split(","), default=["orders", *LOSSY_TOPICS],
+                        help="topics to use: orders (keeps all), news (retention), states (compacted), clicks (acks before fsync)")
+    parser.add_argument("--pause-ms", type=float, default=0, help="producer delay after each response, to reduce the load")
     parser.add_argument("--small-disks", type=int, metavar="N",
-                        help="in every N-th chapter one node has a disk that runs full or is slow (needs root)")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=JSON", help="a setting of all nodes")
-    parser.add_argument("--resume", type=Path, help="keep the chapters in this file, and go on from there")
-    parser.add_argument("--beside", type=Path, action="append", default=[], metavar="FILE",
-                        help="the chapters that a run of the same build has kept there count for the page, too")
-    parser.add_argument("--results", type=Path, help="write a page")
-    parser.add_argument("--folder", type=Path, default=harness.ROOT / "build" / "torture")
+                        help="in every N-th round, give one node a disk that fills up or stalls (needs root)")
+    parser.add_argument("--set", action="append", default=[], metavar="KEY=JSON", help="set a configuration key on all nodes")
+    parser.add_argument("--resume", type=Path, help="save results in this file and resume from it")
+    parser.add_argument("--directory", type=Path, default=harness.ROOT / "build" / "chaos")
     parser.add_argument("--verbose", action="store_true")
     options = parser.parse_args(arguments)
     options.settings = {key: json.loads(value) for key, value in (pair.split("=", 1) for pair in options.set)}
     if options.seconds is None and options.kills is None:
-        options.seconds = options.chapter_seconds
+        options.seconds = options.round_seconds
     return options
 
 
@@ -323,28 +305,25 @@ def main(arguments):
     options = options_of(arguments)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     clients.Producer.pause_s = options.pause_ms / 1000
-    story = Story(options.resume)
+    results = Results(options.resume)
     first = options.seed if options.seed is not None else random.SystemRandom().randrange(1 << 30)
-    seed = story.chapters[-1]["seed"] + 1 if story.chapters else first
+    seed = results.rounds[-1]["seed"] + 1 if results.rounds else first
 
     def is_enough(more_seconds=0, more_kills=0):
-        return ((options.seconds is None or story.seconds() + more_seconds >= options.seconds)
-                and (options.kills is None or story.count()["kill cycles"] + more_kills >= options.kills))
+        return ((options.seconds is None or results.seconds() + more_seconds >= options.seconds)
+                and (options.kills is None or results.count()["kill cycles"] + more_kills >= options.kills))
 
-    while not is_enough() and not story.failed():
-        row = Chapter(seed, options).run(lambda chapter, seconds: seconds >= options.chapter_seconds
-                                         or is_enough(seconds, chapter.counts["kill cycles"]))
-        story.add(row)
+    while not is_enough() and not results.failed():
+        row = Round(seed, options).run(lambda result, seconds: seconds >= options.round_seconds
+                                         or is_enough(seconds, result.counts["kill cycles"]))
+        results.add(row)
         print(f"seed {seed}: {row['seconds']:.0f} s, {row['nodes']} nodes, {row['counts']}"
               f"{': ' + row['problem'] if row['problem'] else ''}", flush=True)
         seed += 1
-    print(story.verdict())
-    if story.failed():
-        print(f"kept in {options.folder}; again: chaos.py --seed={story.failed()[0]}")
-    if options.results:
-        story.chapters += [chapter for path in options.beside for chapter in Story(path).chapters]
-        options.results.write_text(story.page(" ".join(["chaos.py", *arguments])))
-    return 1 if story.failed() else 0
+    print(results.summary())
+    if results.failed():
+        print(f"files kept in {options.directory}; to reproduce: chaos.py --seed={results.failed()[0]}")
+    return 1 if results.failed() else 0
 
 
 if __name__ == "__main__":

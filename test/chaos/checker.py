@@ -54,7 +54,7 @@ class Append:
             else:  # An acknowledgement by the leader alone guarantees nothing.
                 self.outcome = "unknown"
 
-    def has_place(self):
+    def has_offset(self):
         """Return whether the append was acknowledged with an offset. A late retry may get none."""
         return self.outcome == "ok" and self.offset >= 0
 
@@ -84,7 +84,7 @@ class Log:
         self.gone = []     # (time, log start offset, operation) for each read below the log start.
         self.start = 0     # The highest log start offset reported.
         self.keep_ms, self.is_compacted = None, False
-        self.falls = None  # (time, node) of each crash, if the log acknowledges before fsync.
+        self.crashes = None  # (time, node) of each crash, if the log acknowledges before fsync.
         self.exposed = 0   # Number of unsynced acknowledgements that a crash of a quorum may have lost.
         self.conflicts = []
         self.differences = []
@@ -98,7 +98,7 @@ class Log:
             self.conflicts.append((offset, f"{who} has {found}, others had {known}"))
 
     def append_end(self, append):
-        if append.has_place():
+        if append.has_offset():
             for delta, found in enumerate(append.records):
                 self.value(append.offset + delta, found, append.name)
 
@@ -106,12 +106,12 @@ class Log:
         """Record acknowledged appends, except unsynced ones that a crashed quorum may have lost."""
         shown = sorted((read.ended, read.visible) for read in self.reads)
         for append in self.appends:
-            if append.is_short and self.falls is not None:
+            if append.is_short and self.crashes is not None:
                 append.is_short = False
-                end = append.offset + len(append.records) if append.has_place() else math.inf
+                end = append.offset + len(append.records) if append.has_offset() else math.inf
                 later = itertools.islice(shown, bisect_left(shown, (append.ended, 0)), None)
                 safe = next((at for at, visible in later if visible >= end), math.inf)
-                if len({node for at, node in self.falls if append.begun <= at <= safe}) >= append.quorum:
+                if len({node for at, node in self.crashes if append.begun <= at <= safe}) >= append.quorum:
                     append.outcome, self.exposed = "unknown", self.exposed + 1
             self.append_end(append)
 
@@ -181,7 +181,7 @@ def load(paths):
             elif "about" in row:
                 log = logs.get(row["about"]) or logs.setdefault(row["about"], Log(row["about"]))
                 log.keep_ms, log.is_compacted = row.get("keep_ms"), row.get("is_compacted", False)
-                log.falls = row.get("falls")
+                log.crashes = row.get("crashes")
     for log in logs.values():
         log.appends_end()
     return logs
@@ -221,7 +221,7 @@ def refused_but_there(log):
     for offset in log.order:
         owner = log.owners.get(log.values[offset])
         if owner and owner.outcome == "fail":
-            yield offset, f"{owner.name} was told that it failed"
+            yield offset, f"{owner.name} was rejected but is in the log"
 
 
 def duplicate(log):
@@ -247,7 +247,7 @@ def torn(log):
 def unfinished(log):
     """Each final reader reads from offset 0 to the log end without a gap."""
     if not log.finals and any(append.outcome == "ok" for append in log.appends):
-        yield None, "nobody read the log to its end after the faults, so nothing is proven"
+        yield None, "no final read reached the log end, so the history cannot be checked"
     for by, parts in log.finals.items():
         position = 0
         for read, _ in sorted(parts, key=lambda part: part[0].first):
@@ -313,13 +313,13 @@ def lost(log):
     """Every final reader gets every record that was acknowledged, read or found in a segment."""
     for append in log.appends:
         if append.outcome == "ok" and append.records[0] not in log.places and not may_be_gone(log, append):
-            yield None, f"a record of {append.name} (ok) is nowhere"
+            yield None, f"a record of {append.name} (ok) is not in the log"
     for by, parts in log.finals.items():
         there = set().union(*(offsets for _, offsets in parts))
         for offset in log.order[bisect_left(log.order, begin_of(parts)):]:
             if offset not in there:
                 owner = log.owners.get(log.values[offset])
-                who = f"{owner.name} ({owner.outcome})" if owner else "somebody"
+                who = f"{owner.name} ({owner.outcome})" if owner else "an unknown producer"
                 yield offset, f"a record of {who} is missing for {by}"
 
 
@@ -338,7 +338,7 @@ def producer_order(log):
                 missing = append if append.outcome != "fail" else missing
                 continue
             if before and place < before[0]:
-                yield place, f"{append.name}, sequence {append.sequence}, stands before {before[1].name}"
+                yield place, f"{append.name}, sequence {append.sequence}, precedes {before[1].name}"
             if missing and (before[0] if before else 0) >= log.start:  # Otherwise retention may have removed it.
                 yield place, f"{append.name} is there, {missing.name} of {producer} before it is not"
             before, missing = (place, append), None
@@ -347,7 +347,7 @@ def producer_order(log):
 def bounds(log, reads):
     """Return (time, end, name) sorted by time: from that time on, the log is known to reach end."""
     known = [(append.ended, append.offset + len(append.records), append.name)
-             for append in log.appends if append.has_place()]
+             for append in log.appends if append.has_offset()]
     known += [(read.ended, read.visible, read.name) for read in reads]
     known.sort()
     return known
@@ -397,7 +397,7 @@ def skipped(log):
             yield read.first, f"{read.name} got {read.count} of {count} records up to {read.next}"
 
 
-def too_few_copies(log):
+def too_few_replicas(log):
     """An acknowledgement reports at least as many durable replicas as the write quorum."""
     for append in log.appends:
         if append.is_short:
@@ -407,14 +407,14 @@ def too_few_copies(log):
 def other_epoch(log):
     """A receipt reports the epoch that the batch has in the data files."""
     for append in log.appends:
-        found = log.epochs.get(append.offset, append.epoch) if append.has_place() else append.epoch
+        found = log.epochs.get(append.offset, append.epoch) if append.has_offset() else append.epoch
         if found != append.epoch:
             yield append.offset, f"{append.name} was told epoch {append.epoch}, the files have {found}"
 
 
-PROOFS = (two_values, replicas_differ, lost, gone_too_early, newest_of_key, unfinished, duplicate, phantom, refused_but_there, torn,
+CHECKS = (two_values, replicas_differ, lost, gone_too_early, newest_of_key, unfinished, duplicate, phantom, refused_but_there, torn,
           producer_order, real_time, stale_read, session_went_back, skipped, from_the_future,
-          too_few_copies, other_epoch)
+          too_few_replicas, other_epoch)
 
 
 def violations(logs):
@@ -422,10 +422,10 @@ def violations(logs):
     found = {}
     for log in logs.values():
         log.index()
-        for proof in PROOFS:
-            rows = list(proof(log))
+        for check in CHECKS:
+            rows = list(check(log))
             if rows:
-                found[proof.__name__, log.name] = rows
+                found[check.__name__, log.name] = rows
     return found
 
 
@@ -439,7 +439,7 @@ def report(logs, found):
             lines.append(f"{name}: {log}: and {len(rows) - SHOWN_MAX} more")
     lines += [f"{log.name} begins at {log.start}, and ends at {log.order[-1] + 1 if log.order else 0}"
               for log in logs.values() if log.start]
-    lines += [f"{log.name}: {log.exposed} answers from memory were exposed to falls" for log in logs.values() if log.exposed]
+    lines += [f"{log.name}: {log.exposed} unsynced acknowledgements were at risk in crashes" for log in logs.values() if log.exposed]
     appends = [append for log in logs.values() for append in log.appends]
     outcomes = [append.outcome for append in appends]
     lines.append(f"{len(logs)} logs, {len(appends)} appends ({outcomes.count('ok')} acknowledged, "
@@ -452,13 +452,13 @@ def report(logs, found):
 def main(arguments):
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("histories", nargs="+")
-    parser.add_argument("--replicas", nargs="+", action="append", default=[], metavar="LOG FOLDER")
+    parser.add_argument("--replicas", nargs="+", action="append", default=[], metavar="LOG DIR")
     chosen = parser.parse_args(arguments)
     logs = load(chosen.histories)
-    for name, *folders in chosen.replicas:
+    for name, *directories in chosen.replicas:
         checked = {}
         logs.setdefault(name, Log(name)).files(
-            {folder: segments.read_log(folder, checked) for folder in folders})
+            {directory: segments.read_log(directory, checked) for directory in directories})
     found = violations(logs)
     print("\n".join(report(logs, found)))
     return 1 if found else 0

@@ -26,7 +26,7 @@ OLDER_SECONDS = 3  # Restoring a more recent backup would lose almost nothing.
 BLOCK_BYTES = 4096
 CORRUPT_STATUS = 3
 ADVICE = re.compile(r"--without=(\d+)")
-WANTS_EMPTY = "start this node with an empty directory"
+WIPE_MESSAGE = "start this node with an empty directory"
 
 
 def pyralog(cluster, *words):
@@ -35,9 +35,9 @@ def pyralog(cluster, *words):
     return done.returncode, done.stdout + done.stderr
 
 
-def files_of(folder):
+def files_of(directory):
     """Return [(first, end, path)] for the segments in @directory, in order. The last end is infinite."""
-    paths = sorted(path for path in folder.glob("*.log") if path.stem.isdigit())
+    paths = sorted(path for path in directory.glob("*.log") if path.stem.isdigit())
     firsts = [int(path.stem) for path in paths]
     return list(zip(firsts, firsts[1:] + [float("inf")], paths))
 
@@ -45,18 +45,18 @@ def files_of(folder):
 class Damage:
     """A corrupted offset range [first, end) on one node. It held batches up to offset @filled."""
 
-    def __init__(self, folder, first, end, path):
-        self.folder, self.first, self.end = folder, first, end
+    def __init__(self, directory, first, end, path):
+        self.directory, self.first, self.end = directory, first, end
         found = segments.batches_of(path, {}, is_last=True)
         self.filled = found[-1].end if found else first
 
     def overlaps(self, first, end):
         return self.first < end and first < self.end
 
-    def is_mended(self):
+    def is_repaired(self):
         """Return whether the range has been repaired, or is now below the log start offset."""
         try:
-            rows = files_of(self.folder)
+            rows = files_of(self.directory)
             position = max(self.first, rows[0][0]) if rows else self.filled
             for first, end, path in rows:
                 if end > position and first < self.filled:
@@ -72,66 +72,66 @@ class Disks:
 
     def __init__(self, cluster):
         self.cluster, self.damages, self.older = cluster, [], {}
-        self.founders = set(cluster.nodes)  # Nodes that still have their original data directory.
+        self.original_nodes = set(cluster.nodes)  # Nodes that still have their original data directory.
         self.has_lost = False  # A forced reconfiguration is allowed only after a disk was lost.
 
-    def is_whole(self):
+    def is_healthy(self):
         """Return whether the cluster reports all replicas as healthy."""
         return pyralog(self.cluster, "cluster", "check")[0] == 0
 
-    def may_be_touched(self):
+    def allows_fault(self):
         """Return whether another disk fault may be injected (DSK-1)."""
-        self.damages = [damage for damage in self.damages if not damage.is_mended()]
-        return not self.damages and self.is_whole()
+        self.damages = [damage for damage in self.damages if not damage.is_repaired()]
+        return not self.damages and self.is_healthy()
 
     def settle(self):
         """Wait until all disk faults are repaired."""
         try:
-            harness.wait_for("no disk is in doubt", self.may_be_touched, SETTLE_SECONDS_MAX)
-        except harness.Trouble as trouble:
-            left = [f"{damage.folder} from {damage.first} to {damage.filled}" for damage in self.damages]
+            harness.wait_for("all disk faults are repaired", self.allows_fault, SETTLE_SECONDS_MAX)
+        except harness.ClusterError as trouble:
+            left = [f"{damage.directory} from {damage.first} to {damage.filled}" for damage in self.damages]
             _, why = pyralog(self.cluster, "why")
-            raise harness.Trouble(f"{trouble}; damaged: {left or 'nothing'}; {why}") from None
+            raise harness.ClusterError(f"{trouble}; damaged: {left or 'nothing'}; {why}") from None
 
     def lose(self, number):
         """Kill node @number, delete its data directory, and discard its backup."""
         self.cluster.nodes[number].kill()
         shutil.rmtree(self.cluster.nodes[number].data)
         self.older.pop(number, None)
-        self.founders.discard(number)
+        self.original_nodes.discard(number)
         self.has_lost = True
 
-    def bury(self, topic):
+    def force_reconfigure(self, topic):
         """Run the forced election that `why` suggests for @topic. Return the excluded node, or None."""
         advice = ADVICE.search(pyralog(self.cluster, "why", "--json", topic)[1]) if self.has_lost else None
         said = advice and pyralog(self.cluster, "cluster", "elect", advice[0], "--accept-loss", topic)[1]
         return advice[1] if said and "continues without" in said else None
 
-    def damage(self, draw, number, log, kinds=None):
+    def damage(self, rng, number, log, kinds=None):
         """Corrupt a segment of @log on stopped node @number. Return a description, or [] (DSK-2)."""
-        folder = self.cluster.nodes[number].data / log
-        rows = [row for row in files_of(folder) if segments.batches_of(row[2], {}, is_last=True)
-                and not any(damage.overlaps(*row[:2]) for damage in self.damages if damage.folder.name == log)]
+        directory = self.cluster.nodes[number].data / log
+        rows = [row for row in files_of(directory) if segments.batches_of(row[2], {}, is_last=True)
+                and not any(damage.overlaps(*row[:2]) for damage in self.damages if damage.directory.name == log)]
         if not rows:
             return []
-        first, end, path = draw.choice(rows)
-        self.damages.append(Damage(folder, first, end, path))
-        is_oldest = path == files_of(folder)[0][2]  # Deleting the oldest segment would look like retention.
-        kind = draw.choice(IN_PLACE if is_oldest else kinds or KINDS)
-        kind(draw, path)
+        first, end, path = rng.choice(rows)
+        self.damages.append(Damage(directory, first, end, path))
+        is_oldest = path == files_of(directory)[0][2]  # Deleting the oldest segment would look like retention.
+        kind = rng.choice(IN_PLACE if is_oldest else kinds or KINDS)
+        kind(rng, path)
         return [f"node {number} {log}/{path.name} {kind.__doc__}"]
 
-    def obey(self, node):
+    def wipe_if_requested(self, node):
         """Wipe @node if it exited because of injected corruption and asks for an empty directory."""
-        is_damaged = any(node.data in damage.folder.parents for damage in self.damages)
-        if is_damaged and node.process and node.process.poll() == CORRUPT_STATUS and WANTS_EMPTY in node.said():
+        is_damaged = any(node.data in damage.directory.parents for damage in self.damages)
+        if is_damaged and node.process and node.process.poll() == CORRUPT_STATUS and WIPE_MESSAGE in node.log_tail():
             self.lose(node.number)
             return True
         return False
 
-    def keep_copy(self, number):
+    def back_up(self, number):
         """Back up the data directory of node @number, which must be stopped."""
-        older = self.cluster.nodes[number].folder / "older"
+        older = self.cluster.nodes[number].directory / "older"
         shutil.rmtree(older, ignore_errors=True)
         shutil.copytree(self.cluster.nodes[number].data, older)
         self.older[number] = time.monotonic()
@@ -145,14 +145,14 @@ class Disks:
         node = self.cluster.nodes[number]
         node.kill()
         shutil.rmtree(node.data)
-        (node.folder / "older").rename(node.data)
+        (node.directory / "older").rename(node.data)
         del self.older[number]
         node.launch()
 
         def verdict():
             node.must_run()
             has_forgotten = "disk has lost" in json.dumps(pyralog(self.cluster, "why", "--json"))
-            return "forgotten" if has_forgotten else self.is_whole() and "whole"
+            return "forgotten" if has_forgotten else self.is_healthy() and "whole"
 
         return harness.wait_for(f"it is known whether node {number} has forgotten something", verdict,
                                 SETTLE_SECONDS_MAX) == "forgotten"
@@ -163,39 +163,39 @@ class Disks:
         for is_right in (False, True):
             for node in nodes:
                 node.kill()
-            aside = nodes[0].folder / "aside"
+            aside = nodes[0].directory / "aside"
             nodes[0].data.rename(aside)
             nodes[1].data.rename(nodes[0].data)
             aside.rename(nodes[1].data)
             for node in nodes:
                 node.launch()
             if not is_right:
-                harness.wait_for("who has another's folder ends", lambda: not any(node.is_running() for node in nodes))
+                harness.wait_for("nodes with swapped directories exit", lambda: not any(node.is_running() for node in nodes))
                 for node in nodes:
-                    if "this directory belongs to node" not in node.said():
-                        raise harness.Trouble(f"node {node.number} does not say whose folder it has\n{node.said()}")
+                    if "this directory belongs to node" not in node.log_tail():
+                        raise harness.ClusterError(f"node {node.number} did not report the owner of its data directory\n{node.log_tail()}")
 
 
-def bits(draw, path):
+def bits(rng, path):
     """bits flipped"""
     data = bytearray(path.read_bytes())
-    for _ in range(draw.randrange(1, 4)):
-        data[draw.randrange(written(data))] ^= 1 << draw.randrange(8)
+    for _ in range(rng.randrange(1, 4)):
+        data[rng.randrange(written(data))] ^= 1 << rng.randrange(8)
     path.write_bytes(data)
 
 
-def zeros(draw, path):
+def zeros(rng, path):
     """block zeroed"""
     data = bytearray(path.read_bytes())
-    at = draw.randrange(written(data)) // BLOCK_BYTES * BLOCK_BYTES
+    at = rng.randrange(written(data)) // BLOCK_BYTES * BLOCK_BYTES
     data[at:at + BLOCK_BYTES] = bytes(len(data[at:at + BLOCK_BYTES]))
     path.write_bytes(data)
 
 
-def cut(draw, path):
+def cut(rng, path):
     """truncated"""
     data = path.read_bytes()
-    path.write_bytes(data[:draw.randrange(written(data))])
+    path.write_bytes(data[:rng.randrange(written(data))])
 
 
 def gone(_, path):

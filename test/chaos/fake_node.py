@@ -27,7 +27,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
 import segments  # noqa: E402
 import wire  # noqa: E402
 
-MISTAKE = os.environ.get("TOY_MISTAKE", "")
+BUG = os.environ.get("FAKE_NODE_BUG", "")
 EPOCH = 1025
 FORGET_BYTES = 1 << 16
 LOST_SHARE = 0.01  # Fraction of produce requests for which the connection is closed without a response.
@@ -36,13 +36,13 @@ LOST_SHARE = 0.01  # Fraction of produce requests for which the connection is cl
 class Log:
     """The batches of one partition, in memory and in a file."""
 
-    def __init__(self, folder):
-        folder.mkdir(parents=True, exist_ok=True)
+    def __init__(self, directory):
+        directory.mkdir(parents=True, exist_ok=True)
         self.lock, self.end, self.seen = threading.Lock(), 0, {}
-        self.batches = segments.read_log(folder)
+        self.batches = segments.read_log(directory)
         for batch in self.batches:
             self.learn(batch)
-        path = folder / f"{0:020}.log"
+        path = directory / f"{0:020}.log"
         self.file = open(path, "r+b" if path.exists() else "w+b", buffering=FORGET_BYTES)
         self.file.truncate(sum(len(batch.data) for batch in self.batches))
         self.file.seek(0, os.SEEK_END)
@@ -50,7 +50,7 @@ class Log:
     def learn(self, batch):
         self.end = batch.end
         producer = struct.unpack_from(">qhi", batch.data, 43)
-        if producer[0] >= 0 and MISTAKE != "repeat":
+        if producer[0] >= 0 and BUG != "repeat":
             self.seen[producer] = batch.base
 
     def append(self, payload):
@@ -61,7 +61,7 @@ class Log:
                 return self.seen[producer]
             data = struct.pack(">q", self.end) + payload[8:12] + struct.pack(">i", EPOCH) + payload[16:]
             self.file.write(data)
-            if MISTAKE != "forget":
+            if BUG != "forget":
                 self.file.flush()
             batch = segments.batch_at(data, 0, {})
             self.batches.append(batch)
@@ -72,7 +72,7 @@ class Log:
         """Return (batches from @offset on, visible end)."""
         with self.lock:
             batches = self.batches
-            if MISTAKE == "lag" and batches and random.random() < 0.1:
+            if BUG == "lag" and batches and random.random() < 0.1:
                 batches = batches[:-1]
             found = b"".join(batch.data for batch in batches[-1000:] if batch.end > offset)
             if batches and batches[-1000:][0].base > offset:
@@ -81,18 +81,18 @@ class Log:
 
 
 class Store:
-    def __init__(self, folder):
-        self.folder, self.logs, self.lock = Path(folder), {}, threading.Lock()
-        self.folder.mkdir(parents=True, exist_ok=True)
-        for path in self.folder.iterdir():
+    def __init__(self, directory):
+        self.directory, self.logs, self.lock = Path(directory), {}, threading.Lock()
+        self.directory.mkdir(parents=True, exist_ok=True)
+        for path in self.directory.iterdir():
             if re.fullmatch(r".*-\d+", path.name):
                 self.open(path.name)
 
     def open(self, name):
         with self.lock:
-            self.logs.setdefault(name.encode().ljust(16, b"\0")[:16], Log(self.folder / name))
+            self.logs.setdefault(name.encode().ljust(16, b"\0")[:16], Log(self.directory / name))
 
-    def answer(self, kind, asked, payload):
+    def respond(self, kind, asked, payload):
         """Return the type, fields and payload of the response."""
         fields, batches = {}, b""
         if kind == "CLIENT_HELLO":
@@ -121,7 +121,7 @@ class Connection(socketserver.BaseRequestHandler):
         with self.request.makefile("rb") as stream:
             while len(head := stream.read(4)) == 4:
                 message = wire.decode(head + stream.read(int.from_bytes(head, "little")))
-                kind, fields, payload = self.server.store.answer(message.kind, message.fields, message.payload)
+                kind, fields, payload = self.server.store.respond(message.kind, message.fields, message.payload)
                 if kind == "PRODUCE_ANSWER" and random.random() < LOST_SHARE:
                     return
                 self.request.sendall(wire.encode(kind, fields, payload, correlation=message.correlation))

@@ -20,30 +20,30 @@ TIMEOUT_MS = 2000
 PAUSE_S = 0.1
 SETTLE_SECONDS_MAX = 180
 SPREAD = 3  # Initial replication factor.
-HASTY = "clicks"  # The topic that acknowledges before fsync, at least part of the time.
+RELAXED_TOPIC = "clicks"  # The topic that acknowledges before fsync, at least part of the time.
 
 
-def ask(cluster, draw, kind, **fields):
+def ask(cluster, rng, kind, **fields):
     """Send a change request to the controller. Return whether it was accepted."""
-    node = draw.choice(list(cluster.nodes))
+    node = rng.choice(list(cluster.nodes))
     for _ in range(TRIES):
         try:
-            with cluster.connect(node, clients.ANSWER_TIMEOUT_S) as client:
+            with cluster.connect(node, clients.RESPONSE_TIMEOUT_S) as client:
                 client.call(kind, timeout_ms=TIMEOUT_MS, **fields)
                 return True
         except wire.WireError as error:
-            if error.code not in clients.PASSING:
+            if error.code not in clients.RETRIABLE:
                 return False
-            node = error.fields.get("controller") or draw.choice(list(cluster.nodes))
+            node = error.fields.get("controller") or rng.choice(list(cluster.nodes))
         except OSError:
-            node = draw.choice(list(cluster.nodes))
+            node = rng.choice(list(cluster.nodes))
         time.sleep(PAUSE_S)
     return False
 
 
-def topics(cluster, draw, names):
+def topics(cluster, rng, names):
     """Return the METADATA response for the topics @names from any node, or None if none responds."""
-    for node in draw.sample(list(cluster.nodes), len(cluster.nodes)):
+    for node in rng.sample(list(cluster.nodes), len(cluster.nodes)):
         try:
             with cluster.connect(node, 1) as client:
                 return client.call("METADATA", topics=[{"name": name} for name in names])[0]
@@ -52,50 +52,50 @@ def topics(cluster, draw, names):
     return None
 
 
-def move(cluster, draw, names):
+def move(cluster, rng, names):
     """Move a random partition of the topics @names to random nodes. Return a description."""
-    found = topics(cluster, draw, names)
+    found = topics(cluster, rng, names)
     rows = [(topic["name"], row) for topic in (found or {}).get("topics", ()) for row in topic["partitions"]]
     if not rows:
         return []
-    name, row = draw.choice(rows)
-    nodes = draw.sample(list(cluster.nodes), len(row["replicas"]))
-    done = ask(cluster, draw, "PARTITION_MOVE", log=row["log"], moves=row["moves"],
+    name, row = rng.choice(rows)
+    nodes = rng.sample(list(cluster.nodes), len(row["replicas"]))
+    done = ask(cluster, rng, "PARTITION_MOVE", log=row["log"], moves=row["moves"],
                nodes=[{"node": node} for node in nodes])
     return [f"{name}-{row['number']} to", *nodes] if done else []
 
 
-def resize(cluster, draw, names):
+def resize(cluster, rng, names):
     """Change a topic's replication factor, quorums and perhaps sync policy. Return a description."""
-    found = topics(cluster, draw, names)
+    found = topics(cluster, rng, names)
     if not found or not found["topics"]:
         return []
-    topic = draw.choice(found["topics"])
-    copies = draw.randrange(SPREAD, len(cluster.nodes) + 1)
-    write = draw.randrange(2, copies)
+    topic = rng.choice(found["topics"])
+    copies = rng.randrange(SPREAD, len(cluster.nodes) + 1)
+    write = rng.randrange(2, copies)
     settings = {**topic["settings"], "replication_factor": copies, "write_quorum": write,
                 "read_quorum": copies - write + 1}
-    if topic["name"] == HASTY:
-        settings["sync"] = draw.choice((0, 1, 1, 2))
-    done = ask(cluster, draw, "TOPIC_ALTER", request=os.urandom(16), topic=topic["topic"], version=0, settings=settings)
+    if topic["name"] == RELAXED_TOPIC:
+        settings["sync"] = rng.choice((0, 1, 1, 2))
+    done = ask(cluster, rng, "TOPIC_ALTER", request=os.urandom(16), topic=topic["topic"], version=0, settings=settings)
     return [topic["name"], f"N = {copies}, W = {write}"] if done else []
 
 
-def leave(cluster, draw, is_back=False):
+def leave(cluster, rng, is_back=False):
     """Decommission a random node or, with @is_back, recommission all. Return the affected nodes."""
     if is_back:
-        return [node for node in cluster.nodes if ask(cluster, draw, "NODE_LEAVE", node=node, is_back=True)]
-    node = draw.choice(list(cluster.nodes))
-    return [node] if ask(cluster, draw, "NODE_LEAVE", node=node) else []
+        return [node for node in cluster.nodes if ask(cluster, rng, "NODE_LEAVE", node=node, is_back=True)]
+    node = rng.choice(list(cluster.nodes))
+    return [node] if ask(cluster, rng, "NODE_LEAVE", node=node) else []
 
 
-def settle(cluster, draw, names):
+def settle(cluster, rng, names):
     """Recommission all nodes and wait for all reassignments to finish. Return {log: nodes}."""
-    harness.wait_for("all nodes may stay", lambda: len(leave(cluster, draw, is_back=True)) == len(cluster.nodes),
+    harness.wait_for("all nodes may stay", lambda: len(leave(cluster, rng, is_back=True)) == len(cluster.nodes),
                      SETTLE_SECONDS_MAX)
 
     def places():
-        found = topics(cluster, draw, names)
+        found = topics(cluster, rng, names)
         rows = {f"{topic['name']}-{row['number']}": row
                 for topic in (found or {}).get("topics", ()) for row in topic["partitions"]}
         is_over = rows and not any(row["is_moving"] or row["leavings"] for row in rows.values())

@@ -11,48 +11,48 @@ HERE = Path(__file__).resolve().parent
 SECONDS_MAX = 300
 KILLS = 4
 TRIES_MAX = 8  # On a slow disk, too little may be written between two kills to expose a bug.
-MISTAKES = ("", "forget", "repeat", "lag")
+BUGS = ("", "forget", "repeat", "lag")
 
 
-class Toy(unittest.TestCase):
+class FakeNode(unittest.TestCase):
     """Runs the chaos test against fake_node.py once per bug, in parallel."""
 
     @classmethod
     def setUpClass(cls):
-        cls.folder = tempfile.TemporaryDirectory(prefix="pyralog-torture-")
-        cls.addClassCleanup(cls.folder.cleanup)
-        program = Path(cls.folder.name, "src", "cli", "pyralog")
+        cls.directory = tempfile.TemporaryDirectory(prefix="pyralog-chaos-")
+        cls.addClassCleanup(cls.directory.cleanup)
+        program = Path(cls.directory.name, "src", "cli", "pyralog")
         program.parent.mkdir(parents=True)
         program.write_text(f'#!/bin/sh\nexec "{sys.executable}" "{HERE / "fake_node.py"}" "$@"\n')
         program.chmod(0o755)
-        cls.runs = {mistake: cls.start(mistake) for mistake in MISTAKES}
+        cls.runs = {bug: cls.start(bug) for bug in BUGS}
 
     @classmethod
-    def start(cls, mistake):
-        env = dict(os.environ, PYRALOG_BUILD=cls.folder.name, TOY_MISTAKE=mistake)
-        words = [sys.executable, HERE / "chaos.py", "--nodes=1", "--topics=orders", f"--kills={KILLS}", "--chapter-seconds=60",
-                 "--faults=kill,kill_again", f"--folder={cls.folder.name}/{mistake or 'none'}"]
+    def start(cls, bug):
+        env = dict(os.environ, PYRALOG_BUILD=cls.directory.name, FAKE_NODE_BUG=bug)
+        words = [sys.executable, HERE / "chaos.py", "--nodes=1", "--topics=orders", f"--kills={KILLS}", "--round-seconds=60",
+                 "--faults=kill,kill_again", f"--directory={cls.directory.name}/{bug or 'none'}"]
         run = subprocess.Popen(words, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         cls.addClassCleanup(run.stdout.close)
         cls.addClassCleanup(run.wait)
         cls.addClassCleanup(run.terminate)
         return run
 
-    def assert_found(self, mistake, proof):
-        said, _ = self.runs[mistake].communicate(timeout=SECONDS_MAX)
+    def assert_found(self, bug, check):
+        said, _ = self.runs[bug].communicate(timeout=SECONDS_MAX)
         for _ in range(TRIES_MAX):
-            if self.runs[mistake].returncode != 0:
+            if self.runs[bug].returncode != 0:
                 break
-            self.runs[mistake] = self.start(mistake)
-            said, _ = self.runs[mistake].communicate(timeout=SECONDS_MAX)
-        self.assertEqual(self.runs[mistake].returncode, 1, said)
-        self.assertIn(f"{proof}: orders-", said)
+            self.runs[bug] = self.start(bug)
+            said, _ = self.runs[bug].communicate(timeout=SECONDS_MAX)
+        self.assertEqual(self.runs[bug].returncode, 1, said)
+        self.assertIn(f"{check}: orders-", said)
 
     def test_sound(self):
         """chaos: a correct node passes"""
         said, _ = self.runs[""].communicate(timeout=SECONDS_MAX)
         self.assertEqual(self.runs[""].returncode, 0, said)
-        self.assertRegex(said, r"1 chapters, \d+ s, \d+ kill cycles, \d+ acknowledged: no violation")
+        self.assertRegex(said, r"1 rounds, \d+ s, \d+ kill cycles, \d+ acknowledged: no violation")
 
     def test_forget(self):
         """chaos: detects a node that loses acknowledged writes"""

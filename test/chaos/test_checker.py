@@ -16,15 +16,15 @@ PRODUCER = 7
 EPOCH = 1025
 
 
-class Story(unittest.TestCase):
+class HistoryCase(unittest.TestCase):
     """Helpers that build a history. Each step happens after the previous one."""
 
     def setUp(self):
         holder = tempfile.TemporaryDirectory(prefix="pyralog-checker-")
         self.addCleanup(holder.cleanup)
-        self.folder = Path(holder.name)
+        self.directory = Path(holder.name)
         self.now = 0
-        self.recorder = history.Recorder(self.folder / "history", "c", self.clock)
+        self.recorder = history.Recorder(self.directory / "history", "c", self.clock)
         self.addCleanup(self.recorder.close)
 
     def clock(self):
@@ -76,10 +76,10 @@ class Story(unittest.TestCase):
     def found(self):
         """Return the sorted names of the checks that fail."""
         self.recorder.flush()
-        return sorted({name for name, _ in checker.violations(checker.load([self.folder / "history"]))})
+        return sorted({name for name, _ in checker.violations(checker.load([self.directory / "history"]))})
 
 
-class GoodHistories(Story):
+class GoodHistories(HistoryCase):
     def test_plain(self):
         """checker: a history without faults passes"""
         self.append("ab", 0, 0)
@@ -152,7 +152,7 @@ class GoodHistories(Story):
         self.assertEqual(self.found(), [])
 
 
-class Forgetful(Story):
+class RetentionAndCompaction(HistoryCase):
     """Logs whose start offset advances through retention or compaction."""
 
     def test_old(self):
@@ -244,7 +244,7 @@ class Forgetful(Story):
         self.assertEqual(self.found(), ["newest_of_key"])
 
 
-class BadHistories(Story):
+class BadHistories(HistoryCase):
     def test_lost(self):
         """checker: detects an acknowledged record missing from the end of the log"""
         self.append("a", 0)
@@ -388,14 +388,14 @@ class BadHistories(Story):
         """checker: detects an acknowledgement with too few durable replicas"""
         self.append("a", 0, durable=1)
         self.final("a")
-        self.assertEqual(self.found(), ["too_few_copies"])
+        self.assertEqual(self.found(), ["too_few_replicas"])
 
     def forget(self, nodes, is_read=False):
         """Acknowledge a write before fsync, crash @nodes, and write another record at its offset."""
         self.append("a", 0, durable=0)
         if is_read:
             self.read("", visible=1, by="other", level="local")
-        self.recorder.about(LOG, falls=[[self.clock(), node] for node in nodes])
+        self.recorder.about(LOG, crashes=[[self.clock(), node] for node in nodes])
         self.append("b", 0)
         self.final("b")
         return self.found()
@@ -445,7 +445,7 @@ def batch_of(base, values, epoch=EPOCH, attributes=0):
     return struct.pack(">qiibI", base, len(checked) + 9, epoch, 2, segments.crc32c(checked)) + checked
 
 
-class Files(Story):
+class Files(HistoryCase):
     """Three replica directories, one of which each test modifies."""
 
     def setUp(self):
@@ -456,12 +456,12 @@ class Files(Story):
 
     def write(self, node, files):
         """Write the @files of a replica, {first offset: [bytes, ...]}."""
-        (self.folder / node).mkdir(exist_ok=True)
+        (self.directory / node).mkdir(exist_ok=True)
         for base, batches in files.items():
-            (self.folder / node / f"{base:020}.log").write_bytes(b"".join(batches))
+            (self.directory / node / f"{base:020}.log").write_bytes(b"".join(batches))
 
     def replicas(self):
-        return {node: segments.read_log(self.folder / node) for node in "123"}
+        return {node: segments.read_log(self.directory / node) for node in "123"}
 
     def differences(self):
         return list(segments.disagreements(self.replicas()))
@@ -511,7 +511,7 @@ class Files(Story):
     def test_missing_file(self):
         """segments: detects a missing segment in the middle of the log"""
         self.write("1", {4: [batch_of(4, [b"e"], EPOCH + 1024)]})
-        (self.folder / "1" / f"{3:020}.log").unlink()
+        (self.directory / "1" / f"{3:020}.log").unlink()
         self.assert_damaged("offset 4 where 3 is next")
 
     def test_epoch_back(self):
@@ -538,24 +538,24 @@ class Files(Story):
         self.append("d", 3)
         self.final("abxd")
         self.recorder.flush()
-        logs = checker.load([self.folder / "history"])
+        logs = checker.load([self.directory / "history"])
         logs[LOG].files(self.replicas())
         found = {name for name, _ in checker.violations(logs)}
         self.assertEqual(found, {"two_values", "other_epoch"})
 
 
-class Program(Story):
-    def test_tells(self):
+class Program(HistoryCase):
+    def test_report(self):
         """checker: prints each violation with its offset and exits with status 1"""
         self.append("a", 0)
         self.append("b", 1)
         self.final("a", visible=2)
         self.recorder.flush()
-        logs = checker.load([self.folder / "history"])
+        logs = checker.load([self.directory / "history"])
         lines = checker.report(logs, checker.violations(logs))
         self.assertIn("lost: orders-0 offset 1: a record of c#2 (ok) is missing for final", lines)
         self.assertEqual(lines[-1], "1 logs, 2 appends (2 acknowledged, 0 unknown, 0 refused), 1 reads: "
                                     "2 violations")
         with contextlib.redirect_stdout(io.StringIO()) as said:
-            self.assertEqual(checker.main([str(self.folder / "history")]), 1)
+            self.assertEqual(checker.main([str(self.directory / "history")]), 1)
         self.assertEqual(said.getvalue().splitlines(), lines)

@@ -40,7 +40,7 @@ def forget(path):
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def turn_of(thread):
+def time_slice_of(thread):
     """Return the name and time slice (ns) of the /proc entry @thread, or ("", 0) if unavailable."""
     try:
         return (thread / "comm").read_text().strip(), int(re.search(r"se\.slice +: +(\d+)", (thread / "sched").read_text())[1])
@@ -48,7 +48,7 @@ def turn_of(thread):
         return "", 0
 
 
-class Behind(unittest.TestCase):
+class CatchUp(unittest.TestCase):
     """Tests on a three-node cluster."""
 
     def setUp(self):
@@ -67,25 +67,25 @@ class Behind(unittest.TestCase):
         segments = [min(self.cluster.nodes[number].data.glob("orders-0/*.log")) for number in (1, 2)]
         far_bytes = (BEHIND_MIB - FAR_MIB - AHEAD_MIB) * MIB
         self.cluster.launch(1, 2)
-        harness.wait_for("somebody leads", lambda: self.cluster.type("produce", "orders", lines="a\n").returncode == 0, SECONDS_MAX)
+        harness.wait_for("a leader is elected", lambda: self.cluster.type("produce", "orders", lines="a\n").returncode == 0, SECONDS_MAX)
         for path in segments:
             forget(path)
         if cached(segments[0], far_bytes) > 0.5:
-            self.skipTest("these files lie in memory")
+            self.skipTest("the files are on an in-memory file system")
         forget(segments[0])
 
         self.cluster.launch(3)
-        harness.wait_for("all copies are level", lambda: self.cluster.type("cluster", "check").returncode == 0, SECONDS_MAX)
+        harness.wait_for("all replicas are in sync", lambda: self.cluster.type("cluster", "check").returncode == 0, SECONDS_MAX)
 
         self.assertLess(max(cached(path, far_bytes) for path in segments), 0.5)
 
-    def test_turns(self):
+    def test_time_slices(self):
         """catch-up: request threads have short time slices, and background threads do not"""
         release = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
-        if release < (6, 12) or os.sched_getscheduler(0) != os.SCHED_OTHER or turn_of(Path("/proc/self"))[1] <= SHORT_NS:
-            self.skipTest("this kernel grants no shorter turns, or does not show them")
+        if release < (6, 12) or os.sched_getscheduler(0) != os.SCHED_OTHER or time_slice_of(Path("/proc/self"))[1] <= SHORT_NS:
+            self.skipTest("this kernel does not support or report custom time slices")
 
-        turns = dict(map(turn_of, Path(f"/proc/{self.cluster.nodes[1].process.pid}/task").iterdir()))
+        turns = dict(map(time_slice_of, Path(f"/proc/{self.cluster.nodes[1].process.pid}/task").iterdir()))
 
         self.assertEqual({turn for name, turn in turns.items() if name.startswith(("pyr-shard", "nng"))}, {SHORT_NS})
         self.assertGreater(turns["pyr-job"], SHORT_NS)

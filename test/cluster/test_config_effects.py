@@ -39,7 +39,7 @@ def key(name, value, nodes=1, beside=None):
 def typed(cluster, *words, lines=""):
     done = cluster.type(*words, "--json", lines=lines)
     if done.returncode != 0:
-        raise harness.Trouble(f"{words}: {done.stderr}")
+        raise harness.ClusterError(f"{words}: {done.stderr}")
     return json.loads(done.stdout)
 
 
@@ -70,7 +70,7 @@ def says(pattern):
 def has_files(pattern, count=1, kib=1, times=1):
     def probe(cluster):
         node = begin(cluster, kib, times)
-        return lambda: len(list(node.folder.glob(pattern))) >= count
+        return lambda: len(list(node.directory.glob(pattern))) >= count
     return probe
 
 
@@ -100,7 +100,7 @@ key("log.file", "own.log")(has_files("own.log"))
 
 
 @key("log.level", "debug")
-def tells_of_clients(cluster):
+def logs_clients(cluster):
     node = begin(cluster)
     return lambda: "client_connected" in node.log.read_text()
 
@@ -125,7 +125,7 @@ def has_no_nng(cluster):
 
 
 @key("limits.connections", 2)
-def turns_away(cluster):
+def rejects_connections(cluster):
     def is_refused():
         with contextlib.suppress(OSError, wire.WireError), contextlib.ExitStack() as held:
             for _ in range(3):
@@ -177,7 +177,7 @@ def forgets_deleted(cluster):
 
 
 @key("storage.accept_clock_step", True, beside={**SEGMENTS, "topics.defaults.retention_ms": "24h"})
-def believes_a_year(cluster):
+def accepts_clock_jump(cluster):
     node = begin(cluster, 10, 5)
     cluster.stop()
     preload.give(node, preload.CLOCK)
@@ -187,14 +187,14 @@ def believes_a_year(cluster):
 
 @key("storage.scrub.interval_ms", 100, nodes=3, beside=SEGMENTS)
 @key("storage.scrub.bytes_per_s", MIB, nodes=3, beside={**SEGMENTS, "storage.scrub.interval_ms": 100, "storage.scrub.bytes_per_s": 0})
-def mends_unread(cluster):
-    folder = begin(cluster, 10, 5).data / "t-0"
-    harness.wait_for("segments", lambda: len(list(folder.glob("*.log"))) >= 4)
+def repairs_unread_data(cluster):
+    directory = begin(cluster, 10, 5).data / "t-0"
+    harness.wait_for("segments", lambda: len(list(directory.glob("*.log"))) >= 4)
     cluster.stop(1)  # The scrubber checks only synced data.
     cluster.launch(1)
     cluster.wait_ready(1)
     harness.wait_for("it has read its log", lambda: cluster.type("cluster", "check").returncode == 0)
-    path = min(folder.glob("*.log"))
+    path = min(directory.glob("*.log"))
     with open(path, "r+b") as file:
         os.pwrite(file.fileno(), b"damage", 2 * KIB)
     return lambda: b"damage" not in path.read_bytes()
@@ -226,7 +226,7 @@ def elects(cluster):
 
 
 @key("replication.heartbeat_ms", 2, nodes=2)
-def beats_often(cluster):
+def sends_frequent_heartbeats(cluster):
     def is_often():
         before = node.status()
         time.sleep(0.5)
@@ -248,13 +248,13 @@ def replaces(cluster):
 
 
 @key("topics.defaults.sync", "batch")
-def answers_from_memory(cluster):
+def acks_before_fsync(cluster):
     begin(cluster)
     return lambda: append(cluster)["copies_durable"] == 0
 
 
 @key("topics.defaults.sync_interval_ms", 20, beside={"topics.defaults.sync": "batch", "topics.defaults.sync_interval_ms": 1})
-def gathers(cluster):
+def delays_sync(cluster):
     def seconds(client):
         """Return the time until an appended record becomes readable."""
         begun = time.monotonic()
@@ -273,7 +273,7 @@ def gathers(cluster):
 @key("topics.defaults.is_compacted", True, beside=SEGMENTS)
 @key("topics.defaults.retention_ms", 100, beside=SEGMENTS)
 @key("topics.defaults.retention_bytes", 32 * KIB, beside=SEGMENTS)
-def lets_go(cluster):
+def deletes_old_records(cluster):
     begin(cluster, 10, 8)
     return lambda: append(cluster, 10) and partition(cluster)["start"] > 0
 
@@ -287,8 +287,8 @@ def rolls(cluster):
 def seconds_until(probe, nodes, settings, seconds_max):
     """Return the seconds until the predicate of @probe became true, or None on timeout."""
     with harness.Cluster(nodes, {**BASE, **settings}, with_proxy=False) as cluster:
-        question, begun = probe(cluster), time.monotonic()
-        while not question():
+        predicate, begun = probe(cluster), time.monotonic()
+        while not predicate():
             if time.monotonic() - begun > seconds_max:
                 return None
             time.sleep(0.1)
@@ -299,8 +299,8 @@ def fault_of(name):
     value, nodes, beside, probe = PROBES[name]
     seconds = seconds_until(probe, nodes, {**beside, name: value}, SECONDS_MAX)
     if seconds is None:
-        return "its value does nothing"
-    return "" if seconds_until(probe, nodes, beside, seconds) is None else "it is the same without its value"
+        return "the setting had no effect"
+    return "" if seconds_until(probe, nodes, beside, seconds) is None else "the probe also passes without the setting"
 
 
 class Keys(unittest.TestCase):

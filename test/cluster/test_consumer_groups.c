@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Members of a group as programs have them, at a cluster of three nodes in this process.
+ * Tests consumer group membership against an in-process cluster of three nodes.
  *
- * Covers client/consumer/group_member.c, client/consumer/group_rebalance.c, client/consumer/group_commit.c, client/consumer/group_leader.c and
- * server/dev_cluster.c.
+ * Covers client/consumer/group_member.c, client/consumer/group_rebalance.c,
+ * client/consumer/group_commit.c, client/consumer/group_leader.c and server/dev_cluster.c.
  */
 #include <semaphore.h>
 #include <stdio.h>
@@ -14,7 +14,8 @@
 #include "lib/case.h"
 #include "server/dev_cluster.h"
 
-/* A busy machine must not take a member for dead; but one test waits for just that. */
+/* Sessions are long so that they do not expire on a busy machine. The short one is for testing
+ * expiry. */
 enum { SESSION_MS = 20000, SESSION_MS_SHORT = 3000 };
 
 enum { PARTITIONS = 4, MEMBERS = 3, STEPS_MAX = 6000, STEP_MS = 100 };
@@ -27,14 +28,14 @@ struct place {
     struct client *client;
 };
 
-/* A member, and what its program was told. */
+/* A group member and the state updated by its rebalance callbacks. */
 struct reader {
     struct client_group *group;
     uint32_t session_ms;
-    uint8_t owned; /* A bit for each partition. */
+    uint8_t owned; /* Bitmask of the assigned partitions. */
     bool was_lost;
-    int64_t offsets[PARTITIONS]; /* Where the group goes on, as it was told. */
-    int32_t turns;               /* How often it was given partitions. */
+    int64_t offsets[PARTITIONS]; /* Committed offsets received with the assignment. */
+    int32_t turns;               /* Number of assignments received. */
 };
 
 static void failed(void *ctx)
@@ -135,7 +136,7 @@ static void reader_open(struct reader *reader,
     CHECK_INT(err, PYR_OK);
 }
 
-/* Let @reader step, and return whether it has what it is given. */
+/* Run one membership step of @reader. Return whether it has its assignment. */
 static bool step(struct reader *reader)
 {
     struct pyr_error error = {0};
@@ -148,7 +149,7 @@ static bool step(struct reader *reader)
     return err == PYR_OK;
 }
 
-/* Let the @count @readers step until they have all partitions between them, each one. */
+/* Step the @count @readers until every partition is assigned to exactly one of them. */
 static void settle(struct reader *readers, uint32_t count)
 {
     bool is_settled = false;
@@ -162,12 +163,12 @@ static void settle(struct reader *readers, uint32_t count)
             sum += (uint32_t)__builtin_popcount(readers[index].owned);
         }
         is_settled = done == count && all == (1U << PARTITIONS) - 1 && sum == PARTITIONS;
-        (void)usleep(STEP_MS * 100); /* As who reads records between. */
+        (void)usleep(STEP_MS * 100); /* Simulates processing records. */
     }
     CHECK(is_settled);
 }
 
-/* Commit @offset for all that @reader has. */
+/* Commit @offset for all partitions of @reader. */
 static enum pyr_err commit_all(struct reader *reader, int64_t offset)
 {
     struct client_progress rows[PARTITIONS];
@@ -185,7 +186,7 @@ static void committed(struct client_commit *commit)
     CHECK_INT(error, 0);
 }
 
-/* Start to commit @offset for the first that @reader has, and wait for one behind it. */
+/* Start an asynchronous commit of @offset, then commit @offset + 1 synchronously. */
 static void commit_twice(struct reader *reader, int64_t offset)
 {
     uint32_t count = 0;
@@ -202,7 +203,7 @@ static void commit_twice(struct reader *reader, int64_t offset)
     CHECK_INT(sem_destroy(&done), 0);
 }
 
-/* Move the lead of the partition that keeps the group to another node. */
+/* Move the group coordinator by transferring leadership of its partition to each node in turn. */
 static void coordinator_move(struct place *place)
 {
     struct client_group_home home;
@@ -215,15 +216,15 @@ static void coordinator_move(struct place *place)
                                        .as.leader_move = {.log = home.log, .node = {node}}};
         CHECK_INT(client_ask(place->client, &call, &message, NULL, NULL), PYR_OK);
         client_call_release(place->client, &call);
-        (void)usleep(300000); /* So that it has moved, or not, before it is asked again. */
+        (void)usleep(300000); /* Let the transfer finish before requesting the next one. */
     }
     client_topic_close(place->client, home.topic);
 }
 
 /* -- Cases -- */
 
-/* Who comes gets a part, who leaves gives it back with what it has committed, and the group's
- * coordinator may be anywhere meanwhile. */
+/* Partitions are reassigned with their committed offsets as members join and leave. Moving the
+ * coordinator causes no rebalance. */
 TEST(client_group, shares_out_and_goes_on)
 {
     struct place place;
@@ -248,7 +249,7 @@ TEST(client_group, shares_out_and_goes_on)
     int32_t turns = readers[0].turns;
     coordinator_move(&place);
     settle(readers, MEMBERS);
-    CHECK_INT(readers[0].turns, turns); /* They went on without a word. */
+    CHECK_INT(readers[0].turns, turns); /* No rebalance happened. */
     CHECK_INT(commit_all(&readers[1], 9), PYR_OK);
 
     client_group_close(readers[0].group);
@@ -260,8 +261,8 @@ TEST(client_group, shares_out_and_goes_on)
     place_close(&place);
 }
 
-/* A program that hangs for longer than its session loses its partitions: others read on, it is told
- * so, and what it still commits is refused. */
+/* A member that stalls past its session timeout loses its partitions and is notified. Its later
+ * commits are rejected. */
 TEST(client_group, takes_partitions_from_who_hangs)
 {
     struct place place;
@@ -272,7 +273,7 @@ TEST(client_group, takes_partitions_from_who_hangs)
     settle(readers, 2);
     CHECK(readers[0].owned != 0);
 
-    settle(readers + 1, 1); /* The other one does not step meanwhile. */
+    settle(readers + 1, 1); /* Member 0 stalls meanwhile. */
     CHECK_INT(commit_all(&readers[0], 1), PYR_ERR_CONDITION);
     CHECK_INT(commit_all(&readers[1], 2), PYR_OK);
     settle(readers, 2);
@@ -283,8 +284,8 @@ TEST(client_group, takes_partitions_from_who_hangs)
     place_close(&place);
 }
 
-/* A member with an instance restarts without the others noticing, and has what it had; and where
- * two processes run under one instance by mistake, the older one is told to stop. */
+/* A static member (one with an instance id) keeps its partitions across a restart, without a
+ * rebalance. If two processes use the same id, the older one is fenced. */
 TEST(client_group, keeps_the_place_of_an_instance)
 {
     struct place place;

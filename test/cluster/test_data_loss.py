@@ -25,25 +25,25 @@ class Loss(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         return done.stdout
 
-    def wait_whole(self):
-        harness.wait_for("all copies are level", lambda: self.cluster.type("cluster", "check").returncode == 0, SECONDS_MAX)
+    def wait_healthy(self):
+        harness.wait_for("all replicas are in sync", lambda: self.cluster.type("cluster", "check").returncode == 0, SECONDS_MAX)
 
     def elect_without(self, nodes):
         """Retry a forced election until it is accepted. The missing nodes must be detected as down first."""
-        harness.wait_for("the order is taken", lambda: "orders-0: node 1 continues" in self.cluster.type(
+        harness.wait_for("the forced election is accepted", lambda: "orders-0: node 1 continues" in self.cluster.type(
             "cluster", "elect", f"--without={nodes}", "--accept-loss").stdout, SECONDS_MAX)
 
-    def create_hasty(self):
+    def create_relaxed_topic(self):
         self.succeed("topic", "create", "--sync=batch", "--sync-interval=20ms", "orders")
         harness.wait_for("a receipt from memory", lambda: json.loads(self.succeed(
             "produce", "--json", "orders", lines="a\n").splitlines()[0])["copies_durable"] < 2, SECONDS_MAX)
 
-    def test_from_memory(self):
+    def test_unsynced_acks(self):
         """loss: after all nodes crash with unsynced acknowledgements, replicas wait for the last node or a forced
         election"""
-        self.create_hasty()
+        self.create_relaxed_topic()
         before = self.succeed("consume", "orders")
-        self.wait_whole()
+        self.wait_healthy()
         leader = next(row["leader"] for row in self.cluster.nodes[1].status()["partitions"] if row["topic"] == "orders")
         gone = leader if leader != 1 else 3
 
@@ -52,7 +52,7 @@ class Loss(unittest.TestCase):
 
         harness.wait_for("why says what is waited for",
                          lambda: "acknowledging unsynced writes" in self.cluster.type("why", "--json", "orders").stdout, SECONDS_MAX)
-        self.assertIn("replica_recovering", self.cluster.nodes[1].said())
+        self.assertIn("replica_recovering", self.cluster.nodes[1].log_tail())
         self.elect_without(gone)
         self.succeed("produce", "orders", lines="b\n")
         self.assertEqual(self.succeed("consume", "orders"), before + "b\n")
@@ -61,7 +61,7 @@ class Loss(unittest.TestCase):
         """Kill all nodes, wipe the data directories of @numbers, and restart all."""
         self.succeed("produce", "orders", lines="a\n")
         self.succeed("consume", "orders")
-        self.wait_whole()
+        self.wait_healthy()
         self.cluster.kill(1, 2, 3)
         for number in numbers:
             shutil.rmtree(self.cluster.nodes[number].data)
@@ -74,21 +74,21 @@ class Loss(unittest.TestCase):
 
         harness.wait_for(f"why says {texts}", is_said, SECONDS_MAX)
 
-    def order_until_whole(self, nodes):
+    def elect_until_healthy(self, nodes):
         """Repeat the forced election until the cluster is healthy. New topics appear only once the metadata log has
         a leader."""
-        def is_whole():
+        def is_healthy():
             self.cluster.type("cluster", "elect", f"--without={nodes}", "--accept-loss")
             return self.cluster.type("cluster", "check").returncode == 0
 
-        harness.wait_for("all copies are level", is_whole, SECONDS_MAX)
+        harness.wait_for("all replicas are in sync", is_healthy, SECONDS_MAX)
 
     def test_new_disk(self):
         """loss: `why` reports replicas that wait for a replaced disk, although its node is up"""
-        self.create_hasty()
+        self.create_relaxed_topic()
         self.empty(3)
         self.wait_why("acknowledging unsynced writes", "Node 3 is up but has lost its replica", "cluster elect --without=3")
-        self.order_until_whole("3")
+        self.elect_until_healthy("3")
 
     def test_two_disks(self):
         """loss: after two of three disks are lost, a forced election rebuilds the cluster from the third"""
@@ -102,17 +102,17 @@ class Loss(unittest.TestCase):
         said = self.succeed("cluster", "elect", "--without=1,2", "--accept-loss")
 
         self.assertIn("__meta-0: node 3 continues", said)
-        self.order_until_whole("1,2")
+        self.elect_until_healthy("1,2")
         self.cluster.kill(3)
         self.succeed("topic", "create", "more")
         self.succeed("produce", "orders", lines="b\n")
         self.assertEqual(self.succeed("consume", "orders"), "a\nb\n")
 
-    def test_reader_is_told(self):
+    def test_consumer_is_notified(self):
         """loss: a consumer is notified that records it read were lost, even after the log has regrown"""
         self.succeed("topic", "create", "orders")
         self.succeed("produce", "orders", lines="kept\n")
-        self.wait_whole()
+        self.wait_healthy()
         self.cluster.stop(1)
         self.succeed("produce", "orders", lines="lost\n")
         with subprocess.Popen(self.cluster.command("consume", "--follow", "orders"), stdout=subprocess.PIPE,

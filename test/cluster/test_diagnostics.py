@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What somebody types who looks after a cluster, while its nodes are killed and frozen.
+"""Tests the operator's diagnostic commands while nodes are killed or paused.
 
-Covers cli/cluster/why.c, cli/cluster/reassignments.c, cli/cluster/diagnosis.c, cli/cluster/diagnosis_nodes.c, cli/cluster/rates.c, cli/cluster/check.c,
-cli/cluster/transfer.c, cli/cluster/top.c, cli/cluster/top_render.c, cli/common/terminal.c and cli/common/interrupt.c.
+Covers cli/cluster/why.c, cli/cluster/reassignments.c, cli/cluster/diagnosis.c, cli/cluster/diagnosis_nodes.c,
+cli/cluster/rates.c, cli/cluster/check.c, cli/cluster/transfer.c, cli/cluster/top.c, cli/cluster/top_render.c,
+cli/common/terminal.c and cli/common/interrupt.c.
 """
 import fcntl
 import json
@@ -22,11 +23,11 @@ import harness
 import preload
 
 SECONDS_MAX = 120
-WRONG = 4  # The exit status where something is.
+WRONG = 4  # Exit status of a command that found a problem.
 
 
 class Screen:
-    """A terminal with a program in it: one types, and looks at what it shows."""
+    """Runs a program in a pseudo-terminal, sends it keystrokes, and captures its output."""
 
     def __init__(self, words, rows, columns):
         self.keys, self.side = pty.openpty()
@@ -45,7 +46,7 @@ class Screen:
             self.output += os.read(self.keys, 1 << 16).decode()
 
     def lines(self):
-        """Return the lines of the last whole frame."""
+        """Return the lines of the last frame."""
         frames = self.output.split("\x1b[H")
         frame = frames[-1].split("\x1b[J")[0]
         return [re.sub(r"\x1b\[[0-9;]*[A-Za-z]", "", line).rstrip("\r") for line in frame.split("\n")]
@@ -67,8 +68,8 @@ class Screen:
         os.close(self.side)
 
 
-class Care(unittest.TestCase):
-    """Three nodes, and the commands of a user."""
+class Diagnostics(unittest.TestCase):
+    """Runs CLI commands against a three-node cluster."""
 
     def setUp(self):
         self.cluster = harness.Cluster(3)
@@ -78,14 +79,14 @@ class Care(unittest.TestCase):
         self.run_one("topic", "create", "--partitions=3", "orders")
 
     def run_one(self, *words, status=0):
-        """Run a command that ends with @status; return its object of JSON."""
+        """Run a command, check that it exits with @status, and return its parsed JSON output."""
         process = subprocess.run([harness.program(), *words, "--json", self.server], capture_output=True, text=True,
                                  check=False, timeout=SECONDS_MAX)
         self.assertEqual((process.stderr, process.returncode), ("", status), process.stdout)
         return json.loads(process.stdout)
 
     def findings(self, *words):
-        """Return the kinds of what `pyralog why` finds, and all of its text."""
+        """Return the set of finding kinds that `pyralog why` reports, and the findings as text."""
         process = subprocess.run([harness.program(), "why", *words, "--json", self.server], capture_output=True,
                                  text=True, check=False, timeout=SECONDS_MAX)
         found = json.loads(process.stdout)
@@ -100,11 +101,11 @@ class Care(unittest.TestCase):
         harness.wait_for("a cluster that is well", is_well)
 
     def test_shell(self):
-        """care: the shell completes names of topics; Ctrl-C ends what is typed with a receipt"""
+        """diagnostics: the shell completes topic names, and produce prints a receipt on Ctrl-C"""
         shell = Screen(["bash", "--norc", "--noprofile", "-i"], 24, 200)
         self.addCleanup(shell.close)
-        folder = pathlib.Path(harness.program()).parent
-        shell.type(f"PATH='{folder}':$PATH PS1='>'; source <(pyralog completion); echo rea''dy\n")
+        directory = pathlib.Path(harness.program()).parent
+        shell.type(f"PATH='{directory}':$PATH PS1='>'; source <(pyralog completion); echo rea''dy\n")
         shell.wait_for("shell", lambda: "ready" in shell.output)
         shell.type(f"echo pyralog; pyralog topic describe {self.server} or\t")
         shell.wait_for("topic", lambda: re.search(r" orders\s*$", shell.output))
@@ -117,12 +118,12 @@ class Care(unittest.TestCase):
         self.assertEqual(self.records(), 1)
 
     def records(self):
-        """Return how many records of the topic can be read."""
+        """Return the number of readable records in the topic."""
         return len(subprocess.run([harness.program(), "consume", self.server, "orders"], capture_output=True, text=True,
                                   check=True).stdout.splitlines())
 
-    def test_nodes_fall(self):
-        """care: who falls is named, with what follows from it, until all are back"""
+    def test_node_failures(self):
+        """diagnostics: failed nodes and their impact are reported until they recover"""
         self.wait_well()
         self.run_one("cluster", "check", "1")
 
@@ -152,7 +153,7 @@ class Care(unittest.TestCase):
         self.wait_well()
 
     def test_clock_is_off(self):
-        """care: a node whose clock is a year ahead is named, and nothing is lost by it"""
+        """diagnostics: a clock that is a year ahead is reported and causes no data loss"""
         self.cluster.kill(3)
         preload.give(self.cluster.nodes[3], preload.CLOCK)
         self.cluster.launch(3)
@@ -163,8 +164,8 @@ class Care(unittest.TestCase):
                        capture_output=True, timeout=SECONDS_MAX)
         self.assertEqual(self.records(), 1)
 
-    def test_way_breaks(self):
-        """care: a broken way between two nodes is told once, and by its name"""
+    def test_broken_link(self):
+        """diagnostics: a broken link is reported once, with both nodes"""
         self.wait_well()
         self.cluster.network.between([1], [2], "cut")
         harness.wait_for("nodes that do not hear each other", lambda: "node_unheard" in self.findings()[0])
@@ -173,9 +174,9 @@ class Care(unittest.TestCase):
         self.wait_well()
 
     def test_copies(self):
-        """care: a copy that a node cannot make is missed; one that is given to another is on its way"""
+        """diagnostics: missing replicas and reassignments in progress are reported"""
         self.wait_well()
-        self.cluster.stop(2)  # What nothing explains is put aside at a start, also in a log's own folder.
+        self.cluster.stop(2)  # Startup quarantines unknown files, including those in a partition directory.
         data = self.cluster.nodes[2].data
         for place in data / "strange-0", data / "orders-1":
             place.mkdir(exist_ok=True)
@@ -193,7 +194,7 @@ class Care(unittest.TestCase):
                                check=False, timeout=SECONDS_MAX).stdout
         self.assertIn("  node 2: 1 file in quarantine/\n  node 2: 1 file in orders-1/quarantine/\n", shown)
 
-        for name in "late", "orders":  # They need all nodes.
+        for name in "late", "orders":  # These topics would block the removal of a node.
             self.run_one("topic", "delete", name)
         self.run_one("topic", "create", "--replicas=1", "lone")
         home = self.run_one("topic", "describe", "lone")["partitions"][0]["replicas"][0]["node"]
@@ -213,7 +214,7 @@ class Care(unittest.TestCase):
                                     "which has no data yet\n")
 
     def test_json(self):
-        """care: several may change a topic at once; every field that programs get is on the page for them"""
+        """diagnostics: concurrent topic changes succeed, and every JSON field is documented"""
         said = subprocess.run(["bash", "-c", 'for hours in {1..24}; do "$0" topic alter --retention=${hours}h "$1" orders & done; wait',
                                harness.program(), self.server], check=True, capture_output=True, timeout=SECONDS_MAX)
         self.assertEqual(said.stderr, b"")
@@ -231,7 +232,7 @@ class Care(unittest.TestCase):
         self.assertEqual([name for name in sorted(names) if f"`{name}`" not in page], [])
 
     def test_top(self):
-        """care: top fits its terminal, follows its size, and leaves it as it was"""
+        """diagnostics: top fits the terminal, follows resizes, and restores the terminal on exit"""
         for key in "q", "\x03", None:  # None: SIGTERM.
             screen = Screen([harness.program(), "top", "--interval=200ms", self.server], 24, 80)
             self.addCleanup(screen.close)
@@ -253,7 +254,7 @@ class Care(unittest.TestCase):
             self.assertEqual(termios.tcgetattr(screen.side), screen.modes)
 
     def test_progress(self):
-        """care: a long append says how far it is, and leaves no trace of that"""
+        """diagnostics: a long produce shows a progress bar and erases it at the end"""
         with tempfile.NamedTemporaryFile("w") as lines:
             lines.writelines(f"{number}\n" for number in range(3000))
             lines.flush()
@@ -267,7 +268,7 @@ class Care(unittest.TestCase):
         self.assertNotIn(" records, offsets ", screen.output[:wiped])
 
     def test_leaders_move(self):
-        """care: leaders go where they are sent, and away from a node that is to rest"""
+        """diagnostics: leadership can be transferred to a node and away from a node"""
         self.wait_well()
         self.run_one("cluster", "transfer", "--to=2", "orders")
         moves = self.run_one("cluster", "transfer", "--from=2")["moves"]

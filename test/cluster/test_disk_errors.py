@@ -11,7 +11,7 @@ import preload
 SMALL = {"storage.wal.file_bytes": 1 << 20, "storage.wal.files_max": 2}
 
 
-class Mishaps(unittest.TestCase):
+class DiskErrors(unittest.TestCase):
     """Each test starts its own cluster."""
 
     def start(self, cluster):
@@ -36,7 +36,7 @@ class Mishaps(unittest.TestCase):
         acknowledged = sum(json.loads(line)["records"] for line in done.stdout.splitlines())
         self.assertGreater(len(cluster.type("consume", "orders").stdout.splitlines()), acknowledged)
         cluster.disks[1].free()
-        harness.wait_for("room", lambda: cluster.type("produce", "orders", lines="last\n").returncode == 0)
+        harness.wait_for("free space", lambda: cluster.type("produce", "orders", lines="last\n").returncode == 0)
         self.assertTrue(cluster.type("consume", "orders").stdout.endswith("\nlast\n"))
 
     def test_failed_sync(self):
@@ -45,14 +45,14 @@ class Mishaps(unittest.TestCase):
         node = cluster.nodes[1]
         preload.give(node, preload.BROKEN)
         self.start(cluster)
-        (node.folder / "broken").touch()
+        (node.directory / "broken").touch()
 
         done = cluster.type("produce", "--timeout=1s", "orders", lines="second\n")
 
         self.assertEqual((done.returncode, done.stdout, done.stderr.count("\n")), (1, "", 1), done.stderr)
         self.assertEqual(node.process.wait(harness.STOP_SECONDS_MAX), 1)
-        self.assertRegex(node.said(), r"\.wal.*Input/output error")
-        (node.folder / "broken").unlink()
+        self.assertRegex(node.log_tail(), r"\.wal.*Input/output error")
+        (node.directory / "broken").unlink()
         cluster.start()
         self.assertEqual(cluster.type("consume", "orders").stdout, "first\n")
 

@@ -42,7 +42,7 @@ class Disk(unittest.TestCase):
         read = self.run_one("consume", "--json", *options, "orders")
         self.assertEqual([int(json.loads(line)["value"]) for line in read.stdout.splitlines()], list(range(count * RECORDS)))
 
-    def is_whole(self):
+    def is_healthy(self):
         """Return whether the cluster can tolerate the loss of any one node."""
         return self.run_one("cluster", "check").returncode == 0
 
@@ -50,7 +50,7 @@ class Disk(unittest.TestCase):
         self.cluster.kill(number)
         shutil.rmtree(self.cluster.nodes[number].data)
 
-    def test_empty_folder(self):
+    def test_empty_directory(self):
         """disk: a node rejoins with an empty data directory, after which another node may fail"""
         self.assertEqual(self.run_one("topic", "create", f"--partitions={PARTITIONS}", "orders").returncode, 0)
         self.produce(0)
@@ -58,27 +58,27 @@ class Disk(unittest.TestCase):
             self.lose_disk(number)
             self.produce(round_ * RECORDS)
             self.cluster.launch(number)
-            harness.wait_for(f"node {number} has all copies", self.is_whole, SECONDS_MAX)
+            harness.wait_for(f"node {number} is in sync", self.is_healthy, SECONDS_MAX)
         self.cluster.kill(2)  # The only node that still has its original disk.
 
         self.produce(3 * RECORDS)
         read = self.run_one("consume", "--json", "orders")
         values = sorted(int(json.loads(line)["value"]) for line in read.stdout.splitlines())
 
-        self.assertEqual(values, list(range(4 * RECORDS)), self.cluster.said())
+        self.assertEqual(values, list(range(4 * RECORDS)), self.cluster.log_tail())
 
-    def test_older_folder(self):
+    def test_old_backup(self):
         """disk: a node restored from an old backup stays out of replication and reports why"""
         self.assertEqual(self.run_one("topic", "create", "orders").returncode, 0)
         self.produce(0)
-        harness.wait_for("node 3 has a copy to grow old", self.is_whole, SECONDS_MAX)
+        harness.wait_for("node 3 has a copy to grow old", self.is_healthy, SECONDS_MAX)
         self.cluster.kill(3)
         data = Path(self.cluster.nodes[3].data)
         older = data.with_name("older")
         shutil.copytree(data, older)
         self.cluster.launch(3)
         self.produce(RECORDS)
-        harness.wait_for("node 3 has all copies", self.is_whole, SECONDS_MAX)
+        harness.wait_for("node 3 is in sync", self.is_healthy, SECONDS_MAX)
 
         self.lose_disk(3)
         shutil.copytree(older, data)
@@ -98,7 +98,7 @@ class Disk(unittest.TestCase):
         """Return the nodes that host the partition."""
         return [replica["node"] for replica in clients.find_partition(self.cluster, "orders", 0)["replicas"]]
 
-    def answers_to_appends(self, number, log):
+    def append_results(self, number, log):
         """Append to @log on node @number for longer than its startup delay. Return the set of result codes."""
         answers, until = set(), time.monotonic() + SECONDS_MAX
         while time.monotonic() < until:
@@ -127,18 +127,18 @@ class Disk(unittest.TestCase):
         shutil.copytree(older, data)
         self.cluster.launch(number)
 
-        self.assertNotIn("PYR_OK", self.answers_to_appends(number, row["log"]))  # NOD-6
+        self.assertNotIn("PYR_OK", self.append_results(number, row["log"]))  # NOD-6
         self.produce(2 * RECORDS)
         self.check_rounds(3)
 
-    def test_older_folder_of_the_only_copy(self):
+    def test_old_backup_of_sole_replica(self):
         """disk: a restored backup of a sole replica does not lead after the topic has grown to three replicas"""
         def grow(_, __):
             self.assertEqual(self.run_one("topic", "alter", "--replicas=3", "orders").returncode, 0)
-            harness.wait_for("all nodes have a copy", lambda: len(self.holders()) == 3 and self.is_whole(), SECONDS_MAX)
+            harness.wait_for("all nodes have a copy", lambda: len(self.holders()) == 3 and self.is_healthy(), SECONDS_MAX)
         self.put_back_alone(grow)
 
-    def test_older_folder_of_a_copy_that_left(self):
+    def test_old_backup_of_moved_replica(self):
         """disk: a restored backup of a sole replica does not lead after the partition has moved"""
         def move(row, number):
             def has_moved():
@@ -149,7 +149,7 @@ class Disk(unittest.TestCase):
             harness.wait_for("the copy has moved", has_moved, SECONDS_MAX)
         self.put_back_alone(move)
 
-    def test_only_copy_that_starts_cut_off(self):
+    def test_sole_replica_starts_isolated(self):
         """disk: a sole replica on a node that starts isolated rejects writes until its metadata is confirmed"""
         self.assertEqual(self.run_one("topic", "create", "--replicas=1", "orders").returncode, 0)
         self.produce(0)
@@ -161,7 +161,7 @@ class Disk(unittest.TestCase):
         self.cluster.stop(number)
         self.cluster.launch(number)
 
-        self.assertNotIn("PYR_OK", self.answers_to_appends(number, row["log"]))  # NOD-7
+        self.assertNotIn("PYR_OK", self.append_results(number, row["log"]))  # NOD-7
         findings = json.loads(self.run_one("why", "--json", "orders").stdout)["findings"]
         self.assertIn("copy_unconfirmed", [finding["kind"] for finding in findings])
         self.check_rounds(2, "--level=local", "--follow", f"--count={2 * RECORDS}")
@@ -169,11 +169,11 @@ class Disk(unittest.TestCase):
         self.produce(2 * RECORDS)
         self.check_rounds(3)
 
-    def test_repaired_journal(self):
+    def test_repaired_wal(self):
         """disk: a node whose WAL was repaired does not help elect a replica that lacks committed records"""
         self.assertEqual(self.run_one("topic", "create", "orders").returncode, 0)
         self.produce(0, width=20)
-        harness.wait_for("all nodes have all copies", self.is_whole, SECONDS_MAX)
+        harness.wait_for("all nodes are in sync", self.is_healthy, SECONDS_MAX)
         self.cluster.kill(3)
         for round_ in (1, 2):  # Only nodes 1 and 2 get these. The second write proves that the first was synced.
             self.produce(round_ * RECORDS, width=20)
@@ -187,17 +187,17 @@ class Disk(unittest.TestCase):
         self.cluster.launch(2, 3)
         self.assertNotEqual(self.run_one("produce", "--timeout=5s", "orders", input="-1\n").returncode, 0)
         self.cluster.launch(1)
-        harness.wait_for("node 2 has all copies again", self.is_whole, SECONDS_MAX)
+        harness.wait_for("node 2 is in sync again", self.is_healthy, SECONDS_MAX)
         self.cluster.kill(1)
 
         read = self.run_one("consume", "orders")
-        self.assertEqual([int(line) for line in read.stdout.splitlines()], list(range(3 * RECORDS)), self.cluster.said())
+        self.assertEqual([int(line) for line in read.stdout.splitlines()], list(range(3 * RECORDS)), self.cluster.log_tail())
         aside = data / "quarantine" / "store.0"  # The quarantined copy is a complete store and can still be repaired.
         self.assertEqual(offline("verify", aside).returncode, 3)
         self.assertEqual(offline("repair", "--yes", "--accept-loss", aside).returncode, 0)
         self.assertIn(f"{RECORDS - 1:020}", offline("dump", "--wal", "--records", aside).stdout)
 
-    def test_folders_agree(self):
+    def test_directories_agree(self):
         """disk: data directories match after a kill under load, and verify detects a flipped bit"""
         self.assertEqual(self.run_one("topic", "create", f"--partitions={PARTITIONS}", "orders").returncode, 0)
         self.produce(0)
@@ -212,18 +212,18 @@ class Disk(unittest.TestCase):
             producer.kill()
             with contextlib.suppress(BrokenPipeError):  # Buffered input can no longer be flushed.
                 producer.stdin.close()
-        folders = [node.data for node in self.cluster.nodes.values()]
+        directories = [node.data for node in self.cluster.nodes.values()]
 
         for one, other in ((0, 1), (1, 2), (2, 0)):
-            done = offline("verify", folders[one], folders[other])
+            done = offline("verify", directories[one], directories[other])
             self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
             self.assertIn("they agree", done.stdout)
-        path = min((Path(folders[1]) / "orders-0").glob("*.log"))
+        path = min((Path(directories[1]) / "orders-0").glob("*.log"))
         data = bytearray(path.read_bytes())
         data[70] ^= 1  # This is in the first batch, which node 2's last checkpoint records as synced.
         path.write_bytes(data)
 
-        done = offline("verify", folders[0], folders[1])
+        done = offline("verify", directories[0], directories[1])
 
         self.assertEqual(done.returncode, 3, done.stdout + done.stderr)
         self.assertIn(f"DIFFERENT  orders-0: '{path}' at position 0: ", done.stdout)
@@ -234,19 +234,19 @@ class Disk(unittest.TestCase):
         nodes = self.cluster.nodes
         for round_ in range(len(nodes) + 1):  # One segment per round. Startup verifies only the last one.
             self.produce(round_ * RECORDS, width=200)
-        harness.wait_for("all nodes have all copies", self.is_whole, SECONDS_MAX)
+        harness.wait_for("all nodes are in sync", self.is_healthy, SECONDS_MAX)
         for number in nodes:
             self.cluster.stop(number)
         for round_, node in enumerate(nodes.values()):
             files = sorted((Path(node.data) / "orders-0").glob("*.log"))
             damage(files, f"{round_ * RECORDS + 150:0200}".encode())
         self.cluster.launch(*nodes)
-        harness.wait_for("all nodes have all copies", self.is_whole, SECONDS_MAX)
+        harness.wait_for("all nodes are in sync", self.is_healthy, SECONDS_MAX)
 
         read = self.run_one("consume", "--json", "orders")
         values = [int(json.loads(line)["value"]) for line in read.stdout.splitlines()]
 
-        self.assertEqual(values, list(range((len(nodes) + 1) * RECORDS)), read.stderr + self.cluster.said())
+        self.assertEqual(values, list(range((len(nodes) + 1) * RECORDS)), read.stderr + self.cluster.log_tail())
         self.assertTrue(any("was repaired from another replica" in Path(node.log).read_text(encoding="utf-8") for node in nodes.values()))
 
 
@@ -272,14 +272,14 @@ class Growth(unittest.TestCase):
         """disk: a node added to cluster_nodes joins and hosts new topics"""
         cluster = harness.Cluster(4, with_proxy=False)
         self.addCleanup(cluster.close)
-        seats = {number: str(node.peer) for number, node in cluster.nodes.items()}
+        seeds = {number: str(node.peer) for number, node in cluster.nodes.items()}
         before = (1, 2, 3)
         for number in before:
-            cluster.nodes[number].configure({other: seats[other] for other in before}, {})
+            cluster.nodes[number].configure({other: seeds[other] for other in before}, {})
         cluster.launch(*before)
         cluster.wait_ready(*before)
         for number in before:  # Rolling restart.
-            cluster.nodes[number].configure(seats, {})
+            cluster.nodes[number].configure(seeds, {})
             cluster.stop(number)
             cluster.launch(number)
             cluster.wait_ready(number)
@@ -291,25 +291,25 @@ class Growth(unittest.TestCase):
         harness.wait_for("a topic on four nodes", lambda: subprocess.run(words, capture_output=True, check=False,
                                                                          timeout=SECONDS_MAX).returncode == 0, SECONDS_MAX)
 
-    def test_repair_of_who_was_alone(self):
+    def test_repair_of_standalone_node(self):
         """disk: repair fixes the WAL of a standalone node in place, but quarantines the store once the node has
         peers"""
         cluster = harness.Cluster(2, with_proxy=False)
         self.addCleanup(cluster.close)
         first = cluster.nodes[1]
-        seats = {number: str(node.peer) for number, node in cluster.nodes.items()}
+        seeds = {number: str(node.peer) for number, node in cluster.nodes.items()}
 
         def repair():
             cluster.stop(1)
             next(first.data.glob("wal/*/run")).unlink()
             return json.loads(offline("repair", "--yes", "--json", first.data).stdout)
 
-        first.configure({1: seats[1]}, {})
+        first.configure({1: seeds[1]}, {})
         cluster.launch(1)
         cluster.wait_ready(1)
         self.assertNotIn("set_aside", repair())
 
-        first.configure(seats, {})
+        first.configure(seeds, {})
         cluster.launch(1, 2)
         cluster.wait_ready(1, 2)
         harness.wait_for("a topic on both", lambda: cluster.type("topic", "create", "--replicas=2", "both").returncode == 0,

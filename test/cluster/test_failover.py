@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Who produces and consumes while a leader falls notices nothing, and nothing that was acknowledged is lost."""
+"""Tests that a leader failure is invisible to producers and consumers and loses no acknowledged record."""
 import json
 import subprocess
 import threading
@@ -9,12 +9,12 @@ import unittest
 import harness
 
 SECONDS_MAX = 120
-RECORDS_EACH = 100  # Acknowledged before and after the blow.
-PAUSE_S = 0.002     # Between two lines: each is to be an append of its own.
+RECORDS_EACH = 100  # Acknowledgements to wait for before and after the failure.
+PAUSE_S = 0.002     # Delay between lines, so that each is a separate append.
 
 
 class Failover(unittest.TestCase):
-    """Some nodes, and the commands of a user."""
+    """Runs CLI producers and consumers against a cluster."""
 
     def begin(self, count):
         self.cluster = harness.Cluster(count, with_proxy=False)
@@ -33,7 +33,7 @@ class Failover(unittest.TestCase):
                               timeout=SECONDS_MAX).stdout
 
     def feed(self, process):
-        """Write numbers to @process until told to stop; return how many there were."""
+        """Write consecutive numbers to @process until stopped, and store their count in self.written."""
         number = 0
         while not self.stopping.is_set():
             process.stdin.write(f"{number}\n")
@@ -44,14 +44,14 @@ class Failover(unittest.TestCase):
         self.written = number
 
     def acknowledged(self, process, receipts, is_enough):
-        """Collect receipts of @process until @is_enough of them."""
+        """Collect receipts from @process until @is_enough returns true."""
         while not is_enough():
             line = process.stdout.readline()
             self.assertTrue(line, "produce ended early")
             receipts.append(json.loads(line))
 
     def test_leader(self):
-        """failover: the leader is killed with -9 under a producer and a consumer"""
+        """failover: a producer and a consumer survive kill -9 of the leader"""
         self.begin(3)
         self.run_one("topic", "create", "orders")
         consumer = self.start("consume", "--follow", "--json", "orders")
@@ -78,7 +78,7 @@ class Failover(unittest.TestCase):
         self.assertTrue(all(one["copies_durable"] >= 2 for one in receipts))
 
     def test_removed(self):
-        """failover: the leader's node is removed from the cluster under a producer, then killed and never seen again"""
+        """failover: a producer survives the decommissioning and shutdown of the leader's node"""
         self.begin(4)
         self.run_one("topic", "create", "orders")
         producer = self.start("produce", "--receipts", "--json", "orders", stdin=subprocess.PIPE)

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""pyralog-load against real nodes that fall, fill up or do not answer, and its results as other programs read them.
+"""Tests pyralog-load against failing nodes, and its machine-readable reports.
 
-What is asked of one store in one process is in cli/test_load.c.
+Most tests of the embedded mode are in cli/test_load.c.
 """
 import contextlib
 import csv
@@ -26,10 +26,10 @@ def load_program():
 
 
 class Load(unittest.TestCase):
-    """What all of these need."""
+    """Helpers that run pyralog-load."""
 
     def setUp(self):
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="pyralog-load-")))
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="pyralog-load-")))
 
     def enterContext(self, context):  # noqa: N802 (Python 3.11 has it, older ones do not)
         value = context.__enter__()
@@ -37,14 +37,14 @@ class Load(unittest.TestCase):
         return value
 
     def start(self, *words):
-        process = subprocess.Popen([load_program(), *words], cwd=self.folder, text=True, stdout=subprocess.PIPE,
+        process = subprocess.Popen([load_program(), *words], cwd=self.directory, text=True, stdout=subprocess.PIPE,
                                    stderr=subprocess.PIPE)
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
         return process
 
     def end(self, process, status, error=""):
-        """Wait for @process, which must end with @status and with one line of @error, a pattern, or with none."""
+        """Wait for @process. Check its exit @status and that stderr is one line matching @error, or empty."""
         output, complaint = process.communicate(timeout=SECONDS_MAX)
         self.assertEqual(process.returncode, status, output + complaint)
         self.assertRegex(complaint, rf"\A{error}\n\Z" if error else r"\A\Z")
@@ -52,14 +52,14 @@ class Load(unittest.TestCase):
 
 
 class Results(Load):
-    """Without a cluster."""
+    """Tests of the reports, using an embedded store."""
 
     def test_files(self):
-        """load_results: JSON, CSV and the page say the same"""
+        """load_results: the JSON, CSV and HTML reports agree"""
         output = self.end(self.start("--embedded=store", SMALL, "--mode=mixed", "--size=100B:9,1KiB..2KiB:1", "--threads=2",
                                      "--rate=2000", "--duration=2s", "--verify", "--report=all.json", "--report=all.csv",
                                      "--report=all.html"), 0)
-        kept = json.loads((self.folder / "all.json").read_text())
+        kept = json.loads((self.directory / "all.json").read_text())
         self.assertEqual((kept["program"], kept["format"], kept["interrupted"]), ("pyralog-load", 1, False))
         self.assertEqual(kept["options"]["mode"], "mixed")
         self.assertEqual(kept["acknowledged"], "when it is on stable storage")
@@ -74,17 +74,17 @@ class Results(Load):
             curve = tally["latency_ns"]["curve"]
             self.assertEqual(curve, sorted(curve))
             self.assertEqual(dict(map(tuple, curve))[90], tally["latency_ns"]["p90"])
-        with open(self.folder / "all.csv", newline="", encoding="utf-8") as file:
+        with open(self.directory / "all.csv", newline="", encoding="utf-8") as file:
             rows = list(csv.DictReader(file))
         self.assertEqual(sum(int(row["records"]) for row in rows if row["role"] == "append"), kept["append"]["records"])
         self.assertEqual(len(rows), len(kept["append"]["over_time"]) + len(kept["read"]["over_time"]))
-        page = (self.folder / "all.html").read_text()
+        page = (self.directory / "all.html").read_text()
         inside = re.search(r'<script type="application/json" id="results">(.*?)</script>', page, re.DOTALL)
         self.assertEqual(json.loads(inside[1]), {"names": [""], "runs": [kept]})
-        self.assertNotRegex(page, r'(src|href)=|@import|url\(')  # Nothing from elsewhere.
+        self.assertNotRegex(page, r'(src|href)=|@import|url\(')  # The page must be self-contained.
 
     def test_comparison(self):
-        """load_kept: a slower load is found out, and ends with status 4"""
+        """load_baseline: a regression against the baseline exits with status 4"""
         self.end(self.start("--embedded=fast", SMALL, "--sync=os", "--rate=4000", "--duration=1s", "--report=fast.json"), 0)
         slow = ["--embedded=slow", SMALL, "--sync=os", "--rate=400", "--duration=1s", "--baseline=fast.json"]
         self.assertIn("rate         4000 in A, 400 in B\n", self.end(self.start(*slow, "--report=slow.json"), 0))
@@ -94,28 +94,28 @@ class Results(Load):
                           "pyralog-load: worse than .*")
         self.assertRegex(output, r"\n  records/s +[0-9,]+ +[0-9,]+ +(/ 10|-[89][0-9]\.[0-9]%)  worse\n")
         self.end(self.start("--compare", "slow.json", "slow.json", "--fail-over=0"), 0)
-        self.assertIn('{"names":["fast.json","slow.json"],"runs":[{', (self.folder / "both.html").read_text())
+        self.assertIn('{"names":["fast.json","slow.json"],"runs":[{', (self.directory / "both.html").read_text())
 
     def test_outstanding(self):
-        """load_writer: at a rate, an acknowledgement is taken when it comes, and not when no more may be outstanding"""
+        """load_writer: at a fixed rate, acknowledgements are timed on arrival, not when the window fills"""
         kept = json.loads(self.end(self.start("--embedded=store", SMALL, "--sync=os-now", "--rate=1100", "--async=2000",
                                               "--duration=2s", "--json"), 0))
-        self.assertLess(kept["append"]["latency_ns"]["p50"], 400e6)  # Those that are left lying take 900 ms.
+        self.assertLess(kept["append"]["latency_ns"]["p50"], 400e6)  # Collecting them late would measure about 900 ms.
 
     def test_refusals(self):
-        """load_results: what cannot be written or read is told before a load begins"""
-        (self.folder / "other.json").write_text("{}")
+        """load_results: invalid report and baseline files are rejected before the run starts"""
+        (self.directory / "other.json").write_text("{}")
         begin = ["--embedded=store", "--duration=1h"]
         self.end(self.start(*begin, "--report=none/x.json"), 1, "pyralog-load: --report: create 'none/x.json': No such .*")
         self.end(self.start(*begin, "--report=x.txt"), 2, "pyralog-load: --report: 'x.txt' must end in .*")
         self.end(self.start(*begin, "--baseline=other.json"), 2, "pyralog-load: --baseline: 'other.json' is not a pyralog-load result .*")
         self.end(self.start("--compare", "other.json"), 2, "pyralog-load: --compare takes two results: .*")
         self.end(self.start(*begin, "--fail-over=10%"), 2, "pyralog-load: --fail-over needs .*")
-        self.assertFalse((self.folder / "store").exists())
+        self.assertFalse((self.directory / "store").exists())
 
 
-class Trouble(Load):
-    """Three nodes that fall."""
+class NodeFailures(Load):
+    """Tests against a three-node cluster with node failures."""
 
     def setUp(self):
         super().setUp()
@@ -124,43 +124,43 @@ class Trouble(Load):
         self.address = "--cluster=" + ",".join(str(node.client) for node in self.cluster.nodes.values())
 
     def wait_for_records(self, process):
-        """Wait until @process has had answers, as its file of acknowledgements tells."""
-        path = self.folder / "acks"
+        """Wait until the --ack-file of @process shows acknowledgements."""
+        path = self.directory / "acks"
         harness.wait_for("an acknowledgement", lambda: path.exists() and path.read_text().count("\n") > 100)
         self.assertIsNone(process.poll())
 
     def written_bytes(self):
-        """Return the bytes of batches that clients have sent to all nodes"""
+        """Return the total batch bytes that clients have sent to all nodes."""
         total = 0
         for node in self.cluster.nodes.values():
-            with urllib.request.urlopen(f"http://{node.http}/metrics", timeout=5) as answer:
-                found = re.findall(r"^pyralog_written_bytes_total(?:{.*})? (\d+)$", answer.read().decode(), re.MULTILINE)
+            with urllib.request.urlopen(f"http://{node.http}/metrics", timeout=5) as response:
+                found = re.findall(r"^pyralog_written_bytes_total(?:{.*})? (\d+)$", response.read().decode(), re.MULTILINE)
             total += sum(map(int, found))
         return total
 
-    def test_packs(self):
-        """load_cluster: --compression packs what is sent, and it is read as it was"""
+    def test_compression(self):
+        """load_cluster: --compression reduces the bytes sent, and records read back unchanged"""
         self.end(self.start(self.address, "--threads=2", "--size=1KiB", "--batch=50", "--count=5000", "--verify",
                             "--compression=lz4", "--report=all.json"), 0)
-        kept = json.loads((self.folder / "all.json").read_text())
+        kept = json.loads((self.directory / "all.json").read_text())
         self.assertEqual(kept["options"]["compression"], "lz4")
-        time.sleep(1)  # Nodes show their numbers a few times a second.
+        time.sleep(1)  # Nodes publish their metrics only a few times per second.
         self.assertLess(self.written_bytes(), kept["append"]["bytes"] / 2)
         self.assertGreater(self.written_bytes(), 0)
 
-    def test_nodes_fall(self):
-        """load_cluster: a fallen leader is survived; a lost quorum is one clear line, or none after Ctrl-C"""
+    def test_node_failures(self):
+        """load_cluster: survives a leader failure; quorum loss gives a one-line error, or none after Ctrl-C"""
         process = self.start(self.address, "--threads=4", "--count=2000", "--rate=500", "--verify", "--ack-file=acks")
         self.wait_for_records(process)
         self.cluster.kill(1)
         self.assertIn("2,000 acknowledged: none missing, repeated, out of order or changed", self.end(process, 0))
 
-        (self.folder / "acks").unlink()
+        (self.directory / "acks").unlink()
         process = self.start(self.address, "--threads=4", "--async=8", "--verify", "--duration=1h", "--timeout=1h",
                              "--ack-file=acks")
         self.wait_for_records(process)
         self.cluster.kill(2)
-        time.sleep(0.5)  # All that is under way waits now.
+        time.sleep(0.5)  # Let all in-flight appends block.
         begin = time.monotonic()
         process.send_signal(signal.SIGINT)
         output = self.end(process, 1)

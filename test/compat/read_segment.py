@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Read a partition's folder by Kafka's description of its files alone, and check them against each other.
+"""Check that the files in a partition directory follow Kafka's formats and agree with each other.
 
-Usage: read_segment.py FOLDER. Knows nothing of Pyralog: .log, .index, .timeindex and leader-epoch-checkpoint
-are Kafka's formats. Prints one line of totals; exits 1 with the first thing that does not fit.
+Usage: read_segment.py DIR. The script uses only Kafka's documentation of .log, .index, .timeindex and
+leader-epoch-checkpoint. It prints one line of totals, or the first inconsistency and exits with status 1.
 """
 import os
 import re
@@ -41,7 +41,7 @@ def batches_of(path):
     while position < len(data):
         base, length, epoch, magic, crc = struct.unpack_from(">qiibI", data, position)
         if magic == 0 and base == 0 and length == 0:
-            break  # Space reserved ahead.
+            break  # Preallocated space.
         if magic != 2:
             fail(f"{path}: magic {magic} at {position}")
         end = position + 12 + length
@@ -90,12 +90,12 @@ def check_epochs(path, epochs):
 
 
 def main():
-    folder = sys.argv[1]
-    names = sorted(name for name in os.listdir(folder) if re.fullmatch(r"\d{20}\.log", name))
+    directory = sys.argv[1]
+    names = sorted(name for name in os.listdir(directory) if re.fullmatch(r"\d{20}\.log", name))
     next_offset, epochs, total, entries = None, [], 0, 0
     for name in names:
         base = int(name[:20])
-        stem = os.path.join(folder, name[:20])
+        stem = os.path.join(directory, name[:20])
         batches = list(batches_of(stem + ".log"))
         for _, first, last, epoch, _ in batches:
             if next_offset is not None and first != next_offset:
@@ -108,7 +108,7 @@ def main():
         entries += check_index(stem + ".index", base, batches)
         entries += check_times(stem + ".timeindex", base, batches)
         total += len(batches)
-    check_epochs(os.path.join(folder, "leader-epoch-checkpoint"), epochs)
+    check_epochs(os.path.join(directory, "leader-epoch-checkpoint"), epochs)
     print(f"ok {len(names)} segments, {total} batches, {entries} index entries, end {next_offset}")
 
 

@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Yesterday's data: every store kept in this folder, made by an earlier build, is opened, verified
- * and extended by this one.
+ * On-disk format compatibility: opens, verifies and appends to stores written by earlier builds.
  *
- * NAME.tar.gz holds two data folders, `closed` and `killed`, made by `test_compat --make DIR` of
- * its build: the second by a process that ended without closing, so that its end is in the journal.
- * Each holds a log of all records (compressed, whole batches), and a compacted one. Record n of log
- * k is made from (k, n); nothing else is remembered. When a format changes, make a new one and keep
- * the old ones:
+ * Each NAME.tar.gz holds two data directories, created with `test_compat --make DIR`. `closed` was
+ * shut down cleanly. `killed` was not, so its last records are only in the WAL. Each has one
+ * compressed log and one compacted log. Record n of log k is computed from (k, n), so no expected
+ * data is stored. When a format changes, add an archive and keep the old ones:
  *
  *     build/release/test/compat/test_compat --make /tmp/made
  *     tar -C /tmp/made -czf test/compat/NAME.tar.gz closed killed
@@ -76,7 +74,7 @@ static struct pyr_store *store_open(const char *folder)
     return store;
 }
 
-/* Append the records from @first on, three in a batch. */
+/* Append @count records starting at number @first, three per batch. */
 static void records_append(struct pyr_log *log, int index, int64_t first, int64_t count)
 {
     for (int64_t number = first; number < first + count; number += 3) {
@@ -92,7 +90,7 @@ static void records_append(struct pyr_log *log, int index, int64_t first, int64_
     }
 }
 
-/* Read log @index through: every record right; of the compacted one the newest of each key. */
+/* Verify every record of log @index, and that the newest record of each key is present. */
 static void records_check(struct pyr_log *log, int index, int64_t end)
 {
     struct pyr_reader *reader = NULL;
@@ -122,10 +120,10 @@ static void records_check(struct pyr_log *log, int index, int64_t end)
     pyr_reader_close(reader);
 }
 
-/* -- Making -- */
+/* -- Creating an archive -- */
 
-/* Half of the records and a clean stop, which leaves a checkpoint; then time to compact, and the
- * other half. */
+/* Write half of the records and close cleanly, which leaves a checkpoint. Then reopen, wait for
+ * compaction, and write the rest. */
 static void folder_make(const char *folder, bool is_killed)
 {
     for (int half = 0; half < 2; half++) {
@@ -144,7 +142,7 @@ static void folder_make(const char *folder, bool is_killed)
     }
 }
 
-/* Run before the tests: --make DIR makes the two folders and ends. */
+/* Runs before main(): with --make DIR, create the two data directories and exit. */
 __attribute__((constructor)) static void make_if_asked(int argc, char **argv)
 {
     if (argc != 3 || strcmp(argv[1], "--make") != 0) {
@@ -168,9 +166,10 @@ __attribute__((constructor)) static void make_if_asked(int argc, char **argv)
     _exit(0);
 }
 
-/* -- Opening -- */
+/* -- Verifying an archive -- */
 
-/* Live @life in the store at @path: hold what earlier lives left, append, and hold it again. */
+/* Open the store at @path after @life earlier runs. Verify it, append to it, and verify it
+ * again. */
 static void archive_live(const char *path, int64_t life)
 {
     struct pyr_store *store = store_open(path);
@@ -184,13 +183,13 @@ static void archive_live(const char *path, int64_t life)
     pyr_store_close(store);
 }
 
-/* Unpack @archive and hold both of its folders against what they must say; extend them. */
+/* Extract @archive, then verify and extend both of its data directories. */
 static void archive_check(const char *archive)
 {
     static const char *const names[] = {"closed", "killed"};
     const char *folder = case_folder();
     char command[2 * PATH_ROOM];
-    (void)snprintf(command, sizeof command, "tar -C '%s' -xzf '%s/%s'", folder, COMPAT_FOLDER,
+    (void)snprintf(command, sizeof command, "tar -C '%s' -xzf '%s/%s'", folder, COMPAT_DIR,
                    archive);
     assert_int_equal(system(command), 0);
     for (int which = 0; which < 2; which++) {
@@ -202,7 +201,7 @@ static void archive_check(const char *archive)
     }
 }
 
-/* Data that the foundation's build wrote must stay readable for as long as the project lives. */
+/* Data in the first on-disk format must stay readable forever. */
 TEST(compat, opens_verifies_and_extends_what_the_foundation_wrote)
 {
     archive_check("foundation.tar.gz");

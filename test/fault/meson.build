@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-# Failures in every place: crash images, failing operations, flipped bits, on the simulated disk.
+# Fault injection tests: crashes, I/O errors and corruption, mostly on the simulated disk.
 shard_case = static_library('shard_case', 'shard_case.c',
   dependencies: [partition_dep, sim_dep, case_dep])
 shard_case_dep = declare_dependency(link_with: shard_case,
   dependencies: [partition_dep, sim_dep, case_dep])
 
-# The crash images are shared out between two processes, one for each core of the smallest machine.
+# The crash images are split between two processes so that they run in parallel.
 crash_exe = executable('test_crash', 'test_crash_points.c', dependencies: shard_case_dep)
 foreach part : ['1', '2']
   test('crash_' + part, crash_exe, env: ['CRASH_PART=' + part + '/2'],

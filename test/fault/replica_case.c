@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * fault/replica_case - starting, stopping and turning three members.
+ * The three-replica test fixture; see replica_case.h.
  */
 #include "fault/replica_case.h"
 
@@ -31,7 +31,7 @@ static void node_send(void *ctx, const struct quorum_member *to, const struct me
 {
     struct member_node *node = ctx;
     if (node->is_cut || members.letter_count == MEMBERS_LETTERS_MAX) {
-        return; /* Lost, as on any network. */
+        return; /* The message is dropped. */
     }
     struct member_on_way *kept = &members.letters[members.letter_count++];
     *kept = (struct member_on_way){.from = node->number, .to = node_of(to), .letter = *letter};
@@ -197,7 +197,7 @@ void members_end(void)
     }
 }
 
-/* Deliver the first letter; what is not taken now comes again behind the others. */
+/* Deliver the oldest message. If the receiver is busy, requeue it at the back. */
 static void letter_deliver(void)
 {
     struct member_on_way letter = members.letters[0];
@@ -220,7 +220,7 @@ static void letter_deliver(void)
     free(letter.batches);
 }
 
-/* Carry a beat of @from to @to; return whether it is confirmed. */
+/* Deliver a heartbeat from @from to @to. Return whether it was acknowledged. */
 static bool beat_take(const struct member_node *from, struct member_node *to, int32_t epoch)
 {
     const struct quorum_member *leader = &from->self;
@@ -257,7 +257,7 @@ static void beats(int number)
     }
 }
 
-/* Clocks stay together: who is behind goes first. */
+/* The node with the earliest clock runs next, which keeps the clocks in step. */
 void members_turn(void)
 {
     int number = -1;

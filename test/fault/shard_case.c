@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * fault/shard_case - opening, working and judging a shard on a virtual disk.
+ * The shard test fixture; see shard_case.h.
  */
 #include "fault/shard_case.h"
 
@@ -20,8 +20,8 @@
 enum {
     VALUE_BYTES_MAX = 600,
     VALUE_BYTES_MAX_SMALL = 48,
-    SMALL_FACTOR = 16,      /* Of segments, */
-    SMALL_FACTOR_KEYED = 4, /* which leaves a compacted log some segments, not many. */
+    SMALL_FACTOR = 16,      /* Divides the segment size if is_small is set. */
+    SMALL_FACTOR_KEYED = 4, /* The same for the compacted log, which needs fewer segments. */
     BATCH_ROOM = 64 << 10,
     READ_BYTES = 64 << 10,
     KEYS = 24,
@@ -54,7 +54,7 @@ const char *shard_case_name(size_t index)
     return rows[index].name;
 }
 
-/* -- Records: number n of log k in the life with salt s -- */
+/* -- Record generation -- */
 
 static bool is_keyed(size_t index)
 {
@@ -67,7 +67,6 @@ static size_t value_bytes(const struct shard_life *life, size_t index, uint64_t 
     return 16 + (size_t)(number * 2654435761u + index * 977) % (bytes_max - 16);
 }
 
-/* Write @count bytes of a value to @data. */
 static void value_fill(size_t index, uint64_t number, uint64_t salt, uint8_t *data, size_t count)
 {
     put_le64(data, number);
@@ -82,13 +81,13 @@ static uint8_t key_of(uint64_t number)
     return (uint8_t)('a' + (number * number + number / 3) % KEYS);
 }
 
-/* Every 13th record of a keyed log says that its key is gone. */
+/* Every 13th record of a keyed log is a tombstone. */
 static bool is_tombstone(size_t index, uint64_t number)
 {
     return is_keyed(index) && number % 13 == 12;
 }
 
-/* Build record @number in the memory given; @key is one byte. */
+/* Build record @number in the caller's buffers @key (one byte) and @value. */
 static struct record record_make(const struct shard_life *life,
                                  size_t index,
                                  uint64_t number,
@@ -123,7 +122,7 @@ static bool record_is_right(const struct shard_life *life,
            bytes_equal(view->value, record.value);
 }
 
-/* -- Life -- */
+/* -- Opening and closing -- */
 
 enum pyr_err shard_case_begin(struct shard_life *life, struct sim_disk *disk, uint64_t seed)
 {
@@ -164,7 +163,7 @@ static enum pyr_err open_log(struct shard_life *life, size_t index)
     return err;
 }
 
-/* Change the number of shards if that is wanted, and open them all. */
+/* Change the number of shards if requested, and open them all. */
 static enum pyr_err open_shards(struct shard_life *life)
 {
     struct shard_options options = {
@@ -173,7 +172,7 @@ static enum pyr_err open_shards(struct shard_life *life)
         .buffer_time_ns = life->buffer_time_ns > 0 ? life->buffer_time_ns : BUFFER_NS,
         .wal_file_bytes = 64 * UINT64_C(1024),
         .wal_files_max = life->wal_files_max > 0 ? life->wal_files_max : WAL_FILES,
-        .direct_batch_bytes = 600, /* Both ways to a segment, mixed. */
+        .direct_batch_bytes = 600, /* Exercises both buffered and direct segment writes. */
         .direct_buffer_bytes = 2 * BLOCK_BYTES,
         .scrub_bytes_per_s = life->scrub_bytes_per_s,
         .scrub_interval_ns = life->scrub_interval_ns,
@@ -257,7 +256,7 @@ void shard_case_abandon(struct shard_life *life)
     shard_case_end(life);
 }
 
-/* -- Work -- */
+/* -- Workload -- */
 
 /* Build a batch of the next @count records of log @index in @room, and append it. */
 static enum pyr_err append_batch(struct shard_life *life,
@@ -312,7 +311,8 @@ enum pyr_err shard_case_settle(struct shard_life *life)
     bool is_settled = false;
     for (int turn = 0; err == PYR_OK && !is_settled; turn++) {
         if (turn == TURNS_MAX) {
-            return err_set(&life->error, PYR_ERR_BUSY, "nothing settles");
+            return err_set(&life->error, PYR_ERR_BUSY,
+                           "timed out waiting for appends to become durable");
         }
         shard_case_turn(life);
         for (uint32_t index = 0; err == PYR_OK && index < life->folder.shards; index++) {
@@ -337,12 +337,12 @@ int64_t shard_case_acked(const struct shard_life *life, size_t index)
     return is_always ? log->offset_committed : log->offset_durable;
 }
 
-/* -- Judging -- */
+/* -- Verification -- */
 
-/* What was seen of a log so far. */
+/* Progress of verifying one log. */
 struct sight {
-    int64_t next;        /* The offset expected next; of a keyed log, the least. */
-    int64_t newest[256]; /* Of each key, the newest record seen; -1 is none. */
+    int64_t next;        /* Next expected offset; a lower bound if the log is compacted. */
+    int64_t newest[256]; /* Offset of the newest record seen for each key, or -1. */
     struct cache_place place;
 };
 
@@ -353,7 +353,6 @@ static bool wrong(struct shard_life *life, size_t index, int64_t offset, const c
     return false;
 }
 
-/* Hold one record against its number. */
 static bool record_check(struct shard_life *life,
                          size_t index,
                          const struct record_view *view,
@@ -361,7 +360,7 @@ static bool record_check(struct shard_life *life,
 {
     bool is_next = view->offset == sight->next || (is_keyed(index) && view->offset > sight->next);
     if (!is_next) {
-        return wrong(life, index, view->offset, "not the next one");
+        return wrong(life, index, view->offset, "unexpected offset");
     }
     if (!record_is_right(life, index, view)) {
         return wrong(life, index, view->offset, "wrong record");
@@ -373,7 +372,7 @@ static bool record_check(struct shard_life *life,
     return true;
 }
 
-/* Hold the records of one batch from offset @from on against their numbers. */
+/* Verify the records of one batch, starting at offset @from. */
 static bool batch_check(struct shard_life *life,
                         size_t index,
                         struct bytes batch,
@@ -401,7 +400,6 @@ static bool batch_check(struct shard_life *life,
     return true;
 }
 
-/* Hold the records of a run against their numbers. */
 static bool run_check(struct shard_life *life, size_t index, struct bytes run, struct sight *sight)
 {
     int64_t from = sight->next;
@@ -417,7 +415,7 @@ static bool run_check(struct shard_life *life, size_t index, struct bytes run, s
     return true;
 }
 
-/* Read one view of log @index at sight->next and judge it. */
+/* Read and verify the next range of log @index, starting at sight->next. */
 static enum pyr_err view_check(struct shard_life *life,
                                size_t index,
                                struct segment_cursor *cursor,
@@ -451,14 +449,14 @@ static enum pyr_err view_check(struct shard_life *life,
         sight->next = run.offset_next;
     }
     if (err == PYR_OK && sight->next == before) {
-        (void)wrong(life, index, before, "nothing there");
+        (void)wrong(life, index, before, "read returned no records");
         err = PYR_ERR_FAILED;
     }
     return err;
 }
 
-/* Of each key of the keyed log @index, the newest record below its end was seen; or nothing at all,
- * if that says that the key is gone and may have gone itself. */
+/* Check that the newest record of each key was read, unless it is a tombstone that may have been
+ * purged. */
 static bool keys_check(struct shard_life *life, size_t index, const struct sight *sight)
 {
     const struct partition *log = life->logs[index];
@@ -468,7 +466,7 @@ static bool keys_check(struct shard_life *life, size_t index, const struct sight
         bool is_purged = is_tombstone(index, (uint64_t)offset) && offset < log->purge_durable &&
                          sight->newest[key] == -1;
         if (!is_met[key] && sight->newest[key] != offset && !is_purged) {
-            return wrong(life, index, offset, "the newest of its key, and missing");
+            return wrong(life, index, offset, "newest record of its key is missing");
         }
         is_met[key] = true;
     }

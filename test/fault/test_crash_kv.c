@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A table over a log whose disk loses power at any moment: what comes back, from the file that was
- * saved and the log behind it or from the log alone, is what a plain fold over the log gives, after
- * every batch. The log rolls, is compacted, and is written to while the table is saved; deletions
- * go from it once the file has them. KV-10, KV-14, KV-15.
+ * Crash test for a key-value table backed by a log (KV-10, KV-14, KV-15).
  *
- * The log and what must hold of it are shard_case's; the number of images is CRASH_IMAGES.
+ * After a simulated power loss, the table is rebuilt from its snapshot file and the log, or from
+ * the log alone. After every batch it must equal a plain replay of the log. The workload rolls and
+ * compacts the log, writes during snapshots, and purges tombstones that a snapshot covers.
+ *
+ * The log comes from shard_case. The environment variable CRASH_IMAGES sets the number of crash
+ * images.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -19,9 +21,9 @@
 enum {
     KEYS_LOG = 3,
     ROUNDS = 260,
-    LOOK_EVERY = 20,  /* At the log: it may be compacted. */
-    SAVE_EVERY = 200, /* Seldom, so that the log has let go of much that the file does not know: */
-    SAVE_FIRST = 40,  /* it is compacted several times between the two. */
+    LOOK_EVERY = 20,  /* Rounds between opportunities for compaction. */
+    SAVE_EVERY = 200, /* Rare, so that the log is compacted several times between snapshots. */
+    SAVE_FIRST = 40,  /* Round of the first snapshot. */
     READ_BYTES = 64 << 10,
     IMAGES_DEFAULT = 6000,
     KEYS = 256,
@@ -30,16 +32,17 @@ enum {
 
 #define TABLE_BYTES ((uint64_t)4 << 20)
 
-/* The log's owner: the table, and how far the log is folded into it. */
+/* A log, its table, and the offset up to which the log has been applied. */
 struct owner {
     struct shard_life life;
     struct kv_table *table;
     int64_t offset;
-    int64_t offset_whole; /* What was saved says all only with what the log has up to here; and of
-                             what lies below the log may have only the newest. */
+    /* The table is comparable only from this offset on: the snapshot is fuzzy, and earlier records
+     * may be compacted. */
+    int64_t offset_whole;
 };
 
-/* Open the log alone on @disk. */
+/* Open only the compacted log on @disk. */
 static void begin(struct owner *owner, struct sim_disk *disk, uint64_t seed)
 {
     shard_case_init(&owner->life, disk, seed);
@@ -65,7 +68,6 @@ static void path_of(const struct shard_life *life, char *path)
     CHECK(segment_path_join(path, folder, SEGMENT_TABLE_FILE_NAME));
 }
 
-/* Check that @table has what @map has. */
 static void expect_alike(struct kv_table *table, const struct kv_map *map)
 {
     struct kv_seat *seat = kv_table_join(table);
@@ -82,8 +84,8 @@ static void expect_alike(struct kv_table *table, const struct kv_map *map)
     kv_table_leave(table, seat);
 }
 
-/* Fold the batches of @run into @table and, if that is not NULL, @map, and hold them against each
- * other behind each batch from where the table's owner had come. */
+/* Apply the batches in @run to the table and to @map, if not NULL. Compare the two after each new
+ * batch. */
 static void run_fold(struct bytes run, struct owner *owner, struct kv_map *map, int64_t *map_offset)
 {
     while (run.count > 0) {
@@ -105,7 +107,7 @@ static void run_fold(struct bytes run, struct owner *owner, struct kv_map *map, 
     }
 }
 
-/* Read the log from @offset to its commit point and fold it. */
+/* Apply the log from @offset to its high watermark. */
 static void log_fold(struct owner *owner, int64_t offset, struct kv_map *map)
 {
     static uint8_t buffer[READ_BYTES];
@@ -136,7 +138,7 @@ static void log_fold(struct owner *owner, int64_t offset, struct kv_map *map)
     }
 }
 
-/* Save the table; the log goes on between two steps. */
+/* Write a snapshot of the table, appending to the log between steps. */
 static void save(struct owner *owner)
 {
     char path[PATH_BYTES_MAX];
@@ -167,7 +169,7 @@ static void save(struct owner *owner)
     partition_purge_below(log, saved.offset);
 }
 
-/* Let a log and its table live on @disk; return up to where deletions have gone from the log. */
+/* Run the workload on @disk. Return the offset up to which tombstones were purged. */
 static int64_t live(struct owner *owner, struct sim_disk *disk)
 {
     begin(owner, disk, 5);
@@ -189,7 +191,7 @@ static int64_t live(struct owner *owner, struct sim_disk *disk)
     return purged_to;
 }
 
-/* Make the table from the file on @owner's disk, if there is one, and return whether there was. */
+/* Create the table and load its snapshot. Return whether a snapshot existed. */
 static bool load(struct owner *owner, uint64_t seed)
 {
     char path[PATH_BYTES_MAX];
@@ -206,8 +208,9 @@ static bool load(struct owner *owner, uint64_t seed)
         return false;
     }
     CHECK(log_id_equal(&loader.head.place.log, &log->id));
-    CHECK(loader.head.place.offset_end <= log->offset_committed); /* It was durable. */
-    CHECK(loader.head.place.offset >= log->purge_durable);        /* KV-15 */
+    /* The snapshot covers only durable records. */
+    CHECK(loader.head.place.offset_end <= log->offset_committed);
+    CHECK(loader.head.place.offset >= log->purge_durable); /* KV-15 */
     assert_int_equal(kv_loader_fill(&loader, owner->table, &error), PYR_OK);
     owner->offset = loader.head.place.offset;
     if (loader.head.place.offset_end > owner->offset_whole) {

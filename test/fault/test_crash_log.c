@@ -1,18 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A replicated log, driven as a replica does: promises, batches of rising epochs, cuts, while the
- * log flushes, rolls segments and checkpoints; and every crash point of it.
+ * Crash test for a replica's log. The workload promises epochs, appends and truncates while the log
+ * flushes, rolls segments and writes checkpoints.
  *
- * This covers partition/log/epoch.c, partition/log/append_follower.c and partition/log/truncate.c; and of
- * partition/delete.c that a replica is deleted and comes back with what is not committed of it; and
- * cli/log/replay.c, which has to find on each image what a start then finds.
+ * Covers partition/log/epoch.c, partition/log/append_follower.c and partition/log/truncate.c. Also
+ * covers partition/delete.c (a restored replica keeps its uncommitted batches) and cli/log/replay.c
+ * (the offline tools must see the same state as recovery).
  *
- * Every operation makes a state: which epoch wrote each offset, and the promise. The journal keeps
- * their order, so what a crash leaves is one of these states, whole, and none older than the last
- * that was told durable: no batch that was cut durably, no promise lost. The promise may be a
- * newer one: a checkpoint has the promise of the moment it is written.
+ * Each operation produces a state: the epoch of every offset, and the promised epoch. The WAL
+ * preserves their order, so recovery must find exactly one of these states, no older than the last
+ * one reported durable. Only the promised epoch may be newer, because a checkpoint stores its value
+ * at the time of writing.
  *
- *      states    s0 s1 s2 s3 s4 s5        told durable: s2     a start may find: s2, s3, s4, s5
+ *      states: s0 s1 s2 s3 s4 s5     reported durable: s2     valid after a crash: s2 to s5
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -35,31 +35,31 @@ enum {
     OPERATIONS = 1500,
     TURNS_MAX = 10000,
     IMAGES_DEFAULT = 20000,
-    LOOK_EVERY = 10, /* Of the images, */
-    READ_EVERY = 4,  /* and of these. */
+    LOOK_EVERY = 10, /* Inspect every n-th image with the offline tools. */
+    READ_EVERY = 4,  /* Also verify the segments of every n-th inspected image. */
 };
 
-/* The log after an operation. */
+/* The expected state of the log after an operation. */
 struct state {
     int64_t end;
     int32_t promise;
-    uint64_t position; /* Of the journal behind it. */
+    uint64_t position; /* WAL position after the operation. */
     int32_t epochs[OFFSETS_MAX];
 };
 
 static struct state states[STATES_MAX];
 static size_t state_count;
-static size_t told[STATES_MAX * 2]; /* At each mark: the state that is durable. */
-static size_t made[STATES_MAX * 2]; /* And the newest one. */
+static size_t told[STATES_MAX * 2]; /* Index of the durable state at each mark. */
+static size_t made[STATES_MAX * 2]; /* Index of the newest state at each mark. */
 static struct shard_life life;
 static struct partition *replica;
 static uint64_t cuts;
-static uint64_t looks;     /* At images, by the tools. */
-static uint64_t deletions; /* Of a log with batches that are not committed. */
+static uint64_t looks;     /* Number of images inspected with the offline tools. */
+static uint64_t deletions; /* Number of deletions of a log with uncommitted batches. */
 
 /* -- The log -- */
 
-/* Open the log, restored if it was deleted, as a node does that is to hold it. */
+/* Open the log, restoring it first if it was deleted. */
 static enum pyr_err replica_open(void)
 {
     const struct partition_options options = {.policy = PARTITION_POLICY_ALWAYS,
@@ -87,7 +87,7 @@ static enum pyr_err log_open(struct sim_disk *disk, uint64_t seed)
     return err == PYR_OK ? replica_open() : err;
 }
 
-/* Build the batch of @epoch at @offset in @data; return its bytes. */
+/* Build the batch for @epoch and @offset in @data, and return its size. */
 static size_t batch_build(uint8_t *data, size_t room, int64_t offset, int32_t epoch)
 {
     uint8_t value[VALUE_BYTES];
@@ -103,7 +103,7 @@ static size_t batch_build(uint8_t *data, size_t room, int64_t offset, int32_t ep
     return bytes;
 }
 
-/* Hold the batches of @run against @state from *@offset on. */
+/* Compare the batches in @run with @state, starting at *@offset and advancing it. */
 static bool run_is_of(struct bytes run, const struct state *state, int64_t *offset)
 {
     while (run.count > 0) {
@@ -151,7 +151,7 @@ static bool log_is(const struct state *state)
     return is_good;
 }
 
-/* -- The work -- */
+/* -- Workload -- */
 
 static struct state *state_next(void)
 {
@@ -167,7 +167,7 @@ static void state_done(enum pyr_err err)
     }
 }
 
-/* Note what is told durable now, and hold it against the states. */
+/* Record which state is durable now, and check that the log reports the same. */
 static void mark(size_t *count)
 {
     size_t durable = *count > 0 ? told[*count - 1] : 0;
@@ -214,7 +214,7 @@ static void operation_cut(uint64_t back)
     state_done(partition_promise(replica, state->promise, &life.error));
 }
 
-/* Delete the log and have it back, as it was. */
+/* Delete and restore the log, and check that it is unchanged. */
 static void operation_delete(size_t *marks)
 {
     const struct state *state = &states[state_count - 1];
@@ -233,8 +233,8 @@ static void operation_delete(size_t *marks)
     mark(marks);
 }
 
-/* One life: batches, cuts by the next leader, checkpoints and commits, in any order. A commit may
- * come before the own journal has it: the quorum was others. */
+/* Run a random mix of appends, truncations, checkpoints and commits. A commit may precede the local
+ * WAL write, since other replicas can form the quorum. */
 static void work(size_t *marks)
 {
     struct prng prng = prng_of(11, 1);
@@ -263,16 +263,16 @@ static void work(size_t *marks)
     }
 }
 
-/* -- The images -- */
+/* -- Crash images -- */
 
-/* What the tools say of the log on an image. */
+/* The log's state according to the offline tools. */
 struct look {
     bool is_there;
     int64_t offset_end;
     int32_t epoch;
 };
 
-/* Hold the segments of @log against their checks, as `log verify` does. */
+/* Verify the segments of @log, as `log verify` does. */
 static void look_read(const struct offline *offline, const struct offline_log *log)
 {
     static struct segment_verdict verdict;
@@ -287,7 +287,7 @@ static void look_read(const struct offline *offline, const struct offline_log *l
     CHECK_INT(verdict.finding_count, 0);
 }
 
-/* Look at @image as `log stat` and `log verify` do, before a start changes it. */
+/* Inspect @image as `log stat` and `log verify` do, before recovery modifies it. */
 static struct look look_at(struct sim_disk *image, bool reads)
 {
     struct look look = {.is_there = false};
@@ -337,7 +337,7 @@ TEST(crash_log, leaves_a_state_not_older_than_what_was_told_durable)
     state_count = 1;
     sim_record_start(disk);
     assert_int_equal(log_open(disk, 3), PYR_OK);
-    /* So that checkpoints take a while, and cuts and commits come in their middle. */
+    /* Slow down checkpoints so that truncations and commits overlap with them. */
     const struct sim_fault slow = {.kind = SIM_SYNC,
                                    .name = "replica-0",
                                    .times = UINT64_MAX,
@@ -386,9 +386,9 @@ TEST(crash_log, leaves_a_state_not_older_than_what_was_told_durable)
     sim_disk_destroy(disk);
 }
 
-/* -- A cut in the midst of a checkpoint -- */
+/* -- Truncation during a checkpoint -- */
 
-/* Append a batch of @count records and of @epoch. */
+/* Append a batch of @count records in @epoch. */
 static void follow_batch(int count, int32_t epoch)
 {
     uint8_t data[1024];
@@ -406,13 +406,16 @@ static void follow_batch(int count, int32_t epoch)
                      PYR_OK);
 }
 
-/* While a checkpoint is prepared, one leader's batches come and are cut where the checkpoint found
- * the log's end, and what comes in their place is committed, written and claimed before the row is:
+/*
+ * While a checkpoint that started at offset 10 is in progress, batches of epoch 2 are appended and
+ * truncated again. Their replacement is committed and synced before the checkpoint is written:
  *
- *      claim               |0 ........... 10|10 ... epoch 1 ... 20|
- *      journal behind it                    |10 2 15|15 .. 2 .. 25|25 2 30|  cut at 10  |10 ...
+ *      synced segments     |0 ........... 10|10 ... epoch 1 ... 20|
+ *      WAL to replay                        |10 2 15|15 .. 2 .. 25|25 2 30|  truncate to 10  |10
+ *                                           ...
  *
- * The batch at 25 follows on nothing that a start has by then, and is no hole. */
+ * During replay, the batch at offset 25 has no predecessor. Recovery must not treat that as a gap.
+ */
 TEST(crash_log, opens_where_a_claim_lies_beyond_a_cut)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -461,10 +464,10 @@ TEST(crash_log, opens_where_a_claim_lies_beyond_a_cut)
     sim_disk_destroy(disk);
 }
 
-/* -- Room for what comes back -- */
+/* -- Cache space for restored replicas -- */
 
-/* What several replicas may not write yet has to be in memory together, more than the cache was to
- * be; and there must be room left for a leader, or nothing of it would ever be committed. */
+/* The uncommitted batches of restored replicas must all fit in memory, even beyond the cache limit.
+ * There must also be space left for a leader's append, or they could never be committed. */
 TEST(crash_log, comes_back_to_a_full_cache)
 {
     enum { LOGS = 4, CACHE = 64 << 10, TAIL = 24 << 10 };

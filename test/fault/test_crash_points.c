@@ -1,16 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Every crash point of a workload that rolls segments, recycles journal files, checkpoints,
- * removes, compacts, truncates and reopens: from each image that a power cut could leave, the shard
- * must come back with everything that was acknowledged, nothing else, and go on.
+ * Simulates a power loss at every I/O event of a workload that rolls segments, recycles WAL files,
+ * checkpoints, deletes, compacts, truncates and reopens. From each crash image the shard must
+ * recover every acknowledged record and no invented one, and accept new appends.
  *
- * The number of images is CRASH_IMAGES from the environment (the default is the suite's); each
- * event of the workload is cut equally often, with random subsets of the unflushed sectors and
- * names surviving. CRASH_PART of "1/2" or "2/2" takes every second image, so that two processes
- * share them.
+ * The environment variable CRASH_IMAGES overrides the number of images. They are spread evenly over
+ * the events, and a random subset of unsynced sectors and directory entries survives in each.
+ * CRASH_PART=1/2 or 2/2 selects every second image, to split the work between two processes.
  *
- *      life 1, recorded --cut--> image --open, judge, append, judge--> ok
- *                          \--> life 2, recorded --cut--> image --open, judge--> ok
+ *      run 1 --crash--> image --open, verify, append, verify--> ok
+ *                         \--> run 2 --crash--> image --open, verify--> ok
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -24,11 +23,11 @@ enum {
     ROUNDS = 45,
     MARKS_MAX = 4096,
     IMAGES_DEFAULT = 100000,
-    AGAIN_IMAGES_OF_ONE = 40, /* Images of the second life of one image. */
-    AGAIN_ONE_IN = 10,        /* Of the images, so many are those of second lives. */
+    AGAIN_IMAGES_OF_ONE = 40, /* Number of crash images taken of each second run. */
+    AGAIN_ONE_IN = 10,        /* One in this many images is of a second run. */
 };
 
-/* What was acknowledged in each log, at each mark of a recording. */
+/* The acknowledged offset of each log at each mark of a recording. */
 struct ledger {
     size_t count;
     int64_t acked[MARKS_MAX][SHARD_CASE_LOGS];
@@ -43,7 +42,7 @@ static void ledger_mark(struct ledger *ledger, const struct shard_life *life)
     sim_record_mark(life->disk, ledger->count++);
 }
 
-/* One life's work: appends of all sizes on all logs, deletions, time for compaction. */
+/* Append batches of various sizes to all logs, delete old records, and let compaction run. */
 static void life_work(struct shard_life *life, struct ledger *ledger, uint64_t rounds)
 {
     for (uint64_t round = 0; round < rounds; round++) {
@@ -71,7 +70,7 @@ static void life_work(struct shard_life *life, struct ledger *ledger, uint64_t r
     ledger_mark(ledger, life);
 }
 
-/* Record several lives on @disk, with a clean stop after each but one. */
+/* Record several runs on @disk. All but one end with a clean shutdown. */
 static void workload_record(struct sim_disk *disk, struct ledger *ledger)
 {
     static struct shard_life life;
@@ -97,7 +96,7 @@ static void workload_record(struct sim_disk *disk, struct ledger *ledger)
     CHECK(compacted > 0);
 }
 
-/* Hold the open @life against what was @acked. */
+/* Verify all logs, and that they reach the @acked offsets. */
 static bool life_judge(struct shard_life *life, const int64_t *acked)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
@@ -116,7 +115,7 @@ static bool life_judge(struct shard_life *life, const int64_t *acked)
     return true;
 }
 
-/* Open the shard on @image, hold it against what was @acked, and append to it. */
+/* Recover from @image, verify it against @acked, and append to it. */
 static bool image_judge(struct sim_disk *image,
                         const int64_t *acked,
                         uint64_t seed,
@@ -142,8 +141,8 @@ static bool image_judge(struct sim_disk *image,
     return is_good;
 }
 
-/* Each event is cut with nothing and with all surviving, with names lost and with bytes lost, and
- * then at random. */
+/* Choose which unsynced writes survive: none, all, data only, names only, and then random
+ * subsets. */
 static enum sim_crash crash_of(uint64_t seed)
 {
     static const enum sim_crash first[] = {SIM_CRASH_NONE, SIM_CRASH_ALL, SIM_CRASH_DATA,
@@ -158,7 +157,7 @@ static uint64_t images_wanted(void)
     return text ? strtoull(text, NULL, 10) : case_scale(IMAGES_DEFAULT);
 }
 
-/* Which of the images this process takes: every @step-th from @first on. */
+/* Select this process's images: every @step-th one, starting at @first. */
 static void part_wanted(uint64_t *first, uint64_t *step)
 {
     const char *text = getenv("CRASH_PART");
@@ -185,7 +184,6 @@ static void image_report(const struct sim_disk *disk,
                  sim_record_count(disk), sim_record_text(disk, event), error->message);
 }
 
-/* A power cut at any moment loses nothing that was acknowledged, and invents nothing. */
 TEST(crash, at_every_point_loses_nothing_acknowledged)
 {
     static struct ledger ledger;
@@ -216,7 +214,8 @@ TEST(crash, at_every_point_loses_nothing_acknowledged)
     sim_disk_destroy(disk);
 }
 
-/* Judge images of the second life on @disk, which found @ends; its opening may be cut too. */
+/* Verify crash images of a second run, including crashes during its recovery. @ends are the log
+ * ends that it recovered. */
 static void again_judge(const struct sim_disk *disk,
                         const struct ledger *ledger,
                         const int64_t *ends,
@@ -235,7 +234,7 @@ static void again_judge(const struct sim_disk *disk,
         }
         is_good = is_good && life_judge(&life, ledger->acked[mark]);
         if (!is_good) {
-            (void)printf("# second life of image %" PRIu64 ":\n", number);
+            (void)printf("# second run after image %" PRIu64 ":\n", number);
             image_report(disk, at, event, &life.error);
         }
         CHECK(is_good);
@@ -244,8 +243,8 @@ static void again_judge(const struct sim_disk *disk,
     }
 }
 
-/* What a start after a crash has shown stays, and what it dropped does not come back, when the
- * power goes again: torn entries of the first life must not mix with those of the second. */
+/* After a second crash, records that the first recovery kept must remain, and those it dropped must
+ * not reappear. Torn WAL entries of the two runs must not mix. */
 TEST(crash, again_after_a_crash_keeps_what_the_start_has_shown)
 {
     static struct ledger first;
@@ -279,7 +278,7 @@ TEST(crash, again_after_a_crash_keeps_what_the_start_has_shown)
         again_judge(image, &second, ends, number);
         sim_disk_destroy(image);
     }
-    (void)printf("# %" PRIu64 " images of %" PRIu64 " second lives\n", done * AGAIN_IMAGES_OF_ONE,
+    (void)printf("# %" PRIu64 " images of %" PRIu64 " second runs\n", done * AGAIN_IMAGES_OF_ONE,
                  done);
     sim_disk_destroy(disk);
 }

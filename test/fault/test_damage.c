@@ -1,17 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Every flipped bit and every cut of every file of a small store: detected, or harmless.
+ * Tests that every bit flip and every truncation of a store's files is either detected or harmless.
  *
- * A store is damaged in one place, opened, and read by every path: from the start, from offsets
- * within, by time, through mappings and not. Legal is an error that names the file or the log, or
- * every record as it was appended. A wrong record, a missing one without an error, an assertion or
- * a wait without end is not.
+ * Each case corrupts one place, opens the store, and reads it in every way: from the start, from
+ * inner offsets, by timestamp, with and without mmap. The result must be either correct records or
+ * an error that names the file or log. Wrong records, silent loss, assertion failures and hangs
+ * fail the test.
  *
- * There are three small stores: one that was closed, one that a crash left with its records in the
- * journal, and a compacted one. Every bit of every byte is flipped. Only space that was reserved,
- * all zeros, is sampled, and of its bytes one bit is flipped. Two larger stores have indexes with
- * more than one entry and batches of many blocks: there the files that hold records, or copies of
- * them, are sampled too. DAMAGE_ALL in the environment takes every bit and every cut of all.
+ * In three small stores (cleanly closed, crashed with records in the WAL, and compacted) every bit
+ * is flipped, except that preallocated zeros are sampled. Two larger stores have multi-entry
+ * indexes and multi-block batches; their record data is sampled too. Set DAMAGE_ALL in the
+ * environment to disable sampling.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -23,23 +22,23 @@
 
 enum {
     FILES_MAX = 128,
-    ZEROS_STEP = 127,    /* Of reserved space one byte in so many is flipped. */
-    PAYLOAD_STEP = 13,   /* Of a large store's records likewise. */
-    CUTS_MAX = 400,      /* Of a file, */
-    CUTS_LARGE_MAX = 40, /* and of a large store's. */
+    ZEROS_STEP = 127,    /* Sampling interval in preallocated space, in bytes. */
+    PAYLOAD_STEP = 13,   /* Sampling interval in a large store's record data. */
+    CUTS_MAX = 400,      /* Truncations per file. */
+    CUTS_LARGE_MAX = 40, /* Truncations per file in a large store. */
     COMPLAINTS_MAX = 20,
     KEYED = 3,
 };
 
 struct tally {
     uint64_t cases;
-    uint64_t refused;  /* By opening. */
-    uint64_t detected; /* By a read. */
+    uint64_t refused;  /* Detected when opening. */
+    uint64_t detected; /* Detected by a read. */
     uint64_t harmless;
     uint64_t wrong;
 };
 
-/* One store that is damaged, and what must be in it. */
+/* A store to corrupt, and its expected contents. */
 struct victim {
     struct sim_disk *disk;
     const char *text;
@@ -49,9 +48,9 @@ struct victim {
     struct tally tally;
 };
 
-/* -- Judging -- */
+/* -- Verification -- */
 
-/* Where to begin to look for the time of record @number: never behind it. */
+/* Check that a lookup by the timestamp of record @number does not start after that record. */
 static enum pyr_err time_check(struct shard_life *life, size_t index, int64_t number)
 {
     struct partition *log = life->logs[index];
@@ -74,7 +73,8 @@ static enum pyr_err time_check(struct shard_life *life, size_t index, int64_t nu
     return err;
 }
 
-/* Read log @index by every path. Returns false for a wrong record; *@ret_detected: an error. */
+/* Read log @index in every way. Returns false on a wrong record. Sets *@ret_detected if a read
+ * reported an error. */
 static bool reads_judge(struct shard_life *life, size_t index, bool *ret_detected)
 {
     struct partition *log = life->logs[index];
@@ -92,7 +92,7 @@ static bool reads_judge(struct shard_life *life, size_t index, bool *ret_detecte
     return is_good;
 }
 
-/* Return whether @error says where to look. */
+/* Return whether @error names the affected file or log. */
 static bool is_named(const struct pyr_error *error)
 {
     bool is_code = error->code == PYR_ERR_CORRUPT || error->code == PYR_ERR_FOREIGN ||
@@ -108,7 +108,7 @@ static void complain(struct victim *victim, const char *what, const struct pyr_e
     }
 }
 
-/* Open and read the damaged @disk, with and without mappings. */
+/* Open and read the corrupted @disk. Every second case uses mmap. */
 static void damage_judge(struct victim *victim, struct sim_disk *disk, const char *what)
 {
     static struct shard_life life;
@@ -137,7 +137,7 @@ static void damage_judge(struct victim *victim, struct sim_disk *disk, const cha
     shard_case_abandon(&life);
 }
 
-/* -- Damaging -- */
+/* -- Corruption -- */
 
 /* Return whether the file holds records, or copies of them. */
 static bool is_payload(const char *path)
@@ -147,7 +147,7 @@ static bool is_payload(const char *path)
                    strcmp(end, ".digest") == 0 || strcmp(path, "/data/wal/1.0/checkpoint") == 0);
 }
 
-/* Return the bytes of the file at @path; puts them into @data. */
+/* Read the file at @path into @data and return its size. */
 static size_t file_bytes(const struct sim_disk *disk, const char *path, struct bytes_mut data)
 {
     uint32_t number = 0;
@@ -166,7 +166,7 @@ static void flip(struct victim *victim, const char *path, size_t position, uint3
     sim_disk_destroy(disk);
 }
 
-/* Flip bits of the byte at @position: every one, or one that turns with the position. */
+/* Flip each bit of the byte at @position in turn, or only one bit chosen by the position. */
 static void flip_byte(struct victim *victim, const char *path, size_t position, bool takes_all)
 {
     for (uint32_t bit = 0; bit < 8; bit++) {
@@ -176,7 +176,7 @@ static void flip_byte(struct victim *victim, const char *path, size_t position, 
     }
 }
 
-/* Flip the bits of the file at @path, of which @data are the bytes. */
+/* Run the bit flip cases for the file at @path, whose contents are @data. */
 static void flip_file(struct victim *victim, const char *path, struct bytes data)
 {
     bool takes_all = getenv("DAMAGE_ALL");
@@ -206,7 +206,7 @@ static void cut_file(struct victim *victim, const char *path, size_t count)
     }
 }
 
-/* Damage every file of @victim, print what came of it, and check that nothing went wrong. */
+/* Run all cases on every file of a store, print the totals, and check that none failed. */
 static void damage_all(struct victim made)
 {
     struct victim *victim = &made;
@@ -237,7 +237,7 @@ static void damage_all(struct victim made)
 
 /* -- The stores -- */
 
-/* Ask for a checkpoint and give the compaction time for its rounds. */
+/* Request a checkpoint and let compaction run. */
 static void let_compact(struct shard_life *life)
 {
     shard_checkpoint_request(life->shard);
@@ -247,8 +247,7 @@ static void let_compact(struct shard_life *life)
     }
 }
 
-/* Make the store @victim with @batches batches in its log, in two lives; closed or left in a crash.
- */
+/* Create a store in two runs of @batches batches each. The second run crashes unless @is_closed. */
 static struct victim victim_make(struct victim victim, int batches, bool is_closed)
 {
     static struct shard_life life;
@@ -286,28 +285,29 @@ static struct victim victim_make(struct victim victim, int batches, bool is_clos
     return victim;
 }
 
-/* Of a store that was closed nothing is in the journal alone: segments, checkpoint, markers. */
+/* A cleanly closed store has no data that is only in the WAL. */
 TEST(damage, to_a_closed_store_is_detected_or_harmless)
 {
     const struct victim victim = {.text = "closed", .log = 0, .is_small = true};
     damage_all(victim_make(victim, 8, true));
 }
 
-/* After a crash the journal holds what counts: damage to it must not pass for a torn tail. */
+/* After a crash, some records exist only in the WAL. Corruption there must not be mistaken for a
+ * torn tail. */
 TEST(damage, to_a_crashed_store_is_detected_or_harmless)
 {
     const struct victim victim = {.text = "crashed", .log = 2, .is_small = true};
     damage_all(victim_make(victim, 12, false));
 }
 
-/* A compacted log has gaps, and what fills them is known from its .digest only. */
+/* A compacted log has offset gaps, and only its .digest file records which are legitimate. */
 TEST(damage, to_a_compacted_store_is_detected_or_harmless)
 {
     const struct victim victim = {.text = "compacted", .log = KEYED, .is_small = true};
     damage_all(victim_make(victim, 12, true));
 }
 
-/* Indexes that lead to a batch within a segment must not lead astray. */
+/* A corrupted index entry must not cause wrong reads. */
 TEST(damage, to_a_large_store_is_detected_or_harmless)
 {
     const struct victim closed = {.text = "large", .log = 0};

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The n-th operation of every kind fails, for every n, while a store opens and works; and so does
- * the n-th allocation.
+ * Fails the n-th I/O operation of each kind, and the n-th allocation, for every n, while a store
+ * opens and runs a workload.
  *
- * What may come of it: an error from opening that says what failed; a shard that has FAILED, whose
- * reads go on; appends refused with PYR_ERR_DISK_FULL until there is space; or nothing at all. What
- * may not: an assertion, a wait without end, memory that is not given back, and above all the loss
- * of a record that was acknowledged, now, after a crash in that moment, or after closing.
+ * Acceptable outcomes are a descriptive error from open, a failed shard that still serves reads,
+ * PYR_ERR_DISK_FULL until space is available, or no effect. The test fails on an assertion, a hang,
+ * a memory leak, or the loss of an acknowledged record, whether immediately, after a crash, or
+ * after closing.
  *
- *      disk with a past --copy--> [fault set] open, work, judge --+--crash--> open, judge
- *                                                                 +--close--> open, judge
+ *      base disk --copy--> inject fault, open, run, verify --+--crash--> open, verify
+ *                                                            +--close--> open, verify
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -25,17 +25,17 @@ enum {
     ROUNDS = 24,
 };
 
-/* What a run with a fault came to. */
+/* The result of one run with a fault. */
 struct outcome {
     enum pyr_err open_err;
-    enum pyr_err work_err; /* The first error of the work. */
+    enum pyr_err work_err; /* The workload's first error. */
     int64_t acked[SHARD_CASE_LOGS];
     uint64_t counts[SIM_KIND_END];
     uint64_t allocations;
     uint64_t faults;
 };
 
-/* Counts of outcomes, for the closing line. */
+/* Outcome counts for the summary line. */
 struct tally {
     uint64_t runs;
     uint64_t refused;
@@ -46,14 +46,14 @@ struct tally {
 };
 
 static const char *const kind_names[SIM_KIND_END] = {
-    "open",   "read",        "write",       "sync", "allocate", "truncate", "map",       "rename",
-    "remove", "make folder", "sync folder", "list", "stat",     "lock",     "write back"};
+    "open",   "read",  "write",          "sync", "allocate", "truncate", "map",       "rename",
+    "remove", "mkdir", "sync directory", "list", "stat",     "lock",     "write back"};
 
-/* One run: what is armed in it. */
+/* The fault to inject in one run. */
 struct trial {
     const struct sim_disk *base;
-    struct sim_fault fault; /* nth 0: none. */
-    uint64_t allocation;    /* The n-th fails; 0: none. */
+    struct sim_fault fault; /* No I/O fault if nth is 0. */
+    uint64_t allocation;    /* Number of the allocation to fail, or 0. */
     const char *text;
     uint64_t number;
 };
@@ -74,14 +74,14 @@ static void acked_note(const struct shard_life *life, struct outcome *outcome)
     }
 }
 
-/* Return whether an append or a settling may end like this. */
+/* Return whether @err is an acceptable result of the workload. */
 static bool is_legal(enum pyr_err err)
 {
     return err == PYR_OK || err == PYR_ERR_FAILED || err == PYR_ERR_DISK_FULL ||
            err == PYR_ERR_NO_MEMORY || err == PYR_ERR_BUSY;
 }
 
-/* Append, delete, let time pass; go on after an error as a stubborn program does. */
+/* Append, delete and advance time, continuing after errors. */
 static bool work(struct shard_life *life, struct outcome *outcome)
 {
     bool is_good = true;
@@ -111,7 +111,7 @@ static bool work(struct shard_life *life, struct outcome *outcome)
     return is_good && is_legal(err);
 }
 
-/* Open @disk without faults and hold it against @acked; append to it. */
+/* Reopen @disk without faults, verify it against @acked, and append to it. */
 static bool after_judge(const struct trial *trial,
                         const char *when,
                         struct sim_disk *disk,
@@ -142,7 +142,7 @@ static bool after_judge(const struct trial *trial,
     return is_good;
 }
 
-/* Read all logs of a life with a fault: right, or an error from the disk. */
+/* Check that every log either reads correctly or reports a resource error. */
 static bool reads_judge(const struct trial *trial, struct shard_life *life)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
@@ -157,8 +157,8 @@ static bool reads_judge(const struct trial *trial, struct shard_life *life)
     return true;
 }
 
-/* A full disk fails a shard in one place only: a write of the journal with the durable flag, of
- * which nobody can say whether its sync has failed (docs/guides/durability.md). */
+/* ENOSPC may fail a shard only on a synchronous WAL write, where it cannot be told apart from a
+ * failed fsync (docs/guides/durability.md). */
 static bool failure_is_legal(const struct trial *trial, const struct shard_life *life)
 {
     bool is_full = trial->fault.nth > 0 && trial->fault.error == ENOSPC;
@@ -168,7 +168,6 @@ static bool failure_is_legal(const struct trial *trial, const struct shard_life 
     return trial->fault.kind == SIM_WRITE && strstr(life->shard->failure.message, ".wal'");
 }
 
-/* Carry out @trial. */
 static bool trial_run(const struct trial *trial, struct outcome *outcome)
 {
     static struct shard_life life;
@@ -192,7 +191,7 @@ static bool trial_run(const struct trial *trial, struct outcome *outcome)
         is_good = is_good && reads_judge(trial, &life);
     }
     if (is_good && !failure_is_legal(trial, &life)) {
-        is_good = complain(trial, "failed for want of space", &life.shard->failure);
+        is_good = complain(trial, "shard failed on ENOSPC", &life.shard->failure);
     }
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, trial->number);
     for (int kind = 0; kind < SIM_KIND_END; kind++) {
@@ -202,7 +201,7 @@ static bool trial_run(const struct trial *trial, struct outcome *outcome)
     outcome->faults = sim_fault_count(life.sim);
     shard_case_end(&life);
     if (life.allocations_live != 0) {
-        is_good = complain(trial, "memory was not given back", &life.error);
+        is_good = complain(trial, "memory leak", &life.error);
     }
     is_good = is_good && after_judge(trial, "after a crash", image, outcome->acked);
     sim_disk_destroy(image);
@@ -231,7 +230,7 @@ static void tally_print(const char *text, const struct tally *tally)
                  tally->unseen);
 }
 
-/* A disk with a past: a clean life, and one that was cut off with much in the journal only. */
+/* Create a used disk: one clean run, then a crash that leaves many records only in the WAL. */
 static struct sim_disk *base_make(void)
 {
     static struct shard_life life;
@@ -250,7 +249,7 @@ static struct sim_disk *base_make(void)
     return disk;
 }
 
-/* Run @trial with the n-th of @count operations of @kind having @fault, for every n. */
+/* For each n up to @count, run @trial with @fault injected into the n-th operation of @kind. */
 static bool every_nth(struct trial *trial,
                       const struct sim_fault *fault,
                       enum sim_kind kind,
@@ -270,7 +269,7 @@ static bool every_nth(struct trial *trial,
     return is_good;
 }
 
-/* Run the workload with the n-th operation of each kind in @kinds having @fault, for every n. */
+/* Inject @fault into every operation of the kinds in the bitmask @kinds, one run per operation. */
 static void every_operation(const char *text, const struct sim_fault *fault, uint32_t kinds)
 {
     struct sim_disk *empty = sim_disk_create();
@@ -294,21 +293,18 @@ static void every_operation(const char *text, const struct sim_fault *fault, uin
 
 #define ALL_KINDS ((1U << SIM_KIND_END) - 1)
 
-/* A disk reports an error once: what was acknowledged stays, whatever the error hit. */
 TEST(failing, once_loses_nothing)
 {
     every_operation("EIO once", &(struct sim_fault){.effect = SIM_FAIL, .error = EIO}, ALL_KINDS);
 }
 
-/* A disk that breaks for good, from any moment on, takes nothing along that was acknowledged. */
 TEST(failing, for_good_loses_nothing)
 {
-    every_operation("EIO for good",
+    every_operation("permanent EIO",
                     &(struct sim_fault){.effect = SIM_FAIL, .error = EIO, .times = UINT64_MAX},
                     ALL_KINDS);
 }
 
-/* Space that is gone for some operations and then back is no failure. */
 TEST(failing, for_want_of_space_loses_nothing)
 {
     every_operation("ENOSPC thrice",
@@ -317,15 +313,14 @@ TEST(failing, for_want_of_space_loses_nothing)
                         1U << SIM_TRUNCATE | 1U << SIM_MAKE_FOLDER);
 }
 
-/* The kernel may move fewer bytes than it was asked to, at any time; that is no error. */
+/* The kernel may transfer fewer bytes than requested at any time, which is not an error. */
 TEST(failing, short_transfers_have_no_effect)
 {
     every_operation("short", &(struct sim_fault){.effect = SIM_SHORT, .times = 2},
                     1U << SIM_WRITE | 1U << SIM_READ);
 }
 
-/* The memory of a program may run out at any call: nothing breaks, nothing leaks, nothing is lost.
- */
+/* An allocation failure must not cause a crash, a leak or data loss. */
 TEST(failing, allocations_lose_nothing)
 {
     struct sim_disk *empty = sim_disk_create();

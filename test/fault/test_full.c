@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A disk that runs full, at many moments: appends are refused with PYR_ERR_DISK_FULL, reads go on,
- * nothing acknowledged is lost, and appends resume when there is space again.
+ * Tests a full disk: appends fail with PYR_ERR_DISK_FULL, reads continue, no acknowledged record is
+ * lost, and appends resume when space is freed.
  *
- * On the simulated disk the space is taken away after every number of blocks; in a real file system
- * (test_full_real.c) once.
+ * This file tries many amounts of free space on the simulated disk. test_full_real.c tries one on a
+ * real file system.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -46,7 +46,7 @@ static bool all_right(struct shard_life *life, const int64_t *acked)
     return true;
 }
 
-/* Append until the disk is full; returns the first error that is not "busy". */
+/* Append until the disk is full. Return the first error other than PYR_ERR_BUSY. */
 static enum pyr_err fill(struct shard_life *life)
 {
     enum pyr_err err = PYR_OK;
@@ -57,7 +57,7 @@ static enum pyr_err fill(struct shard_life *life)
     return err;
 }
 
-/* There is space again: within five seconds of the disk's clock every log takes an append. */
+/* Return whether every log accepts an append within five simulated seconds. */
 static bool resumes(struct shard_life *life)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
@@ -75,7 +75,7 @@ static bool resumes(struct shard_life *life)
     return shard_case_settle(life) == PYR_OK;
 }
 
-/* Run with space for @blocks more blocks after opening (@is_late) or before. */
+/* Run with @blocks free blocks. The limit is set after opening if @is_late, otherwise before. */
 static bool run(uint64_t blocks, bool is_late, struct tally *tally)
 {
     static struct shard_life life;
@@ -118,7 +118,7 @@ static bool run(uint64_t blocks, bool is_late, struct tally *tally)
     return is_good && is_back;
 }
 
-/* A full disk is a state that passes, wherever it begins. */
+/* The store recovers from a full disk no matter when it fills up. */
 TEST(full, disk_refuses_appends_and_takes_them_again)
 {
     struct tally tally = {0};
@@ -135,8 +135,8 @@ TEST(full, disk_refuses_appends_and_takes_them_again)
     CHECK(tally.refused > 0);
 }
 
-/* Where only the checkpoint finds no space, the journal runs full: appends are refused too, instead
- * of waiting for a file that nothing frees, and go on once the checkpoint can be written. */
+/* If only checkpoints hit ENOSPC, the WAL fills up. Appends must then fail rather than wait forever
+ * for a free WAL file, and resume once a checkpoint succeeds. */
 TEST(full, disk_without_room_for_a_checkpoint_refuses_appends)
 {
     static struct shard_life life;

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A real file system that runs full, through the embedded log: ext4 of 12 MiB on a loop device, or,
- * without root, nothing (the simulated disk stays: test_full.c).
+ * Tests the embedded log on a real full file system: 12 MiB of ext4 on a loop device. Skipped
+ * without root; test_full.c covers the simulated disk.
  *
- * A file beside the store takes the space away and gives it back.
+ * A ballast file next to the store is deleted to free space.
  */
 #include <fcntl.h>
 #include <stdio.h>
@@ -29,7 +29,7 @@ static bool shell(const char *command, const char *folder)
     return system(line) == 0;
 }
 
-/* Append until it is refused; returns the error, and the count of records in *@total. */
+/* Append until an error occurs and return it. Adds the number of appended records to *@total. */
 static enum pyr_err fill(struct pyr_log *log, int64_t *total, struct pyr_error *error)
 {
     static char value[VALUE_BYTES];
@@ -83,7 +83,7 @@ static struct pyr_log *log_open(const char *path)
     return log;
 }
 
-/* Fill, refuse, read, give space back, resume, close, open, read. */
+/* Fill the disk, read, free space, append again, reopen, and read. */
 static void life(const char *folder)
 {
     char path[PATH_ROOM];
@@ -100,14 +100,15 @@ static void life(const char *folder)
     (void)printf("# full after %lld records: %s\n", (long long)total, error.message);
     read_all(log, total);
     assert_int_equal(unlink(ballast), 0);
-    sync(); /* The space of a removed file is free once that is committed. */
+    sync(); /* ext4 frees a deleted file's space only once the deletion is committed. */
     enum pyr_err err = PYR_ERR_DISK_FULL;
     int64_t before = total;
     for (int tries = 0; total == before && tries < RESUME_TRIES; tries++) {
         const struct timespec pause = {.tv_nsec = 20000000};
         (void)nanosleep(&pause, NULL);
         err = fill(log, &total, &error);
-        assert_int_equal(err, PYR_ERR_DISK_FULL); /* Still, or again some records later. */
+        /* Still full, or full again after a few records. */
+        assert_int_equal(err, PYR_ERR_DISK_FULL);
     }
     (void)printf("# then: %s\n", error.message);
     assert_true(total > before);
@@ -118,7 +119,6 @@ static void life(const char *folder)
     pyr_log_close(log);
 }
 
-/* What a user's full disk does: no record is lost, and the log goes on by itself. */
 TEST(full, real_file_system_refuses_appends_and_takes_them_again)
 {
     const char *folder = case_folder();

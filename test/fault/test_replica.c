@@ -1,16 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Members of a replicated log, each with a real shard on a simulated disk of its own, and letters
- * carried by hand between them.
+ * Tests the replica driver with three replicas on simulated disks: decisions of the consensus core
+ * must be applied to the log, and log events must be reported back to the core. Each test exercises
+ * one path deliberately; test/sim covers random network faults and crashes.
  *
- * This covers partition/replica/replica.c, partition/replica/receive.c, partition/replica/scheduler.c,
- * partition/replica/effects.c, partition/replica/replicator.c, partition/replica/propose.c, partition/shard/backpressure.c,
- * partition/replica/quarantine_tail.c, partition/replica/read_index.c and
- * partition/replica/epoch_cache.c: what the core decides is really done to the log, and what becomes of
- * the log is really told. What a network and crashes do to it is the simulator's business
- * (test/sim); here each way is walked once, on purpose.
- *
- * Also covers partition/log/reader.c and partition/replica/peer_read.c.
+ * Covers partition/replica/replica.c, partition/replica/receive.c, partition/replica/scheduler.c,
+ * partition/replica/effects.c, partition/replica/replicator.c, partition/replica/propose.c,
+ * partition/shard/backpressure.c, partition/replica/quarantine_tail.c,
+ * partition/replica/read_index.c, partition/replica/epoch_cache.c, partition/log/reader.c and
+ * partition/replica/peer_read.c.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -33,9 +31,9 @@ static void nothing_send(void *ctx,
     (void)letter;
 }
 
-/* The whole way once: elected, appended, durable on two, committed on three, and so after all of
- * them fell and came back. */
-TEST(member, takes_an_append_to_all_disks)
+/* The basic path: elect a leader, append, commit on all replicas, and keep the record when all of
+ * them crash. */
+TEST(replica, takes_an_append_to_all_disks)
 {
     members_begin(2, 0);
     struct member_proposal proposal = {0};
@@ -59,13 +57,15 @@ TEST(member, takes_an_append_to_all_disks)
     }
     (void)members_lead_wait();
     members_level_wait();
-    CHECK(members.nodes[0].log->offset_committed > committed); /* And an opening batch. */
+    /* The new leader added an epoch start batch. */
+    CHECK(members.nodes[0].log->offset_committed > committed);
     members_check();
     members_end();
 }
 
-/* The clock of a machine that is suspended stands still, and the others elect meanwhile. */
-TEST(member, believes_in_no_lease_from_before_a_suspend)
+/* The monotonic clock stops during a system suspend, while the other replicas may elect a new
+ * leader. */
+TEST(replica, believes_in_no_lease_from_before_a_suspend)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -76,7 +76,7 @@ TEST(member, believes_in_no_lease_from_before_a_suspend)
     sim_suspend(members.nodes[lead].life.sim, UINT64_C(3600000000000));
 
     CHECK(!member_lease_holds(member));
-    CHECK(!member_lease_holds(member)); /* Nor when it is asked again. */
+    CHECK(!member_lease_holds(member)); /* The lease stays invalid on a second check. */
     for (int patience = 0; !member_lease_holds(member); patience++) {
         CHECK(patience < 10000);
         members_turn();
@@ -84,8 +84,8 @@ TEST(member, believes_in_no_lease_from_before_a_suspend)
     members_end();
 }
 
-/* Many clients with small batches cost a follower one letter a turn, not one each. */
-TEST(member, sends_what_a_turn_appends_in_one_letter)
+/* Many small appends cost one message per follower and tick, not one per append. */
+TEST(replica, sends_what_a_turn_appends_in_one_letter)
 {
     enum { ROUNDS = 8, APPENDS = 8, CHUNKS = 5 };
 
@@ -107,14 +107,13 @@ TEST(member, sends_what_a_turn_appends_in_one_letter)
         members_level_wait();
     }
 
-    /* What ends one chunk of the cache and begins the next goes in two. */
+    /* Batches that span two cache chunks need two messages. */
     CHECK(counts->letters_fed - before <= UINT64_C(2) * (ROUNDS + CHUNKS));
     members_check();
     members_end();
 }
 
-/* Build a letter in which @from leads a new epoch, and has one batch where @to's log ended at
- * @offset. */
+/* Build an APPEND message from @from to @to, with a newer epoch and one batch at @offset. */
 static struct member_letter letter_of_newer(int from, int to, int64_t offset, struct bytes_mut room)
 {
     const struct replica *replica = member_replica(members.nodes[to].member);
@@ -135,10 +134,10 @@ static struct member_letter letter_of_newer(int from, int to, int64_t offset, st
         .batches = {built.data, built.count}};
 }
 
-/* A stamp of the log's clock comes with the room for a batch, which is then not appended; and the
- * next that the leader hears ends its lead. Its core has to know of the stamp by then, or would not
- * have it cut (MEM-1). */
-TEST(member, cuts_a_stamp_that_its_core_was_not_told_of)
+/* Reserving space can append a clock record even if the reservation is then canceled. If the next
+ * message deposes the leader, the consensus core must already know of that record in order to
+ * truncate it (MEM-1). */
+TEST(replica, cuts_a_stamp_that_its_core_was_not_told_of)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -168,9 +167,8 @@ TEST(member, cuts_a_stamp_that_its_core_was_not_told_of)
     members_end();
 }
 
-/* What a leader appended while nobody heard it gives way, in journal and cache, and its fate says
- * so. */
-TEST(member, cuts_what_a_newer_leader_does_not_have)
+/* An isolated leader's appends are truncated from its WAL and cache, and reported as lost. */
+TEST(replica, cuts_what_a_newer_leader_does_not_have)
 {
     members_begin(2, 0);
     struct member_proposal kept = {0};
@@ -192,14 +190,14 @@ TEST(member, cuts_what_a_newer_leader_does_not_have)
     CHECK_INT(member_fate(members.nodes[new].member, &kept), MEMBER_FATE_COMMITTED);
     CHECK(member_counts(members.nodes[old].member)->cuts > 0);
     members_check();
-    members_stop(old, true); /* The cut is in the journal. */
+    members_stop(old, true); /* The truncation must survive a crash. */
     members_start(old);
     members_level_wait();
     members_check();
     members_end();
 }
 
-/* Return the bytes of the first file in a quarantine of @disk, -1 if there is none. */
+/* Return the size of the first quarantined file on @disk, or -1 if there is none. */
 static int64_t set_aside_bytes(const struct sim_disk *disk)
 {
     for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
@@ -213,10 +211,9 @@ static int64_t set_aside_bytes(const struct sim_disk *disk)
     return -1;
 }
 
-/* W = 1 with unclean elections: what one disk has is acknowledged, and nobody reads it before two
- * have it. An election that misses it loses no more than that, and it is in the quarantine of who
- * had it, and counted there. */
-TEST(member, puts_aside_what_an_unclean_election_has_missed)
+/* With write quorum 1, a record on one disk is acknowledged but is not readable until two have it.
+ * If an unclean election loses it, the replica that had it quarantines and counts it. */
+TEST(replica, puts_aside_what_an_unclean_election_has_missed)
 {
     members_begin_unclean();
     struct member_proposal kept = {0};
@@ -246,15 +243,15 @@ TEST(member, puts_aside_what_an_unclean_election_has_missed)
     CHECK_INT(members.nodes[old].log->aside, 1);
     members_stop(old, false);
     members_start(old);
-    CHECK_INT(members.nodes[old].log->aside, 1); /* Also for who looks later. */
+    CHECK_INT(members.nodes[old].log->aside, 1); /* The count survives a restart. */
     members_level_wait();
     members_check();
     members_end();
 }
 
-/* Whoever waits for the fate of an append must not wait for ever in a log to which nobody appends
- * any more: behind what is committed of a newer epoch nothing older can stand. */
-TEST(member, knows_the_fate_of_what_lay_behind_the_end_of_a_quiet_log)
+/* An append's status must be resolved even if the log never again reaches its offset: once a newer
+ * epoch has committed, no record of an older epoch can follow. */
+TEST(replica, knows_the_fate_of_what_lay_behind_the_end_of_a_quiet_log)
 {
     members_begin(2, 0);
     struct member_proposal first = {0};
@@ -276,7 +273,7 @@ TEST(member, knows_the_fate_of_what_lay_behind_the_end_of_a_quiet_log)
     members_end();
 }
 
-TEST(member, reports_committed_and_lost_appends_after_a_leader_change)
+TEST(replica, reports_committed_and_lost_appends_after_a_leader_change)
 {
     members_begin(2, 0);
     struct member_proposal proposals[8] = {0};
@@ -301,8 +298,9 @@ TEST(member, reports_committed_and_lost_appends_after_a_leader_change)
     members_end();
 }
 
-/* A batch that is being built when the lead is lost must not go into the log of another's epoch. */
-TEST(member, takes_the_room_back_with_the_lead)
+/* A batch under construction when leadership is lost must not be appended in the new leader's
+ * epoch. */
+TEST(replica, takes_the_room_back_with_the_lead)
 {
     members_begin(2, 0);
     int old = members_lead_wait();
@@ -322,8 +320,8 @@ TEST(member, takes_the_room_back_with_the_lead)
     members_end();
 }
 
-/* A follower that was away gets from the segments what the leader's cache has no more. */
-TEST(member, feeds_a_late_follower_from_segments)
+/* The leader reads from segments when a follower needs records that have left the cache. */
+TEST(replica, feeds_a_late_follower_from_segments)
 {
     members_begin(2, 128 << 10);
     int lead = members_lead_wait();
@@ -374,8 +372,8 @@ TEST(log_reader, grows_its_buffer_for_a_larger_batch)
     members_end();
 }
 
-/* Let a follower that lacks much come back; return the rests until it is level. With @is_loaded the
- * leader appends meanwhile. */
+/* Restart a follower that lags far behind and return how often its catch-up was throttled. With
+ * @is_loaded, the leader keeps appending. */
 static uint64_t rests_of_return(bool is_loaded)
 {
     enum { MISSED = 3000 };
@@ -413,15 +411,15 @@ static uint64_t rests_of_return(bool is_loaded)
     return rests;
 }
 
-/* Who is behind gives way to appends, and to nothing else (PAC-1). */
-TEST(member, paces_a_late_follower_only_while_others_append)
+/* Catch-up is throttled only in favor of client appends (PAC-1). */
+TEST(replica, paces_a_late_follower_only_while_others_append)
 {
     CHECK(rests_of_return(true) > 0);
     CHECK_INT(rests_of_return(false), 0);
 }
 
-/* A follower whose cache is smaller than what comes makes room by the commit that came with it. */
-TEST(member, waits_for_room_and_goes_on)
+/* A follower with a full cache frees space by applying the high watermark from the same message. */
+TEST(replica, waits_for_room_and_goes_on)
 {
     members_begin(3, 64 << 10);
     int lead = members_lead_wait();
@@ -442,9 +440,9 @@ TEST(member, waits_for_room_and_goes_on)
     members_end();
 }
 
-/* A read at a follower sees what was acknowledged before it began, also right after a failover, and
- * says nothing while a quorum is out of reach. */
-TEST(member, reads_by_quorum_at_a_follower)
+/* A quorum read at a follower sees all earlier acknowledged writes, and does not complete while no
+ * quorum is reachable. */
+TEST(replica, reads_by_quorum_at_a_follower)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -475,12 +473,12 @@ TEST(member, reads_by_quorum_at_a_follower)
     members_end();
 }
 
-/* The core of a late follower knows what is committed before its log has room for it: a read is
- * done when the log shows it. */
-TEST(member, reads_nothing_old_while_its_log_waits_for_room)
+/* A lagging follower can learn the high watermark before its log has space for the records. A read
+ * must wait until the log has them. */
+TEST(replica, reads_nothing_old_while_its_log_waits_for_room)
 {
     members_begin(2, 64 << 10);
-    members.segment_bytes = 4 << 20; /* One read may bring more than the cache takes. */
+    members.segment_bytes = 4 << 20; /* One segment read can then exceed the cache size. */
     for (int number = 0; number < MEMBERS; number++) {
         members_stop(number, false);
         members_start(number);
@@ -513,9 +511,9 @@ TEST(member, reads_nothing_old_while_its_log_waits_for_room)
     members_end();
 }
 
-/* Who waits for room gives its vote all the same: the leader whose commit would make room has
- * fallen, and two of three must find another. */
-TEST(member, elects_while_it_waits_for_room)
+/* A follower that is waiting for cache space must still vote, because only a new leader's commit
+ * can free that space. */
+TEST(replica, elects_while_it_waits_for_room)
 {
     members_begin(2, 1 << 20);
     int lead = members_lead_wait();
@@ -552,10 +550,9 @@ TEST(member, elects_while_it_waits_for_room)
     members_end();
 }
 
-/* What is not committed has to be kept at a start, however little memory the node has now; and the
- * others take it, however little they have, since nothing is committed before. Then their caches
- * are as small again as they were asked to be. */
-TEST(member, starts_with_a_smaller_cache_than_it_needs)
+/* Uncommitted records must be recovered and replicated even if they exceed the new cache limit. The
+ * caches shrink back to the limit afterward. */
+TEST(replica, starts_with_a_smaller_cache_than_it_needs)
 {
     members_begin(2, 1 << 20);
     int lead = members_lead_wait();
@@ -567,7 +564,7 @@ TEST(member, starts_with_a_smaller_cache_than_it_needs)
         assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
     }
     for (int turn = 0; turn < 20; turn++) {
-        members_turn(); /* Durable at home. */
+        members_turn(); /* Let the leader sync its WAL. */
     }
     int64_t end = members.nodes[lead].log->offset_end;
 
@@ -581,7 +578,7 @@ TEST(member, starts_with_a_smaller_cache_than_it_needs)
     members_level_wait();
     members_check();
     for (int turn = 0; turn < 3000; turn++) {
-        members_turn(); /* All of it is written. */
+        members_turn(); /* Let the caches flush. */
     }
     for (int number = 0; number < MEMBERS; number++) {
         CHECK_INT(members.nodes[number].life.shard->cache.bytes_max, 64 << 10);
@@ -589,9 +586,9 @@ TEST(member, starts_with_a_smaller_cache_than_it_needs)
     members_end();
 }
 
-/* Without a clock: a round of beats sent after the read began says that it still leads; one who is
- * cut off never gets it. */
-TEST(member, reads_behind_a_barrier)
+/* A read barrier confirms leadership without relying on clocks, using heartbeats sent after the
+ * read started. An isolated leader never passes it. */
+TEST(replica, reads_behind_a_barrier)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -613,9 +610,9 @@ TEST(member, reads_behind_a_barrier)
     members_end();
 }
 
-/* Thousands of members are told of beats by being let ask for them: a lease holds, a commit is
- * known everywhere, and a log in which nothing happens takes a step or two a timeout. */
-TEST(member, asks_for_beats_and_is_left_alone_otherwise)
+/* Replicas poll for heartbeats so that a node can host thousands. The lease must hold, commits must
+ * propagate, and an idle replica must run only once or twice per election timeout. */
+TEST(replica, asks_for_beats_and_is_left_alone_otherwise)
 {
     members_begin_asking(2);
     int lead = members_lead_wait();
@@ -631,7 +628,7 @@ TEST(member, asks_for_beats_and_is_left_alone_otherwise)
         changes[number] = members.nodes[number].changes;
     }
 
-    for (int turn = 0; turn < 3000; turn++) { /* A second: 20 timeouts. */
+    for (int turn = 0; turn < 3000; turn++) { /* One second, or 20 election timeouts. */
         members_turn();
         CHECK(member_lease_holds(members.nodes[lead].member));
     }
@@ -647,9 +644,9 @@ TEST(member, asks_for_beats_and_is_left_alone_otherwise)
     members_end();
 }
 
-/* Between two of its times a follower has not heard of the newest beats, and its leader may be
- * serving reads because they were confirmed: whoever asks for a vote then is refused (MEM-5). */
-TEST(member, asks_for_beats_before_it_votes)
+/* A follower must poll for recent heartbeats before it votes, because the leader's lease may rely
+ * on them (MEM-5). */
+TEST(replica, asks_for_beats_before_it_votes)
 {
     members_begin_asking(2);
     int lead = members_lead_wait();
@@ -665,7 +662,7 @@ TEST(member, asks_for_beats_before_it_votes)
         }
         CHECK(member_replica(members.nodes[away].member)->role == REPLICA_CANDIDATE);
         members.nodes[away].is_cut = false;
-        members.nodes[away].is_deaf = true; /* It asks, and hears no beat. */
+        members.nodes[away].is_deaf = true; /* It requests votes but receives no heartbeats. */
         for (int turn = 0; turn < 600; turn++) {
             members_turn();
         }
@@ -678,8 +675,7 @@ TEST(member, asks_for_beats_before_it_votes)
     members_end();
 }
 
-/* A leader without space takes nothing, although others have room: it lets one of them lead. */
-TEST(member, hands_over_when_its_disk_is_full)
+TEST(replica, hands_over_when_its_disk_is_full)
 {
     members_begin(2, 0);
     int old = members_lead_wait();
@@ -709,9 +705,9 @@ TEST(member, hands_over_when_its_disk_is_full)
     members_end();
 }
 
-/* A letter may come when the store has failed and nobody has told the member: it fails, with the
- * store's reason, and the process goes on. */
-TEST(member, fails_when_a_letter_finds_its_store_failed)
+/* A message may arrive before the replica has noticed that its store failed. The replica must fail
+ * with the store's error rather than abort the process. */
+TEST(replica, fails_when_a_letter_finds_its_store_failed)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -738,8 +734,8 @@ TEST(member, fails_when_a_letter_finds_its_store_failed)
     members_end();
 }
 
-/* MEM-3: a batch that lost a bit on its way is not followed, and comes again. */
-TEST(member, refuses_damaged_batches)
+/* MEM-3: a batch corrupted in transit is rejected and sent again. */
+TEST(replica, refuses_damaged_batches)
 {
     members_begin(3, 0);
     int lead = members_lead_wait();
@@ -759,9 +755,8 @@ TEST(member, refuses_damaged_batches)
     members_end();
 }
 
-/* Without memory a member is not opened, nothing is left behind, and the next try finds the log as
- * it was. */
-TEST(member, is_opened_whole_or_not_at_all)
+/* If an allocation fails, opening a replica leaks nothing and leaves the log unchanged. */
+TEST(replica, is_opened_whole_or_not_at_all)
 {
     members_begin(2, 0);
     members_level_wait();
@@ -789,8 +784,9 @@ TEST(member, is_opened_whole_or_not_at_all)
     members_end();
 }
 
-/* A replica is one, or it is not: a log opened as the other would be written by two. */
-TEST(member, is_not_opened_alone_or_as_another_log)
+/* A replicated log cannot be opened as an unreplicated one, under another id, or with unsupported
+ * options. */
+TEST(replica, is_not_opened_alone_or_as_another_log)
 {
     members_begin(2, 0);
     members_level_wait();
@@ -821,9 +817,9 @@ TEST(member, is_not_opened_alone_or_as_another_log)
     members_end();
 }
 
-/* A replica is taken away from a node and comes back, with batches that nobody else has, nor has
- * committed: they are there again, and are committed when there is a quorum. */
-TEST(member, comes_back_from_its_deletion_with_all_it_had)
+/* A deleted and restored replica keeps its uncommitted batches, which commit once there is a
+ * quorum. */
+TEST(replica, comes_back_from_its_deletion_with_all_it_had)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A replicated log of keys is compacted by its leader: what still counts is carried to its end, and
- * the rest goes everywhere. Held against a plain list of the newest value of each key.
+ * Tests compaction of a replicated log: the leader copies live records to the end of the log, and
+ * all replicas delete the old prefix. Results are compared with a table of each key's newest value.
  *
- * This covers partition/replica/copy_forward.c and segment/live_records.c.
+ * Covers partition/replica/copy_forward.c and segment/live_records.c.
  */
 #include "base/endian.h"
 #include "base/prng.h"
@@ -23,12 +23,12 @@ enum {
     WITHOUT_KEY = 5
 };
 
-/* What was written, and how much. */
+/* The expected contents of the log. */
 struct written {
     struct prng prng;
-    int64_t newest[KEYS]; /* NO_VALUE: there is none, or it was deleted. */
+    int64_t newest[KEYS]; /* NO_VALUE if the key was never written or was deleted. */
     int64_t count;
-    int64_t unkeyed; /* Records without a key: each is to stay. */
+    int64_t unkeyed; /* Number of records without a key. All must be retained. */
 };
 
 static struct member_node *node_of(int number)
@@ -36,7 +36,7 @@ static struct member_node *node_of(int number)
     return &members.nodes[number];
 }
 
-/* Start three members that keep the newest record of each key. */
+/* Start three replicas of a compacted log and return the leader. */
 static int begin(struct written *keys)
 {
     *keys = (struct written){.prng = prng_of(3, 0)};
@@ -53,7 +53,7 @@ static int begin(struct written *keys)
     return members_lead_wait();
 }
 
-/* Let everything happen once; logs are looked at in each turn, not once a second. */
+/* Run one tick, forcing the retention check that normally runs once per second. */
 static void turn(void)
 {
     for (int number = 0; number < MEMBERS; number++) {
@@ -64,7 +64,7 @@ static void turn(void)
     members_turn();
 }
 
-/* Write some random keys at @lead, in one batch, or delete them. */
+/* Append one batch of random writes and tombstones on @lead. */
 static void write(struct written *keys, int lead)
 {
     struct member *member = node_of(lead)->member;
@@ -102,7 +102,7 @@ static void write(struct written *keys, int lead)
     assert_int_equal(err, PYR_OK);
 }
 
-/* What the records of a log come to. */
+/* The state obtained by replaying a log. */
 struct folded {
     int64_t newest[KEYS];
     int64_t unkeyed;
@@ -124,7 +124,7 @@ static void fold_batch(struct folded *folded, const struct batch_header *header,
     }
 }
 
-/* Fold the log of member @number and hold it against @keys. CMP-2, CMP-3, SEG-14 */
+/* Replay the log of replica @number and compare it with @keys (CMP-2, CMP-3, SEG-14). */
 static void fold_check(const struct written *keys, int number)
 {
     struct folded folded = {.unkeyed = 0};
@@ -175,7 +175,7 @@ static void folds_check(const struct written *keys)
     }
 }
 
-/* Write at @lead until the log of member @number begins at @start or behind. */
+/* Write on @lead until the log start offset of replica @number is at least @start. */
 static void write_until(struct written *keys, int lead, int number, int64_t start)
 {
     for (int round = 0; node_of(number)->log->offset_start < start; round++) {
@@ -185,9 +185,9 @@ static void write_until(struct written *keys, int lead, int number, int64_t star
     }
 }
 
-/* Whatever is written meanwhile, the newest value of each key is there, what was deleted is not,
- * and the log stays as large as what it holds (mutants carry_unchecked, carry_too_little). */
-TEST(member_carry, keeps_what_counts_and_no_more)
+/* Under concurrent writes, each key keeps its newest value, deleted keys stay deleted, and the log
+ * size stays bounded (mutants carry_unchecked, carry_too_little). */
+TEST(replica_compaction, keeps_what_counts_and_no_more)
 {
     struct written keys;
     int lead = begin(&keys);
@@ -208,8 +208,9 @@ TEST(member_carry, keeps_what_counts_and_no_more)
     members_end();
 }
 
-/* Who was away for long begins anew, and comes to the same: what was deleted meanwhile is gone. */
-TEST(member_carry, leaves_nothing_old_with_one_that_was_away)
+/* A follower that was down for long is reset and reaches the same state, without the keys deleted
+ * meanwhile. */
+TEST(replica_compaction, leaves_nothing_old_with_one_that_was_away)
 {
     struct written keys;
     int lead = begin(&keys);
@@ -220,7 +221,8 @@ TEST(member_carry, leaves_nothing_old_with_one_that_was_away)
     int64_t end = node_of(lead)->log->offset_end;
     for (int round = 0; node_of(lead)->log->offset_start <= end; round++) {
         assert_true(round < MEMBERS_ROUNDS_MAX);
-        if (node_of(lead)->member->start_waits_ns > 0) { /* Since long ago. */
+        /* Expire the wait for the missing follower. */
+        if (node_of(lead)->member->start_waits_ns > 0) {
             node_of(lead)->member->start_waits_ns =
                 io_now_mono_ns(node_of(lead)->life.io) - START_WAIT_NS - 1;
         }
@@ -236,8 +238,8 @@ TEST(member_carry, leaves_nothing_old_with_one_that_was_away)
     members_end();
 }
 
-/* One leader begins, the next one goes on: what was carried twice does no harm. */
-TEST(member_carry, may_be_left_in_the_middle)
+/* A new leader takes over in the middle of a compaction. Copying a record twice is harmless. */
+TEST(replica_compaction, may_be_left_in_the_middle)
 {
     struct written keys;
     int lead = begin(&keys);

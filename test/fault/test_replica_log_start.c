@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The start of a replicated log: moved everywhere, kept by starts, and what becomes of who lacks
- * what lies below.
+ * Tests the log start offset of a replicated log: it advances on all replicas and survives
+ * restarts, and a follower that falls behind it is reset.
  *
- * This covers partition/replica/log_start.c, partition/replica/install_snapshot.c, partition/replica/repair.c,
- * partition/log/reset.c and segment/reset.c.
+ * Covers partition/replica/log_start.c, partition/replica/install_snapshot.c,
+ * partition/replica/repair.c, partition/log/reset.c and segment/reset.c.
  */
 #include "fault/replica_case.h"
 #include "lib/case.h"
@@ -18,7 +18,8 @@ static struct member_node *node_of(int number)
     return &members.nodes[number];
 }
 
-/* Start three members with small segments and a raised token, and let @records be appended. */
+/* Start three replicas with small segments, set a fencing token, and append @records records.
+ * Return the leader. */
 static int begin(uint64_t records)
 {
     int lead = members_begin_small(SEGMENT_BYTES);
@@ -34,7 +35,7 @@ static int begin(uint64_t records)
     return lead;
 }
 
-/* Delete what is below @offset, and wait until all that are up begin there. */
+/* Delete the records below @offset, and wait until all live replicas start there. */
 static void delete_before(int lead, int64_t offset)
 {
     struct member_proposal proposal;
@@ -61,7 +62,7 @@ static void delete_before(int lead, int64_t offset)
     fail_msg("the log does not begin at %lld everywhere", (long long)offset);
 }
 
-/* Wait until all have removed the segments that lie whole below their start. */
+/* Wait until all replicas have deleted the segments entirely below their log start offset. */
 static void segments_wait(void)
 {
     for (int number = 0; number < MEMBERS; number++) {
@@ -83,7 +84,8 @@ static bool is_alike(int number, int lead)
                              node->log->offset_start == node_of(lead)->log->offset_start);
 }
 
-/* All come to hold the same and to know the same, the token among it. */
+/* Wait for the replicas to converge, and check that their logs and state machines match, including
+ * the fencing token. */
 static void folds_check(int lead)
 {
     const struct fold *first = member_fold(node_of(lead)->member);
@@ -101,8 +103,9 @@ static void folds_check(int lead)
     }
 }
 
-/* STR-1, STR-2: what is below goes everywhere, what it said stays known, also by a start. */
-TEST(member_start, moves_everywhere_and_keeps_what_is_known)
+/* STR-1, STR-2: all replicas delete the prefix but keep the state derived from it, even across a
+ * crash. */
+TEST(replica_log_start, moves_everywhere_and_keeps_what_is_known)
 {
     int lead = begin(RECORDS);
     int64_t start = node_of(lead)->log->offset_committed / 2;
@@ -128,8 +131,8 @@ TEST(member_start, moves_everywhere_and_keeps_what_is_known)
     members_end();
 }
 
-/* Nobody says so but the leader, and of nothing that is not committed. */
-TEST(member_start, is_the_leaders_to_say)
+/* Only the leader can advance the log start offset, and not past the high watermark. */
+TEST(replica_log_start, is_the_leaders_to_say)
 {
     int lead = begin(3);
     struct member_proposal proposal;
@@ -145,7 +148,7 @@ TEST(member_start, is_the_leaders_to_say)
     members_end();
 }
 
-/* Stop one, let the others go on and lose what it lacks; return the one, which is down. */
+/* Crash a follower, then advance the log start past its log end. Return that follower. */
 static int leave_behind(int lead)
 {
     int away = (lead + 1) % MEMBERS;
@@ -161,9 +164,9 @@ static int leave_behind(int lead)
     return away;
 }
 
-/* RPL-10: who lacks what is gone begins anew where the others do, and is level then; the journal
- * knows it, with the checkpoint from before and with a later one. */
-TEST(member_start, passes_one_that_is_away_and_begins_anew)
+/* RPL-10: a follower behind the log start is reset and catches up. The reset survives crashes
+ * before and after the next checkpoint. */
+TEST(replica_log_start, passes_one_that_is_away_and_begins_anew)
 {
     int lead = begin(RECORDS);
     int away = leave_behind(lead);
@@ -185,9 +188,9 @@ TEST(member_start, passes_one_that_is_away_and_begins_anew)
     members_end();
 }
 
-/* A full disk has no room for what comes with the new begin. The core knows of that already, and
- * the log does not, until there is room. */
-TEST(member_start, begins_anew_when_its_full_disk_has_room)
+/* The consensus core accepts the reset at once, but the log cannot apply it until the disk has
+ * space. */
+TEST(replica_log_start, begins_anew_when_its_full_disk_has_room)
 {
     int lead = begin(RECORDS);
     int away = leave_behind(lead);
@@ -211,13 +214,14 @@ TEST(member_start, begins_anew_when_its_full_disk_has_room)
     members_end();
 }
 
-/* The journal alone knows of it, until a checkpoint does: a crash in between brings it back. */
-TEST(member_start, begins_anew_once_though_it_falls_at_once)
+/* Until the next checkpoint, the reset is recorded only in the WAL and must be replayed after a
+ * crash. */
+TEST(replica_log_start, begins_anew_once_though_it_falls_at_once)
 {
     int lead = begin(RECORDS);
     int away = leave_behind(lead);
     members_start(away);
-    node_of(away)->life.shard->checkpoint_retry_ns = UINT64_MAX; /* None is made. */
+    node_of(away)->life.shard->checkpoint_retry_ns = UINT64_MAX; /* Disable checkpoints. */
     struct partition *log = node_of(away)->log;
     for (int round = 0; round < MEMBERS_ROUNDS_MAX &&
                         (log->offset_durable <= log->offset_start || log->offset_start == 0);
@@ -225,7 +229,7 @@ TEST(member_start, begins_anew_once_though_it_falls_at_once)
         members_turn();
     }
     CHECK_INT(member_counts(node_of(away)->member)->restarts, 1);
-    CHECK(log->start_durable < log->offset_start); /* No checkpoint has it. */
+    CHECK(log->start_durable < log->offset_start); /* The reset is in no checkpoint yet. */
     int64_t end = log->offset_durable;
 
     members_stop(away, true);
@@ -238,8 +242,7 @@ TEST(member_start, begins_anew_once_though_it_falls_at_once)
     members_end();
 }
 
-/* What had begun anew leads, when the others fall, and has all of it. */
-TEST(member_start, lets_lead_who_began_anew)
+TEST(replica_log_start, lets_lead_who_began_anew)
 {
     int lead = begin(RECORDS);
     int away = leave_behind(lead);
@@ -266,8 +269,8 @@ TEST(member_start, lets_lead_who_began_anew)
     members_end();
 }
 
-/* By retention the start waits for the slowest, for as long as it may. */
-TEST(member_start, waits_for_the_slowest_by_retention)
+/* Retention waits for the slowest follower, up to a time limit. */
+TEST(replica_log_start, waits_for_the_slowest_by_retention)
 {
     int lead = begin(RECORDS);
     struct member_node *node = node_of(lead);
@@ -282,7 +285,7 @@ TEST(member_start, waits_for_the_slowest_by_retention)
     int64_t wanted = node->log->offset_committed / 4 * 3;
 
     CHECK(member_start_limit(node->member, wanted) < wanted);
-    node->member->start_waits_ns -= START_WAIT_NS + 1; /* Long ago. */
+    node->member->start_waits_ns -= START_WAIT_NS + 1; /* Expire the wait. */
     CHECK_INT(member_start_limit(node->member, wanted), wanted);
     members_start(away);
     members_level_wait();
@@ -291,9 +294,9 @@ TEST(member_start, waits_for_the_slowest_by_retention)
     members_end();
 }
 
-/* -- Who cannot read who its members are -- */
+/* -- Replicas that cannot read their configuration -- */
 
-/* Flip a bit in the middle of the file of member @number whose name ends with @name. */
+/* Flip a bit in the middle of replica @number's file whose path contains @name. */
 static void flip(int number, const char *name)
 {
     struct sim_disk *disk = node_of(number)->disk;
@@ -323,7 +326,7 @@ static void told_wait(int number)
     CHECK_INT(member_counts(node_of(number)->member)->blind_told, 1);
 }
 
-/* Let quorum reads ask all: another configuration than the log began with. */
+/* Change the read quorum, so that the configuration differs from the initial one. */
 static void members_change(int lead)
 {
     struct quorum_config wanted = members.config;
@@ -336,17 +339,17 @@ static void members_change(int lead)
     CHECK_INT(err, PYR_OK);
 }
 
-/* BLD-1: where the records that say who the members are cannot be read, and are gone everywhere
- * else, it is told what came of them; its log is what it was, until its leader has it begin anew.
+/*
+ * BLD-1: a replica whose configuration records are corrupt, and already deleted on its peers, gets
+ * the configuration from a peer. Its log stays unchanged until the leader resets it.
  *
- *      all         members, in the first segment; 150 records
- *      one         falls, and its first segment is damaged
- *      the others  150 records more, and they begin behind all that it has
- *      one         starts, and cannot know who is to be believed
- *      another     "gone, but these are the members"
- *      one         goes by them, with the log that it had
- *      the leader  "what you lack is gone: begin here" */
-TEST(member_start, tells_the_members_to_who_cannot_read_them)
+ *   1. All replicas store a configuration in their first segment, then 150 records.
+ *   2. One crashes, and its first segment is corrupted.
+ *   3. The others append 150 more records and advance the log start past its log end.
+ *   4. It restarts without a configuration and receives one from a peer.
+ *   5. The leader resets its log.
+ */
+TEST(replica_log_start, tells_the_members_to_who_cannot_read_them)
 {
     int lead = begin(0);
     members_change(lead);
@@ -362,7 +365,8 @@ TEST(member_start, tells_the_members_to_who_cannot_read_them)
 
     members_start(one);
     CHECK(is_blind(one));
-    CHECK(!member_has_config(node_of(one)->member, &members.config)); /* Whoever may ask. */
+    /* No configuration matches yet. */
+    CHECK(!member_has_config(node_of(one)->member, &members.config));
     told_wait(one);
 
     struct member_config config;
@@ -377,9 +381,9 @@ TEST(member_start, tells_the_members_to_who_cannot_read_them)
     members_end();
 }
 
-/* The same where only the snapshot knew them. One bit of that small file must not cost a node all
- * of its disk. */
-TEST(member_start, replaces_a_snapshot_that_is_damaged)
+/* The configuration was only in a snapshot that is now corrupt. That must not force the operator to
+ * wipe the node. */
+TEST(replica_log_start, replaces_a_snapshot_that_is_damaged)
 {
     int lead = begin(RECORDS);
     int one = (lead + 1) % MEMBERS;
@@ -403,15 +407,16 @@ TEST(member_start, replaces_a_snapshot_that_is_damaged)
     members_end();
 }
 
-/* The same where the end of its log is needed: it has acknowledged what only the leader has, too.
- * Were it emptied, the next two to elect somebody would have lost that.
+/*
+ * A replica that cannot read its configuration must keep its log, because it may be one of only two
+ * with a committed record.
  *
- *      leader, one     begin behind the first segment; one has no checkpoint that says so
- *      leader, one     10 records more, committed; behind is cut off
- *      one             falls, with damage in that segment; starts, and is told
- *      leader          falls
- *      one, behind     elect one, which has the 10 records */
-TEST(member_start, keeps_the_end_of_a_log_whose_begin_cannot_be_read)
+ *   1. The log start advances past the first segment; replica `one` does not checkpoint this.
+ *   2. The leader and `one` commit 10 records while `behind` is isolated.
+ *   3. `one` crashes, restarts with that segment corrupt, and gets the configuration from a peer.
+ *   4. The leader crashes. `one` must be elected, with the 10 records.
+ */
+TEST(replica_log_start, keeps_the_end_of_a_log_whose_begin_cannot_be_read)
 {
     int lead = begin(RECORDS);
     int one = (lead + 1) % MEMBERS;
@@ -419,7 +424,7 @@ TEST(member_start, keeps_the_end_of_a_log_whose_begin_cannot_be_read)
     while (node_of(one)->life.shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
         members_turn();
     }
-    node_of(one)->life.shard->checkpoint_retry_ns = UINT64_MAX; /* None is made. */
+    node_of(one)->life.shard->checkpoint_retry_ns = UINT64_MAX; /* Disable checkpoints. */
     delete_before(lead, node_of(lead)->log->offset_committed / 2);
     node_of(behind)->is_cut = true;
     struct member_proposal proposal;

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A member whose newest segment is damaged starts without it, and is given back what it had.
+ * Tests that a replica with a corrupt newest segment starts without it and recovers the records
+ * from the leader.
  *
- * This covers partition/log/lost_tail.c, and what replication/rollback_check.c makes of it.
+ * Covers partition/log/lost_tail.c and its handling in replication/rollback_check.c.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -23,11 +24,12 @@ static void append(int lead, uint64_t first, uint64_t count)
     }
 }
 
-/* Have a checkpoint of member @number say how far its segments reach by now. */
+/* Write a checkpoint on replica @number that records the current end of its segments. */
 static void checkpoint(int number)
 {
     struct shard *shard = members.nodes[number].life.shard;
-    while (shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) { /* That one says less. */
+    /* A checkpoint in progress has an older end. */
+    while (shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
         members_turn();
     }
     uint64_t before = shard->checkpoints;
@@ -38,7 +40,7 @@ static void checkpoint(int number)
     CHECK(shard->checkpoints > before);
 }
 
-/* Start three members with small segments, all of them level, and return who leads. */
+/* Start three in-sync replicas with small segments and return the leader. */
 static int begin(void)
 {
     int lead = members_begin_small(SEGMENT_BYTES);
@@ -47,8 +49,8 @@ static int begin(void)
     return lead;
 }
 
-/* Flip a bit of the file of member @number whose name ends with @name: at @position, or in the
- * middle. */
+/* Flip a bit in replica @number's file whose path contains @name, at @position or, if negative, a
+ * quarter of the way in. */
 static void flip(int number, const char *name, int64_t position)
 {
     struct sim_disk *disk = members.nodes[number].disk;
@@ -64,8 +66,8 @@ static void flip(int number, const char *name, int64_t position)
     fail_msg("member %d has no %s", number, name);
 }
 
-/* Damage the segment at @base of member @number, and what says how it begins, so that a start reads
- * all of it. */
+/* Corrupt the segment at @base on replica @number. Corrupt its digest file too, so that startup
+ * scans the whole segment. */
 static void damage(int number, int64_t base)
 {
     char name[64];
@@ -75,7 +77,7 @@ static void damage(int number, int64_t base)
     flip(number, name, DIGEST_START);
 }
 
-TEST(member_lack, starts_without_its_newest_segment_and_is_given_it_back)
+TEST(replica_lost_tail, starts_without_its_newest_segment_and_is_given_it_back)
 {
     int lead = begin();
     int one = (lead + 1) % MEMBERS;
@@ -85,7 +87,7 @@ TEST(member_lack, starts_without_its_newest_segment_and_is_given_it_back)
     members_stop(one, true);
     damage(one, base);
 
-    members_start(one); /* The leader has lived on, and believes that it has all. */
+    members_start(one); /* The leader still considers this replica in sync. */
     CHECK_INT(members.nodes[one].log->offset_end, base);
     CHECK(members.nodes[one].log->had.end > base);
     members_level_wait();
@@ -100,9 +102,9 @@ TEST(member_lack, starts_without_its_newest_segment_and_is_given_it_back)
     members_end();
 }
 
-/* A checkpoint's copy of the last block is read from the file, with whatever damage is there. Once
- * that is mended, no start may put it back. */
-TEST(member_lack, keeps_a_last_block_that_is_better_than_its_copy)
+/* A checkpoint copies the last block from the segment file, including any corruption. After the
+ * file is repaired, recovery must not restore the corrupt copy. */
+TEST(replica_lost_tail, keeps_a_last_block_that_is_better_than_its_copy)
 {
     int one = (begin() + 1) % MEMBERS;
     checkpoint(one);
@@ -119,21 +121,22 @@ TEST(member_lack, keeps_a_last_block_that_is_better_than_its_copy)
 
     log = members.nodes[one].log;
     CHECK_INT(log->offset_synced, end);
-    CHECK_INT(log->tail[log->tail_bytes - 1], good); /* As it stands in the file. */
+    CHECK_INT(log->tail[log->tail_bytes - 1], good); /* The file's version wins. */
     members_level_wait();
     members_check();
     members_end();
 }
 
-/* What is committed stands on two disks, of which one is away and the other damaged: nobody leads
- * before the first is back. */
-TEST(member_lack, elects_nobody_who_has_less_than_it_had)
+/* Committed records are on two replicas, one down and one corrupt. No leader may be elected until
+ * the first returns. */
+TEST(replica_lost_tail, elects_nobody_who_has_less_than_it_had)
 {
     int lead = begin();
     int one = (lead + 1) % MEMBERS;
     int behind = (lead + 2) % MEMBERS;
     members.nodes[behind].is_cut = true;
-    append(lead, RECORDS, 11); /* The newest segment has two: a checkpoint has a copy of one. */
+    /* Leaves two batches in the newest segment; the checkpoint has a copy of only one. */
+    append(lead, RECORDS, 11);
     struct member_proposal proposal;
     assert_int_equal(members_append(lead, RECORDS + 11, &proposal), PYR_OK);
     while (members.nodes[one].log->offset_committed < proposal.offset_end) {
@@ -146,7 +149,8 @@ TEST(member_lack, elects_nobody_who_has_less_than_it_had)
     }
     damage(one, base);
 
-    for (int life = 0; life < 2; life++) { /* The second one knows it from the checkpoint. */
+    /* The second start learns of the lost tail from the checkpoint. */
+    for (int life = 0; life < 2; life++) {
         members_start(one);
         members_start(behind);
         CHECK_INT(members.nodes[one].log->offset_end, base);

@@ -1,16 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * All members lose power, and one of them comes back with less than it had told the others.
+ * Tests that a replica whose disk lost acknowledged writes is detected, even after all replicas
+ * lose power.
  *
- * This covers partition/replica/peer_acks.c, and what replication/rollback_check.c does when nobody remembers.
+ * Covers partition/replica/peer_acks.c, and replication/rollback_check.c when no peer has a record
+ * of the acknowledgements.
  */
 #include "fault/replica_case.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
 
 enum {
-    NOTES_TURNS = 3000, /* Notes of what is committed are in the journal by then. */
-    LATE_TURNS = 300,   /* Others would stand before, if they might. */
+    NOTES_TURNS = 3000, /* Enough for the commit hints to reach the WAL. */
+    LATE_TURNS = 300,   /* Enough for the other replicas to campaign if they were allowed to. */
 };
 
 static void append(int lead, uint64_t first, uint64_t count)
@@ -27,8 +29,7 @@ static struct sim_disk *disk_keep(int number)
     return sim_disk_crash(members.nodes[number].disk, SIM_CRASH_NONE, 0);
 }
 
-/* Stop all at once; then @number has @disk again, and all start, @last a little after the others.
- */
+/* Crash all replicas, roll replica @number back to @disk, and restart them, @last after a delay. */
 static void power_cut(int number, struct sim_disk *disk, int last)
 {
     for (int node = 0; node < MEMBERS; node++) {
@@ -47,8 +48,8 @@ static void power_cut(int number, struct sim_disk *disk, int last)
     members_start(last);
 }
 
-/* RPL-11: nobody has it in memory any more. */
-TEST(member_heard, knows_after_a_power_cut_what_one_disk_had)
+/* RPL-11: the acknowledgements must be recovered from disk. */
+TEST(replica_peer_acks, knows_after_a_power_cut_what_one_disk_had)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -75,8 +76,9 @@ TEST(member_heard, knows_after_a_power_cut_what_one_disk_had)
     members_end();
 }
 
-/* What was committed a moment ago stands in no note: the only one who has it has to lead. */
-TEST(member_heard, waits_for_who_has_more_where_nobody_knows)
+/* A very recent commit is in no persisted hint, so the only replica that still has it must be
+ * elected. */
+TEST(replica_peer_acks, waits_for_who_has_more_where_nobody_knows)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -101,7 +103,7 @@ TEST(member_heard, waits_for_who_has_more_where_nobody_knows)
     members_end();
 }
 
-/* Change the log's members to @one and @other, and wait until the disk of @one knows. */
+/* Change the voters to @one and @other, and wait until the change is durable on @one. */
 static void strike_off(int lead, int one, int other)
 {
     const struct quorum_config wanted = {
@@ -126,9 +128,9 @@ static void commit(int lead, uint64_t value)
     }
 }
 
-/* RPL-11: it still leads when it is struck off, also when others know that this is committed, and
- * whoever stays has heard nothing. */
-TEST(member_heard, asks_a_leader_that_leaves_what_one_disk_had)
+/* RPL-11: a removed leader keeps leading for a while, even after its removal is committed, so only
+ * it knows what was acknowledged then. */
+TEST(replica_peer_acks, asks_a_leader_that_leaves_what_one_disk_had)
 {
     for (int known = 0; known < 2; known++) {
         members_begin(2, 0);
@@ -142,7 +144,7 @@ TEST(member_heard, asks_a_leader_that_leaves_what_one_disk_had)
             members_turn();
             member_config(members.nodes[one].member, &config);
         }
-        if (known > 0) { /* A clean stop notes what is committed. */
+        if (known > 0) { /* A clean shutdown persists the high watermark. */
             members_stop(one, false);
             members_start(one);
         }

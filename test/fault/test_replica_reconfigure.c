@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Changes of members, by hand: partition/replica/reconfigure.c, and partition/state/config_history.c behind it.
+ * Tests membership changes: partition/replica/reconfigure.c and partition/state/config_history.c.
  *
- * What becomes of them when everything breaks is the simulator's business (test/sim/cluster).
+ * test/sim/cluster covers membership changes under random faults.
  */
 #include "fault/replica_case.h"
 #include "lib/case.h"
 
-/* Turn until the log has the configuration @wanted, whoever leads. */
+/* Request configuration @wanted from the current leader until it takes effect. */
 static void change_wait(const struct quorum_config *wanted)
 {
     enum pyr_err err = PYR_ERR_BUSY;
@@ -28,7 +28,7 @@ static struct member_config config_of(int number)
     return config;
 }
 
-/* Return what is wanted once the disk of member @number is another. */
+/* Return the configuration in which replica @number has its new storage id. */
 static struct quorum_config replaced(int number)
 {
     struct quorum_config wanted = members.config;
@@ -36,8 +36,8 @@ static struct quorum_config replaced(int number)
     return wanted;
 }
 
-/* A disk is emptied: its node learns, votes, and is as good as the one before; and all know it
- * after they fell, from a snapshot and without. */
+/* A replica with a replaced disk catches up as a learner and becomes a voter. The new configuration
+ * survives crashes and clean restarts. */
 TEST(config, takes_an_emptied_disk_back)
 {
     members_begin(2, 0);
@@ -66,14 +66,14 @@ TEST(config, takes_an_emptied_disk_back)
         (void)members_lead_wait();
         members_level_wait();
     }
-    members_stop(0, true); /* Now the new one is needed. */
+    members_stop(0, true); /* The quorum now needs the new voter. */
     CHECK_INT(members_append(members_lead_wait(), 99, &proposal), PYR_OK);
     members_level_wait();
     members_check();
     members_end();
 }
 
-/* Who does not come along is not made a voter (MEM-7), and the log goes on without it. */
+/* A learner that is down is not promoted (MEM-7), and appends continue without it. */
 TEST(config, makes_no_voter_of_who_is_not_there)
 {
     members_begin(2, 0);
@@ -102,7 +102,7 @@ TEST(config, makes_no_voter_of_who_is_not_there)
     members_end();
 }
 
-/* A configuration that is cut was never there (MBS-1): the one before is gone by again. */
+/* Truncating a configuration record restores the previous configuration (MBS-1). */
 TEST(config, goes_back_with_a_cut)
 {
     members_begin(2, 0);
@@ -115,7 +115,7 @@ TEST(config, goes_back_with_a_cut)
         members_turn();
         CHECK_INT(member_change(members.nodes[lead].member, &wanted, -1, NULL), PYR_ERR_BUSY);
     }
-    members.nodes[lead].is_cut = true; /* Before anybody was sent it. */
+    members.nodes[lead].is_cut = true; /* The record has not been replicated yet. */
 
     CHECK(config_of(lead).is_changing);
     CHECK_INT(member_replica(members.nodes[lead].member)->set.half_count, 2);
@@ -129,7 +129,7 @@ TEST(config, goes_back_with_a_cut)
     members_end();
 }
 
-/* Each refusal says what is wrong, and changes nothing. */
+/* An invalid change returns a specific error and has no effect. */
 TEST(config, refuses_what_cannot_be)
 {
     members_begin(2, 0);
@@ -140,7 +140,8 @@ TEST(config, refuses_what_cannot_be)
     struct quorum_config wanted = members.config;
     struct pyr_error error;
 
-    CHECK_INT(member_change(member, &wanted, -1, &error), PYR_OK); /* It is that. */
+    /* Already the current configuration. */
+    CHECK_INT(member_change(member, &wanted, -1, &error), PYR_OK);
     wanted.rules.write_quorum = 3;
     CHECK_INT(member_change(other, &wanted, -1, &error), PYR_ERR_NOT_LEADER);
     CHECK_INT(member_change(member, &wanted, 7, &error), PYR_ERR_CONDITION);
@@ -151,7 +152,7 @@ TEST(config, refuses_what_cannot_be)
     members_end();
 }
 
-/* Members go and come, the leader too, and another W: what is wanted in the end is there. */
+/* Shrinks to one voter, removing the leader, then grows back with a different write quorum. */
 TEST(config, changes_everything_in_turn)
 {
     members_begin(2, 0);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Damage in a segment of one replica, which the others make good.
+ * Tests repairing a corrupt segment with data from other replicas.
  *
- * This covers partition/replica/repair.c and segment/repair.c.
+ * Covers partition/replica/repair.c and segment/repair.c.
  */
 #include "fault/replica_case.h"
 #include "lib/case.h"
@@ -12,7 +12,7 @@
 
 enum { RECORDS = 150, SEGMENT_BYTES = 8192, DAMAGE = 5000, READ_BYTES = 64 << 10 };
 
-/* Start three members with segments of @segment_bytes and append to them. */
+/* Start three replicas with segments of @segment_bytes, append to them, and return the leader. */
 static int begin_with(uint64_t segment_bytes)
 {
     int lead = members_begin_small(segment_bytes);
@@ -30,7 +30,7 @@ static int begin(void)
     return begin_with(SEGMENT_BYTES);
 }
 
-/* Flip a bit at @position of the first segment of member @number, or cut the file there. */
+/* Flip a bit at @position of replica @number's first segment, or truncate the file there. */
 static void harm(int number, int64_t position, bool is_cut)
 {
     struct sim_disk *disk = members.nodes[number].disk;
@@ -51,7 +51,7 @@ static void damage(int number)
     harm(number, DAMAGE, false);
 }
 
-/* Read the first segment of member @number from its disk; return where it went wrong, or -1. */
+/* Read replica @number's first segment from disk. Return the first corrupt offset, or -1. */
 static int64_t damage_find(int number)
 {
     static uint8_t buffer[READ_BYTES];
@@ -74,7 +74,7 @@ static int64_t damage_find(int number)
     return err == PYR_OK ? -1 : offset;
 }
 
-/* Wait until @counter, of a member's, is @wanted. */
+/* Run until *@counter reaches @wanted. */
 static void counted_wait(const uint64_t *counter, uint64_t wanted)
 {
     for (int round = 0; round < 4 * MEMBERS_ROUNDS_MAX && *counter < wanted; round++) {
@@ -88,8 +88,8 @@ static void mended_wait(int number)
     counted_wait(&member_counts(members.nodes[number].member)->mends, 1);
 }
 
-/* SEG-15: at the leader as at who follows, with the bytes that stood there. */
-TEST(member_mend, gives_back_what_a_disk_has_lost)
+/* SEG-15: repair restores the original bytes, on the leader and on followers. */
+TEST(replica_repair, gives_back_what_a_disk_has_lost)
 {
     int lead = begin();
     for (int number = 0; number < MEMBERS; number++) {
@@ -107,8 +107,8 @@ TEST(member_mend, gives_back_what_a_disk_has_lost)
     members_end();
 }
 
-/* The last stretch of a log that nobody writes to any more never gets a point behind it. */
-TEST(member_mend, mends_up_to_the_last_block)
+/* The last range of an idle log has no digest entry after it, but must still be repairable. */
+TEST(replica_repair, mends_up_to_the_last_block)
 {
     int one = (begin_with(UINT64_C(64) * SEGMENT_BYTES) + 1) % MEMBERS;
     members_stop(one, false);
@@ -127,8 +127,8 @@ TEST(member_mend, mends_up_to_the_last_block)
     members_end();
 }
 
-/* A file that lost its end, while its node was down, has it again. */
-TEST(member_mend, gives_back_the_end_of_a_file)
+/* The file is truncated while its node is down. */
+TEST(replica_repair, gives_back_the_end_of_a_file)
 {
     int one = (begin() + 1) % MEMBERS;
     members_stop(one, false);
@@ -146,9 +146,9 @@ TEST(member_mend, gives_back_the_end_of_a_file)
     members_end();
 }
 
-/* Who meets damage tells of its begin only: the scrub goes on with the next file, and a start that
- * cannot read its members looks again much later. */
-TEST(member_mend, goes_on_with_the_next_stretch)
+/* Only the first corrupt offset is reported, so repair must continue into the following ranges by
+ * itself. */
+TEST(replica_repair, goes_on_with_the_next_stretch)
 {
     int one = (begin_with(UINT64_C(4) * SEGMENT_BYTES) + 1) % MEMBERS;
     for (int64_t stretch = 0; stretch < 3; stretch++) {
@@ -162,8 +162,8 @@ TEST(member_mend, goes_on_with_the_next_stretch)
     members_end();
 }
 
-/* A disk that loses what is mended, too, is not called mended, and not written without end. */
-TEST(member_mend, reads_back_what_it_wrote)
+/* If the disk drops the repair write, the repair counts as failed and is retried later. */
+TEST(replica_repair, reads_back_what_it_wrote)
 {
     int one = (begin() + 1) % MEMBERS;
     const struct member_counts *counts = member_counts(members.nodes[one].member);
@@ -183,9 +183,9 @@ TEST(member_mend, reads_back_what_it_wrote)
     members_end();
 }
 
-/* All may be damaged where their logs say who the members are, and then none knows a disk that came
- * later than the log began. */
-TEST(member_mend, lends_to_whom_it_does_not_know)
+/* A peer must serve repair data even to an unknown replica, because the configuration records may
+ * be corrupt on all replicas. */
+TEST(replica_repair, lends_to_whom_it_does_not_know)
 {
     int lead = begin();
     int one = (lead + 1) % MEMBERS;
@@ -201,8 +201,8 @@ TEST(member_mend, lends_to_whom_it_does_not_know)
     members_end();
 }
 
-/* An answer that loses a bit on its way is not written: somebody is asked again. */
-TEST(member_mend, takes_nothing_that_did_not_stand_there)
+/* A repair response corrupted in transit is not written, and the request is repeated. */
+TEST(replica_repair, takes_nothing_that_did_not_stand_there)
 {
     int one = (begin() + 1) % MEMBERS;
     damage(one);
@@ -210,13 +210,14 @@ TEST(member_mend, takes_nothing_that_did_not_stand_there)
     partition_damaged(members.nodes[one].log, damage_find(one));
     mended_wait(one);
     CHECK_INT(members.corrupt_next, 0);
-    CHECK_INT(member_counts(members.nodes[one].member)->mends_vain, 0); /* Nor read back. */
+    /* No write was attempted. */
+    CHECK_INT(member_counts(members.nodes[one].member)->mends_vain, 0);
     CHECK_INT(damage_find(one), -1);
     members_end();
 }
 
-/* Nobody has it whole: it is tried again until somebody does. */
-TEST(member_mend, waits_for_who_has_it)
+/* Repair is retried until some peer has an intact copy. */
+TEST(replica_repair, waits_for_who_has_it)
 {
     int lead = begin();
     int one = (lead + 1) % MEMBERS;
@@ -232,7 +233,7 @@ TEST(member_mend, waits_for_who_has_it)
     CHECK_INT(member_counts(members.nodes[one].member)->mends, 0);
     CHECK_INT(damage_find(one), offset);
 
-    damage(other); /* Once more: the bit is right again. */
+    damage(other); /* Flipping the bit again restores it. */
     CHECK_INT(damage_find(other), -1);
     mended_wait(one);
     CHECK_INT(damage_find(one), -1);

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Producers, tokens, expected ends and receipts at three members: what is known survives cuts,
- * failovers and starts.
+ * Tests idempotent producers, fencing tokens, conditional appends and receipts on three replicas,
+ * across truncation, failover and restart.
  *
- * This covers partition/replica/validate.c and partition/replica/snapshot.c.
+ * Covers partition/replica/validate.c and partition/replica/snapshot.c.
  */
 #include <inttypes.h>
 
@@ -17,9 +17,9 @@
 
 enum { VALUE_BYTES = 700, NO = CONDITION_NONE };
 
-/* What a client sends. */
+/* Parameters of an append request. */
 struct ask {
-    int64_t id; /* PRODUCER_NO_ID: no producer. */
+    int64_t id; /* Producer id, or PRODUCER_NO_ID. */
     int32_t sequence;
     int32_t count;
     int64_t token;
@@ -31,7 +31,7 @@ static struct ask of(int64_t id, int32_t sequence, int32_t count)
     return (struct ask){id, sequence, count, NO, NO};
 }
 
-/* Append once what @ask says at @number. */
+/* Submit @ask to replica @number once. */
 static enum pyr_err try(int number, const struct ask *ask, struct member_answer *ret_answer)
 {
     uint8_t data[VALUE_BYTES] = {0};
@@ -61,7 +61,7 @@ static enum pyr_err try(int number, const struct ask *ask, struct member_answer 
     return err;
 }
 
-/* Likewise, and wait while the log is busy. */
+/* Submit @ask, retrying on PYR_ERR_BUSY. */
 static struct member_answer ask(int number, struct ask ask)
 {
     struct member_answer answer = {0};
@@ -99,7 +99,8 @@ static void fate_wait(int number, const struct member_answer *answer, enum membe
     CHECK_INT(fate(number, answer), wanted);
 }
 
-/* FOL-1: each member knows what a plain fold over its log gives; all is committed. */
+/* FOL-1: once everything is committed, each replica's state machine must equal a plain replay of
+ * its log. */
 static void folds_check(void)
 {
     members_level_wait();
@@ -129,7 +130,7 @@ static void folds_check(void)
     }
 }
 
-/* Cut the leader off, and return who leads then. */
+/* Isolate the leader and return the new one. */
 static int fail_over(int old)
 {
     members.nodes[old].is_cut = true;
@@ -140,9 +141,8 @@ static int fail_over(int old)
 
 /* -- Retries -- */
 
-/* PRD-1, across leaders: who did not hear the answer sends again, and gets the offsets of the first
- * try, from whoever leads by then. */
-TEST(judge, keeps_the_offsets_of_a_retry_over_a_failover)
+/* PRD-1: a retry sent to a new leader gets the offsets of the original append. */
+TEST(replica_validate, keeps_the_offsets_of_a_retry_over_a_failover)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -168,8 +168,8 @@ TEST(judge, keeps_the_offsets_of_a_retry_over_a_failover)
     members_end();
 }
 
-/* What was cut was never there: the retry is appended anew, and the old leader forgets it. */
-TEST(judge, appends_anew_what_was_cut)
+/* A retry of a truncated batch is appended again, and the old leader forgets the original. */
+TEST(replica_validate, appends_anew_what_was_cut)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -194,8 +194,8 @@ TEST(judge, appends_anew_what_was_cut)
     members_end();
 }
 
-/* A repeat of what is not committed may not be told before it is. */
-TEST(judge, holds_an_answer_until_what_it_rests_on_is_committed)
+/* A duplicate must not be acknowledged before the original is committed. */
+TEST(replica_validate, holds_an_answer_until_what_it_rests_on_is_committed)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -210,9 +210,9 @@ TEST(judge, holds_an_answer_until_what_it_rests_on_is_committed)
     members_end();
 }
 
-/* A gap is refused, and takes nothing; it is told only when it is sure that nobody else leads, who
- * might have what is missing. */
-TEST(judge, refuses_a_gap_and_says_so_behind_a_barrier)
+/* A sequence gap is rejected, but only after a read barrier, because a newer leader might have the
+ * missing batch. */
+TEST(replica_validate, refuses_a_gap_and_says_so_behind_a_barrier)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -230,7 +230,8 @@ TEST(judge, refuses_a_gap_and_says_so_behind_a_barrier)
     (void)ask(new, of(7, 1, 1));
     gap = (struct member_answer){0};
     const struct ask late = of(7, 2, 1);
-    enum pyr_err err = try(lead, &late, &gap); /* Who does not know that it was overthrown. */
+    /* The old leader does not know that it was deposed. */
+    enum pyr_err err = try(lead, &late, &gap);
     if (err == PYR_OK) {
         CHECK_INT(gap.verdict, MEMBER_GAP);
         CHECK(fate(lead, &gap) != MEMBER_FATE_COMMITTED);
@@ -245,9 +246,9 @@ TEST(judge, refuses_a_gap_and_says_so_behind_a_barrier)
 
 /* -- Conditions -- */
 
-/* CND-1, CND-2: the refusal takes the sequence, here and after a failover, and a repeat gets it
- * again, whatever holds by then. */
-TEST(judge, refuses_again_after_a_failover)
+/* CND-1, CND-2: a failed condition consumes its sequence numbers. A retry gets the same rejection,
+ * even after a failover. */
+TEST(replica_validate, refuses_again_after_a_failover)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -263,10 +264,10 @@ TEST(judge, refuses_again_after_a_failover)
     CHECK_INT(fate(lead, &refused), MEMBER_FATE_COMMITTED);
 
     int new = fail_over(lead);
-    late.expected_end = NO; /* It would hold. */
+    late.expected_end = NO; /* The retry would now pass. */
     struct member_answer again = ask(new, late);
     struct ask good = of(7, 5, 1);
-    good.expected_end = first.proposal.offset_end; /* Behind it are control batches only. */
+    good.expected_end = first.proposal.offset_end; /* Only control batches follow it. */
     struct member_answer next = ask(new, good);
 
     CHECK_INT(again.verdict, MEMBER_REFUSED);
@@ -279,8 +280,9 @@ TEST(judge, refuses_again_after_a_failover)
     members_end();
 }
 
-/* Without a producer a refusal leaves nothing, and waits for what it rests on. */
-TEST(judge, refuses_without_a_producer_and_leaves_nothing)
+/* Without a producer id, a rejection writes nothing. It is reported once the state that caused it
+ * is committed. */
+TEST(replica_validate, refuses_without_a_producer_and_leaves_nothing)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -304,8 +306,8 @@ TEST(judge, refuses_without_a_producer_and_leaves_nothing)
     members_end();
 }
 
-/* Who holds an older token is fenced, by whichever leader. */
-TEST(judge, fences_by_tokens)
+/* An old fencing token is rejected even after a failover. */
+TEST(replica_validate, fences_by_tokens)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -338,9 +340,9 @@ TEST(judge, fences_by_tokens)
     members_end();
 }
 
-/* A leader that does not know yet what of its inheritance is committed judges nothing; and nothing
- * that no client may send is appended. */
-TEST(judge, waits_for_its_opening_batch)
+/* A new leader validates no append until its epoch start batch is committed. Malformed requests are
+ * rejected. */
+TEST(replica_validate, waits_for_its_opening_batch)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -372,8 +374,8 @@ TEST(judge, waits_for_its_opening_batch)
 
 /* -- Receipts -- */
 
-/* A receipt counts who has it, as far as the leader knows when it is asked. */
-TEST(judge, gives_receipts)
+/* A receipt counts the replicas that the leader currently knows to have the batch. */
+TEST(replica_validate, gives_receipts)
 {
     members_begin(2, 0);
     int lead = members_lead_wait();
@@ -381,7 +383,7 @@ TEST(judge, gives_receipts)
     struct member *member = members.nodes[lead].member;
     struct member_receipt receipt;
     CHECK_INT(member_receipt(member, &answer.proposal, &receipt, NULL), PYR_OK);
-    CHECK_INT(receipt.copies, 0); /* Not even its own disk has it. */
+    CHECK_INT(receipt.copies, 0); /* Not yet synced, even on the leader. */
     fate_wait(lead, &answer, MEMBER_FATE_COMMITTED);
     CHECK_INT(member_receipt(member, &answer.proposal, &receipt, NULL), PYR_OK);
     CHECK(receipt.copies >= 2);
@@ -408,9 +410,10 @@ TEST(judge, gives_receipts)
     members_end();
 }
 
-/* -- Starts -- */
+/* -- Restarts -- */
 
-/* Fill the log with batches of two producers from @sequence on; return where the last one is. */
+/* Append @batches batches for each of two producers, starting at @sequence. Return the last one's
+ * position. */
 static struct member_proposal fill(int lead, int32_t sequence, int batches)
 {
     struct member_answer answer = {0};
@@ -436,8 +439,8 @@ static uint64_t snapshots(int number)
     return member_counts(members.nodes[number].member)->fold_snapshots;
 }
 
-/* A start reads the snapshot and the log behind it, segments and journal; and knows the same. */
-TEST(judge, knows_the_same_after_crashes)
+/* Recovery rebuilds the same state from the snapshot, the segments and the WAL. */
+TEST(replica_validate, knows_the_same_after_crashes)
 {
     members_begin(2, 128 << 10);
     members.fold_save_bytes = 40 << 10;
@@ -469,7 +472,7 @@ static void path_of(int number, char *path)
     assert_true(segment_path_join(path, folder, FOLD_FILE_NAME));
 }
 
-/* Change a byte of the snapshot of @number. */
+/* Corrupt one byte of replica @number's snapshot. */
 static void spoil(int number)
 {
     struct io *io = members.nodes[number].life.io;
@@ -485,15 +488,14 @@ static void spoil(int number)
     io_close(io, file);
 }
 
-/* A clean stop saves, so that the next start reads nothing; a snapshot that is damaged or gone
- * costs time only. */
-TEST(judge, does_without_a_snapshot)
+/* A clean shutdown writes a snapshot. A corrupt or missing snapshot only makes recovery slower. */
+TEST(replica_validate, does_without_a_snapshot)
 {
     members_begin(2, 128 << 10);
     (void)fill(members_lead_wait(), 0, 120);
     members.fold_save_bytes = 1 << 10;
     for (int number = 0; number < MEMBERS; number++) {
-        restart(number, true); /* Nothing was saved: the whole log is read. */
+        restart(number, true); /* No snapshot exists yet, so the whole log is replayed. */
         CHECK_INT(snapshots(number), 0);
     }
     folds_check();
@@ -511,7 +513,8 @@ TEST(judge, does_without_a_snapshot)
     path_of(1, path);
     assert_int_equal(io_remove(members.nodes[1].life.io, path), 0);
     *strrchr(path, '/') = '\0';
-    assert_int_equal(io_sync_folder(members.nodes[1].life.io, path), 0); /* Or it may come back. */
+    /* Otherwise the crash could undo the removal. */
+    assert_int_equal(io_sync_folder(members.nodes[1].life.io, path), 0);
     restart(1, true);
     CHECK_INT(snapshots(1), 0);
     folds_check();
@@ -519,9 +522,9 @@ TEST(judge, does_without_a_snapshot)
     members_end();
 }
 
-/* FOL-2, FOL-3: what a leader took that nobody else has is in no snapshot, and a snapshot is not
- * taken for a log that went another way. */
-TEST(judge, saves_nothing_that_may_be_cut)
+/* FOL-2, FOL-3: a snapshot contains no uncommitted state, and is not applied to a log that has
+ * diverged from it. */
+TEST(replica_validate, saves_nothing_that_may_be_cut)
 {
     members_begin(2, 0);
     members.fold_save_bytes = 2 << 10;
@@ -552,9 +555,9 @@ TEST(judge, saves_nothing_that_may_be_cut)
     members_end();
 }
 
-/* Without memory, or after a cut that is too deep, nothing is known until the log is read again;
- * the log goes on, and judging waits. */
-TEST(judge, folds_anew_what_it_forgot)
+/* The state machine is discarded when memory runs out or a truncation goes too deep. Until it is
+ * rebuilt from the log, validated appends wait and plain appends continue. */
+TEST(replica_validate, folds_anew_what_it_forgot)
 {
     members_begin(2, 128 << 10);
     int lead = members_lead_wait();
@@ -579,9 +582,9 @@ TEST(judge, folds_anew_what_it_forgot)
     members_end();
 }
 
-/* Whichever allocation of a fold fails: nothing is known, nothing is lost, and the next try knows
- * it all. */
-TEST(judge, folds_without_memory_when_there_is_some)
+/* If an allocation fails while the state is rebuilt, nothing leaks and the next attempt
+ * succeeds. */
+TEST(replica_validate, folds_without_memory_when_there_is_some)
 {
     members_begin(2, 64 << 10);
     int lead = members_lead_wait();

@@ -1,16 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Changing the number of shards, 1 to 3 to 2, with a power cut or an error at each step: the folder
- * opens with the old number or with the new one, and everything acknowledged is there.
+ * Tests changing the shard count from 1 to 3 to 2, with a power loss or an error at each step. The
+ * data directory must open with either the old or the new count, and keep every acknowledged
+ * record.
  *
- *      base: one shard, cut off with much in its journal only
- *        |
- *        +-- recorded: open with 3, append, cut off; open with 2, append, stop --cut--> image
- *        |                                  image --open, judge, append, judge, change again--> ok
- *        +-- open with 3, the n-th operation fails --open, judge, append--> --cut--> open, judge
+ * Both kinds of test start from a one-shard store that crashed with many records only in its WAL:
  *
- * The second kind is also the kill: what the first process did stays in the kernel's memory, the
- * next one builds on it, and only then the power goes.
+ *   power loss: reshard to 3, append, crash, reshard to 2, append; then verify an image of each
+ *   event
+ *   error:      reshard to 3 while the n-th operation fails; reopen, verify, append; lose power;
+ *               verify
+ *
+ * The second kind also models kill -9: the next process builds on unsynced changes in the page
+ * cache before the power fails.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -26,13 +28,13 @@ enum {
     MARKS_MAX = 256,
     BASE_ROUNDS = 60,
     ROUNDS = 12,
-    CUTS = 12,           /* Ways to cut; a run of the suite cuts each event in one of them. */
-    CUT_STEP = 5,        /* So that all ways come round. */
-    TRIALS_OF_KIND = 12, /* Operations of a kind that are made to fail, at most. */
+    CUTS = 12,           /* Number of crash variants. A normal run uses one per event. */
+    CUT_STEP = 5,        /* Coprime with the number of variants, so that all get used. */
+    TRIALS_OF_KIND = 12, /* Maximum number of failures injected per kind of operation. */
     TRIALS_ALLOCATION = 40,
 };
 
-/* What holds from a mark on: what was acknowledged, and which numbers of shards may be found. */
+/* Expected state from a mark on: the acknowledged offsets and the two valid shard counts. */
 struct page {
     int64_t acked[SHARD_CASE_LOGS];
     uint32_t shards_before;
@@ -91,7 +93,7 @@ static enum pyr_err life_begin(struct shard_life *life,
     return shard_case_open(life);
 }
 
-/* A disk of one shard that was cut off in the middle of its work, and what it had acknowledged. */
+/* Create a one-shard store that crashed under load, and set @acked to its acknowledged offsets. */
 static struct sim_disk *base_make(int64_t *acked)
 {
     static struct shard_life life;
@@ -108,7 +110,7 @@ static struct sim_disk *base_make(int64_t *acked)
     return disk;
 }
 
-/* Record the two changes on @disk. */
+/* Record the I/O of both shard count changes on @disk. */
 static void changes_record(struct sim_disk *disk, int64_t *acked, struct ledger *ledger)
 {
     static struct shard_life life;
@@ -132,7 +134,7 @@ static void changes_record(struct sim_disk *disk, int64_t *acked, struct ledger 
     sim_record_stop(disk);
 }
 
-/* Return whether wal/ holds the journals of the folder's number and set, and no others. */
+/* Return whether wal/ holds exactly one WAL of the current generation per shard. */
 static bool journals_judge(struct shard_life *life)
 {
     struct io_entries entries;
@@ -147,12 +149,12 @@ static bool journals_judge(struct shard_life *life)
     }
     io_entries_free(life->io, &entries);
     if (!is_good) {
-        (void)err_set(&life->error, PYR_ERR_CORRUPT, "wal/ holds other journals, or not all");
+        (void)err_set(&life->error, PYR_ERR_CORRUPT, "wal/ has missing or unexpected WALs");
     }
     return is_good;
 }
 
-/* Hold the open @life against what was @acked. */
+/* Verify all logs, and that they reach the @acked offsets. */
 static bool life_judge(struct shard_life *life, const int64_t *acked)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
@@ -184,7 +186,7 @@ static bool life_extend(struct shard_life *life)
     return is_good;
 }
 
-/* Open @image with @wanted shards (0: what it has) and hold it against @page. */
+/* Open @image with @wanted shards (0 keeps the count) and verify it against @page. */
 static bool image_judge(struct sim_disk *image,
                         const struct page *page,
                         uint32_t wanted,
@@ -214,9 +216,9 @@ static enum sim_crash crash_of(uint64_t seed)
     return seed < sizeof first / sizeof *first ? first[seed] : SIM_CRASH_RANDOM;
 }
 
-/* RSH-1: wherever the power goes in a change, the folder opens with one of the two numbers, or is
- * changed again, and has everything that was acknowledged. */
-TEST(change, cut_at_every_point_loses_nothing_acknowledged)
+/* RSH-1: after a power loss at any point, the directory opens with either count, can be resharded
+ * again, and has every acknowledged record. */
+TEST(reshard, cut_at_every_point_loses_nothing_acknowledged)
 {
     static struct ledger ledger;
     int64_t acked[SHARD_CASE_LOGS];
@@ -232,7 +234,7 @@ TEST(change, cut_at_every_point_loses_nothing_acknowledged)
         uint64_t seed = (event + number / events * CUT_STEP) % CUTS;
         uint64_t mark = 0;
         struct sim_disk *image = sim_record_image(disk, event, crash_of(seed), seed, &mark);
-        uint32_t wanted = (uint32_t)(number % 7 % 4); /* None, 1, 2 or 3. */
+        uint32_t wanted = (uint32_t)(number % 7 % 4); /* 0 (unchanged), 1, 2 or 3. */
         struct pyr_error error;
         bool is_good = image_judge(image, &ledger.pages[mark], wanted, 1 + number, &error);
         if (!is_good) {
@@ -249,20 +251,20 @@ TEST(change, cut_at_every_point_loses_nothing_acknowledged)
 
 /* -- Errors -- */
 
-/* One try of a change in which something fails. */
+/* One resharding attempt with an injected fault. */
 struct trial {
     const struct sim_disk *base;
     const int64_t *acked;
-    struct sim_fault fault;                /* Its nth is 0: none. */
-    uint64_t allocation;                   /* The n-th fails; 0: none. */
-    uint64_t counts[SIM_KIND_END];         /* Afterwards: operations, */
-    uint64_t allocations;                  /* and allocations. */
-    enum pyr_err err;                      /* How the opening ended. */
-    char text[PYR_ERROR_MESSAGE_MAX + 64]; /* What was wrong. */
+    struct sim_fault fault;                /* No I/O fault if nth is 0. */
+    uint64_t allocation;                   /* Number of the allocation to fail, or 0. */
+    uint64_t counts[SIM_KIND_END];         /* Result: I/O operations by kind. */
+    uint64_t allocations;                  /* Result: number of allocations. */
+    enum pyr_err err;                      /* Result of opening. */
+    char text[PYR_ERROR_MESSAGE_MAX + 64]; /* Description of the failure. */
 };
 
-/* After the trial on @disk: the next process finds all of it, and what it builds on that survives a
- * power cut of any kind (FLD-4). */
+/* Check that the next process recovers everything from @disk, and that its own appends survive any
+ * power loss (FLD-4). */
 static bool after_judge(struct trial *trial, struct sim_disk *disk)
 {
     static struct shard_life life;
@@ -288,7 +290,7 @@ static bool after_judge(struct trial *trial, struct sim_disk *disk)
             life.salt = 2;
             memcpy(life.ends, ends, sizeof ends);
             is_good = is_good && life_judge(&life, page.acked);
-            (void)snprintf(trial->text, sizeof trial->text, "after cut %zu: %s", at,
+            (void)snprintf(trial->text, sizeof trial->text, "after crash %zu: %s", at,
                            life.error.message);
             shard_case_abandon(&life);
         }
@@ -317,7 +319,7 @@ static bool trial_run(struct trial *trial)
     sim_faults_clear(life.sim);
     shard_case_abandon(&life);
     if (!is_good || life.allocations_live != 0) {
-        (void)snprintf(trial->text, sizeof trial->text, "no message, or memory not given back");
+        (void)snprintf(trial->text, sizeof trial->text, "empty error message or memory leak");
         is_good = false;
     }
     is_good = is_good && after_judge(trial, disk);
@@ -330,20 +332,19 @@ static uint64_t step_of(uint64_t count, uint64_t trials)
     return (1 + count / trials) * case_step();
 }
 
-/* Return whether an operation of @kind is a step of the change, so that each of them counts. */
+/* Return whether operations of @kind are resharding steps, which are tested exhaustively. */
 static bool is_step(int kind)
 {
     return kind == SIM_RENAME || kind == SIM_SYNC_FOLDER || kind == SIM_MAKE_FOLDER;
 }
 
-/* How many runs there were, and how many ended with the open refused. */
+/* Number of runs, and of runs in which opening failed. */
 struct tally {
     uint64_t runs;
     uint64_t refused;
 };
 
-/* Let the operations of @kind fail with @error, one in each run; all of them where they are steps.
- */
+/* Fail operations of @kind with @error, one per run. */
 static void every_nth(const struct trial *plain, int kind, int error, struct tally *tally)
 {
     uint64_t count = plain->counts[kind];
@@ -380,21 +381,18 @@ static void every_operation(int error)
     sim_disk_destroy(base);
 }
 
-/* Whatever fails, the change is made or it is not; and a process that is killed between any two
- * operations leaves what the next one, and a power cut after that, can live with. */
-TEST(change, failing_at_any_operation_leaves_one_number_or_the_other)
+/* Resharding is atomic under I/O errors, and under a kill followed by a power loss. */
+TEST(reshard, failing_at_any_operation_leaves_one_number_or_the_other)
 {
     every_operation(EIO);
 }
 
-/* A full disk refuses the change, and loses nothing. */
-TEST(change, finding_no_space_at_any_operation_leaves_one_number_or_the_other)
+TEST(reshard, finding_no_space_at_any_operation_leaves_one_number_or_the_other)
 {
     every_operation(ENOSPC);
 }
 
-/* No allocation is too much to ask: the change is refused, and tried again another day. */
-TEST(change, without_memory_at_any_place_leaves_one_number_or_the_other)
+TEST(reshard, without_memory_at_any_place_leaves_one_number_or_the_other)
 {
     int64_t acked[SHARD_CASE_LOGS];
     struct sim_disk *base = base_make(acked);

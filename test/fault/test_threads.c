@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The store's lock, driver and keeper (EMB-1, EMB-2, EMB-3) with everything at once: appenders of
- * all policies, readers, waits that run out, syncs, deletions and look-ups.
+ * Stress test of the embedded store's locking and background threads (EMB-1, EMB-2, EMB-3). Appends
+ * with every sync policy, reads, timed waits, syncs, deletions and lookups run concurrently.
  *
- * Under the thread sanitizer this shows that no data race is left; in any build that nobody waits
- * for ever, and that every appender finds its records where its receipts say.
+ * Under ThreadSanitizer it detects data races. In every build it detects hangs and offsets that do
+ * not increase.
  */
 #include <pthread.h>
 #include <stdatomic.h>
@@ -23,7 +23,7 @@ enum {
     DRAINED_MS = 20000,
 };
 
-/* What all threads share. */
+/* State shared by all threads. */
 struct stage {
     struct pyr_store *store;
     struct pyr_log *logs[LOGS];
@@ -31,7 +31,7 @@ struct stage {
     atomic_ulong appended;
     atomic_ulong read;
     atomic_ulong timeouts;
-    atomic_ulong wrong; /* Things that must not be. */
+    atomic_ulong wrong; /* Number of failed checks. */
 };
 
 struct actor {
@@ -47,7 +47,7 @@ static void hold(struct stage *stage, bool is_right)
     }
 }
 
-/* The record with @number of appender @actor; the receipt's offset is not known before. */
+/* Build record @number of appender @actor in the buffer @value. */
 static struct pyr_record record_of(char value[32], int actor, uint64_t number)
 {
     (void)snprintf(value, 32, "%02d:%020llu", actor, (unsigned long long)number);
@@ -88,8 +88,7 @@ static void *append_body(void *arg)
     return NULL;
 }
 
-/* Read from the end of a log on, with waits that run out; begin again where records were deleted.
- */
+/* Follow a log with short timeouts. Seek to the log start if records were deleted first. */
 static void *read_body(void *arg)
 {
     struct actor *actor = arg;
@@ -117,7 +116,7 @@ static void *read_body(void *arg)
     return NULL;
 }
 
-/* Sync, delete, ask, look up, with pauses. */
+/* Periodically sync, delete old records, read statistics and look up timestamps. */
 static void *tend_body(void *arg)
 {
     struct actor *actor = arg;
@@ -167,7 +166,6 @@ static void stage_open(struct stage *stage)
     }
 }
 
-/* Everything at once, for two seconds: no race, no wait for ever, no receipt that is not kept. */
 TEST(threads, of_all_kinds_share_one_store)
 {
     static struct stage stage;
@@ -188,9 +186,8 @@ TEST(threads, of_all_kinds_share_one_store)
         assert_int_equal(pthread_join(actors[index].thread, NULL), 0);
     }
 
-    (void)printf("# %lu appends, %lu records read, %lu waits ran out\n",
-                 atomic_load(&stage.appended), atomic_load(&stage.read),
-                 atomic_load(&stage.timeouts));
+    (void)printf("# %lu appends, %lu records read, %lu timeouts\n", atomic_load(&stage.appended),
+                 atomic_load(&stage.read), atomic_load(&stage.timeouts));
     CHECK_INT(atomic_load(&stage.wrong), 0);
     CHECK(atomic_load(&stage.appended) > 0);
     for (int index = 0; index < LOGS; index++) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * fuzz/canary_fuzz - a target with a bug, to show that the fuzzer finds one.
+ * A fuzz target with a deliberate bug, used to check that the fuzzer works.
  */
 #include <stddef.h>
 #include <stdint.h>

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * fuzz/corpus_batch - make the corpus of batches: one small file a kind.
+ * Generates the seed corpus of record batches, one small file per kind of batch.
  *
- *   CORPUS_FOLDER=test/fuzz/corpus/batch corpus_batch
+ *   CORPUS_DIR=test/fuzz/corpus/batch corpus_batch
  *
- * The files are kept in test/fuzz/corpus/batch; this program says where they come from. They serve
- * any code that takes batches: a journal entry or a segment is made of them.
+ * The output is checked in. It is useful for any code that parses batches, including the WAL and
+ * segments.
  */
 #include <stdio.h>
 
@@ -20,7 +20,7 @@ enum { MEMORY_BYTES = 1 << 16, RECORD_COUNT = 12 };
 static void file_write(const char *name, struct bytes data)
 {
     char path[4096];
-    const char *folder = getenv("CORPUS_FOLDER");
+    const char *folder = getenv("CORPUS_DIR");
     CHECK(folder);
     (void)snprintf(path, sizeof path, "%s/%s", folder, name);
     FILE *file = fopen(path, "wb");
@@ -48,15 +48,16 @@ static void records_add(struct builder *builder)
     }
 }
 
-/* Golden batches, one batch of ours plain, and one packed in each way of other clients. */
+/* Writes the golden batches, an uncompressed batch, and one for each compression variant that Kafka
+ * clients use. */
 TEST(corpus, is_written)
 {
     static const char *const names[PACK_WAY_END] = {"gzip",     "snappy_raw", "snappy_java",
                                                     "lz4_java", "lz4_linked", "lz4_checked",
                                                     "zstd",     "zstd_stream"};
     static uint8_t memory[MEMORY_BYTES];
-    if (!getenv("CORPUS_FOLDER")) {
-        case_skip("writes only if CORPUS_FOLDER is set");
+    if (!getenv("CORPUS_DIR")) {
+        case_skip("writes only if CORPUS_DIR is set");
     }
     file_write("golden_batch1", (struct bytes){golden_batch1, sizeof golden_batch1});
     file_write("golden_lz4", (struct bytes){golden_batch_lz4, sizeof golden_batch_lz4});

@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * fuzz/fuzz_batch - whatever bytes come as a batch: read, verify, unpack, walk, build again.
+ * Fuzzes record batch parsing, verification, decompression and re-encoding.
  *
- * The input is one batch as it stands in a file or on the wire. Its checksum is set right first in
- * a copy, since no fuzzer finds a CRC by chance, and the input is also read as it is. What must
- * hold: no call reads or writes outside its memory; a walk that ends well can be built again to the
- * very same records; the size that was told for unpacking is enough.
+ * The input is one batch in its on-disk and wire format. It is tried as is, and again with a
+ * corrected CRC, which a fuzzer would not find by chance. There must be no out-of-bounds access,
+ * and a batch that parses must re-encode to the same records.
  */
 #include <stdbool.h>
 #include <stdlib.h>
@@ -48,7 +47,8 @@ static void inside(struct bytes part, struct bytes whole)
     }
 }
 
-/* Walk @records and build them again; hold the two against one another if the walk ends well. */
+/* Iterate over @records and re-encode them. If they are valid, check that the result is
+ * identical. */
 static void walk_and_build(const struct batch_header *header, struct bytes records)
 {
     struct bytes_mut memory = {.count = BATCH_HEADER_BYTES + records.count};

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * fuzz/fuzz_config - whatever bytes come as a configuration: scan, parse, read, settle, show.
+ * Fuzzes configuration parsing, validation and printing.
  *
- * What must hold: no call reads or writes outside its memory; what the scan takes, cJSON takes, in
- * the same shape (CFG-4, asserted by the reader); each problem is one line that begins with a place
- * in the file; and of two readings of the same bytes the outcome is the same. The input's last line
- * is also taken as an option --set and as a variable.
+ * There must be no out-of-bounds access. cJSON must accept whatever the scanner accepts, with the
+ * same structure (CFG-4). Each error must be one line that starts with a file position, and parsing
+ * must be deterministic. The input's last line is also tried as a --set option and as an
+ * environment variable.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -17,7 +17,7 @@
 #include "config/validate.h"
 #include "fuzz/fuzz.h"
 
-/* What one reading needs, and leaves. */
+/* Working memory and results of one parse. */
 struct reading {
     struct config_loaded loaded;
     struct config_scan scan;
@@ -35,7 +35,7 @@ static void problems_check(const struct config_problems *problems, const char *s
     }
 }
 
-/* Take the last line of @input as an assignment. */
+/* Apply the last line of @input as a --set option and as an environment variable. */
 static void line_take(struct config_target *target,
                       struct bytes input,
                       struct config_problems *problems)

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * fuzz/fuzz_index - whatever bytes stand in the small texts, names and points of a log.
+ * Fuzzes the decoders for a log's metadata file, segment file names and digest entries.
  *
- * The first byte picks the decoder. What must hold: nothing outside the input is read, and what is
- * accepted can be put again to the very same bytes.
+ * The first byte selects the decoder. There must be no out-of-bounds read, and accepted input must
+ * be encodable again.
  */
 #include <stdlib.h>
 #include <string.h>

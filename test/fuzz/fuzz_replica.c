@@ -1,17 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * fuzz/fuzz_replica - whatever letters and beats reach a member of a replicated log.
+ * Fuzzes one replica with arbitrary peer messages and heartbeats, such as a buggy or spoofed peer
+ * could send.
  *
- * The input is a row of operations of twelve bytes. One member of three stands on a simulated disk;
- * an operation lets it turn, or is a letter, a beat or an answer to one, whose every field is
- * picked by a byte: what would fit now, something near it, or a wild number. Batches are whole, and
- * mostly what the message says of them; each letter is one that a broken peer, or one that is not
- * who it says, could send.
+ * The replica is one of three voters and runs on a simulated disk. The input is a sequence of
+ * 12-byte operations, each of which runs the event loop or delivers a message, heartbeat or
+ * response. One byte selects each field: the expected value, a nearby one, or an extreme one.
+ * Batches are well formed and usually match their message.
  *
- *      kind | from | epoch | promise | place | place's epoch | batches | records | commit | ...
+ *      kind | sender | epoch | promised epoch | offset | offset's epoch | batches | records |
+ *      commit | ...
  *
- * What must hold: no assertion trips, nothing reads outside its memory, and the commit point does
- * not move back. A member that fails with a reason is well.
+ * No assertion may fail, no access may be out of bounds, and the high watermark must not decrease.
+ * The replica may fail with an error.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -37,7 +38,7 @@ enum {
 
 static const struct log_id fuzz_log = {{7, 7}};
 
-/* One run. */
+/* State for one input. */
 struct world {
     struct sim_disk *disk;
     struct sim *sim;
@@ -50,7 +51,7 @@ struct world {
     struct member *member;
     struct member_read read;
     bool is_reading;
-    int64_t committed; /* The furthest that was seen. */
+    int64_t committed; /* Largest high watermark seen so far. */
 };
 
 static void send_nowhere(void *ctx,
@@ -113,7 +114,7 @@ static void world_turn(struct world *world)
 
 static void world_close(struct world *world)
 {
-    for (int turn = 0; turn < 20; turn++) { /* Flushes and checkpoints see what came in. */
+    for (int turn = 0; turn < 20; turn++) { /* Let flushes and checkpoints process the input. */
         world_turn(world);
     }
     if (world->is_reading) {
@@ -131,14 +132,14 @@ static void world_close(struct world *world)
     sim_disk_destroy(world->disk);
 }
 
-/* -- What a byte stands for -- */
+/* -- Mapping input bytes to field values -- */
 
 static struct quorum_member pick_member(const struct world *world, uint8_t byte)
 {
     if (byte % 8 < 6) {
         return world->config.voters[byte % 8 % MEMBERS];
     }
-    int32_t node = byte < 128 ? byte % 64 - 6 : -byte; /* None, too many, or a stranger. */
+    int32_t node = byte < 128 ? byte % 64 - 6 : -byte; /* An invalid or unknown node id. */
     return (struct quorum_member){.node = {node}, .storage = {{(uint8_t)(byte / 32)}}};
 }
 
@@ -152,7 +153,7 @@ static int32_t pick_epoch(const struct world *world, uint8_t byte, struct node_i
         return promise;
     case 2:
         return world->log->epoch_last > 0 ? world->log->epoch_last : EPOCH_NONE;
-    case 3: /* Of the member's own candidacy, that is. */
+    case 3: /* The epoch in which this replica would campaign. */
         node = world->config.voters[0].node;
         return epoch_next(promise, node, &next) == PYR_OK ? next : 0;
     case 4:
@@ -187,8 +188,8 @@ static int64_t pick_offset(const struct world *world, uint8_t byte)
     }
 }
 
-/* Put batches of @epoch from @offset on into @data, as many as @byte says; return where they end.
- */
+/* Build batches of @epoch in @data, starting at @offset. @byte selects their number and sizes.
+ * Return their end offset. */
 static int64_t batches_build(uint8_t *data,
                              size_t *ret_bytes,
                              int64_t offset,
@@ -285,7 +286,7 @@ static void append_give(struct world *world, const uint8_t *bytes)
     member_unreserve(world->member);
 }
 
-/* Begin a quorum read, or see how far it is. */
+/* Start a quorum read, or poll the one in progress. */
 static void read_go(struct world *world)
 {
     ASSERT(world->member);

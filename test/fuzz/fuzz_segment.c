@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * fuzz/fuzz_segment - whatever bytes stand in a log's files: open, read, verify.
+ * Fuzzes opening, reading and verifying a log with corrupt files.
  *
- * The input's first byte picks a file of a small good log on a simulated disk and how the log is
- * opened; the rest are changes of five bytes each: position 2, kind of change 1, value 2. What must
- * hold: no call reads outside its memory or aborts; each batch that is handed out matches its
- * checksum and belongs where it was asked for.
+ * The first byte selects a file of a small valid log on a simulated disk, and the open options. The
+ * rest is a list of 5-byte mutations: position (2), kind (1) and value (2). There must be no abort
+ * or out-of-bounds read, and every batch returned must have a valid checksum and the requested
+ * offset.
  */
 #include <malloc.h>
 #include <stdlib.h>
@@ -65,7 +65,7 @@ static void append_batch(struct segment_log *log, int64_t offset)
     }
 }
 
-/* Make the good log; return what its owner would claim. */
+/* Create the valid log and return its recovery point. */
 static struct segment_claim make(struct sim_disk *disk)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
@@ -93,7 +93,7 @@ static struct segment_claim make(struct sim_disk *disk)
     return claim;
 }
 
-/* Change one file of @disk as the input says. */
+/* Apply the input's mutations to one file on @disk. */
 static void change(struct sim_disk *disk, const uint8_t *data, size_t count)
 {
     char path[PATH_BYTES_MAX] = "";
@@ -113,7 +113,7 @@ static void change(struct sim_disk *disk, const uint8_t *data, size_t count)
     }
 }
 
-/* Read the whole log; what comes is right, or nothing comes. */
+/* Read the whole log, checking that each read returns either correct data or an error. */
 static void read_all(struct segment_log *log, bool is_claimed)
 {
     static uint8_t memory[ROOM];
@@ -136,7 +136,7 @@ static void read_all(struct segment_log *log, bool is_claimed)
             ASSERT(batch_header_read(run.data, &header, NULL) == PYR_OK);
             ASSERT(batch_verify(run.data, &header, NULL) == PYR_OK);
             ASSERT(header.base_offset == offset); /* SEG-9 */
-            /* A scan without a claim has nothing to hold an epoch against. */
+            /* The epoch is not checksummed, so it can be verified only with a recovery point. */
             ASSERT(!is_claimed || header.epoch == offset / 16);
         }
         if (err == PYR_OK) {
@@ -171,7 +171,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     if (data[0] & 0x80) {
         now = (struct segment_claim){.may_scan = true};
     }
-    if (data[1] % 32 == 0) { /* Its buffer is large. */
+    if (data[1] % 32 == 0) { /* Verification allocates a large buffer, so run it rarely. */
         (void)!segment_verify_folder(sim_io(sim), "/log", -1, -1, &verdict, NULL);
     }
     struct segment_log *log = open_log(sim_io(sim), &files, &now, data[0] & 0x40);

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * fuzz/fuzz_table - whatever bytes stand in a saved table whose checksums are right.
+ * Fuzzes the decoder of key-value table snapshots, with valid checksums.
  *
- * The first byte picks head or entries, the second says how many entries there are. What must hold:
- * nothing outside the input is read; a head that is accepted can be put again to the very same
- * bytes; a table that took all entries finds each of them, and is not above its limit.
+ * The first byte selects the header or the entries, and the second is the entry count. There must
+ * be no out-of-bounds read. An accepted header must re-encode to the same bytes, and a table that
+ * accepts the entries must hold them all within its memory limit.
  */
 #include <string.h>
 

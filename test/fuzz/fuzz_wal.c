@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * fuzz/fuzz_wal - whatever stands in a journal's files: open, replay, inspect, repair, open again.
+ * Fuzzes opening, replaying, inspecting and repairing a corrupt WAL.
  *
- * The input is a list of changes to a small good journal on a simulated disk, six bytes each: a
- * byte is set, a block is copied, or a flush header, an entry or the checkpoint is sealed anew
- * after changes, since no fuzzer finds a checksum by chance. What must hold: no call leaves its
- * memory or hangs; replay gives a result or a named error; an inspection comes to the same verdict
- * as an opening; after a repair that worked, the journal opens and takes appends.
+ * The input is a list of 6-byte mutations of a small valid WAL on a simulated disk. Each sets a
+ * byte, copies a block, or recomputes the checksum of a flush header, entry or checkpoint, which a
+ * fuzzer would not find by chance. There must be no hang or out-of-bounds access, and replay must
+ * move forward or return an error. After a successful repair the WAL is reopened and appended to.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -28,7 +27,7 @@ enum {
     TURNS_MAX = 1000,
 };
 
-/* A journal's environment for one life. */
+/* An open WAL and its simulated environment. */
 struct life {
     struct sim *sim;
     struct io *io;
@@ -82,7 +81,7 @@ static void life_end(struct life *life)
     sim_destroy(life->sim);
 }
 
-/* Append one entry of each kind, by each need, and wait. */
+/* Append entries of several kinds and durability levels, and wait until they are written. */
 static void life_append(struct life *life)
 {
     static const enum wal_entry_kind kinds[] = {
@@ -106,7 +105,7 @@ static void life_append(struct life *life)
     }
 }
 
-/* Return a disk with a good journal, made once. */
+/* Create a disk with a valid WAL. */
 static struct sim_disk *journal_make(void)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -126,7 +125,7 @@ static struct sim_disk *journal_make(void)
     return disk;
 }
 
-/* -- Changes -- */
+/* -- Mutations -- */
 
 static void flush_seal(uint8_t *file, uint32_t block)
 {
@@ -191,9 +190,9 @@ static void slurp(struct sim_disk *disk, const char *path, uint8_t *data, size_t
     sim_destroy(sim);
 }
 
-/* -- The three ways to look -- */
+/* -- Inspection and repair -- */
 
-/* Walk all flushes and entries of @view; return why it ended. */
+/* Iterate over all flushes and entries of @view, and return the final status. */
 static enum pyr_err inspect_walk(struct wal_inspect *view)
 {
     const struct wal_flush_header *header = NULL;
@@ -208,8 +207,8 @@ static enum pyr_err inspect_walk(struct wal_inspect *view)
     return err;
 }
 
-/* Inspect the journal on @disk and repair it if it is bad; return what a repair said, or why there
- * was none. */
+/* Inspect and repair the WAL on @disk. Return the result of the repair, or the error that prevented
+ * it. */
 static enum pyr_err inspect(struct sim_disk *disk, bool *ret_is_corrupt)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});

@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * fuzz/fuzz_wire - frames from anybody.
+ * Fuzzes the decoder of protocol frames.
  *
- * No fuzzer finds a checksum by chance, so the frame's is made right first; once in a while it is
- * left, by the last bit of the correlation. What must hold: a frame is a message or a named error;
- * rows stay in the room that the limits promise to be enough; a message is said again with the very
- * same bytes, and can be printed.
+ * The frame's checksum is corrected first, unless one bit of its correlation id is set. Decoding
+ * must return a message or an error, and must fit in the memory that WIRE_ROOM_FACTOR guarantees. A
+ * decoded message must be printable and re-encode to the same bytes.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -18,7 +17,7 @@
 
 enum { AT_CHECKSUM = 8, AT_SHARD = 12, AT_CORRELATION_LAST = 23, LINE_BYTES = 4096 };
 
-/* Make length and checksum of the frame @data right. */
+/* Correct the length and checksum of the frame in @data. */
 static void seal(uint8_t *data, size_t count)
 {
     struct frame_header header;
@@ -35,7 +34,7 @@ static void seal(uint8_t *data, size_t count)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
 {
-    /* Of exactly these sizes, so that a sanitizer sees a step past them. */
+    /* Tight allocations let a sanitizer detect overruns. */
     uint8_t *frame = malloc(count + 1);
     uint8_t *rows = malloc(count * WIRE_ROOM_FACTOR + 1);
     uint8_t *again = malloc(count + 1);

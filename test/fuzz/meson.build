@@ -27,7 +27,7 @@ foreach name, dependency : fuzz_targets
   endif
 endforeach
 
-# Where the corpora come from.
+# Corpus generator.
 if has_zstd and dep_snappy.found()
   executable('corpus_batch', 'corpus_batch.c', '../unit/record/pack.c', build_by_default: false,
     include_directories: [fuzz_includes, include_directories('../unit')], implicit_include_directories: false,

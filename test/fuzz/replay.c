@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * fuzz/replay - run a fuzz target over its corpus, as it is and with seeded changes.
+ * Runs a fuzz target on its corpus without libFuzzer.
  *
- *   replay_batch FOLDER [CHANGES [SEED]]
+ *   replay_batch DIR [MUTATIONS [SEED]]
  *
- * For each file of the folder the target is run on the file, and on CHANGES changes of it. It
- * prints TAP with one case a file, and the seed. The same seed gives the same inputs.
+ * The target runs on each file in DIR and on MUTATIONS random mutations of it. The output is TAP,
+ * with one test per file. The same seed gives the same inputs.
  */
 #include <dirent.h>
 #include <stdio.h>
@@ -24,7 +24,7 @@ enum {
     KINDS = 6
 };
 
-/* Numbers at which decoders break. */
+/* Boundary values that tend to break decoders. */
 static const uint8_t edges[] = {0x00, 0x01, 0x7f, 0x80, 0xff, 0xfe, 0x3f, 0x40};
 
 static uint8_t *file_read(const char *path, size_t *ret_count)
@@ -41,7 +41,7 @@ static uint8_t *file_read(const char *path, size_t *ret_count)
     return data;
 }
 
-/* Change something at and behind @position of @data; return the new count of bytes. */
+/* Apply one random edit to @data at @position, and return the new size. */
 static size_t edit(struct prng *prng, uint8_t *data, size_t count, size_t position)
 {
     size_t rest = count - position;
@@ -60,7 +60,7 @@ static size_t edit(struct prng *prng, uint8_t *data, size_t count, size_t positi
     case 3:
         memset(data + position, edge, few < rest ? few : rest);
         return count;
-    case 4: /* Move the rest over a few bytes. */
+    case 4: /* Shift the remaining bytes down. */
         memmove(data + position, data + position + rest / 4, rest - rest / 4);
         return count;
     default:
@@ -68,7 +68,7 @@ static size_t edit(struct prng *prng, uint8_t *data, size_t count, size_t positi
     }
 }
 
-/* Change @data, of which there is at least one byte, in place; return its new count. */
+/* Mutate the nonempty @data in place and return its new size. */
 static size_t change(struct prng *prng, uint8_t *data, size_t count)
 {
     uint64_t edits = 1 + prng_below(prng, EDITS_MAX);
@@ -78,7 +78,7 @@ static size_t change(struct prng *prng, uint8_t *data, size_t count)
     return count;
 }
 
-/* Run the target on the file and its changes. */
+/* Run the target on a file and on mutations of it. */
 static int replay(const char *path, uint64_t changes, struct prng *prng)
 {
     size_t count = 0;
@@ -88,7 +88,7 @@ static int replay(const char *path, uint64_t changes, struct prng *prng)
     }
     (void)LLVMFuzzerTestOneInput(data, count);
     for (uint64_t round = 0; round < changes && count > 0; round++) {
-        /* Of exactly its size, so that a sanitizer sees a read past it. */
+        /* An exact allocation lets a sanitizer detect overruns. */
         uint8_t *changed = malloc(count);
         if (!changed) {
             free(data);
@@ -109,7 +109,7 @@ static int name_compare(const void *left, const void *right)
     return strcmp(*(char *const *)left, *(char *const *)right);
 }
 
-/* List the files of @folder in the order of their names. */
+/* List the files in @folder, sorted by name. */
 static size_t folder_list(const char *folder, char **ret_names)
 {
     DIR *entries = opendir(folder);
@@ -132,15 +132,15 @@ static size_t folder_list(const char *folder, char **ret_names)
 int main(int argument_count, char **arguments)
 {
     if (argument_count < 2) {
-        (void)fprintf(stderr, "usage: %s FOLDER [CHANGES [SEED]]\n", arguments[0]);
+        (void)fprintf(stderr, "usage: %s DIR [MUTATIONS [SEED]]\n", arguments[0]);
         return 2;
     }
     uint64_t changes = argument_count > 2 ? strtoull(arguments[2], NULL, 10) : CHANGES_DEFAULT;
     uint64_t seed = argument_count > 3 ? strtoull(arguments[3], NULL, 10) : 1;
     static char *names[FILES_MAX];
     size_t count = folder_list(arguments[1], names);
-    (void)printf("1..%zu\n# %llu changes a file, seed %llu\n", count, (unsigned long long)changes,
-                 (unsigned long long)seed);
+    (void)printf("1..%zu\n# %llu mutations per file, seed %llu\n", count,
+                 (unsigned long long)changes, (unsigned long long)seed);
     int failed = count == 0;
     for (size_t index = 0; index < count; index++) {
         char path[4096];

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""test/harness/clients.py - producers and consumers that go on whatever happens, and write down what they see.
+"""Producers and consumers that keep running through faults and record their operations.
 
-Each is a thread with a connection and a history of its own (history.py). A producer with an id keeps
-some batches under way and repeats them, in order and with their sequences, until each is answered; one
-without an id tries once and takes what comes. A consumer follows a log at one level of reading, and
-forgets its session only where it is allowed to: a local reader that connects again.
+Each client is a thread with its own connection and history file (history.py). An idempotent producer keeps
+several batches in flight and retries them in order until each gets a response. A producer without an id tries
+each batch once. A consumer follows one partition at one read level. Its session lasts for the whole run, except
+that a local reader starts a new one on each connection.
 """
 import itertools
 import os
@@ -18,43 +18,43 @@ import wire
 
 LEVELS = {"local": 0, "leader": 1, "quorum": 2}
 ACKS_ALL = 2
-ANSWER_TIMEOUT_S = 3  # Also for the connection: a node may stand still.
+RESPONSE_TIMEOUT_S = 3  # Also limits connecting, since a node may be paused.
 REQUEST_TIMEOUT_MS = 2000
 RETRY_S = 0.005
-GIVE_UP_S = 60  # After the faults: what is not answered then is unknown.
+GIVE_UP_S = 60  # At shutdown, appends still pending after this long are recorded as unknown.
 FETCH_BYTES = 256 << 10
 FETCH_WAIT_MS = 200
 SESSION_READS = 50
 QUORUM = 2
-KEYS = 30  # Of each Keeper, at a time.
+KEYS = 30  # Number of live keys per KeyedProducer.
 DELETED_SHARE = 0.02
-# After these the same request may succeed, here or elsewhere; after others it never will.
-PASSING = {"PYR_ERR_NOT_LEADER", "PYR_ERR_BUSY", "PYR_ERR_TIMEOUT", "PYR_ERR_CLOSED", "PYR_ERR_NOT_FOUND",
+# Errors after which a retry may succeed, on this node or another.
+RETRIABLE = {"PYR_ERR_NOT_LEADER", "PYR_ERR_BUSY", "PYR_ERR_TIMEOUT", "PYR_ERR_CLOSED", "PYR_ERR_NOT_FOUND",
            "PYR_ERR_DISK_FULL", "PYR_ERR_FAILED", "PYR_ERR_NO_MEMORY", "PYR_ERR_IO", "PYR_ERR_LOCKED"}
 
 
 def error_of(fields):
-    """Return the name of the error in an answer, None if it has none."""
+    """Return the name of the error in a response, or None."""
     return wire.TABLES.errors.get(fields["error"], str(fields["error"])) if fields["error"] else None
 
 
 class Client(threading.Thread):
-    """What producers and consumers have in common: a log, a history, and a way to a node."""
+    """Base class of producers and consumers: a partition, a history file and a connection."""
 
-    def __init__(self, cluster, name, topic, number, folder, seed):
+    def __init__(self, cluster, name, topic, number, directory, seed):
         super().__init__(name=name, daemon=True)
         self.cluster, self.topic, self.number = cluster, topic, number
         self.log_name = f"{topic}-{number}"
-        self.recorder = history.Recorder(folder / f"{name}.jsonl", name)
-        self.draw = random.Random(f"{seed} {name}")
+        self.recorder = history.Recorder(directory / f"{name}.jsonl", name)
+        self.rng = random.Random(f"{seed} {name}")
         self.stopping = threading.Event()
         self.connection, self.log, self.hint = None, None, 0
-        self.problem, self.trouble = None, ""  # What ended it, and what it last met and got over.
+        self.problem, self.trouble = None, ""  # The fatal error, and the last retriable error.
 
     def run(self):
         try:
             self.work()
-        except Exception as error:  # A client that ends early would hide what it did not see.
+        except Exception as error:  # Report it: a client that died silently could hide violations.
             self.problem = f"{self.name}: {type(error).__name__}: {error}"
             raise
         finally:
@@ -67,21 +67,21 @@ class Client(threading.Thread):
         self.connection = None
 
     def connect(self, node=None):
-        """Connect to @node, else to whom some node takes for the leader. OSError, WireError if it fails."""
+        """Connect to @node, or by default to the leader. Raises OSError or WireError on failure."""
         self.disconnect()
         if self.log is None or (node is None and not self.hint):
-            asked = node or self.draw.choice(list(self.cluster.nodes))
-            with self.cluster.connect(asked, ANSWER_TIMEOUT_S) as client:
+            asked = node or self.rng.choice(list(self.cluster.nodes))
+            with self.cluster.connect(asked, RESPONSE_TIMEOUT_S) as client:
                 row = client.partition(self.topic, self.number)
             self.log, self.hint = row["log"], row["leader"]
         target, self.hint = node or self.hint, 0
         if not target:
             raise ConnectionError("no leader is known")
-        self.connection = self.cluster.connect(target, ANSWER_TIMEOUT_S)
+        self.connection = self.cluster.connect(target, RESPONSE_TIMEOUT_S)
 
 
 class Producer(Client):
-    """Appends to one partition; @window batches are under way at once, and @pause_s goes by after each answer."""
+    """Appends to one partition with @window batches in flight, sleeping @pause_s after each response."""
 
     pause_s = 0.0
 
@@ -90,7 +90,7 @@ class Producer(Client):
         self.window, self.has_id, self.bytes_max = window, has_id, bytes_max
         self.pending, self.names = [], itertools.count()
         self.producer, self.sequence = (-1, -1), 0
-        self.acknowledged, self.last_begun_ns = 0, 0  # Of what was acknowledged: when the last one began.
+        self.acknowledged, self.last_begun_ns = 0, 0  # Start time of the last acknowledged append.
 
     def work(self):
         give_up = None
@@ -106,7 +106,7 @@ class Producer(Client):
                 self.interrupted(f"{type(error).__name__}: {error}")
 
     def interrupted(self, why):
-        """The connection is lost, and with it all answers: send again, or never know."""
+        """Handle a lost connection: resend the pending batches or, without an id, record them as unknown."""
         self.trouble = why
         self.disconnect()
         if not self.has_id:
@@ -121,7 +121,7 @@ class Producer(Client):
         self.pending = []
 
     def turn(self):
-        """Send what is to be sent, take one answer."""
+        """Fill the window and handle one response."""
         if self.connection is None:
             self.connect()
         if self.has_id and self.producer[0] < 0:
@@ -135,16 +135,16 @@ class Producer(Client):
                     "PRODUCE", operation["batch"], log=self.log, acks=ACKS_ALL, timeout_ms=REQUEST_TIMEOUT_MS,
                     token=-1, expected_end=-1)
         if self.pending:
-            self.take(self.connection.answer())
+            self.take(self.connection.response())
             time.sleep(self.pause_s)
 
     def record(self):
-        """Return a key and a value that nobody has made before."""
-        return None, history.value_of(f"{self.name}/{next(self.names)}", self.draw.randrange(8, self.bytes_max))
+        """Return (key, value) for a new, unique record."""
+        return None, history.value_of(f"{self.name}/{next(self.names)}", self.rng.randrange(8, self.bytes_max))
 
     def make(self):
-        """Begin an operation: a batch of new records."""
-        count = self.draw.choice((1, 1, 1, 2, 5))
+        """Build a batch of new records and record the start of its operation."""
+        count = self.rng.choice((1, 1, 1, 2, 5))
         records = [self.record() for _ in range(count)]
         identity, fields = (-1, -1, -1), {}
         if self.has_id:
@@ -160,7 +160,7 @@ class Producer(Client):
         return {"number": number, "batch": batch, "correlation": None, "begun_ns": begun_ns}
 
     def take(self, message):
-        """Finish the operation that @message answers."""
+        """Complete the operation that @message responds to."""
         operation = next((row for row in self.pending if row["correlation"] == message.correlation), None)
         if operation is None:
             return
@@ -175,13 +175,13 @@ class Producer(Client):
             self.recorder.end(operation["number"], "unknown" if is_unknown else "fail", error=error)
             self.pending.remove(operation)
             self.refused(error, fields)
-        elif error in PASSING:
+        elif error in RETRIABLE:
             self.refused(error, fields)
         else:
             self.stopped(error, fields)
 
     def stopped(self, error, fields):
-        """Deal with an error that no other try would mend."""
+        """Handle an error that is not retriable."""
         raise RuntimeError(f"{self.log_name}: {error}: {fields['message']}")
 
     def refused(self, error, fields):
@@ -190,8 +190,8 @@ class Producer(Client):
         raise ConnectionError(f"{error}: {fields['message']}")
 
 
-class Gambler(Producer):
-    """A producer whose log answers from memory: where that has lost some of its batches, it begins anew."""
+class RelaxedProducer(Producer):
+    """A producer for a topic that acknowledges before fsync. If batches were lost, it gets a new id."""
 
     def stopped(self, error, fields):
         if error != "PYR_ERR_CONDITION":
@@ -201,8 +201,8 @@ class Gambler(Producer):
         self.refused(error, fields)
 
 
-class Keeper(Producer):
-    """A producer of records with keys, which are its own: it changes them often, and deletes each once."""
+class KeyedProducer(Producer):
+    """A producer with its own set of keys, which it overwrites often and deletes at most once each."""
 
     def __init__(self, *arguments, **options):
         super().__init__(*arguments, **options)
@@ -212,15 +212,15 @@ class Keeper(Producer):
         return f"{self.name}/key{next(self.names)}".encode()
 
     def record(self):
-        place = self.draw.randrange(KEYS)
+        place = self.rng.randrange(KEYS)
         key, value = self.keys[place], super().record()[1]
-        if self.draw.random() < DELETED_SHARE:
+        if self.rng.random() < DELETED_SHARE:
             self.keys[place], value = self.new_key(), None
         return key, value
 
 
 class Consumer(Client):
-    """Follows one partition at one @level; those who ask no leader go round the nodes, one a session."""
+    """Follows one partition at one read @level. Local and quorum readers switch between random nodes."""
 
     def __init__(self, *arguments, level="leader", node=None):
         super().__init__(*arguments)
@@ -236,8 +236,8 @@ class Consumer(Client):
                 time.sleep(RETRY_S)
 
     def session(self):
-        """Read some times from one node."""
-        node = None if self.level == "leader" else self.draw.choice(list(self.cluster.nodes))
+        """Connect to one node and read from it SESSION_READS times."""
+        node = None if self.level == "leader" else self.rng.choice(list(self.cluster.nodes))
         self.connect(node)
         if self.level == "local":
             self.recorder.by = f"{self.name}.{next(self.sessions)}"
@@ -247,13 +247,13 @@ class Consumer(Client):
             self.read()
 
     def read(self, **marks):
-        """Read once from where we are; return the end that is visible."""
+        """Fetch once from the current position and return the high watermark."""
         number = self.recorder.begin("read", self.log_name, level=self.level, **{"from": self.position}, **marks)
         fields, payload = self.connection.ask("FETCH", log=self.log, offset=self.position, bytes_max=FETCH_BYTES,
                                               bytes_min=1, wait_ms=FETCH_WAIT_MS, level=LEVELS[self.level])
         error = error_of(fields)
         if error == "PYR_ERR_OUT_OF_RANGE" and fields["offset_start"] > self.position:
-            self.position = fields["offset_start"]  # What was here is gone, and everybody may know.
+            self.position = fields["offset_start"]  # The records were deleted; skip to the log start.
             self.recorder.end(number, "gone", start=self.position, visible=fields["offset_committed"])
             return fields["offset_committed"]
         if error:
@@ -272,7 +272,7 @@ class Consumer(Client):
 
 
 class FinalReader(Consumer):
-    """Reads a whole log once, up to @end or, without one, up to what is visible."""
+    """Reads a whole log once, up to the high watermark and at least to @end."""
 
     def __init__(self, *arguments, end=0, seconds_max=120, **options):
         super().__init__(*arguments, **options)
@@ -295,12 +295,12 @@ class FinalReader(Consumer):
 
 
 def create_topic(cluster, name, partitions, settings=None, seconds_max=120):
-    """Create a topic by whatever node takes it; a retry has the same request id, so that it is made once."""
+    """Create a topic through any node. Retries reuse the request id, so they are idempotent."""
     request, give_up, problem = os.urandom(16), time.monotonic() + seconds_max, None
     node = next(iter(cluster.nodes))
     while time.monotonic() < give_up:
         try:
-            with cluster.connect(node, ANSWER_TIMEOUT_S) as client:
+            with cluster.connect(node, RESPONSE_TIMEOUT_S) as client:
                 client.call("TOPIC_CREATE", request=request, name=name, partition_count=partitions,
                             settings=settings or {}, timeout_ms=REQUEST_TIMEOUT_MS)
                 return
@@ -313,11 +313,11 @@ def create_topic(cluster, name, partitions, settings=None, seconds_max=120):
 
 
 def find_partition(cluster, name, number, seconds_max=120):
-    """Return the row of a partition as soon as some node knows who leads it."""
+    """Wait until a partition has a leader, and return its metadata."""
     give_up, problem = time.monotonic() + seconds_max, None
     while time.monotonic() < give_up:
         try:
-            with cluster.connect(random.choice(list(cluster.nodes)), ANSWER_TIMEOUT_S) as client:
+            with cluster.connect(random.choice(list(cluster.nodes)), RESPONSE_TIMEOUT_S) as client:
                 row = client.partition(name, number)
             if row["leader"]:
                 return row

@@ -1,16 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
-"""test/harness/harness.py - a cluster of real processes on this machine, and all that can befall it.
+"""Runs a cluster of real processes on this machine and injects faults into it.
 
     with harness.Cluster(3) as cluster:
-        cluster.start()                       each node has its folder, its configuration, its log
-        cluster.kill(2), cluster.launch(2)    kill -9, and back
-        cluster.network.set(1, 3, "stall")    proxy.py, between each two nodes
+        cluster.start()                       each node has its own directory, configuration and log
+        cluster.kill(2), cluster.launch(2)    kill -9 and restart
+        cluster.network.set(1, 3, "stall")    network faults, see proxy.py
 
-Everything lives in one scratch folder and goes with it; nodes die with the thread that launched them,
-so that a test that is killed leaves none. PYRALOG_BUILD names the build whose programs run.
+All files are in one temporary directory that is removed on close. Nodes die with the thread that launched them,
+so a killed test leaves none behind. PYRALOG_BUILD selects the build directory.
 
-A port is taken by holding its UDP twin: the nodes' own TCP ports stay free over their restarts, and
-clusters of other tests look elsewhere.
+A TCP port is reserved by binding the UDP port with the same number. Concurrent tests then avoid it even while its
+node is down.
 """
 import contextlib
 import json
@@ -31,42 +31,42 @@ import wire
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 HOST = "127.0.0.1"
-PORTS = range(12000, 30000)  # Below those that the kernel gives to clients.
+PORTS = range(12000, 30000)  # Below the kernel's ephemeral port range.
 READY_SECONDS_MAX = 120
 STOP_SECONDS_MAX = 60
 POLL_S = 0.02
-TOLD_LINES = 30
+LOG_TAIL_LINES = 30
 
 
 def program():
-    """Return the path of pyralog in the build that is tested: PYRALOG_BUILD, else the one made last."""
+    """Return the path of pyralog in PYRALOG_BUILD or, by default, in the most recent build."""
     builds = [Path(os.environ["PYRALOG_BUILD"])] if "PYRALOG_BUILD" in os.environ else [
         ROOT / "build" / kind for kind in ("dev", "release")]
     found = [build / "src" / "cli" / "pyralog" for build in builds]
     return max(found, key=lambda path: path.stat().st_mtime if path.exists() else 0)
 
 
-class Trouble(Exception):
-    """The cluster did not do what it must; the text has the end of the log of whom it is about."""
+class ClusterError(Exception):
+    """The cluster misbehaved. The message may include the end of the affected node's log."""
 
 
 def wait_for(what, condition, seconds_max=READY_SECONDS_MAX):
-    """Return what @condition returns once that is true; Trouble if it does not become so."""
+    """Poll @condition until it returns a true value, and return that. Raises ClusterError on timeout."""
     end = time.monotonic() + seconds_max
     while not (found := condition()):
         if time.monotonic() > end:
-            raise Trouble(f"{what}: not within {seconds_max} s")
+            raise ClusterError(f"timed out after {seconds_max} s waiting for: {what}")
         time.sleep(POLL_S)
     return found
 
 
 class Port:
-    """A port of this machine that no other cluster takes: any, or @number, or else OSError."""
+    """Reserves a random port, or port @number. Raises OSError if @number is in use."""
 
     def __init__(self, number=None):
-        draw = random.SystemRandom()
+        rng = random.SystemRandom()
         while True:
-            self.number, self.holder = number or draw.choice(PORTS), socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+            self.number, self.holder = number or rng.choice(PORTS), socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
             try:
                 self.holder.bind((HOST, self.number))
                 with socket.socket() as probe:
@@ -83,18 +83,18 @@ class Port:
 
 
 class Disk:
-    """A small file system of its own, which can be filled, emptied and held up; needs root."""
+    """A small loop-mounted file system that can be filled and stalled. Requires root."""
 
-    def __init__(self, folder, size_bytes):
-        self.image, self.place = folder.with_suffix(".image"), folder
-        folder.mkdir()
+    def __init__(self, directory, size_bytes):
+        self.image, self.place = directory.with_suffix(".image"), directory
+        directory.mkdir()
         with open(self.image, "wb") as file:
             file.truncate(size_bytes)
-        for words in (["mkfs.ext4", "-q", "-F", self.image], ["mount", "-o", "loop", self.image, folder]):
+        for words in (["mkfs.ext4", "-q", "-F", self.image], ["mount", "-o", "loop", self.image, directory]):
             subprocess.run(words, check=True, capture_output=True)
 
     def fill(self):
-        """Leave no free byte."""
+        """Use up all free space."""
         with contextlib.suppress(OSError), open(self.place / "ballast", "ab", buffering=0) as file:
             for size in (1 << 20, 4096, 1):
                 with contextlib.suppress(OSError):
@@ -105,32 +105,31 @@ class Disk:
         (self.place / "ballast").unlink(missing_ok=True)
 
     def stall(self, seconds):
-        """Let every write wait for so long."""
-        if not self.place.is_mount():  # It would be the machine's own disk that stands still.
-            raise Trouble(f"{self.place} is no file system of its own")
-        # One process for both, which thaws it even if this one is ended. subprocess.run() would kill it then.
+        """Block all writes for @seconds."""
+        if not self.place.is_mount():  # Never freeze the host's own file system.
+            raise ClusterError(f"{self.place} is not a mount point")
+        # A separate process freezes and thaws, so that the thaw happens even if this process is killed.
         script = 'fsfreeze --freeze "$0" && sleep "$1"; fsfreeze --unfreeze "$0"'
         if subprocess.Popen(["sh", "-c", script, self.place, f"{seconds:.3f}"], start_new_session=True).wait() != 0:
-            raise Trouble(f"{self.place} could not be frozen and thawed")
+            raise ClusterError(f"{self.place} could not be frozen and thawed")
 
     def close(self):
         subprocess.run(["umount", "--lazy", self.place], check=False)
 
 
 class Node:
-    """One node: its ports, its files, and its process while it has one."""
+    """One node's ports, files and process."""
 
-    def __init__(self, number, folder):
-        self.number, self.folder = number, folder
-        self.data, self.log, self.config = folder / "data", folder / "log", folder / "node.json"
+    def __init__(self, number, directory):
+        self.number, self.directory = number, directory
+        self.data, self.log, self.config = directory / "data", directory / "log", directory / "node.json"
         self.peer, self.client, self.http = Port(), Port(), Port()
         self.environment = dict(os.environ)
-        self.process, self.begun_at = None, 0  # Where its part of the log begins.
-        self.falls_ns = []  # When it has lost its memory.
+        self.process, self.log_position = None, 0  # Log file position at the last launch.
+        self.crashes_ns = []  # Times at which the node was killed.
 
     def configure(self, peers, settings):
-        """Write the configuration; @peers are {number: address} as this node is to see them. A setting may be a
-        function of the node."""
+        """Write the configuration file. @peers is {number: address}. A setting may be a function of the node."""
         config = {
             "node": {"node_id": self.number, "data_dir": str(self.data),
                      "cluster_nodes": [{"id": number, "address": str(address)} for number, address in peers.items()]},
@@ -144,10 +143,10 @@ class Node:
             place[last] = value(self) if callable(value) else value
         self.config.write_text(json.dumps(config, indent=4))
 
-    def said(self):
-        """Return the end of the node's log."""
+    def log_tail(self):
+        """Return the last lines of the node's log."""
         lines = self.log.read_text(errors="replace").splitlines() if self.log.exists() else []
-        return "\n".join(f"    node {self.number}: {line}" for line in lines[-TOLD_LINES:])
+        return "\n".join(f"    node {self.number}: {line}" for line in lines[-LOG_TAIL_LINES:])
 
     def launch(self):
         words = [program(), "serve", "--config", self.config]
@@ -156,8 +155,8 @@ class Node:
         with open(self.log, "ab") as log:
             log.write(f"-- launched at {time.monotonic():.3f}\n".encode())
             log.flush()
-            self.begun_at = log.tell()
-            self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder,
+            self.log_position = log.tell()
+            self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory,
                                             env=self.environment)
 
     def is_running(self):
@@ -166,59 +165,59 @@ class Node:
     def must_run(self):
         if not self.is_running():
             status = self.process.returncode if self.process else "none"
-            raise Trouble(f"node {self.number} has ended, status {status}\n{self.said()}")
+            raise ClusterError(f"node {self.number} exited with status {status}\n{self.log_tail()}")
 
     def is_ready(self):
-        """Return whether the node says that it serves; Trouble if it has ended."""
+        """Return whether /ready succeeds. Raises ClusterError if the process has exited."""
         self.must_run()
         try:
-            with urllib.request.urlopen(f"http://{self.http}/ready", timeout=5) as answer:
-                return answer.status == 200
+            with urllib.request.urlopen(f"http://{self.http}/ready", timeout=5) as response:
+                return response.status == 200
         except (OSError, urllib.error.URLError, ValueError):
             return False
 
     def status(self):
-        """Return the node's page /status."""
-        with urllib.request.urlopen(f"http://{self.http}/status", timeout=READY_SECONDS_MAX) as answer:
-            return json.load(answer)
+        """Return the node's parsed /status response."""
+        with urllib.request.urlopen(f"http://{self.http}/status", timeout=READY_SECONDS_MAX) as response:
+            return json.load(response)
 
     def signal(self, number):
         self.process.send_signal(number)
 
     def kill(self):
-        """End the process with kill -9, if there is one, and wait for its end."""
+        """Kill the process, if any, with SIGKILL and wait for it."""
         if self.process:
             self.process.kill()
             self.process.wait()
             self.process = None
-            self.falls_ns.append(time.monotonic_ns())
+            self.crashes_ns.append(time.monotonic_ns())
 
     def stop(self):
-        """Ask the process to end, and hold it to ending well."""
+        """Send SIGTERM and check that the process exits cleanly."""
         self.must_run()
         self.process.terminate()
         try:
             status = self.process.wait(STOP_SECONDS_MAX)
         except subprocess.TimeoutExpired:
-            raise Trouble(f"node {self.number} does not stop within {STOP_SECONDS_MAX} s\n{self.said()}") from None
-        was_running = self.log.stat().st_size > self.begun_at  # Before, the signal is not the program's yet.
+            raise ClusterError(f"node {self.number} does not stop within {STOP_SECONDS_MAX} s\n{self.log_tail()}") from None
+        was_running = self.log.stat().st_size > self.log_position  # Before its first log line, it may have no signal handler.
         if status != 0 and (was_running or status != -signal.SIGTERM):
-            raise Trouble(f"node {self.number} stopped with status {status}\n{self.said()}")
+            raise ClusterError(f"node {self.number} stopped with status {status}\n{self.log_tail()}")
         self.process = None
 
 
 class Cluster:
-    """@count nodes, not launched yet; @settings are configuration keys for all of them."""
+    """A cluster of @count nodes, not yet launched. @settings are configuration keys for all nodes."""
 
     def __init__(self, count, settings=None, disks=None, with_proxy=True, keep=None):
         self.closing = contextlib.ExitStack()
         if keep:
-            self.folder = Path(keep)
-            self.folder.mkdir(parents=True)
+            self.directory = Path(keep)
+            self.directory.mkdir(parents=True)
         else:
-            self.folder = Path(self.closing.enter_context(tempfile.TemporaryDirectory(prefix="pyralog-cluster-")))
+            self.directory = Path(self.closing.enter_context(tempfile.TemporaryDirectory(prefix="pyralog-cluster-")))
         self.nodes, self.disks, self.network = {}, {}, None
-        self.checked = {}  # The sums of batches that some reader has had: segments.py.
+        self.checked = {}  # Cache of batch checksums, see segments.py.
         try:
             self.build(count, settings or {}, disks or {}, with_proxy)
         except BaseException:
@@ -227,12 +226,12 @@ class Cluster:
 
     def build(self, count, settings, disks, with_proxy):
         for number in range(1, count + 1):
-            folder = self.folder / f"node{number}"
-            folder.mkdir()
-            self.nodes[number] = Node(number, folder)
+            directory = self.directory / f"node{number}"
+            directory.mkdir()
+            self.nodes[number] = Node(number, directory)
             if number in disks:
-                self.disks[number] = Disk(folder / "disk", disks[number])
-                self.nodes[number].data = folder / "disk" / "data"
+                self.disks[number] = Disk(directory / "disk", disks[number])
+                self.nodes[number].data = directory / "disk" / "data"
         if with_proxy and count > 1:
             self.network = proxy.Network({number: node.peer.number for number, node in self.nodes.items()})
         for number, node in self.nodes.items():
@@ -240,7 +239,7 @@ class Cluster:
                            settings)
 
     def address(self, source, target):
-        """Return where node @source finds node @target."""
+        """Return the address at which node @source reaches node @target."""
         if source == target or not self.network:
             return str(self.nodes[target].peer)
         return f"{HOST}:{self.network.ports[source, target]}"
@@ -252,7 +251,7 @@ class Cluster:
         self.close()
 
     def close(self):
-        """End all processes and remove all files, whatever state they are in."""
+        """Kill all processes and remove all temporary files."""
         for node in self.nodes.values():
             node.kill()
             for port in (node.peer, node.client, node.http):
@@ -268,17 +267,17 @@ class Cluster:
             self.nodes[number].launch()
 
     def wait_ready(self, *numbers):
-        """Wait until these nodes, or all, say that they serve."""
+        """Wait until the given nodes (default: all) are ready."""
         for number in numbers or self.nodes:
             wait_for(f"node {number} is ready", self.nodes[number].is_ready)
 
     def start(self):
-        """Launch all nodes and wait until they serve."""
+        """Launch all nodes and wait until they are ready."""
         self.launch()
         self.wait_ready()
 
     def kill(self, *numbers):
-        """Kill these nodes at one moment."""
+        """Kill the given nodes simultaneously."""
         for number in numbers:
             self.nodes[number].process.kill()
         for number in numbers:
@@ -293,22 +292,22 @@ class Cluster:
             self.nodes[number].signal(signal.SIGCONT)
 
     def stop(self, *numbers):
-        """Stop these nodes, or all, one after the other, as an operator does."""
+        """Shut the given nodes (default: all) down cleanly, one at a time."""
         for number in numbers or self.nodes:
             self.nodes[number].stop()
 
     def command(self, *words):
-        """Return the words of a command of pyralog that speaks with this cluster."""
+        """Return the argument list for a pyralog command against this cluster."""
         return [program(), *words, "--server=" + ",".join(str(node.client) for node in self.nodes.values())]
 
     def type(self, *words, lines=""):
-        """Run such a command with @lines as its input; return how it has ended."""
+        """Run a pyralog command with @lines as its input, and return the CompletedProcess."""
         return subprocess.run(self.command(*words), input=lines, capture_output=True, text=True, timeout=READY_SECONDS_MAX, check=False)
 
     def connect(self, number, timeout_s=10):
-        """Return a client of node @number."""
+        """Return a client connected to node @number."""
         return wire.Client(str(self.nodes[number].client), timeout_s)
 
-    def said(self):
-        """Return the ends of all logs."""
-        return "\n".join(node.said() for node in self.nodes.values())
+    def log_tail(self):
+        """Return the last lines of every node's log."""
+        return "\n".join(node.log_tail() for node in self.nodes.values())

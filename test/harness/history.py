@@ -1,29 +1,28 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""test/harness/history.py - what clients asked for and saw, one line of JSON an event.
+"""Records client operations as a history file with one JSON object per line.
 
-Each client writes a file of its own; `at` is nanoseconds of the machine's monotonic clock, which all
-processes share. An operation is two lines with the same `op`; one without a second line is unknown.
+Each client writes its own file. `at` is the machine's monotonic clock in nanoseconds. An operation is two lines
+with the same `op`; if the second is missing, its outcome is unknown.
 
     {"at":1,"op":7,"do":"produce","by":"p3","log":"orders-0","records":["<hash>",..],
                    "producer":5,"producer_epoch":0,"sequence":12,"acks":"all"}
     {"at":2,"op":7,"end":"ok","offset":100,"epoch":1025,"copies":3,"durable":2}
-    {"at":2,"op":7,"end":"fail","error":"..."}      certainly not done; "unknown": perhaps done
+    {"at":2,"op":7,"end":"fail","error":"..."}      definitely failed; "unknown": may have succeeded
     {"at":3,"op":8,"do":"read","by":"c1","log":"orders-0","level":"leader","from":90}
     {"at":4,"op":8,"end":"ok","records":[[100,"<hash>"],..],"next":101,"visible":140}
-    {"at":4,"op":9,"end":"gone","start":80,"visible":140}     what is below 80 was removed, on purpose
+    {"at":4,"op":9,"end":"gone","start":80,"visible":140}     the log start offset is 80
     {"at":5,"note":"kill -9 of node 2"}
-    {"at":0,"about":"news-0","keep_ms":9000}        may lose what is older; "is_compacted": what was replaced
-    {"at":9,"about":"clicks-0","falls":[[5,2],..]}  answers from memory; when which node has lost that
+    {"at":0,"about":"news-0","keep_ms":9000}          retention time; also "is_compacted"
+    {"at":9,"about":"clicks-0","crashes":[[5,2],..]}  acknowledges before fsync; [time, node] of crashes
 
-`records` are hashes of the records' values, each of which was made once; an offset of -1 says that they
-are there, from an earlier attempt, and not where. `next` is where the reader goes on, `visible` the end
-up to which the answering node shows records. A read with `"final":true`
-belongs to the reading of a whole log after all faults: who began it has to see everything.
+`records` holds hashes of the record values, which are all unique. An offset of -1 means that an earlier attempt
+succeeded at an unknown offset. `next` is the reader's next offset and `visible` is the responding node's high
+watermark. Reads with `"final":true` belong to a full scan after all faults, which must see every record.
 
-Records with keys have them in `keys`; each key is written by one client, and deleted once, as its last record.
+Keyed records list their keys in `keys`. Each key has one writer, and is never written after its deletion.
 
-    history.py FOLDER orders-0 4711      all that was asked and seen of offset 4711, with the faults around it
+    history.py DIR orders-0 4711      print all operations on offset 4711, and the faults
 """
 import hashlib
 import itertools
@@ -36,22 +35,22 @@ HASH_BYTES = 8
 
 
 def hash_of(value):
-    """Return the name of a record's value."""
+    """Return the hash that identifies a record value."""
     return hashlib.blake2b(value, digest_size=HASH_BYTES).hexdigest()
 
 
 def name_of(key, value):
-    """Return the name of a record; a deletion is known by its key, which is deleted once."""
+    """Return the hash that identifies a record. A tombstone is identified by its key."""
     return hash_of(b"deleted " + key) if value is None and key is not None else hash_of(value or b"")
 
 
 def value_of(name, count):
-    """Return @count bytes that no other @name has."""
+    """Return a value of about @count bytes that is unique to @name."""
     return (f"{name}:".encode() * (count // (len(name) + 1) + 1))[:max(count, len(name) + 1)]
 
 
 class Recorder:
-    """Writes the history of one client; each method is called by that client's thread alone."""
+    """Writes one client's history. Not thread-safe."""
 
     def __init__(self, path, by, clock=time.monotonic_ns):
         self.by, self.clock = by, clock
@@ -62,21 +61,21 @@ class Recorder:
         self.file.write(json.dumps({"at": self.clock(), **fields}, separators=(",", ":")) + "\n")
 
     def begin(self, what, log, **fields):
-        """Note that the client asks for something now; return the operation's number."""
+        """Record the start of an operation and return its number."""
         number = next(self.numbers)
         self.line(op=number, do=what, by=self.by, log=log, **fields)
         return number
 
     def end(self, number, outcome, **fields):
-        """Note how the operation @number ended: ok, fail or unknown."""
+        """Record the outcome of operation @number: ok, gone, fail or unknown."""
         self.line(op=number, end=outcome, **fields)
 
     def note(self, text):
-        """Note what was done to the cluster."""
+        """Record a free-text event, such as a fault."""
         self.line(note=text)
 
     def about(self, log, **fields):
-        """Note what may go from @log."""
+        """Record properties of @log that allow it to lose records, such as retention."""
         self.line(about=log, **fields)
 
     def flush(self):
@@ -87,7 +86,7 @@ class Recorder:
 
 
 def rows_of(path):
-    """Yield the lines of a history; a last line that was cut off is no line."""
+    """Yield the events of a history file, ignoring a truncated last line."""
     with open(path, encoding="ascii") as file:
         for number, line in enumerate(file, 1):
             if not line.endswith("\n"):
@@ -98,8 +97,8 @@ def rows_of(path):
                 raise ValueError(f"{path}:{number}: {error}") from error
 
 
-def told_of(path, log, offset):
-    """Yield (time, text) for each event of a history that is about this offset, and for each note."""
+def events_for_offset(path, log, offset):
+    """Yield (time, text) for each note and each event that involves @offset of @log."""
     begun = {}
     for row in rows_of(path):
         if "note" in row:
@@ -118,8 +117,8 @@ def told_of(path, log, offset):
 
 
 def main(words):
-    folder, log, offset = words
-    events = sorted(event for path in Path(folder).glob("*.jsonl") for event in told_of(path, log, int(offset)))
+    directory, log, offset = words
+    events = sorted(event for path in Path(directory).glob("*.jsonl") for event in events_for_offset(path, log, int(offset)))
     for at, text in events:
         print(f"{(at - events[0][0]) / 1e9:10.4f} {text}")
 

@@ -4,7 +4,7 @@ programs = [program_pyralog, program_load, program_sim]
 programs_env = environment({
   'PYRALOG_PROGRAMS': meson.project_build_root() / 'src' / 'cli',
   'PYRALOG_SOURCE': meson.project_source_root()})
-# Tests that do not depend on a real disk keep their files in memory if possible (tools/suite.py).
+# Tests that do not need a real disk keep their files in memory if possible (tools/suite.py).
 in_memory = {'PYRALOG_SCRATCH': 'memory'}
 python_runner = files('run.py')
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""test/harness/preload.py - calls of the C library that lie to a node, by LD_PRELOAD. They do not see io_uring."""
+"""LD_PRELOAD shims that inject faults into a node's C library calls. They do not affect io_uring."""
 import re
 import subprocess
 
@@ -17,7 +17,7 @@ int clock_gettime(clockid_t clock, struct timespec *time)
     return result;
 }
 """
-# A disk whose durable writes fail once there is a file "broken" in the node's folder.
+# Synchronous writes fail with EIO while a file named "broken" exists in the node's directory.
 BROKEN = """#define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -36,8 +36,8 @@ ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off_t position
 
 
 def give(node, source):
-    """Let @node have the calls of @source from its next launch on."""
-    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", node.folder / "shim.so", "-ldl"], input=source, text=True, check=True)
+    """Compile the C code @source and preload it into @node from its next launch on."""
+    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", node.directory / "shim.so", "-ldl"], input=source, text=True, check=True)
     linked = subprocess.run(["ldd", harness.program()], capture_output=True, text=True, check=True).stdout
-    first = re.findall(r"=> (\S*lib[at]san\S*)", linked)  # A sanitizer wants to be the first.
+    first = re.findall(r"=> (\S*lib[at]san\S*)", linked)  # A sanitizer runtime must be loaded first.
     node.environment["LD_PRELOAD"] = ":".join([*first, "./shim.so"])

@@ -1,22 +1,21 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""test/harness/proxy.py - the network between nodes, with faults: one TCP proxy for each directed link.
+"""A TCP proxy that injects network faults between nodes, with one listener per directed link.
 
-Node 1 is told that node 2 lives at the port of link 1>2, and so on; what passes there can be delayed,
-stalled, swallowed or cut. A connection carries bytes both ways, so what is set for "from 1 to 2" holds
-for what node 1 sends on connections of its own and for what it answers on those of node 2.
+Node 1 is configured to reach node 2 at the port of link 1>2, and so on. The state set for "from 1 to 2" applies
+to all bytes that node 1 sends to node 2, whichever of them opened the connection.
 
-    open       everything passes, after `delay_ms`
-    stall      nothing passes, nothing is lost: it arrives later, as when packets are sent again
-    swallow    nothing passes and what comes is lost; connections that lost something are reset once
-               the link is open again, so that nobody is handed half a frame
-    cut        connections are reset, new ones too
+    open       forward data after `delay_ms`
+    stall      hold data back and deliver it later, like TCP retransmission
+    swallow    drop data; affected connections are reset when the link reopens, so that no
+               node receives a partial frame
+    cut        reset existing and new connections
 
-Runs as a process of its own (class Network starts it), so that a busy test does not slow it down. It
-takes one line of JSON a command on its input, and answers each; it ends with its input.
+The proxy runs as a separate process, started by class Network, so that a busy test does not slow it down. It
+reads one JSON command per line from stdin, responds to each, and exits at end of input.
 
-    {"nodes": {"1": 7001, "2": 7002}}                        first; the answer: {"1>2": port, ...}
-    {"from": 1, "to": 2, "state": "cut", "delay_ms": 0}      the answer: {}
+    {"nodes": {"1": 7001, "2": 7002}}                        first command; returns {"1>2": port, ...}
+    {"from": 1, "to": 2, "state": "cut", "delay_ms": 0}      returns {}
 """
 import asyncio
 import collections
@@ -27,12 +26,12 @@ import sys
 import threading
 
 HOST = "127.0.0.1"
-WAITING_BYTES_MAX = 1 << 20  # Held for one direction of a connection; then its sender has to wait.
+WAITING_BYTES_MAX = 1 << 20  # Buffer limit per direction of a connection; beyond it the sender blocks.
 STATES = ("open", "stall", "swallow", "cut")
 
 
 class Flow:
-    """What is set for all that one node sends to another."""
+    """The fault state of all traffic from one node to another."""
 
     def __init__(self):
         self.state, self.delay_s, self.pumps = "open", 0.0, set()
@@ -43,11 +42,11 @@ class Flow:
             if state == "cut" or (state == "open" and pump.has_lost):
                 pump.reset()
             else:
-                pump.go_on()
+                pump.drain()
 
 
 class Pump(asyncio.Protocol):
-    """One direction of a connection: what arrives at this end leaves by the other pump's."""
+    """One direction of a connection. Data received here is written to the other pump's socket."""
 
     def __init__(self, flow, on_made=None):
         self.flow, self.on_made = flow, on_made
@@ -66,25 +65,25 @@ class Pump(asyncio.Protocol):
         if self.flow.state == "swallow":
             self.has_lost = True
         elif self.flow.state == "open" and not self.flow.delay_s and not self.waiting:
-            self.hand_on(data)
+            self.forward(data)
         else:
             self.waiting.append((asyncio.get_running_loop().time() + self.flow.delay_s, data))
             self.waiting_bytes += len(data)
-            self.go_on()
+            self.drain()
 
-    def hand_on(self, data):
-        if not self.other.transport.is_closing():  # Its end may have to wait, while nothing of it may pass.
+    def forward(self, data):
+        if not self.other.transport.is_closing():  # The other socket may have closed while the link was stalled.
             self.other.transport.write(data)
 
-    def go_on(self):
-        """Hand on what has waited long enough, come back for the rest, and pass on the end."""
+    def drain(self):
+        """Forward the data that is due, schedule the rest, and propagate end of stream."""
         if not self.other or not self.other.transport:
             return
         loop, is_open = asyncio.get_running_loop(), self.flow.state == "open"
         while is_open and self.waiting and self.waiting[0][0] <= loop.time():
             data = self.waiting.popleft()[1]
             self.waiting_bytes -= len(data)
-            self.hand_on(data)
+            self.forward(data)
         if self.is_blocked or self.waiting_bytes > WAITING_BYTES_MAX:
             self.transport.pause_reading()
         else:
@@ -98,23 +97,23 @@ class Pump(asyncio.Protocol):
 
     def wake(self):
         self.is_scheduled = False
-        self.go_on()
+        self.drain()
 
     def pause_writing(self):
         self.other.is_blocked = True
-        self.other.go_on()
+        self.other.drain()
 
     def resume_writing(self):
         self.other.is_blocked = False
-        self.other.go_on()
+        self.other.drain()
 
     def connection_lost(self, error):
-        """The other end hears of it when it would hear of anything."""
+        """Propagate the close with the same delay as data."""
         self.is_ended = True
-        self.go_on()
+        self.drain()
 
     def reset(self):
-        """Break the connection, both ends."""
+        """Reset both ends of the connection."""
         for pump in (self, self.other):
             pump.flow.pumps.discard(pump)
             if pump.transport:
@@ -122,7 +121,7 @@ class Pump(asyncio.Protocol):
 
 
 class Links:
-    """A listener for each pair of nodes, and the flows between them."""
+    """The listeners and flows for all pairs of nodes."""
 
     def __init__(self, nodes):
         self.nodes = {int(node): port for node, port in nodes.items()}
@@ -139,7 +138,7 @@ class Links:
         return ports
 
     def accept(self, there, source, target):
-        """Join the connection that came in at @there to one to the node @target."""
+        """Connect the incoming connection @there to node @target."""
         there.transport.pause_reading()
         there.other = Pump(self.flows[target, source])
         there.other.other = there
@@ -156,7 +155,7 @@ class Links:
         except OSError:
             there.reset()
             return
-        there.go_on()
+        there.drain()
 
     def command(self, row):
         if row["state"] not in STATES:
@@ -166,7 +165,7 @@ class Links:
 
 
 async def serve():
-    """Take commands from the input until it ends."""
+    """Run commands from stdin until end of input."""
     loop, lines, links = asyncio.get_running_loop(), asyncio.Queue(), None
 
     def listen():
@@ -179,17 +178,17 @@ async def serve():
         row = json.loads(line)
         if links is None:
             links = Links(row["nodes"])
-            answer = await links.listen()
+            response = await links.listen()
         else:
-            answer = links.command(row)
-        print(json.dumps(answer), flush=True)
+            response = links.command(row)
+        print(json.dumps(response), flush=True)
 
 
 class Network:
-    """The proxy as a test has it: a process that ends with the test, whatever happens."""
+    """Starts and controls the proxy process, which exits when the test does."""
 
     def __init__(self, ports):
-        """Stand between the nodes {number: port}."""
+        """Start proxying between the nodes given as {number: port}."""
         self.process = subprocess.Popen([sys.executable, __file__], stdin=subprocess.PIPE,
                                         stdout=subprocess.PIPE, text=True, start_new_session=True)
         self.lock = threading.Lock()
@@ -204,11 +203,11 @@ class Network:
             return json.loads(self.process.stdout.readline())
 
     def set(self, source, target, state, delay_ms=0):
-        """Set what holds for all that node @source sends to node @target."""
+        """Set the state of the link from node @source to node @target."""
         self.command({"from": source, "to": target, "state": state, "delay_ms": delay_ms})
 
     def between(self, some, others, state, delay_ms=0):
-        """Set what holds between two groups of nodes, both ways."""
+        """Set the state of all links between two groups of nodes, in both directions."""
         for one in some:
             for other in others:
                 if one != other:

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""test/harness/run.py - run one Python test module and print TAP.
+"""Run one Python test module and print the results as TAP.
 
-    run.py MODULE [BUILD]      test_MODULE.py, against the programs in the build directory
+    run.py MODULE [BUILD]      run test_MODULE.py against the programs in directory BUILD
 """
 import os
 import sys

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""test/harness/segments.py - the files of a log as its formats describe them, and whether replicas agree.
+"""An independent reader of segment files, which also checks that replicas agree.
 
-Written from docs/reference/formats/batch.md and segment.md alone; nothing here knows the server's code. Batches
-of one offset must be the same bytes on every node that has them, of the same epoch, without a hole in
-between: segments hold only what was committed, so this is true at any moment, also right after a kill.
+It follows docs/reference/formats/batch.md and segment.md and shares no code with the server. The batch at an
+offset must be byte-identical on every replica that has it, and no log may have a gap. Segments hold only
+committed data, so this is true at all times, even right after a kill.
 
-    segments.py FOLDER...      compare the replicas of one log, each a folder such as data1/orders-0
+    segments.py DIR...      compare the replicas of one log, such as data1/orders-0 data2/orders-0
 """
 import hashlib
 import re
@@ -26,20 +26,20 @@ for _number in range(256):
         _number = _number >> 1 ^ (0x82F63B78 if _number & 1 else 0)
     CRC_TABLE.append(_number)
 
-# x^6777 + x^484 + x^100 + 1 is a multiple of CRC32C's polynomial. So a bit may be replaced by three
-# bits this much further on, and one shift of a long number does so for thousands of them at once.
-FOLD = (6777 - 484, 6777 - 100, 6777)
-FOLD_BYTES_MIN = 1200
+# x^6777 + x^484 + x^100 + 1 is a multiple of the CRC32C polynomial. A bit can therefore be replaced by three bits at
+# these distances, and big-integer shifts do that for thousands of bits at once.
+CRC_SHIFTS = (6777 - 484, 6777 - 100, 6777)
+CRC_REDUCE_BYTES_MIN = 1200
 
 
-def folded(data):
-    """Return a short tail that has the same remainder as @data with CRC32C's first bits put in."""
+def crc_reduce(data):
+    """Return a short byte string with the same CRC remainder as @data, including the initial value."""
     value, bits = int.from_bytes(data, "little") ^ 0xFFFFFFFF, 8 * len(data)
     scale = 1
-    while 4 * scale * FOLD[2] <= bits:
-        scale *= 2  # The square of a multiple is one too, with all distances doubled.
+    while 4 * scale * CRC_SHIFTS[2] <= bits:
+        scale *= 2  # Squaring a multiple gives another multiple with all distances doubled.
     while scale:
-        near, middle, far = (distance * scale for distance in FOLD)
+        near, middle, far = (distance * scale for distance in CRC_SHIFTS)
         while bits > far + 64:
             count = min(near, bits - far) & ~7
             low = value & ((1 << count) - 1)
@@ -52,19 +52,19 @@ def folded(data):
 def crc32c(data):
     """Return the CRC32C of @data."""
     crc = 0xFFFFFFFF
-    if len(data) >= FOLD_BYTES_MIN:
-        data, crc = folded(data), 0
+    if len(data) >= CRC_REDUCE_BYTES_MIN:
+        data, crc = crc_reduce(data), 0
     for byte in data:
         crc = CRC_TABLE[(crc ^ byte) & 0xFF] ^ crc >> 8
     return crc ^ 0xFFFFFFFF
 
 
 class Damaged(Exception):
-    """Bytes that the format does not allow."""
+    """The data violates the file format."""
 
 
 def varint(data, at):
-    """Return (number, position behind it) of the zig-zag varint at @at."""
+    """Decode the zigzag varint at position @at. Return (number, next position)."""
     shift = number = 0
     while True:
         byte = data[at]
@@ -78,7 +78,7 @@ def varint(data, at):
 
 
 def part(data, at):
-    """Return (bytes or None, position behind) of a key or a value."""
+    """Decode a key or value. Return (bytes or None, next position)."""
     count, at = varint(data, at)
     if count < 0:
         return None, at
@@ -86,11 +86,11 @@ def part(data, at):
 
 
 def records_of(batch):
-    """Yield (offset, key, value) of each record of the batch in the bytes @batch."""
+    """Yield (offset, key, value) for each record in the encoded @batch."""
     fields = HEADER.unpack_from(batch)
     base, attributes, count = fields[0], fields[5], fields[12]
     if attributes & CODECS:
-        raise Damaged(f"offset {base}: packed records, which this reader cannot unpack")
+        raise Damaged(f"offset {base}: compressed batches are not supported")
     at = HEADER_BYTES
     for _ in range(count):
         size, start = varint(batch, at)
@@ -105,7 +105,7 @@ def records_of(batch):
 
 
 class Batch:
-    """One batch of a replica: where it stands, and its bytes."""
+    """One batch: its offsets, epoch and bytes."""
 
     __slots__ = ("base", "end", "epoch", "is_control", "data")
 
@@ -116,7 +116,7 @@ class Batch:
 
 
 def batch_at(data, at, checked):
-    """Return the batch at position @at of a file; @checked remembers the sums of equal bytes."""
+    """Return the batch at position @at. @checked caches the CRCs of batches seen before."""
     fields = HEADER.unpack_from(data, at)
     length, magic, crc = fields[1], fields[3], fields[4]
     end = at + 12 + length
@@ -133,7 +133,7 @@ def batch_at(data, at, checked):
 
 
 def batches_in(data, checked=None):
-    """Yield the whole batches that @data is made of."""
+    """Yield the batches in @data, which must contain only complete batches."""
     at, checked = 0, {} if checked is None else checked
     while at < len(data):
         batch = batch_at(data, at, checked)
@@ -142,8 +142,8 @@ def batches_in(data, checked=None):
 
 
 def batches_of(path, checked, is_last):
-    """Return the batches of one `.log` file. Zeros behind them are space reserved ahead; behind a
-    kill the newest file (@is_last) may also end in a batch that was not written to its end."""
+    """Return the batches of one `.log` file. Trailing zeros are preallocated space. The newest file (@is_last) may
+    end in a torn batch."""
     data = path.read_bytes()
     batches, at = [], 0
     while at < len(data):
@@ -162,10 +162,10 @@ def batches_of(path, checked, is_last):
     return batches
 
 
-def read_log(folder, checked=None):
-    """Return all batches of the replica in @folder, in order; Damaged if they do not follow on."""
+def read_log(directory, checked=None):
+    """Return all batches of the replica in @directory, in order. Raises Damaged on a gap or corruption."""
     checked = {} if checked is None else checked
-    paths = sorted(path for path in Path(folder).glob("*.log")
+    paths = sorted(path for path in Path(directory).glob("*.log")
                    if re.fullmatch(r"\d{20}\.log", path.name))
     batches, expected, epoch = [], None, -1
     for path in paths:
@@ -183,7 +183,7 @@ def read_log(folder, checked=None):
 
 
 def disagreements(replicas):
-    """Compare {name: batches}; yield a sentence for each first difference of two replicas."""
+    """Compare replicas given as {name: batches}. Yield a message for the first difference of each pair."""
     seen = {}
     for name, batches in replicas.items():
         for batch in batches:
@@ -196,15 +196,15 @@ def disagreements(replicas):
     for name, bases in bounds.items():
         first, last = min(bases), max(bases)
         for other, others in bounds.items():
-            strangers = sorted(base for base in others - bases if first <= base <= last)
-            if strangers:
-                yield f"offset {strangers[0]}: {other} has a batch there, {name} has none"
+            missing = sorted(base for base in others - bases if first <= base <= last)
+            if missing:
+                yield f"offset {missing[0]}: {other} has a batch there, {name} has none"
 
 
-def main(folders):
+def main(directories):
     checked = {}
     try:
-        replicas = {folder: read_log(folder, checked) for folder in folders}
+        replicas = {directory: read_log(directory, checked) for directory in directories}
     except Damaged as error:
         print(f"damaged: {error}")
         return 1

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The network between nodes does to their bytes what it says, and nothing else."""
+"""Tests each link state of proxy.py."""
 import socket
 import threading
 import time
@@ -8,11 +8,11 @@ import unittest
 import proxy
 
 SECONDS_MAX = 60
-SHORT_S = 0.2  # What does not come in this time is taken as not coming.
+SHORT_S = 0.2  # How long to wait before concluding that no data is coming.
 
 
 def receive(connection, count):
-    """Return @count bytes, or fewer if the connection ends before."""
+    """Return @count bytes, or fewer if the connection closes first."""
     data = b""
     while len(data) < count:
         more = connection.recv(count - len(data))
@@ -23,7 +23,7 @@ def receive(connection, count):
 
 
 class Links(unittest.TestCase):
-    """Two nodes that only listen; node 1 speaks to node 2."""
+    """Two listening sockets stand in for nodes. Node 1 connects to node 2."""
 
     def setUp(self):
         self.listeners = {}
@@ -50,7 +50,7 @@ class Links(unittest.TestCase):
         connection.settimeout(SECONDS_MAX)
 
     def test_open(self):
-        """proxy: an open link hands on all bytes, both ways, and the end of a connection"""
+        """proxy: an open link forwards all data in both directions, and the close"""
         one, two = self.connect()
         data = bytes(range(256)) * 40000
         sender = threading.Thread(target=one.sendall, args=(data,))
@@ -63,7 +63,7 @@ class Links(unittest.TestCase):
         self.assertEqual(two.recv(1), b"")
 
     def test_stall(self):
-        """proxy: what was sent into a stalled link arrives once it is open, the other way goes on"""
+        """proxy: a stalled link delivers its data when reopened; the reverse direction is unaffected"""
         one, two = self.connect()
         self.network.set(1, 2, "stall")
         one.sendall(b"later")
@@ -74,7 +74,7 @@ class Links(unittest.TestCase):
         self.assertEqual(receive(two, 5), b"later")
 
     def test_stall_pushes_back(self):
-        """proxy: who sends into a stalled link has to wait in the end"""
+        """proxy: a stalled link eventually blocks the sender"""
         one, _ = self.connect()
         self.network.set(1, 2, "stall")
         one.settimeout(SHORT_S)
@@ -83,7 +83,7 @@ class Links(unittest.TestCase):
                 one.sendall(bytes(1 << 20))
 
     def test_stall_hides_the_end(self):
-        """proxy: the death of a node behind a stalled link is not noticed until it opens"""
+        """proxy: a stalled link hides a close until it is reopened"""
         one, two = self.connect()
         self.network.set(1, 2, "stall")
         one.close()
@@ -92,7 +92,7 @@ class Links(unittest.TestCase):
         self.assertEqual(two.recv(1), b"")
 
     def test_swallow(self):
-        """proxy: a connection that lost bytes is reset when the link opens, others live on"""
+        """proxy: reopening a link resets only the connections that lost data"""
         one, two = self.connect()
         other_one, other_two = self.connect()
         self.network.set(1, 2, "swallow")
@@ -106,7 +106,7 @@ class Links(unittest.TestCase):
         self.assertEqual(receive(other_two, 4), b"fine")
 
     def test_cut(self):
-        """proxy: a cut link resets its connections and refuses new ones, then takes them again"""
+        """proxy: a cut link resets existing and new connections until it is healed"""
         one, _ = self.connect()
         self.network.between([1], [2], "cut")
         with self.assertRaises(ConnectionResetError):
@@ -123,7 +123,7 @@ class Links(unittest.TestCase):
         self.assertEqual(receive(two, 5), b"again")
 
     def test_delay(self):
-        """proxy: bytes come as late as was said, in their order"""
+        """proxy: a delayed link delivers data late and in order"""
         one, two = self.connect()
         self.network.set(1, 2, "open", delay_ms=100)
         begun = time.monotonic()

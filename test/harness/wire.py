@@ -1,22 +1,22 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""test/harness/wire.py - a client of the native protocol, written from docs/reference/formats/wire.md alone.
+"""An independent client of the native protocol, written from docs/reference/formats/wire.md.
 
-    wire.py samples FILE                        decode the samples of test/unit/wire/testdata and encode them again
-    wire.py HOST:PORT topics                    what METADATA says
+    wire.py samples FILE                        decode and re-encode samples from test/unit/wire/testdata
+    wire.py HOST:PORT topics                    print the METADATA response
     wire.py HOST:PORT create TOPIC [PARTITIONS]
     wire.py HOST:PORT produce TOPIC PARTITION   each line of stdin is a record
     wire.py HOST:PORT fetch TOPIC PARTITION [OFFSET]
 
-It shares no line with the C code. The tables of messages are not even copied: they are read from the page, so that a
-page that is wrong, or says too little, does not get a single answer. For tests:
+It shares no code with the server. The message layouts are parsed from wire.md at import time, so an error or
+omission in that document makes the tests fail. Use in tests:
 
     client = wire.Client("127.0.0.1:9192")
     client.call("TOPIC_CREATE", request=os.urandom(16), name="a", partition_count=1)
     log = client.partition("a", 0)["log"]
-    answer, _ = client.call("PRODUCE", wire.batch_of([b"hello"]), log=log, acks=2, timeout_ms=5000, token=-1,
-                            expected_end=-1)
-    answer, batches = client.call("FETCH", log=log, offset=0, bytes_max=65536, level=1)
+    response, _ = client.call("PRODUCE", wire.batch_of([b"hello"]), log=log, acks=2, timeout_ms=5000, token=-1,
+                              expected_end=-1)
+    response, batches = client.call("FETCH", log=log, offset=0, bytes_max=65536, level=1)
     [record.value for record in wire.records_of(batches)]
 """
 import collections
@@ -41,14 +41,14 @@ Record = collections.namedtuple("Record", "offset timestamp_ms key value is_cont
 
 
 class WireError(Exception):
-    """The other side does not keep to the page, or refused; `code` is the error's name, if it gave one."""
+    """A protocol violation or an error response. `code` is the error's name, if there is one."""
 
     def __init__(self, text, code=None, fields=None):
         super().__init__(text)
         self.code, self.fields = code, fields
 
 
-# -- The page --
+# -- Parsing wire.md --
 
 def rows_of(text):
     """Return the cells of the rows of the first table in @text."""
@@ -63,7 +63,7 @@ def field_of(row):
 
 
 class Tables:
-    """What the page says of versions, kinds, errors and fields."""
+    """The versions, message types, errors and fields that wire.md defines."""
 
     def __init__(self, page=PAGE):
         text = page.read_text()
@@ -101,7 +101,7 @@ def crc32c(data):
 
 
 def put_fields(body, values, version):
-    """Return the bytes of @values, a dict by field; what is missing is zero, or empty."""
+    """Encode the dict @values. Missing fields are zero or empty."""
     unknown = set(values) - {field.name for field in TABLES.bodies[body]}
     if unknown:
         raise KeyError(f"{body} has no {', '.join(sorted(unknown))}")
@@ -128,7 +128,7 @@ def put_fields(body, values, version):
 
 
 def encode(kind, fields, payload=b"", version=1, shard=0, correlation=0, sender=None):
-    """Return the frame of a message."""
+    """Encode a message as a frame."""
     row = TABLES.kinds[kind]
     body = put_fields(row.body, fields, version)
     behind = (SENDER.pack(*sender) if sender else b"") + body
@@ -140,7 +140,7 @@ def encode(kind, fields, payload=b"", version=1, shard=0, correlation=0, sender=
 
 
 class Reader:
-    """Bytes read from front to back; reading past the end raises."""
+    """A cursor over bytes. Reading past the end raises WireError."""
 
     def __init__(self, data):
         self.data, self.at = data, 0
@@ -177,12 +177,12 @@ def get_fields(reader, body, version):
 
 
 def decode(frame):
-    """Return the message that the bytes @frame are."""
+    """Decode @frame into a Message."""
     rest, version, flags, number, crc, shard, correlation, field_bytes = HEADER.unpack_from(frame)
     fields_at = HEADER.size + (SENDER.size if flags & HAS_SENDER else 0)
     end = fields_at + field_bytes
     if rest != len(frame) - 4 or end > len(frame) or crc32c(frame[:8] + frame[12:end]) != crc:
-        raise WireError("a frame that is damaged")
+        raise WireError("corrupt frame")
     kind = TABLES.numbers[number]
     sender = Sender(*SENDER.unpack_from(frame, HEADER.size)) if flags & HAS_SENDER else None
     reader = Reader(frame[fields_at:end])
@@ -192,7 +192,7 @@ def decode(frame):
     return Message(kind.name, version, shard, correlation, sender, fields, frame[end:])
 
 
-# -- Batches, as docs/reference/formats/batch.md has them, not compressed --
+# -- Uncompressed batches (docs/reference/formats/batch.md) --
 
 def varint(value):
     value = (value << 1) ^ (value >> 63)
@@ -208,7 +208,7 @@ def field_bytes(data):
 
 
 def batch_of(values, producer=(-1, -1, -1), timestamp_ms=None):
-    """Return a batch of records with @values; a pair is a key and a value. @producer: id, epoch, sequence."""
+    """Encode a batch. Each of @values is a value or a (key, value) pair. @producer is (id, epoch, sequence)."""
     now = int(time.time() * 1000) if timestamp_ms is None else timestamp_ms
     records = b""
     for index, value in enumerate(values):
@@ -235,7 +235,7 @@ def get_bytes(reader):
 
 
 def records_of(batches):
-    """Yield the records of whole @batches; those that a log writes for itself have is_control."""
+    """Yield the records in @batches, including control records."""
     reader = Reader(batches)
     while reader.at < len(batches):
         first, count = struct.unpack(">qi", reader.take(12))
@@ -256,7 +256,7 @@ def records_of(batches):
 # -- A client --
 
 class Client:
-    """One connection to one node. Each call waits for its answer; what fails is a WireError or an OSError."""
+    """A blocking connection to one node. Methods raise WireError or OSError on failure."""
 
     def __init__(self, address, timeout_s=10, version_most=None):
         host, port = address.rsplit(":", 1)
@@ -286,27 +286,27 @@ class Client:
         return bytes(data)
 
     def send(self, kind, payload=b"", **fields):
-        """Send a request and return its correlation."""
+        """Send a request and return its correlation id."""
         self.correlation += 1
         self.socket.sendall(encode(kind, fields, payload, self.version, 0, self.correlation))
         return self.correlation
 
-    def answer(self):
+    def response(self):
         """Return the next message."""
-        while (rest := self.receive(4)) == bytes(4):  # A sign of life.
+        while (rest := self.receive(4)) == bytes(4):  # Skip keepalives.
             pass
         return decode(rest + self.receive(int.from_bytes(rest, "little")))
 
     def ask(self, kind, payload=b"", **fields):
-        """Send a request, wait for its answer and return fields and payload, whatever the answer's error is."""
+        """Send a request and return the response's (fields, payload), even if it reports an error."""
         correlation = self.send(kind, payload, **fields)
-        message = self.answer()
-        while message.correlation != correlation:  # Of a request that was given up.
-            message = self.answer()
+        message = self.response()
+        while message.correlation != correlation:  # Skip responses to abandoned requests.
+            message = self.response()
         return message.fields, message.payload
 
     def call(self, kind, payload=b"", **fields):
-        """As ask, but an error that the answer names is raised."""
+        """Like ask, but raise WireError if the response reports an error."""
         found, payload = self.ask(kind, payload, **fields)
         if found.get("error"):
             code = TABLES.errors.get(found["error"], str(found["error"]))
@@ -314,7 +314,7 @@ class Client:
         return found, payload
 
     def partition(self, topic, number):
-        """Return the row of a partition in the metadata."""
+        """Return the metadata of one partition."""
         found, _ = self.call("METADATA", topics=[{"name": topic}])
         if found["topics"][0]["error"]:
             code = TABLES.errors[found["topics"][0]["error"]]
@@ -325,14 +325,14 @@ class Client:
         raise WireError(f"topic '{topic}' has no partition {number} yet", "PYR_ERR_NOT_FOUND", found)
 
 
-# -- The program --
+# -- Command line --
 
 def lines_of(fields, body, path=""):
-    """Yield " name=value" as the C printer does, for samples."""
+    """Yield (field, " name=value") in the format of the C message printer."""
     for field in TABLES.bodies[body]:
         value, name = fields[field.name], path + field.name
         if field.type == "one":
-            for inner, text in lines_of(value, field.body, name + "."):  # As young as what it is in.
+            for inner, text in lines_of(value, field.body, name + "."):  # A nested field is no older than its parent.
                 yield max(inner, field, key=lambda one: one.since), text
         elif field.type == "rows":
             yield field, f" {name}={len(value)}"
@@ -355,7 +355,7 @@ def text_of(message):
 
 
 def check_samples(path):
-    """Yield (name, problem) for each sample: a line of text, and one with the frame in hexadecimal digits."""
+    """Yield (name, problem) for each sample, which is a line of text followed by the frame in hex."""
     lines = Path(path).read_text().splitlines()
     for text, frame in zip(lines[::2], lines[1::2]):
         message = decode(bytes.fromhex(frame))

@@ -117,7 +117,7 @@ class Client(Case):
         self.example("produce", "jobs", input="3\n")
         output = self.example("group", "jobs", "2")
         self.assertIn("begin\n3\n", output)
-        self.assertIn("mine: jobs-0, from offset ", output)
+        self.assertIn("assigned jobs-0 at offset ", output)
         self.assertNotIn("1\n2\n", output)
         self.assertIn("printers: 0 records left, members: 0\n", self.example("lag"))
 

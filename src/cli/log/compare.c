@@ -36,7 +36,7 @@ struct side {
     struct cursor cursor;
     struct cursor_batch batch; /* Current batch, valid if @has_batch is set. */
     bool has_batch;
-    int64_t offset_first; /* First offset; -1 if the log is empty. */
+    bool has_batches;
     uint8_t *unpacked;
 };
 
@@ -90,7 +90,7 @@ static void side_step(struct comparison *comparison, struct side *side)
         return;
     }
     ASSERT(batch->end > batch->offset);
-    side->offset_first = side->offset_first < 0 ? batch->offset : side->offset_first;
+    side->has_batches = true;
     if (batch->is_damaged) {
         FINDING(&comparison->verdict,
                 "'%s' at position %zu: offsets %" PRId64 " to %" PRId64
@@ -241,8 +241,8 @@ static void range_json(const char *name, const struct side *side)
 {
     ASSERT(side->cursor.log != NULL);
     (void)printf(",\"%s\":{\"start\":%" PRId64 ",\"end\":%" PRId64 ",\"committed\":%" PRId64 "}",
-                 name, side->offset_first < 0 ? side->cursor.log->offset_start : side->offset_first,
-                 side->cursor.offset, committed_end(side->cursor.log));
+                 name, side->cursor.log->offset_start, side->cursor.offset,
+                 committed_end(side->cursor.log));
 }
 
 static void verdict_json(const struct comparison *comparison, const char *name)
@@ -270,10 +270,10 @@ static void verdict_json(const struct comparison *comparison, const char *name)
 static void range_print(const struct side *side, char *text, size_t text_bytes)
 {
     ASSERT(text_bytes > 0);
-    if (side->offset_first < 0) {
+    if (!side->has_batches) {
         (void)snprintf(text, text_bytes, "empty");
     } else {
-        (void)snprintf(text, text_bytes, "%" PRId64 " to %" PRId64, side->offset_first,
+        (void)snprintf(text, text_bytes, "%" PRId64 " to %" PRId64, side->cursor.log->offset_start,
                        side->cursor.offset - 1);
     }
 }
@@ -331,7 +331,7 @@ static enum pyr_err log_compare(struct comparison *comparison,
     comparison->logs++;
     for (size_t index = 0; index < SIDES; index++) {
         struct side *side = &comparison->sides[index];
-        *side = (struct side){.offset_first = -1};
+        *side = (struct side){.has_batches = false};
         if (err == PYR_OK) {
             err = cursor_open(&comparison->replicas[index], logs[index], &side->cursor, reterr);
         }

@@ -1,22 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/reconfigure - from the configurations of a log to the core, and the leader's steps
- * from one to another.
+ * Passes the log's configurations to the consensus state machine (MEM-6), and drives
+ * reconfiguration on the leader.
  *
- *      batch in the log --> membership --> CONFIG to the core, before anything else (MEM-6)
- *      cut                       |
- *      start: snapshot, log -----+
+ * All progress of a change is in the log. Each call advances it by one step, so a new leader can
+ * continue it. Only learner catch-up is tracked in memory, in rounds: a learner must reach the log
+ * end as of the start of the round, and is caught up once a round takes at most an election
+ * timeout. Promoting it earlier could stall commits until it had copied the whole log.
  *
- * A change keeps no state but the log's: each call looks where it is and goes one step on, so it
- * does not matter who led when it began. What is in memory only is how a future voter comes along,
- * in rounds: it has to reach what the log had when the round began, and is level once that takes no
- * longer than a timeout. Were it made a voter before, commits that need it would wait until it has
- * the whole log.
+ * Memory for a configuration is allocated before its batch is appended, so that adopting it cannot
+ * fail.
  *
- * Memory for a configuration is taken before its batch is in the log, so that the core can be told
- * of it whatever happens then.
- *
- * Reference: D. Ongaro, "Consensus: bridging theory and practice", 2014, section 4.2.1 (rounds).
+ * See D. Ongaro, "Consensus: bridging theory and practice", 2014, section 4.2.1.
  */
 #include <inttypes.h>
 
@@ -24,9 +19,9 @@
 #include "partition/replica/internal.h"
 #include "quorum/sizes.h"
 
-/* -- Room -- */
+/* -- Allocation -- */
 
-/* Return how many peers there are at most under the configuration of @row. */
+/* Return the number of voters and learners in @row. */
 static int32_t peers_of(const struct membership_row *row)
 {
     struct quorum_set set;
@@ -38,7 +33,6 @@ static int32_t peers_of(const struct membership_row *row)
     return set.member_count + newest->learner_count;
 }
 
-/* Have room for @count peers. */
 static enum pyr_err peers_reserve(struct member *member, int32_t count)
 {
     struct io *io = member->partition->shard->io;
@@ -67,7 +61,7 @@ static enum pyr_err peers_reserve(struct member *member, int32_t count)
     return PYR_OK;
 }
 
-/* Have room for @row in the log, and in the core. */
+/* Allocate space for @row in the configuration history and in the core. */
 static enum pyr_err row_reserve(struct member *member, const struct membership_row *row)
 {
     ASSERT(member->replica.role == REPLICA_LEADER);
@@ -100,15 +94,16 @@ enum pyr_err config_admit(struct member *member, struct bytes batches, struct py
         err = membership_reserve(&member->membership, rows);
     }
     return err == PYR_OK ? PYR_OK
-                         : err_set(reterr, PYR_ERR_BUSY, "log '%s': no memory for its members",
+                         : err_set(reterr, PYR_ERR_BUSY,
+                                   "log '%s': out of memory for its replica configuration",
                                    member->partition->name);
 }
 
-/* -- To the core -- */
+/* -- Reporting to the core -- */
 
-/* Return the change that @row, the newest, has ended, if somebody who leaves by it may have led
- * since the disk was as it is; else NULL. The end has to be committed for that, and known from a
- * leader who stays: one who leaves leads on until the end is committed, and a little longer. */
+/* If @row completes a change whose departing voters may still have led, return that change's joint
+ * configuration; otherwise NULL. A departing leader stays until shortly after @row commits, so they
+ * are ruled out only once @row is committed under a remaining voter. */
 static const struct membership_row *change_left(const struct member *member,
                                                 const struct membership_row *row)
 {
@@ -128,7 +123,7 @@ static const struct membership_row *change_left(const struct member *member,
     return is_over || MUTANT(recall_without_leavers) ? NULL : joint;
 }
 
-/* Return whether @config has the storage of @self, for another node. */
+/* Return whether @config assigns the storage id of @self to another node. */
 static bool names_other(const struct quorum_config *config, const struct quorum_member *self)
 {
     bool names = false;
@@ -145,7 +140,7 @@ static bool names_other(const struct quorum_config *config, const struct quorum_
     return names;
 }
 
-/* Return whether the disk of @member is another node's, by any members that its log knows of. */
+/* Return whether any known configuration assigns this disk to another node. */
 static bool is_misplaced(const struct member *member)
 {
     const struct quorum_member *self = &member->replica.self.from;
@@ -214,7 +209,8 @@ enum pyr_err config_restart_check(struct member *member,
         err = membership_reserve(&member->membership, 1);
     }
     return err == PYR_OK ? PYR_OK
-                         : err_set(reterr, PYR_ERR_BUSY, "log '%s': no memory for its members",
+                         : err_set(reterr, PYR_ERR_BUSY,
+                                   "log '%s': out of memory for its replica configuration",
                                    member->partition->name);
 }
 
@@ -227,7 +223,7 @@ void config_restart(struct member *member, const struct fold_place *place)
                        place->position.end);
 }
 
-/* So often in a timeout a member looks whether it may begin. */
+/* Polls per election timeout while waiting for the lost tail to be checkpointed. */
 enum { LOOK_TIMES = 8 };
 
 enum pyr_err config_open(struct member *member, struct pyr_error *reterr)
@@ -235,11 +231,11 @@ enum pyr_err config_open(struct member *member, struct pyr_error *reterr)
     struct membership *membership = &member->membership;
     ASSERT(!membership->is_known);
 
-    bool is_awaited = member->fold_awaits.end > 0; /* Its snapshot says who they are. */
+    bool is_awaited = member->fold_awaits.end > 0; /* The snapshot provides the configuration. */
     member->is_blind = member->fold_failure == PYR_ERR_CORRUPT && !is_awaited &&
                        member->config.rules.voter_count > 1;
     member->lacks_snapshot = member->is_blind && member->damage < 0;
-    if (member->lacks_snapshot) { /* Any that reaches into its log will do (BLD-1). */
+    if (member->lacks_snapshot) { /* Any snapshot past the log start will do (BLD-1). */
         member->damage = member->partition->offset_start;
     }
     if (member->partition->is_had_unsaved) { /* See partition/log/lost_tail.c. */
@@ -252,15 +248,16 @@ enum pyr_err config_open(struct member *member, struct pyr_error *reterr)
     }
     if (member->fold_failure != PYR_OK && !is_awaited) {
         return err_set(reterr, member->fold_failure,
-                       "log '%s': it cannot be read who its members are: %s",
+                       "log '%s': cannot read its replica configuration: %s",
                        member->partition->name, err_text(member->fold_failure));
     }
     ASSERT(is_awaited || membership->offset_end == member->partition->offset_end); /* MBS-1 */
     membership->is_known = true;
     member->configured = membership->changes;
-    for (uint32_t index = 0; index < membership->count; index++) { /* A cut may bring any back. */
+    /* A truncation may make any of them current again. */
+    for (uint32_t index = 0; index < membership->count; index++) {
         if (peers_reserve(member, peers_of(&membership->rows[index])) != PYR_OK) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': join its replica",
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': open its replica",
                            member->partition->name);
         }
     }
@@ -281,7 +278,7 @@ enum pyr_err member_bury(struct member *member,
 
     enum pyr_err err = member_health(member, reterr);
     if (err == PYR_OK && !member_listens(member)) {
-        err = err_set(reterr, PYR_ERR_BUSY, "it is being read yet: try again");
+        err = err_set(reterr, PYR_ERR_BUSY, "the replica is still loading; retry");
     }
     if (err == PYR_OK) {
         err = replica_bury(&member->replica, order, io_now_mono_ns(partition->shard->io),
@@ -291,7 +288,8 @@ enum pyr_err member_bury(struct member *member,
         err_wrap(reterr, "log '%s'", partition->name);
         return err;
     }
-    if (member->replica.had.end == 0) { /* An order that only ends a wait gives up nothing else. */
+    /* An order that only ends a wait keeps the previous log end. */
+    if (member->replica.had.end == 0) {
         partition->had = (struct quorum_position){0};
     }
     member->counts.burials++;
@@ -300,9 +298,9 @@ enum pyr_err member_bury(struct member *member,
     return PYR_OK;
 }
 
-/* -- The leader's steps -- */
+/* -- Reconfiguration on the leader -- */
 
-/* Append the configuration of @row. PYR_ERR_BUSY: not now. */
+/* Append the configuration @row. Returns PYR_ERR_BUSY if it must be retried. */
 static enum pyr_err row_append(struct member *member,
                                const struct membership_row *row,
                                struct pyr_error *reterr)
@@ -314,8 +312,8 @@ static enum pyr_err row_append(struct member *member,
         return err_set(reterr, PYR_ERR_BUSY, "log '%s': a batch is being built", partition->name);
     }
     if (row_reserve(member, row) != PYR_OK) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s': no memory for its members",
-                       partition->name);
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "log '%s': out of memory for its replica configuration", partition->name);
     }
     uint8_t text[CONTROL_CONFIG_BYTES_MAX];
     const struct control control = {
@@ -349,7 +347,6 @@ void config_end(struct member *member)
     ASSERT(err == PYR_OK || joint == membership_newest(&member->membership));
 }
 
-/* Return whether @member is one of the @count @members. */
 static bool is_among(const struct quorum_member *member,
                      const struct quorum_member *members,
                      int32_t count)
@@ -378,7 +375,7 @@ static bool are_alike(const struct quorum_member *left,
     return is_alike;
 }
 
-/* Return whether the same members vote by the same rules. */
+/* Return whether both configurations have the same voters and quorum rules. */
 static bool vote_alike(const struct quorum_config *left, const struct quorum_config *right)
 {
     const struct quorum_rules *a = &left->rules;
@@ -400,8 +397,8 @@ static bool learn_alike(const struct quorum_config *left, const struct quorum_co
            are_alike(left->learners, right->learners, left->learner_count);
 }
 
-/* Set @ret_row to @now with those as learners, too, whom @wanted has as voters. Return whether that
- * is another one than @now. */
+/* Set @ret_row to @now with the new voters of @wanted added as learners. Return whether it differs
+ * from @now. */
 static bool learners_admit(const struct quorum_config *now,
                            const struct quorum_config *wanted,
                            struct membership_row *ret_row)
@@ -413,7 +410,8 @@ static bool learners_admit(const struct quorum_config *now,
     *ret_row = (struct membership_row){.config = *now};
     struct quorum_config *config = &ret_row->config;
     config->learner_count = 0;
-    for (int32_t index = 0; index < now->learner_count; index++) { /* Who is not wanted goes. */
+    /* Drop learners that are no longer wanted. */
+    for (int32_t index = 0; index < now->learner_count; index++) {
         const struct quorum_member *learner = &now->learners[index];
         bool stays = is_among(learner, wanted->voters, wanted->rules.voter_count) ||
                      is_among(learner, wanted->learners, wanted->learner_count);
@@ -436,7 +434,8 @@ static bool learners_admit(const struct quorum_config *now,
     return is_other;
 }
 
-/* Return PYR_OK if the new voters of @wanted are level, and enough of all to go on with (MEM-7). */
+/* Return PYR_OK if all new voters of @wanted have caught up, and enough voters overall to commit
+ * and elect (MEM-7). */
 static enum pyr_err level_check(struct member *member,
                                 const struct quorum_config *wanted,
                                 struct pyr_error *reterr)
@@ -468,22 +467,24 @@ static enum pyr_err level_check(struct member *member,
         return PYR_OK;
     }
     if (behind) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s': node %" PRId32 " is brought level",
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s': node %" PRId32 " is still catching up",
                        member->partition->name, behind->node.value);
     }
     if (level < least) {
         return err_set(reterr, PYR_ERR_BUSY,
-                       "log '%s': of its next voters %" PRId32 " are level, %" PRId32 " have to be",
+                       "log '%s': only %" PRId32 " of its future voters have caught up; %" PRId32
+                       " are required",
                        member->partition->name, level, least);
     }
     bool is_soon = now_ns - member->level_ns <= replica->timeout_ns;
-    member->level_ns = is_soon ? member->level_ns : 0; /* It took long: there is more by now. */
-    return is_soon ? PYR_OK
-                   : err_set(reterr, PYR_ERR_BUSY, "log '%s': its next voters are nearly level",
-                             member->partition->name);
+    member->level_ns = is_soon ? member->level_ns : 0; /* The round was too slow; start another. */
+    return is_soon
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_BUSY, "log '%s': its future voters have nearly caught up",
+                         member->partition->name);
 }
 
-/* Append what follows on the configuration @now, which is committed, on the way to @wanted. */
+/* Append the next configuration on the way from the committed @now to @wanted. */
 static enum pyr_err change_step(struct member *member,
                                 const struct quorum_config *now,
                                 const struct quorum_config *wanted,
@@ -503,9 +504,10 @@ static enum pyr_err change_step(struct member *member,
         err = row_append(member, &row, reterr);
         member_level(member);
     }
-    return err == PYR_OK ? err_set(reterr, PYR_ERR_BUSY, "log '%s': its members are changing",
-                                   member->partition->name)
-                         : err;
+    return err == PYR_OK
+               ? err_set(reterr, PYR_ERR_BUSY, "log '%s': a reconfiguration is in progress",
+                         member->partition->name)
+               : err;
 }
 
 void member_config(const struct member *member, struct member_config *ret_config)
@@ -520,7 +522,6 @@ void member_config(const struct member *member, struct member_config *ret_config
     ret_config->is_committed = ret_config->offset_end <= member->partition->offset_committed;
 }
 
-/* Return whether @now is @wanted, committed or not. */
 static bool is_wanted(const struct member_config *now, const struct quorum_config *wanted)
 {
     ASSERT(now->config.rules.voter_count > 0);
@@ -585,7 +586,7 @@ enum pyr_err member_change(struct member *member,
                        member->partition->name, now.offset_end, expected_end);
     }
     if (is_there || !replica_may_change(&member->replica)) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s': its members are changing",
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s': a reconfiguration is in progress",
                        member->partition->name);
     }
     return change_step(member, &now.config, wanted, reterr);

@@ -1,27 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/relaxed_ack - replicas of the policy `batch` answer from memory, once a crash would show.
+ * Relaxed acknowledgement: with sync policy `batch`, the leader acknowledges a write as soon as W
+ * voters hold it in memory.
  *
- *      append --> W voters hold it: acknowledged --> their journals have it: committed, and read
+ * Only the acknowledgement is early. The commit offset still advances after fsync, so a crash never
+ * takes back a record that a reader has seen.
  *
- * Only the answer is earlier. What is committed is on stable storage under every policy, so that a
- * crash takes nothing back that a reader, a segment or a table has seen.
- *
- * A replica that has answered so and falls does not know what it has said (replication/recovering.c).
- * It has to know that it does not know, and that is a flag in its row of the checkpoint:
- *
- *      none --policy batch--> wanted --a checkpoint is durable--> saved: it answers from memory
- *        ^                                                          |
- *        +------ another policy, or an orderly stop; and it is not suspect any more
+ * A replica that crashes may have acknowledged writes that it no longer has
+ * (replication/recovering.c). To detect this at startup, it durably sets a flag in its checkpoint
+ * entry before its first relaxed acknowledgement. The flag is cleared on a policy change or a clean
+ * shutdown, unless the replica is still recovering.
  *
  * Invariants:
- *   HST-1  nothing is told from memory unless every checkpoint that a start may find has the flag
- *   HST-2  a row without the flag has all that was told from memory, in segments or in itself
+ *   HST-1  a replica acknowledges unsynced writes only if every checkpoint that recovery could find
+ *          has the flag
+ *   HST-2  a checkpoint entry without the flag covers every write that was acknowledged unsynced,
+ *          in segments or in the entry itself
  */
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 
-/* Return whether the log of @member may lack what it has told in an earlier life. */
+/* Return whether the log may still lack writes that it acknowledged before a crash. */
 static bool may_be_suspect(const struct member *member)
 {
     ASSERT(member->partition->is_replicated);
@@ -43,7 +42,7 @@ void haste_look(struct member *member, bool is_stopping)
         return;
     }
     haste->is_wanted = is_wanted;
-    haste->is_written = false; /* HST-1: the next checkpoint may be without it. */
+    haste->is_written = false; /* HST-1: the next checkpoint may lack the flag. */
     haste->is_saved = false;
     shard_checkpoint_request(partition->shard);
 }
@@ -57,7 +56,7 @@ int64_t member_held_end(const struct member *member)
     if (replica->role != REPLICA_LEADER) {
         return 0;
     }
-    int64_t end = replica_held_end(replica); /* It falls when a follower does. */
+    int64_t end = replica_held_end(replica); /* This decreases when a follower fails. */
     return end > member->held_most ? end : member->held_most;
 }
 

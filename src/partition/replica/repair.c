@@ -1,29 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/repair - what a replica's disk has lost of a log, another replica gives back.
+ * Repairs damaged ranges of a replica's segments with data from its peers.
  *
- *      scrub, a read, the feed: damage at 4711
- *          |
- *          v
- *  +-> SEEKING (job)   a read is wrong as a whole: which batch is it? As the scrub looks
- *  |   FINDING (job)   the stored points around it: from 4700 to 4730
- *  |   ASKING          MEND 4700..4730 --> one replica after the other
- *  |                   <-- MEND_ANSWER, as often as it takes
- *  +-- WRITING (job)   proven by the points' digests, written in its place (segment/repair.h)
+ * When the scrub, a read or the replicator reports a damaged offset, a repair goes through four
+ * states:
  *
- * Then it seeks again from 4700. That reads back what was written, and finds the next stretch at
- * once: a write that was lost spoils dozens in a row.
+ *   SEEKING   a job scans for the damaged batch, as the scrub does
+ *   FINDING   a job finds the digest entries on either side of it
+ *   ASKING    the range between them is requested from one peer after another
+ *   WRITING   a job verifies the data against the digests and writes it (segment/repair.h)
  *
- * The log goes on all the while; readers of that stretch meet the damage until it is gone, and go
- * elsewhere. Only what is committed is in segments (PAR-9), so every replica has the same there,
- * and who answers needs no epoch and no vote: the points say whether it is true.
+ * It then seeks again from the start of the range. That verifies the write and finds the next
+ * damaged range, since one lost write often damages many.
  *
- * One stretch at a time, and one question that is answered here. What nobody has is tried again
- * after a while; it may be that the others were away. What is gone everywhere, since the log begins
- * later now, goes here as well, with the start; only who cannot read its members for it has to be
- * told (repair.c).
+ * The log stays available, except for reads of the damaged range. Segments hold only committed data
+ * (PAR-9) and the digests prove a response correct, so any peer may respond, regardless of epoch.
  *
- * Threads: the shard's owner; the jobs on the pool.   Memory: the stretch.
+ * A replica repairs one range and serves one request at a time. If no peer supplies the range, it
+ * retries later. A range that all peers have deleted disappears when the local log start advances,
+ * unless it hides the configuration (see below).
+ *
+ * Threads: the shard's thread; jobs run on the thread pool.
  */
 #include "segment/repair.h"
 
@@ -38,29 +35,29 @@
 
 enum {
     ASKS_PER_PEER = 3,
-    SEEK_BYTES = 8 << 20,    /* What one read may have wanted, and more. */
-    LOAN_BYTES = 256 * 1024, /* Of one answer, but for one batch that is larger. */
+    SEEK_BYTES = 8 << 20,    /* More than any single read covers. */
+    LOAN_BYTES = 256 * 1024, /* Maximum response size, unless a single batch is larger. */
 };
 
 #define MEND_RETRY_NS UINT64_C(10000000000)
 
 enum mend_state { MEND_SEEKING, MEND_FINDING, MEND_ASKING, MEND_WRITING };
 
-/* A stretch that is being mended. */
+/* A repair in progress. */
 struct member_mend {
     struct io_job job;
     struct member *member;
     enum mend_state state;
-    bool is_done;    /* The job is. */
-    bool is_written; /* The segment may be written to. */
-    int64_t offset;  /* Where the damage was met. */
-    int64_t wrote;   /* Where the stretch ends that was written last; 0: none was. */
+    bool is_done;    /* The current job has finished. */
+    bool is_written; /* The segment may still be appended to. */
+    int64_t offset;  /* Where the damage was found. */
+    int64_t wrote;   /* End of the last range repaired, or 0. */
     struct segment_scrub scrub;
     struct segment_view view;
     struct segment_mend place;
     struct bytes_mut room;
-    size_t count; /* Of batches that have come, */
-    int64_t next; /* up to here. */
+    size_t count; /* Bytes received so far. */
+    int64_t next; /* The next offset to request. */
     uint32_t asks;
     uint64_t asked_ns;
     enum pyr_err err;
@@ -78,37 +75,29 @@ static uint64_t now_of(const struct member *member)
 /* -- Repairing an unreadable configuration -- */
 
 /*
- * A replica that cannot read who the members of its log are.
+ * If damage hides a replica's configuration, it must not participate: removed voters of an older
+ * configuration could elect it.
  *
- *      log        |0 ...x... 257|              members stand in x, which is damaged
- *      others             |4711 ........ committed 9000 .. end|
+ * It requests the damaged range from each peer of its initial configuration, and from any peer that
+ * sends it batches. A peer that has the range returns it. A peer that has deleted it returns a
+ * snapshot as of its commit offset. Committed state is the same everywhere, so one response
+ * suffices. The snapshot is accepted only if it extends past the damage, so that its configuration
+ * is at least as new as any unreadable one (BLD-1). A damaged local snapshot is replaced in the
+ * same way.
  *
- *      MEND       x: what stood there?  --> one after the other, and who sends batches
- *                 somebody has it       <-- batches: mended (repair.c), and folded anew
- *                 it is gone everywhere <-- the fold as of 9000, which is what x and all behind it
- *                                           came to
- *
- * It takes no part before it knows them: by members that others have struck off it might be
- * elected. What came to be committed is the same at everybody, so one replica is enough to say it,
- * whoever that is and whoever leads. It is taken only if it reaches past the damage; then the
- * members in it are as new as any that this log has and cannot read, or newer (BLD-1).
- *
- * So it is where the log is whole, but has lost its begin, and the snapshot that stands for that is
- * damaged: x is then all that lies before the log's start.
- *
- * Nothing is emptied here. Others may have counted on the end of this log, though its begin is
- * worth nothing: so it stays as it was, promise and end, and the replica asks what it had told
- * them, votes and is sent batches like any that was away. Whether its log has to begin anew is for
- * its leader to say, by the rule for all (RPL-10).
+ * The log is not reset here, because other replicas may rely on its tail. The replica keeps its
+ * promised epoch and log end and rejoins as after any outage; its leader decides whether it needs a
+ * reset (RPL-10).
  *
  * Invariants:
- *   BLD-1  Who cannot read a part of its log goes by no members older than that part
+ *   BLD-1  a replica that cannot read part of its log never uses a configuration older than that
+ *          part
  *
- * Threads: the shard's owner. Taking a fold blocks for a write.
+ * Threads: the shard's thread. Accepting a snapshot blocks for a write.
  */
 
-/* Tell who asks in @letter, a MEND, and does not know its members what the log says by now, if
- * what it asks for is gone. Return whether it was to be told that. */
+/* Send a snapshot if the repair request @letter is from a replica without a configuration and the
+ * range is deleted here. Returns whether that was the case. */
 static bool blind_tell(struct member *member, const struct member_letter *letter)
 {
     struct partition *partition = member->partition;
@@ -116,7 +105,7 @@ static bool blind_tell(struct member *member, const struct member_letter *letter
     ASSERT(letter->message.kind == REPLICA_MEND);
     ASSERT(wanted->offset >= 0);
 
-    bool is_gone = wanted->offset_end == wanted->offset || /* Nothing would be of use there. */
+    bool is_gone = wanted->offset_end == wanted->offset || /* An empty range asks for a snapshot. */
                    wanted->offset < member->replica.floor.end;
     bool is_asked = letter->message.config_end == QUORUM_END_UNKNOWN && is_gone;
     if (!is_asked || !member->fold.is_known || MUTANT(blind_for_ever)) {
@@ -136,9 +125,8 @@ static bool blind_tell(struct member *member, const struct member_letter *letter
     return true;
 }
 
-/* Take @payload, which may be anything, as the snapshot of the fold, if it says what stood where
- * the log of @member cannot be read. Return whether it did: then the log is to be folded anew.
- * Blocks for a write. */
+/* Save the untrusted @payload as the snapshot if it is valid and extends past the damage. Returns
+ * whether it was saved, in which case the state must be rebuilt. Blocks for a write. */
 static bool blind_learn(struct member *member, struct bytes payload)
 {
     struct partition *partition = member->partition;
@@ -160,7 +148,7 @@ static bool blind_learn(struct member *member, struct bytes payload)
     return err == PYR_OK;
 }
 
-/* -- Who has damage -- */
+/* -- Repairing local damage -- */
 
 void partition_damaged(struct partition *partition, int64_t offset)
 {
@@ -224,7 +212,7 @@ static void mend_free(struct member *member)
 
     if (mend->scrub.view.segment) {
         enum pyr_err err = segment_scrub_apply(&mend->scrub, member->partition->segments, NULL);
-        (void)err; /* Nobody wants to know any more. */
+        (void)err; /* The result is no longer needed. */
     }
     segment_scrub_deinit(&mend->scrub, io);
     if (mend->view.segment) {
@@ -235,7 +223,7 @@ static void mend_free(struct member *member)
     member->mend = NULL;
 }
 
-/* Give up for now, and let the owner say so. */
+/* Give up until the retry time, and notify the owner. */
 static void mend_leave(struct member *member)
 {
     ASSERT(member->mend);
@@ -249,7 +237,7 @@ static void mend_leave(struct member *member)
     }
 }
 
-/* Forget about the damage: it is gone, or never was on the disk. */
+/* End the repair: the damage is fixed, or was transient. */
 static void mend_forget(struct member *member)
 {
     ASSERT(member->mend);
@@ -259,7 +247,7 @@ static void mend_forget(struct member *member)
     mend_free(member);
 }
 
-/* Look for damage from @offset on. */
+/* Scan for damage from @offset onward. */
 static void mend_seek(struct member *member, int64_t offset)
 {
     struct member_mend *mend = member->mend;
@@ -275,8 +263,8 @@ static void mend_seek(struct member *member, int64_t offset)
     }
 }
 
-/* Return whether nothing is written to the log until it is mended: who knows no members hears
- * nobody, and what was committed before is in segments. Then its last block can be mended, too. */
+/* Return whether the log will not be written until it is repaired, so that even its last block can
+ * be. That holds for a fully flushed replica without a configuration. */
 static bool is_at_rest(const struct member *member)
 {
     const struct partition *partition = member->partition;
@@ -287,7 +275,7 @@ static bool is_at_rest(const struct member *member)
            !partition->works[WORK_APPEND];
 }
 
-/* Note that a stretch is whole again. */
+/* Record a successful repair. */
 static void mend_count(struct member *member)
 {
     struct partition *partition = member->partition;
@@ -295,8 +283,8 @@ static void mend_count(struct member *member)
     ASSERT(member->damage >= 0);
 
     member->counts.mends++;
-    member->mend_ns = 0;       /* Only what was in vain is waited with. */
-    member->fold_retry_ns = 0; /* It may have been what kept the log from being folded. */
+    member->mend_ns = 0;       /* Only failed repairs delay the next one. */
+    member->fold_retry_ns = 0; /* The damage may have prevented building the state. */
     partition->shard->scrub.report.mends++;
     partition->scrub.damage_segment = -1;
     if (member->options.changed) {
@@ -304,7 +292,6 @@ static void mend_count(struct member *member)
     }
 }
 
-/* Go on behind the job that has sought the damage. */
 static void mend_sought(struct member *member)
 {
     struct member_mend *mend = member->mend;
@@ -315,14 +302,14 @@ static void mend_sought(struct member *member)
     enum pyr_err err = segment_scrub_apply(&mend->scrub, segments, NULL);
     mend->offset = mend->scrub.damage;
     bool is_found = err == PYR_ERR_CORRUPT && mend->offset < mend->scrub.offset;
-    if (is_found && mend->offset < mend->wrote) { /* The disk has not kept it. */
+    if (is_found && mend->offset < mend->wrote) { /* The repaired range is still damaged. */
         mend_leave(member);
         return;
     }
     if (mend->wrote > 0) {
         mend_count(member);
     }
-    if (!is_found || /* Or only its index files are wrong, which the next open makes anew. */
+    if (!is_found || /* Or only the index files are damaged; the next open rebuilds them. */
         segment_log_view_kept(segments, mend->offset, &mend->view, NULL) != PYR_OK) {
         mend_forget(member);
         return;
@@ -333,8 +320,8 @@ static void mend_sought(struct member *member)
     mend_job(mend, MEND_FINDING);
 }
 
-/* Return how often others are asked before it is left for now. Who does not know its members asks
- * those that the log began with, who may all be gone, and one more: who sends it batches. */
+/* Return how many requests to send before giving up. A replica without a configuration also asks
+ * the peer that sends it batches, because its initial peers may all be gone. */
 static uint32_t asks_max(const struct member *member)
 {
     ASSERT(member->replica.peer_count > 0);
@@ -343,7 +330,7 @@ static uint32_t asks_max(const struct member *member)
     return ASKS_PER_PEER * ((uint32_t)member->replica.peer_count + member->is_blind);
 }
 
-/* Ask the next replica for what is missing. */
+/* Request the missing data from the next peer. */
 static void mend_ask(struct member *member)
 {
     struct member_mend *mend = member->mend;
@@ -369,11 +356,11 @@ static void mend_ask(struct member *member)
             .as.mend = {.offset = mend->next, .offset_end = mend->place.behind.offset}};
         member_send_to(member, to, &message, (struct bytes){0});
     } else {
-        mend->asked_ns = 0; /* Nobody: on to the next at once. */
+        mend->asked_ns = 0; /* No peer in this slot; try the next at once. */
     }
 }
 
-/* Ask for no batches, since none at @offset would be of use, but for what the log says by now. */
+/* Request a snapshot, because batches at @offset would not help. */
 static void mend_ask_fold(struct member *member, int64_t offset)
 {
     struct member_mend *mend = member->mend;
@@ -409,7 +396,6 @@ static void mend_begin(struct member *member)
     }
 }
 
-/* Go on behind the job that has found where the damage is. */
 static void mend_found(struct member *member)
 {
     struct member_mend *mend = member->mend;
@@ -434,7 +420,6 @@ static void mend_found(struct member *member)
     mend_ask(member);
 }
 
-/* Go on behind the job that has written. */
 static void mend_wrote(struct member *member)
 {
     struct member_mend *mend = member->mend;
@@ -443,7 +428,7 @@ static void mend_wrote(struct member *member)
     ASSERT(mend->is_done);
 
     if (mend->err == PYR_ERR_INVALID && mend->asks < asks_max(member)) {
-        mend->count = 0; /* Somebody else may have it right. */
+        mend->count = 0; /* Another peer may have a good copy. */
         mend->next = mend->place.before.offset;
         mend->state = MEND_ASKING;
         mend_ask(member);
@@ -474,7 +459,7 @@ void mend_answer(struct member *member, const struct member_letter *letter)
                    letter->batches.count > 0;
     if (is_ours && replica_message_has_fold(&letter->message) &&
         blind_learn(member, letter->batches)) {
-        mend_forget(member); /* It is gone everywhere. */
+        mend_forget(member); /* The snapshot supersedes the damaged range. */
         return;
     }
     bool has_batches = is_ours && said->offset_end > mend->next &&
@@ -488,12 +473,12 @@ void mend_answer(struct member *member, const struct member_letter *letter)
     if (mend->count == mend->room.count) {
         mend_job(mend, MEND_WRITING);
     } else {
-        mend->asks--; /* The same once more, from there on. */
+        mend->asks--; /* Ask the same peer for the rest. */
         mend_ask(member);
     }
 }
 
-/* -- Who has it whole -- */
+/* -- Serving repair requests -- */
 
 void mend_question(struct member *member, const struct member_letter *letter)
 {
@@ -506,7 +491,7 @@ void mend_question(struct member *member, const struct member_letter *letter)
     if (wanted->offset >= 0 && blind_tell(member, letter)) {
         return;
     }
-    if (makes_sense && !member->loan) { /* Else it asks again, or somebody else. */
+    if (makes_sense && !member->loan) { /* Otherwise the requester retries or asks another peer. */
         member->loan = peer_read_create(member, &letter->message, wanted->offset,
                                         wanted->offset_end, LOAN_BYTES);
         if (member->loan) {
@@ -516,7 +501,7 @@ void mend_question(struct member *member, const struct member_letter *letter)
     }
 }
 
-/* Send what was read. */
+/* Send the data that was read for a repair request. */
 static void loan_end(struct member *member)
 {
     struct peer_read *loan = member->loan;
@@ -524,7 +509,8 @@ static void loan_end(struct member *member)
     ASSERT(loan->is_done);
     ASSERT(loan->message.kind == REPLICA_MEND);
 
-    /* To anybody: who cannot read its members knows none that came later, and they may be all. */
+    /* Respond even to non-members: a requester that cannot read its configuration may not know the
+     * current peers. */
     if (loan->log.err == PYR_OK && run->data.count > 0) {
         struct replica_message message = loan->message;
         message.kind = REPLICA_MEND_ANSWER;
@@ -537,7 +523,7 @@ static void loan_end(struct member *member)
     member->loan = NULL;
 }
 
-/* -- The turn -- */
+/* -- Stepping -- */
 
 void mend_step(struct member *member)
 {

@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/replica - opening and closing, and what is due.
+ * Opens, steps and closes a replica.
  *
- * A turn, after the shard's: what waited goes on, then the core hears, as long as there is news,
- *
- *      what became durable      (also while something waits: an acknowledgement may be what the
- *                                leader needs before it can commit, and so make room here)
- *      that the own log went on (the opening batch; a leader's stamp of the clock)
- *      which batches were sent
- *      that its time has come
+ * A step retries deferred effects and then reports events to the core until none is left: local
+ * appends, durable progress, sent batches and timeouts. Durable progress is reported even while
+ * effects are deferred, because the leader may need that acknowledgement to commit, which in turn
+ * frees space here.
  */
 #include "partition/replica/replica.h"
 
@@ -20,14 +17,13 @@
 #include "record/batch.h"
 
 enum {
-    TIMER_TICKS = 32,       /* A timeout. */
-    REST_TIMEOUTS = 64,     /* So much later a member looks around that rests and is watched, */
-    REST_TICK_TIMEOUTS = 2, /* at a multiple of so many. */
+    TIMER_TICKS = 32,   /* Timer granularity, in ticks per election timeout. */
+    REST_TIMEOUTS = 64, /* An idle, watched replica extends its timer by this many timeouts... */
+    REST_TICK_TIMEOUTS = 2, /* ...rounded to a multiple of this many. */
 };
 
 /* -- Opening and closing -- */
 
-/* The owner steps after each dispatch. */
 static void timer_fire(struct io_timer *timer)
 {
     ASSERT(timer->ctx);
@@ -35,8 +31,8 @@ static void timer_fire(struct io_timer *timer)
     member_note(timer->ctx);
 }
 
-/* Return whether @member waits for nothing but signs of life: it follows, or all that it leads is
- * everywhere. */
+/* Return whether @member needs only heartbeats: it is a follower, or a leader whose log is fully
+ * replicated. */
 static bool is_resting(const struct member *member)
 {
     const struct replica *replica = &member->replica;
@@ -57,14 +53,14 @@ static bool is_resting(const struct member *member)
     return is_resting;
 }
 
-/* Return when @member wants a step even if nothing happens. */
+/* Return when @member next needs a step even without any event. */
 static uint64_t deadline_of(const struct member *member)
 {
     ASSERT(member->failure.code == PYR_OK);
     ASSERT(!member->is_stopping);
 
-    /* What waits for room is woken by what makes room: no time is told meanwhile, and a timer for
-     * it would fire over and over at one instant. */
+    /* Time is not reported to the core while effects are deferred, so its deadline would make the
+     * timer spin. */
     if (member_waits(member)) {
         return effects_patience_ns(member);
     }
@@ -74,7 +70,7 @@ static uint64_t deadline_of(const struct member *member)
     uint64_t core_ns = replica_deadline_ns(&member->replica);
     bool may_rest = core_ns != UINT64_MAX && member->options.is_watched && is_resting(member) &&
                     member->options.is_watched(member->options.ctx);
-    if (may_rest) { /* And then together with many others. */
+    if (may_rest) { /* Round the deadline so that idle replicas wake together. */
         uint64_t tick_ns = REST_TICK_TIMEOUTS * member->replica.timeout_ns;
         core_ns = (core_ns + REST_TIMEOUTS * member->replica.timeout_ns) / tick_ns * tick_ns;
     }
@@ -93,7 +89,8 @@ static void timer_set(struct member *member)
     ASSERT(member->timer.fire == timer_fire);
     ASSERT(loop);
 
-    if (deadline_ns != UINT64_MAX) { /* Thousands of members shall not wake the shard one by one. */
+    /* Coalesce timers, so that thousands of replicas do not each wake the shard. */
+    if (deadline_ns != UINT64_MAX) {
         uint64_t tick_ns = member->replica.timeout_ns / TIMER_TICKS + 1;
         deadline_ns = (deadline_ns + tick_ns - 1) / tick_ns * tick_ns;
     }
@@ -103,7 +100,7 @@ static void timer_set(struct member *member)
         io_timer_stop(loop, &member->timer);
         return;
     }
-    /* A later deadline is seen when the earlier one has come. */
+    /* A later deadline is picked up when the earlier timer fires. */
     if (!member->timer.is_started || deadline_ns < member->timer.deadline_ns) {
         io_timer_start(loop, &member->timer, deadline_ns);
     }
@@ -124,7 +121,6 @@ static void member_free(struct member *member)
     io_free(io, member);
 }
 
-/* Set up the core of @member, whose memory is there. */
 static void core_init(struct member *member, uint32_t rows)
 {
     struct partition *partition = member->partition;
@@ -158,7 +154,7 @@ static void core_init(struct member *member, uint32_t rows)
     feed_renumber(member);
 }
 
-/* Take the memory of @member, which is zeroed; false without. */
+/* Allocate the arrays of the zeroed @member. Returns false if out of memory. */
 static bool member_allocate(struct member *member,
                             struct partition *partition,
                             const struct quorum_config *config,
@@ -210,7 +206,7 @@ enum pyr_err member_open(struct partition *partition,
         if (member) {
             member_free(member);
         }
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': join its replica", partition->name);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': open its replica", partition->name);
     }
     member->options = *options;
     member->timer =
@@ -272,9 +268,9 @@ void member_close(struct member *member)
         return;
     }
     ASSERT(member_is_quiet(member));
-    ASSERT(!member->asking); /* Whoever reads gives that up before. */
+    ASSERT(!member->asking); /* Callers must end their quorum reads first. */
     member_halt(member);
-    while (feed_tell(member)) { /* What was read and not sent gives its memory back. */
+    while (feed_tell(member)) { /* Free data that was read but not sent. */
     }
     feed_strays_free(member);
     carry_end(member);
@@ -314,7 +310,7 @@ void member_fail(struct member *member, const struct pyr_error *error)
 
 /* -- Steps -- */
 
-/* Return whether the log of this leader goes on behind what its core was told. */
+/* Return whether this leader has appends that the core does not know about. */
 static bool is_ahead(const struct member *member)
 {
     const struct replica *replica = &member->replica;
@@ -324,7 +320,7 @@ static bool is_ahead(const struct member *member)
            replica->epochs.offset_end != member->partition->offset_end;
 }
 
-/* Have the core take @event, and carry out what follows. */
+/* Pass @event to the core and carry out the effects. */
 static void core_step(struct member *member, struct replica_event *event, struct bytes batches)
 {
     ASSERT(!member_waits(member) || event->kind == REPLICA_EVENT_DURABLE);
@@ -336,7 +332,7 @@ static void core_step(struct member *member, struct replica_event *event, struct
     event->now_ns = io_now_mono_ns(member->partition->shard->io);
     replica_step(&member->replica, event);
     if (event->kind == REPLICA_EVENT_CONFIG) {
-        feed_renumber(member); /* Effects go by the new numbers. */
+        feed_renumber(member); /* The effects use the new peer numbers. */
     }
     effects_run(member, batches);
     bool is_behind = member_waits(member) || member->replica.role == REPLICA_STOPPED ||
@@ -371,7 +367,7 @@ void member_tell(struct member *member, struct replica_event event, struct bytes
     ASSERT(member->failure.code == PYR_OK);
     ASSERT(event.kind != REPLICA_EVENT_APPENDED);
 
-    member_level(member); /* MEM-1: what it hears may end its lead. */
+    member_level(member); /* MEM-1: the event may end its leadership. */
     if (member->failure.code == PYR_OK) {
         core_step(member, &event, batches);
     }
@@ -380,7 +376,7 @@ void member_tell(struct member *member, struct replica_event event, struct bytes
     }
 }
 
-/* Tell of what became durable since it was last told; false if nothing did. */
+/* Report new durable progress to the core. Returns false if there is none. */
 static bool tell_durable(struct member *member)
 {
     const struct replica *replica = &member->replica;
@@ -389,7 +385,8 @@ static bool tell_durable(struct member *member)
     ASSERT(promise <= replica->promise);
     ASSERT(durable <= member->partition->offset_end);
 
-    int64_t end = replica->epochs.offset_end; /* The own log may be ahead: APPENDED comes first. */
+    /* The log may be ahead of the core; APPENDED must be reported first. */
+    int64_t end = replica->epochs.offset_end;
     durable = durable < end ? durable : end;
     bool is_news = durable > replica->durable || promise > replica->promise_durable;
     if (!is_news || !effects_allow_durable(member)) {
@@ -403,7 +400,7 @@ static bool tell_durable(struct member *member)
     return true;
 }
 
-/* Tell a leader that its log went on, and how far it is durable by now; false if it did not. */
+/* Report new local appends and configurations to the core. Returns false if there are none. */
 static bool tell_appended(struct member *member)
 {
     ASSERT(member->failure.code == PYR_OK);
@@ -422,7 +419,7 @@ static bool tell_time(struct member *member)
     if (now_ns < deadline_ns) {
         return false;
     }
-    member_ask(member); /* Its leader may have been heard, or its followers. */
+    member_ask(member); /* Unreported heartbeats may postpone the deadline. */
     if (now_ns < replica_deadline_ns(&member->replica) || member->failure.code != PYR_OK) {
         return true;
     }
@@ -445,7 +442,7 @@ void member_heed(struct member *member)
     member_show(member);
 }
 
-/* Tell the core the next news there is; false if there is none. */
+/* Report the next pending event to the core. Returns false if there is none. */
 static bool tell_next(struct member *member)
 {
     ASSERT(member->failure.code == PYR_OK);
@@ -461,7 +458,6 @@ static bool tell_next(struct member *member)
            (haste_tell(member) || feed_tell(member) || tell_time(member));
 }
 
-/* Tell the core all news there is, and send what is to be sent. */
 static void member_go_on(struct member *member)
 {
     ASSERT(member->partition->is_replicated);
@@ -489,8 +485,7 @@ static void member_go_on(struct member *member)
     member_show(member);
 }
 
-/* Have what is damaged mended, and look at the log again: who its members are was not to be read.
- */
+/* Step a replica whose configuration is unknown: repair the damage, then reread the log. */
 static void blind_step(struct member *member)
 {
     struct pyr_error error;
@@ -539,7 +534,7 @@ void member_step(struct member *member)
     }
 }
 
-/* -- Looking -- */
+/* -- Accessors -- */
 
 const struct replica *member_replica(const struct member *member)
 {

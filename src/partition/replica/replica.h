@@ -1,44 +1,33 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/replica - one replica of a log: the core that decides, joined to the log that keeps.
+ * A replica: connects the consensus state machine ("the core", src/replication) to a partition's
+ * log.
  *
- * Part of the path:  server, simulator -> [member] -> replica_step; partition -> wal, segment
+ * The core makes decisions and does no I/O; the partition does I/O and makes no decisions. The
+ * replica passes peer messages, timeouts and I/O completions to the core as events, and carries out
+ * the resulting effects in order.
  *
- *      letters, time, beats, appends ---> [member] ---> replica_step ---> effects
- *                                            ^                               |
- *            what became durable, read,      |                               v
- *            appended: told as events -------+---- partition: promise, cut, batches, commit
- *                                                  letters: send()
+ * If the cache or the WAL has no space for an effect, the remaining effects are deferred. Until
+ * they complete, the core receives only durability events. At most one step's effects and one
+ * message's batches are deferred.
  *
- * The core decides and does nothing; the partition does and decides nothing. A member carries the
- * one's effects to the other, in their order, and tells it later what became of them. One file for
- * each way: effects.c (from the core to the log), replicator.c (from the log to the followers), propose.c
- * (appends of a leader, and their fate), snapshot.c (what the log says of producers and tokens),
- * reconfigure.c (who votes), replica.c (what is due).
- *
- * The log may have no room just now, when an effect wants it: the cache or the journal is full.
- * Then the rest of the effects waits, and with it everything but the news of what became durable:
- * no letter is taken, no time is told, until a step finds room. What waits is bounded: the rest of
- * one step, and the batches of one letter.
- *
- * Life: member_open -> shard_members_step after each shard_step -> member_close, before the shard's
- * close.
- *
- *      OPEN ---- an effect fails for good, or a cut below the commit point is asked ----> FAILED
+ * Call member_open(), then shard_members_step() after each shard_step(), and member_close() before
+ * closing the shard. A replica fails permanently if an effect does, or if a leader asks it to
+ * truncate committed data.
  *
  * Invariants:
- *   MEM-1  the core's table of epochs ends where the log does, but while effects wait, and but for
- *          what a leader has appended since; that it is told before anything else
- *   MEM-2  nothing is told durable of a stretch that is still to be cut
- *   MEM-3  batches are looked at, as a whole, before the core hears of them
- *   MEM-4  a member to which something happened is in the shard's list of news, or its timer runs
- *   MEM-5  who is asked for a vote has heard all beats that were confirmed for its log
- *   MEM-6  the core goes by the newest configuration of the log before it hears of anything else
- *   MEM-7  nobody is made a voter who has not been level, and no change begins whose outcome could
- *          neither commit nor elect with those who are
+ *   MEM-1  the core's epoch table ends at the log end, except while effects are deferred and for a
+ *          leader's latest appends, which are reported before any other event
+ *   MEM-2  a range that is about to be truncated is never reported as durable
+ *   MEM-3  all batches of a message are validated before the core sees it
+ *   MEM-4  a replica with pending work is in the shard's schedule list or has a timer running
+ *   MEM-5  before handling a vote request, a replica has processed every heartbeat that was
+ *          confirmed for its log
+ *   MEM-6  the core receives the log's newest configuration before any other event
+ *   MEM-7  only a replica that has caught up becomes a voter, and a change starts only if enough of
+ *          its voters have caught up to commit and elect
  *
- * Threads: the shard's owner.   Memory: allocated at open, but for one buffer of each segment read
- * and the batches that wait.   Reference: docs/internals/replication.md.
+ * Threads: only the thread that owns the shard. See docs/internals/replication.md.
  */
 #ifndef REPLICA_REPLICA_H
 #define REPLICA_REPLICA_H
@@ -51,134 +40,131 @@
 struct member;
 struct fold;
 
-/* How long the start of a log waits for the slowest voter, unless it is told otherwise: longer than
- * a node takes to be started anew, mended or replaced by hand, shorter than what fills a disk that
- * has an hour left. */
+/* Default for how long advancing the log start waits for the slowest voter. It is long enough to
+ * restart, repair or replace a node by hand, and short enough for a disk with an hour of space
+ * left. */
 #define START_WAIT_NS UINT64_C(900000000000)
 
-/* What goes from member to member. All is borrowed for the call. */
+/* A message between replicas. Its contents are valid only during the call. */
 struct member_letter {
     struct replica_envelope envelope;
     struct replica_message message;
-    struct bytes batches; /* Of an APPEND: whole batches, as they stand in the log. */
+    struct bytes batches; /* For APPEND: whole batches, exactly as stored in the log. */
 };
 
 struct member_options {
-    /* The one that the log was made with: the same for all of its replicas and for ever. It counts
-     * while the log has none. Who came later is not in it, and votes when the log says so. Copied.
-     */
+    /* The log's initial configuration, identical on all replicas including those added later. It
+     * applies until the log contains another. Copied. */
     const struct quorum_config *config;
     struct quorum_member self;
-    uint64_t incarnation; /* Of the node, */
-    uint64_t run;         /* and of this start of it. */
-    uint64_t timeout_ns;  /* The minimum timeout of an election. */
+    uint64_t incarnation; /* The node's incarnation. */
+    uint64_t run;         /* Identifies this run of the process. */
+    uint64_t timeout_ns;  /* The minimum election timeout. */
     uint64_t seed;
-    uint64_t start_wait_ns; /* Leader: how long the log's start waits for the slowest voter; 0: the
-                               default. */
-    uint64_t fold_save_bytes; /* Bytes of batches from one snapshot of the fold to the next; 0: the
-                                 default. */
-    bool has_company; /* There are other nodes: the log may have members that this disk has never
-                         heard of (replication/rollback_check.c). */
-    /** Send @letter to @to; it may be lost. Called from within the calls below, and calls none of
-     * them, of no member of this shard. */
+    /* How long advancing the log start waits for the slowest voter; 0 means START_WAIT_NS. */
+    uint64_t start_wait_ns;
+    uint64_t fold_save_bytes; /* Bytes appended between snapshots; 0 means the default. */
+    /* The cluster has other nodes, so the log may have replicas unknown to this disk
+     * (replication/rollback_check.c). */
+    bool has_company;
+    /** Send @letter to @to; delivery is not guaranteed. Must not call back into any replica of this
+     * shard. */
     void (*send)(void *ctx, const struct quorum_member *to, const struct member_letter *letter);
     void *ctx;
 
-    /* These three may be NULL, and are called as send is. For the first two see "Who is alive". */
+    /* The next three callbacks are optional and, like send, must not call back. See "Heartbeats"
+     * below. */
 
-    /** Return when the newest beat came, by the own clock, in which @leader said that it leads this
-     * log in @epoch; 0: none did. */
+    /** Return the local time of the latest heartbeat in which @leader claimed this log in @epoch,
+     * or 0. */
     uint64_t (*heard_ns)(void *ctx, const struct quorum_member *leader, int32_t epoch);
-    /** Return when the newest beat was sent, by the own clock, that @voter has confirmed for this
-     * log and @epoch; 0: it has confirmed none. */
+    /** Return the local send time of the latest heartbeat that @voter confirmed for this log and
+     * @epoch, or 0. */
     uint64_t (*confirmed_ns)(void *ctx, const struct quorum_member *voter, int32_t epoch);
-    /** Note that what can be seen of the member is not what it was: member_leads, member_follows,
-     * member_health, or the commit point of its log. Who serves thousands of them looks only at
-     * those. */
+    /** Called when member_leads(), member_follows(), member_health() or the commit offset changes,
+     * so that the owner need not poll every replica. */
     void (*changed)(void *ctx);
-    /** Return whether the owner steps the member as soon as a node that it needs is silent: then it
-     * looks around seldom while nothing happens. May be NULL. */
+    /** Optional. Return whether the owner steps the replica as soon as a node that it depends on
+     * goes silent. If so, an idle replica uses much longer timers. */
     bool (*is_watched)(void *ctx);
 };
 
-/* What a member has done since it was opened. */
+/* Counters since the replica was opened. */
 struct member_counts {
     uint64_t steps;
     uint64_t promises;
     uint64_t cuts;
-    uint64_t set_aside; /* Records that an unclean election has missed, see quarantine_tail.c. */
-    uint64_t starts;    /* Times that the log's start was moved, */
-    uint64_t heads;     /* that a follower was told to begin anew there, */
-    uint64_t restarts;  /* and that this one did. */
-    uint64_t appends;   /* Letters whose batches were taken, whole or in part. */
+    uint64_t set_aside; /* Records quarantined after an unclean election; see quarantine_tail.c. */
+    uint64_t starts;    /* Advances of the log start. */
+    uint64_t heads;     /* Snapshots sent to followers. */
+    uint64_t restarts;  /* Resets of this log from a leader's snapshot. */
+    uint64_t appends;   /* Messages whose batches were appended. */
     uint64_t openings;
-    uint64_t letters_fed; /* Sent with batches in them. */
-    uint64_t rests;       /* Times that a follower which is behind gave way to appends. */
-    uint64_t letters_bad; /* Refused because their batches are. */
+    uint64_t letters_fed; /* Messages sent with batches. */
+    uint64_t rests;       /* Times that a lagging follower was throttled. */
+    uint64_t letters_bad; /* Messages rejected as invalid. */
     uint64_t letters_busy;
-    uint64_t waits;     /* Steps whose effects had to wait, */
-    uint64_t shortened; /* and of those, appends that were left as they were. */
+    uint64_t waits;     /* Steps whose effects were deferred. */
+    uint64_t shortened; /* Deferred appends that were abandoned. */
     uint64_t segment_reads;
     uint64_t segment_read_errors;
-    uint64_t burials;        /* Orders to go on without voters that are gone, */
-    uint64_t missing;        /* and records that are known to be missing since. */
-    uint64_t mends;          /* Stretches of the disk that were damaged, and written anew. */
-    uint64_t blind_told;     /* Times that another replica said who the members are. */
-    uint64_t mends_vain;     /* Times that no other replica gave back what stood there. */
-    uint64_t fold_builds;    /* How often the log was folded anew, the open included; */
-    uint64_t fold_snapshots; /* of these, from a snapshot on. */
+    uint64_t burials;        /* Forced reconfigurations. */
+    uint64_t missing;        /* Records known to be lost through them. */
+    uint64_t mends;          /* Damaged ranges repaired. */
+    uint64_t blind_told;     /* Configurations recovered from a peer's snapshot. */
+    uint64_t mends_vain;     /* Repair attempts that failed. */
+    uint64_t fold_builds;    /* State rebuilds, including the one at open. */
+    uint64_t fold_snapshots; /* Rebuilds that started from a snapshot. */
     uint64_t fold_saves;
 };
 
-/**
- * Join @partition, which was opened as replicated and stays open, to a replica of it. Gives:
- * member_close. PYR_ERR_INVALID: the configuration is none; PYR_ERR_NO_MEMORY.
- */
+/** Start a replica on @partition, which must be open as replicated and stay open. The caller must
+ * free it with member_close(). Errors: PYR_ERR_INVALID (invalid configuration),
+ * PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err member_open(struct partition *partition,
                                     const struct member_options *options,
                                     struct member **ret_member,
                                     struct pyr_error *reterr);
 
-/** Free @member (NULL does nothing), which member_is_quiet. Its log stays as it is. Without a
- * member_stop before, as a crash does: nothing is saved. */
+/** Free @member, which must be NULL or satisfy member_is_quiet(). Its log stays open. Without a
+ * prior member_stop() nothing is saved, as in a crash. */
 void member_close(struct member *member);
 
-/** Begin no reads any more, so that @member becomes quiet; and save what the next start can use. */
+/** Stop starting new reads, and save the state that the next startup can use. */
 void member_stop(struct member *member);
 
-/** Return whether none of its reads is under way. */
+/** Return whether @member has no background jobs running. */
 bool member_is_quiet(const struct member *member);
 
-/** Return PYR_OK, or why @member takes no part any more. */
+/** Return PYR_OK, or the error that made @member fail. */
 enum pyr_err member_health(const struct member *member, struct pyr_error *reterr);
 
 /**
- * Take in @letter, which came from outside and may be anything.
+ * Handle the untrusted peer message @letter.
  *
- * PYR_ERR_BUSY: the log has no room; give it again after a step, or drop it, as a network may.
- * PYR_ERR_CORRUPT, PYR_ERR_INVALID: its batches are not what the message says; nothing was taken.
- * PYR_ERR_FAILED: as member_health.
+ * Returns PYR_ERR_BUSY if the log has no space (retry after a step, or drop the message),
+ * PYR_ERR_CORRUPT or PYR_ERR_INVALID if its batches do not match it (nothing is appended), or the
+ * error of member_health().
  */
 MUST_CHECK enum pyr_err member_receive(struct member *member,
                                        const struct member_letter *letter,
                                        struct pyr_error *reterr);
 
 /**
- * Let the members of @shard do what is due: those to which something happened, and no others.
+ * Step the replicas of @shard that have pending work.
  *
- * After each shard_step, and once more behind whatever appends after that; the owner calls
- * shard_kick afterwards. What a leader appended since the last time goes out here, in one letter a
- * follower. Something happened when a letter or an append came, the log's durable end or promise
- * moved, a read or a snapshot is done, an effect waits for room, or its time has come: that is a
- * timer of the shard's loop, so who waits in io_loop_wait wakes for the earliest of all. Timers of
- * many members fall together, up to a sixteenth of their timeout late.
+ * Call after each shard_step() and again after any later appends, then call shard_kick(). A
+ * leader's new appends are sent here, in one message per follower. A replica has pending work after
+ * a message, an append, a completed I/O or a timer, and while it has deferred effects. Timers run
+ * on the shard's event loop and are coalesced, so they may fire up to a sixteenth of the election
+ * timeout late.
  */
 void shard_members_step(struct shard *shard);
 
-/** Do what is due at @member alone, whether anything happened or not. */
+/** Step @member, whether or not it is scheduled. */
 void member_step(struct member *member);
 
-/** Go on without the voters that are gone for ever by @order, as replica_bury. */
+/** Force a quorum without the permanently lost voters listed in @order; see replica_bury(). */
 MUST_CHECK enum pyr_err member_bury(struct member *member,
                                     const struct replica_order *order,
                                     int64_t *ret_missing,
@@ -186,7 +172,7 @@ MUST_CHECK enum pyr_err member_bury(struct member *member,
 
 /* -- Appends -- */
 
-/* Where an append of this leader went. */
+/* The log position of a leader's append. */
 struct member_proposal {
     int32_t epoch;
     int64_t offset;
@@ -196,82 +182,88 @@ struct member_proposal {
 enum member_fate {
     MEMBER_FATE_OPEN,
     MEMBER_FATE_COMMITTED,
-    MEMBER_FATE_ACKNOWLEDGED, /* W voters have it, as was asked for, in memory only (relaxed_ack.c) or
-                                 where an unclean election may miss it (quorum/commit.h): to be
-                                 answered, not to be built on. */
-    MEMBER_FATE_LOST,         /* Something else is committed there. */
-    MEMBER_FATE_UNKNOWN, /* This or something else was, and is gone: the log has lost its begin. */
+    /* W voters have it, but only in memory (relaxed_ack.c) or where an unclean election could lose
+     * it (quorum/commit.h). It may be acknowledged to the client, but not relied on. */
+    MEMBER_FATE_ACKNOWLEDGED,
+    MEMBER_FATE_LOST,    /* Other data was committed at its offset. */
+    MEMBER_FATE_UNKNOWN, /* Its offset has been deleted from the log, so the outcome is unknown. */
 };
 
-/** As partition_reserve, at a leader; PYR_ERR_NOT_LEADER elsewhere. */
+/** Reserve space like partition_reserve(). Returns PYR_ERR_NOT_LEADER unless @member leads. */
 MUST_CHECK enum pyr_err member_reserve(struct member *member,
                                        size_t bytes,
                                        struct bytes_mut *ret_room,
                                        struct pyr_error *reterr);
 
-/** Give the room back unused; it may be gone already. */
+/** Cancel the reservation, if it still exists. */
 void member_unreserve(struct member *member);
 
-/** As partition_append, into the room of member_reserve. PYR_ERR_NOT_LEADER: it has ceased to lead
- * since, and the room is gone. */
+/** Append the batch built after member_reserve(), like partition_append(). Returns
+ * PYR_ERR_NOT_LEADER, and cancels the reservation, if leadership was lost meanwhile. */
 MUST_CHECK enum pyr_err member_append(struct member *member,
                                       size_t bytes,
                                       uint64_t since_ns,
                                       struct member_proposal *ret_proposal,
                                       struct pyr_error *reterr);
 
-/** Return what became of @proposal, made at this @member, as far as it knows. */
+/** Return the commit status of @proposal, which was appended through @member. */
 enum member_fate member_fate(const struct member *member, const struct member_proposal *proposal);
 
-/** Return how far @member, if it leads, may have acknowledged from memory; else 0. */
+/** Return the highest offset that the leader @member may have acknowledged before fsync, or 0 if it
+ * does not lead. */
 int64_t member_held_end(const struct member *member);
 
 /**
- * Let the log begin at @offset, as its leader: what is below may be removed everywhere once the
- * batch that says so, @ret_proposal, is committed. Errors as member_raise_token;
- * PYR_ERR_OUT_OF_RANGE: past the commit point. One that it begins at already, or behind, is no
- * error: then @ret_proposal ends at 0.
+ * Propose @offset as the new log start. All replicas may delete the data below it once
+ * @ret_proposal is committed. If the log already starts at or after @offset, this succeeds with a
+ * zeroed @ret_proposal. Returns PYR_ERR_OUT_OF_RANGE past the commit offset; other errors are those
+ * of member_raise_token().
  */
 MUST_CHECK enum pyr_err member_delete_before(struct member *member,
                                              int64_t offset,
                                              struct member_proposal *ret_proposal,
                                              struct pyr_error *reterr);
 
-/* What an append has reached. */
+/* How far an append has been replicated. */
 struct member_receipt {
-    int32_t epoch; /* With the offset: its position. */
+    int32_t epoch; /* With the offset, identifies the append. */
     int64_t offset;
-    uint32_t copies;         /* Voters that are known to have it, this one included. */
-    uint32_t copies_durable; /* Of these, on stable storage. */
+    uint32_t copies;         /* Voters known to have it, including this one. */
+    uint32_t copies_durable; /* Voters that have it on stable storage. */
 };
 
-/** Tell what @proposal has reached by now. PYR_ERR_NOT_LEADER: not known here; PYR_ERR_NOT_FOUND:
- * something else stands there. */
+/** Return the current receipt for @proposal. Returns PYR_ERR_NOT_LEADER on a non-leader, or
+ * PYR_ERR_NOT_FOUND if the append was overwritten. */
 MUST_CHECK enum pyr_err member_receipt(const struct member *member,
                                        const struct member_proposal *proposal,
                                        struct member_receipt *ret_receipt,
                                        struct pyr_error *reterr);
 
-/* -- Appends that are judged --
+/*
+ * -- Idempotent and conditional appends --
  *
- * The batch of a producer is appended once, however often it is sent; one under a token, or for an
- * expected end, only if that holds. See validate.c, and partition/state/producers and conditions for what
- * is asked, in which order. Other batches may be appended between as ever: what they say is known,
- * too. */
+ * An idempotent producer's batch is appended once, however often it is sent. A batch with a fencing
+ * token or an expected end offset is appended only if that condition holds. See validate.c,
+ * partition/state/producers.h and partition/state/conditions.h. Plain appends may be mixed with
+ * these.
+ */
 
-/* What an append asks for. */
+/* The conditions of an append. */
 struct member_request {
-    int64_t token; /* The log's is not above this; CONDITION_NONE: any. */
+    /* Fencing token: the log's must not be higher. CONDITION_NONE skips the check. */
+    int64_t token;
     int64_t
-        expected_end;  /* Nothing but control batches stands from here on; CONDITION_NONE: any. */
+        /* No data batch may exist from this offset onward. CONDITION_NONE skips the check. */
+        expected_end;
     uint64_t since_ns; /* As for partition_append; 0: now. */
 };
 
 enum member_verdict {
     MEMBER_APPENDED,
-    MEMBER_REPEATED, /* It was before: the answer has those offsets. */
-    MEMBER_REFUSED,  /* Because of token or end. A producer's sequences are taken. */
-    MEMBER_OLD,      /* As in enum producer_verdict, likewise the rest. */
+    MEMBER_REPEATED, /* A duplicate; the response has the original offsets. */
+    /* The token or end condition failed. The producer's sequence numbers are still consumed. */
+    MEMBER_REFUSED,
+    MEMBER_OLD, /* This and the following values are as in enum producer_verdict. */
     MEMBER_GAP,
     MEMBER_FENCED,
     MEMBER_LOST,
@@ -280,26 +272,27 @@ enum member_verdict {
 
 struct member_answer {
     enum member_verdict verdict;
-    enum condition_reason reason;    /* Of REFUSED. */
-    struct member_proposal proposal; /* Where it stands, or what took its sequences; offset -1:
-                                        nowhere. */
+    enum condition_reason reason; /* Set for a refused append. */
+    /* Position of the batch, or of the refusal record that replaced it; offset is -1 if there is
+     * none. */
+    struct member_proposal proposal;
 
-    /* When it may be told, see member_answer_fate. */
-    struct member_proposal rests_on; /* This is to be committed; offset_end 0: nothing is. */
-    bool needs_barrier;              /* And nobody else to lead since. */
+    /* The remaining fields determine when the response may be sent; see member_answer_fate(). */
+    struct member_proposal rests_on; /* Must be committed first, unless its offset_end is 0. */
+    bool needs_barrier;              /* Leadership must also be confirmed after judged_ns. */
     int32_t epoch;
     uint64_t judged_ns;
 };
 
 /**
- * Append the batch of @bytes in the room of member_reserve if @request, and what is known of its
- * producer, allow it.
+ * Append the reserved batch of @bytes if @request and its producer's state allow it. The batch must
+ * pass batch_verify().
  *
- * The batch is one that batch_verify accepts. With PYR_OK *@ret_answer says what became of it, and
- * the room is taken or given back. PYR_ERR_NOT_LEADER as member_append. PYR_ERR_BUSY: the log has
- * no room, or the leader has not committed its opening batch yet: try again. PYR_ERR_INVALID: no
- * client may append this, or ask for that; PYR_ERR_NO_MEMORY; others: the log could not be read for
- * what it says of producers. After those the room is still the caller's, and nothing has happened.
+ * On PYR_OK, *@ret_answer holds the outcome and the reservation is consumed. PYR_ERR_NOT_LEADER is
+ * as for member_append(). After any other error nothing has changed and the reservation remains:
+ * PYR_ERR_BUSY (no space, or the epoch start batch is not committed yet; retry), PYR_ERR_INVALID
+ * (invalid batch or request), PYR_ERR_NO_MEMORY, or the error that prevented loading the producer
+ * state.
  */
 MUST_CHECK enum pyr_err member_append_if(struct member *member,
                                          size_t bytes,
@@ -308,160 +301,154 @@ MUST_CHECK enum pyr_err member_append_if(struct member *member,
                                          struct pyr_error *reterr);
 
 /**
- * Raise the log's token to @token: appends under lower ones are refused from here on.
+ * Raise the log's fencing token to @token, so that appends with lower tokens are refused.
  *
- * APPENDED; REPEATED: it is that high already; REFUSED: it is higher. Errors as member_append_if;
- * PYR_ERR_BUSY also while a batch is being built.
+ * The result is APPENDED, REPEATED (the token is already equal) or REFUSED (it is higher). Errors
+ * are those of member_append_if(), plus PYR_ERR_BUSY while a batch is being built.
  */
 MUST_CHECK enum pyr_err member_raise_token(struct member *member,
                                            int64_t token,
                                            struct member_answer *ret_answer,
                                            struct pyr_error *reterr);
 
-/** Return whether @answer, given by @member, may be told (COMMITTED), has to wait (OPEN), or was
- * thrown away (LOST): what it says is not known any more, ask again. */
+/** Return whether @answer may be sent to the client (COMMITTED or ACKNOWLEDGED), must wait (OPEN),
+ * or is no longer valid, so that the request must be retried (LOST). */
 enum member_fate member_answer_fate(struct member *member, const struct member_answer *answer);
 
-/* -- Who is alive --
+/*
+ * -- Heartbeats --
  *
- * A follower believes in its leader while it hears beats, and a leader in itself, and in its lease,
- * while enough voters confirm them. With few logs each beat is told: member_heard at the follower,
- * and, when its answer is back, member_confirmed at the leader.
+ * A follower trusts its leader while it receives heartbeats, and a leader keeps its role and lease
+ * while enough voters confirm them. With few logs, the owner reports each heartbeat: member_heard()
+ * on the follower, and member_confirmed() on the leader when the response arrives.
  *
- * With thousands, one beat goes from node to node for all logs that it leads, and a call for each
- * of them would cost more than the logs do. Then members ask, by heard_ns and confirmed_ns of their
- * options, when their time comes, before they answer a vote, and for a lease. What is left for the
- * owner to do for a log that a beat names, with its epoch and its commit end:
+ * With thousands of logs, one heartbeat between two nodes covers them all, and a call per log would
+ * be too expensive. Replicas then poll the heard_ns and confirmed_ns callbacks on a timeout, before
+ * a vote, and for a lease. For each log in a heartbeat, the owner does nothing if member_follows()
+ * is true and the commit offset is unchanged. Otherwise it calls member_heard(), and if that
+ * returns false, lists the log as an exception in its response.
  *
- *     member_follows, and no new commit end   nothing: the beat is confirmed for this log
- *     else                                    member_heard. If that says so the beat is confirmed,
- *                                             and the commit end is known; if not, the answer names
- *                                             the log as an exception, and the next beat is told
- *                                             again.
- *
- * `changed` says when member_follows may have become false; it is called before anything leaves
- * that depends on it. Once a beat was confirmed, heard_ns must know of it (MEM-5): a lease of that
- * leader counts on this voter's silence.
+ * The `changed` callback runs when member_follows() may have become false, before any message that
+ * depends on it is sent. heard_ns must include every confirmed heartbeat (MEM-5), because the
+ * leader's lease relies on this replica not voting.
  */
 
-/** Return whether @member leads, and the epoch: then its beats go to all others. */
+/** Return whether @member is the leader and should send heartbeats. *@ret_epoch receives its
+ * epoch. */
 bool member_leads(const struct member *member, int32_t *ret_epoch);
 
-/** Return whether @member follows @leader in @epoch and could confirm a beat just now. */
+/** Return whether @member follows @leader in @epoch and can confirm its heartbeats. */
 bool member_follows(const struct member *member, const struct quorum_member *leader, int32_t epoch);
 
-/** Note a beat of @from, the leader of @epoch, which is committed up to @committed. Return whether
- * it is to be answered: it confirms the lease of that leader. */
+/** Handle a heartbeat from @from, the leader of @epoch, with commit offset @committed. Returns
+ * whether to confirm it, which extends the leader's lease. */
 bool member_heard(struct member *member,
                   const struct quorum_member *from,
                   int32_t epoch,
                   int64_t committed);
 
-/** Note that @by has confirmed @epoch, answering a beat sent at @sent_ns of the own clock. */
+/** Record that @by confirmed a heartbeat of @epoch that was sent at local time @sent_ns. */
 void member_confirmed(struct member *member,
                       const struct quorum_member *by,
                       int32_t epoch,
                       uint64_t sent_ns);
 
-/** Hand the lead over to @to, when it is level. */
+/** Transfer leadership to @to once it has caught up. */
 void member_hand_over(struct member *member, const struct quorum_member *to);
 
-/** Return whether a linearizable read may be answered from here now. */
+/** Return whether the leader's lease allows a linearizable read now. */
 bool member_lease_holds(struct member *member);
 
-/* -- Changes of members --
+/*
+ * -- Reconfiguration --
  *
- * Who votes, who learns and by which rules is said by the log itself (partition/state/config_history.h). To
- * change it, the leader is told what is wanted, again and again until it is there; whoever leads
- * meanwhile goes on where the log is.
+ * The log itself records its voters, learners and quorum rules (partition/state/config_history.h).
+ * To change them, call member_change() on the current leader until it succeeds. For example, from
+ * {1 2 3} to {1 2 4}:
  *
- *      {1 2 3}  wanted {1 2 4}
- *         |  4 learns                     one batch: nobody counts differently
- *         v
- *      {1 2 3} learner 4
- *         |  4 is level                   reaches within a timeout what the log had at its begin
- *         v
- *      {1 2 3} and {1 2 4}                decides by both
- *         |  settled
- *         v
- *      {1 2 4}
+ *   1. {1 2 3} with learner 4
+ *   2. joint consensus of {1 2 3} and {1 2 4}, once 4 has caught up
+ *   3. {1 2 4}
  */
 
-/* What a log says of its members. */
+/* The newest configuration in a log. */
 struct member_config {
-    struct quorum_config config; /* While it changes: the one before. */
+    struct quorum_config config; /* During joint consensus, the old configuration. */
     bool is_changing;
     bool is_committed;
-    int64_t offset_end; /* Where its batch ends; 0: the log was made with it. */
+    int64_t offset_end; /* End offset of its batch; 0 for the initial configuration. */
 };
 
-/** Tell the newest configuration of @member's log, which it has read. */
+/** Return the newest configuration in the log of @member, which must be known. */
 void member_config(const struct member *member, struct member_config *ret_config);
 
-/** Return whether that is @wanted, and committed; false as long as damage hides it. */
+/** Return whether the newest configuration is @wanted and committed. Returns false while damage
+ * hides it. */
 bool member_has_config(const struct member *member, const struct quorum_config *wanted);
 
-/** Return whether @member leads and sends its log to somebody who learns it. Who does not answer is
- * sent nothing but a question now and then. */
+/** Return whether @member leads and is replicating to a lagging learner. Unresponsive learners,
+ * which are only probed, do not count. */
 bool member_teaches(const struct member *member);
 
 /**
- * Lead the log one step on towards the configuration @wanted, from the one whose batch ends at
- * @expected_end; -1: whichever it is.
+ * Advance the log one step toward the configuration @wanted. The current configuration's batch must
+ * end at @expected_end, unless that is -1.
  *
- * PYR_OK: it is there, committed. PYR_ERR_BUSY: not yet, and the message says what is waited for:
- * call again after a step. PYR_ERR_NOT_LEADER; PYR_ERR_CONDITION: it is another configuration that
- * this would begin at; PYR_ERR_INVALID: there can be no such configuration.
+ * Returns PYR_OK once @wanted is committed. PYR_ERR_BUSY means call again after a step; its message
+ * gives the reason. Other errors: PYR_ERR_NOT_LEADER, PYR_ERR_CONDITION (@expected_end does not
+ * match), PYR_ERR_INVALID (invalid configuration).
  */
 MUST_CHECK enum pyr_err member_change(struct member *member,
                                       const struct quorum_config *wanted,
                                       int64_t expected_end,
                                       struct pyr_error *reterr);
 
-/* -- Linearizable reads --
+/*
+ * -- Linearizable reads --
  *
- * Three ways to read up to a point below which nothing is missing that was committed before the
- * read began: at the leader under its lease, checked again after the value was read; at the leader
- * behind a barrier, a round of beats sent after the read began; at any member by asking R of them.
- * Then the log is read as ever, up to the commit point. */
+ * There are three ways to ensure that a read sees everything committed before it started: the
+ * leader's lease, checked again after the read; a barrier, which is a heartbeat round that the
+ * leader sends after the read started; or a quorum read, in which any replica asks R voters. The
+ * log is then read as usual, up to the commit offset.
+ */
 
-/** Return whether a round of beats that was sent at or after @since_ns, of the own clock, has shown
- * that no other leads: what was committed before @since_ns is committed here. */
+/** Return whether a heartbeat round sent at or after local time @since_ns confirmed this leader, so
+ * that everything committed before then is committed here. */
 bool member_barrier_holds(struct member *member, uint64_t since_ns);
 
-/* A quorum read, the caller's. Not to be moved while it is under way. */
+/* A quorum read. The caller owns it and must not move it while it is in progress. */
 struct member_read {
     struct quorum_read inner;
-    struct member_read *next; /* Of the member's. */
+    struct member_read *next; /* In the replica's list of reads. */
     uint64_t asked_ns;
 };
 
-/** Begin @read at @member, and ask. It is under way until member_read_end. PYR_ERR_UNSUPPORTED: the
- * quorums of the log do not meet; PYR_ERR_FAILED. */
+/** Start the quorum read @read. The caller must finish with member_read_end(). Errors:
+ * PYR_ERR_UNSUPPORTED (the log's quorums do not overlap), PYR_ERR_FAILED. */
 MUST_CHECK enum pyr_err member_read_begin(struct member *member,
                                           struct member_read *read,
                                           struct pyr_error *reterr);
 
-/** Return how far @read is, asking again who has been silent for too long. READS_DONE: what is
- * committed now may be read. */
+/** Return the state of @read, resending overdue requests. After READS_DONE the log may be read up
+ * to its commit offset. */
 enum reads_state member_read_step(struct member *member, struct member_read *read);
 
-/** Give @read up, or end it. */
+/** Finish or cancel @read. */
 void member_read_end(struct member *member, struct member_read *read);
 
-/* -- Looking -- */
+/* -- Accessors -- */
 
-/** Return the core of @member. Borrows. */
+/** Return the consensus state machine of @member. */
 const struct replica *member_replica(const struct member *member);
 
-/** Return what @member knows by folding its log. Borrows. */
+/** Return the state that @member has derived from its log. */
 const struct fold *member_fold(const struct member *member);
 
-/** Return what @member has done. Borrows. */
+/** Return the counters of @member. */
 const struct member_counts *member_counts(const struct member *member);
 
-/** Note that @offset of @partition cannot be read from the disk: a replica has it mended by the
- * others. */
+/** Report that @offset of @partition is unreadable. If the log has a replica, it repairs the range
+ * from its peers. */
 void partition_damaged(struct partition *partition, int64_t offset);
 
 #endif /* REPLICA_REPLICA_H */

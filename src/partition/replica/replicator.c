@@ -1,34 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/replicator - from the leader's log to a follower: out of the cache, or out of a segment.
+ * Sends the leader's batches to followers, from the cache or from segments.
  *
- * What a turn of the shard appends goes out at its end, in one letter a follower: many clients with
- * small batches cost no more letters than one with large ones. It comes out of the cache. A
- * follower that is behind gets what the cache has no more from the segments: a job reads it, so
- * that the shard does not wait for a disk, and the letter goes when the job is done, if this still
- * leads. One read a follower at a time; its buffer lives as long as the read. For one that is far
- * behind, what the page cache has not is read past it.
+ * All appends of one event loop iteration are sent at its end, in one message per follower, so many
+ * small batches cost no more messages than one large one. Data that has left the cache is read by a
+ * background job, one per follower at a time, and sent if this replica still leads. Reads for a
+ * follower that is far behind bypass the page cache.
  *
- *      BATCHES from 4711 --> kept --> end of the turn:
- *          in the cache?  yes: send, SENT
- *                         no:  view of the segment, job --> send, SENT
+ * A follower that is still below the commit offset does not help any commit, so it is throttled
+ * (throttle.h), unless commits are stalled and may be waiting for it.
  *
- * Who is still below the commit point after a letter adds nothing to any commit. It gets the next
- * one when throttle.h says so; unless commits stand still, which may be for want of this very follower.
+ * If a read fails, the core is told that nothing was sent, and retries when there is more to send.
  *
- * What cannot be read is not sent. The core is told so, and tries again when there is more to send:
- * another leader may have it whole.
- *
- * Segments hold only what is committed (PAR-9), so what a job reads cannot be cut meanwhile. What
- * comes from the cache may be; but it goes out within the call.
+ * Segments hold only committed data (PAR-9), so a job's range cannot be truncated during the read.
+ * Cached data can be, but it is sent synchronously.
  */
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 #include "partition/shard/internal.h"
 
-enum { FEED_BYTES_MAX = 1 << 20 }; /* Of one letter, but for one batch that is larger. */
+enum { FEED_BYTES_MAX = 1 << 20 }; /* Maximum message size, unless a single batch is larger. */
 
-/* -- The pace -- */
+/* -- Throttling -- */
 
 static uint64_t now_ns_of(const struct member *member)
 {
@@ -58,7 +51,8 @@ void feed_time(struct member *member)
     }
 }
 
-/* Return whether a commit has waited for a timeout, and not for the own disk. */
+/* Return whether a locally durable append has been waiting a full election timeout for
+ * followers. */
 static bool is_stalled(const struct member *member, uint64_t now_ns)
 {
     ASSERT(member->replica.role == REPLICA_LEADER);
@@ -68,7 +62,7 @@ static bool is_stalled(const struct member *member, uint64_t now_ns)
            now_ns - member->timed_ns > member->replica.timeout_ns;
 }
 
-/* Note that @feed was sent @bytes, which are what @sent says. */
+/* Charge @bytes, sent as @sent, to the follower's throttle. */
 static void feed_pace(struct member *member,
                       struct member_feed *feed,
                       const struct replica_batches *sent,
@@ -91,7 +85,6 @@ static void feed_pace(struct member *member,
     }
 }
 
-/* Return whether @feed has to wait with what is wanted of it. */
 static bool feed_rests(const struct member *member, const struct member_feed *feed)
 {
     ASSERT(feed->next.kind == REPLICA_APPEND);
@@ -116,7 +109,7 @@ uint64_t feed_due_ns(const struct member *member)
 
 /* -- Sending -- */
 
-/* Note that batches up to @offset_end went to peer @number, or none. */
+/* Record for the core that batches up to @offset_end were sent to peer @number. @bytes may be 0. */
 static void feed_sent(struct member *member,
                       int32_t number,
                       const struct replica_message *message,
@@ -133,7 +126,6 @@ static void feed_sent(struct member *member,
     feed->bytes = bytes;
 }
 
-/* Send peer @number @batches, which end at @offset_end. */
 static void feed_send(struct member *member,
                       int32_t number,
                       const struct replica_message *wanted,
@@ -153,7 +145,7 @@ static void feed_send(struct member *member,
     feed_sent(member, number, &message, offset_end, batches.count);
 }
 
-/* Send from the cache; false if it does not hold the place. */
+/* Send from the cache. Returns false if the offset is not cached. */
 static bool feed_cached(struct member *member,
                         int32_t number,
                         const struct replica_message *message)
@@ -184,7 +176,8 @@ static bool feed_cached(struct member *member,
 
 /* -- Reading -- */
 
-/* Return whether FEED_FAR_BYTES lie behind @offset, if all records are like those of @view. */
+/* Estimate, from the record sizes in @view, whether @offset is more than FEED_FAR_BYTES behind the
+ * log end. */
 static bool is_far(const struct member *member, const struct segment_view *view, int64_t offset)
 {
     int64_t records = view->shape.end.offset - view->shape.identity.offset_base;
@@ -196,7 +189,7 @@ static bool is_far(const struct member *member, const struct segment_view *view,
            behind > (int64_t)FEED_FAR_BYTES * records / view->shape.end.position;
 }
 
-/* Send peer @number what it is to be sent, now or when it is read. */
+/* Send the queued batches to peer @number, or start reading them. */
 static void feed_go(struct member *member, int32_t number)
 {
     struct member_feed *feed = &member->feeds[number];
@@ -210,7 +203,8 @@ static void feed_go(struct member *member, int32_t number)
     if (!is_led || member->is_stopping) {
         return;
     }
-    if (message.as.batches.epoch == replica->promise) { /* The log has gone on since. */
+    /* Include appends made since it was queued. */
+    if (message.as.batches.epoch == replica->promise) {
         message.as.batches.offset_end = replica->epochs.offset_end;
     }
     if (feed_cached(member, number, &message)) {
@@ -230,7 +224,7 @@ static void feed_go(struct member *member, int32_t number)
     peer_read_start(feed->read);
 }
 
-/* Send what was read for peer @number. */
+/* Send the result of the segment read for peer @number. */
 static void read_end(struct member *member, int32_t number)
 {
     struct peer_read *read = member->feeds[number].read;
@@ -246,7 +240,8 @@ static void read_end(struct member *member, int32_t number)
     if (read->log.err == PYR_ERR_CORRUPT) {
         partition_damaged(member->partition, place);
     }
-    bool is_wanted = is_led && !member->is_stopping; /* Else `next` has what a newer epoch wants. */
+    /* Otherwise `next` holds the request of a newer epoch. */
+    bool is_wanted = is_led && !member->is_stopping;
     if (is_wanted && read->log.err == PYR_OK && run->data.count > 0) {
         feed_send(member, number, message, run->data, run->offset_next);
     } else if (is_wanted) {
@@ -256,9 +251,9 @@ static void read_end(struct member *member, int32_t number)
     peer_read_free(read);
 }
 
-/* -- Other numbers -- */
+/* -- Renumbering peers -- */
 
-/* Have @feed for @owner, with nothing in it. A read under way ends by itself, for nobody. */
+/* Reset @feed for @owner. A running read is orphaned and freed when it finishes. */
 static void feed_reset(struct member *member,
                        struct member_feed *feed,
                        const struct quorum_member *owner)
@@ -274,7 +269,6 @@ static void feed_reset(struct member *member,
     *feed = (struct member_feed){.owner = *owner};
 }
 
-/* Return whether @owner is a peer of the core. */
 static bool is_peer(const struct member *member, const struct quorum_member *owner)
 {
     int32_t number = replica_find(&member->replica, owner);
@@ -284,8 +278,8 @@ static bool is_peer(const struct member *member, const struct quorum_member *own
     return number != QUORUM_NO_MEMBER && number < member->replica.peer_count;
 }
 
-/* Return the feed of @owner from @first on; else one that nobody who stays has: there is one, since
- * there are as many as peers at least. */
+/* Return the index, from @first on, of the stream of @owner, or else of one that no current peer
+ * uses. One always exists. */
 static int32_t feed_find(const struct member *member,
                          int32_t first,
                          const struct quorum_member *owner)
@@ -344,7 +338,7 @@ void feed_strays_free(struct member *member)
     }
 }
 
-/* -- The calls -- */
+/* -- Entry points -- */
 
 void feed_begin(struct member *member, const struct replica_effect *effect)
 {
@@ -361,7 +355,7 @@ void feed_begin(struct member *member, const struct replica_effect *effect)
     member_note(member);
 }
 
-/* Do what is due for peer @number; false if nothing is to be told. */
+/* Advance replication to peer @number. Returns whether a SENT event is due. */
 static bool feed_look(struct member *member, int32_t number)
 {
     struct member_feed *feed = &member->feeds[number];
@@ -382,7 +376,7 @@ static bool feed_look(struct member *member, int32_t number)
     return feed->is_sent;
 }
 
-/* Add peer @number to those of whom @sent tells, if it was sent the same. */
+/* Add peer @number to the event @sent, if it was sent the same range. */
 static void sent_join(struct member *member, int32_t number, struct replica_event *sent)
 {
     struct member_feed *feed = &member->feeds[number];

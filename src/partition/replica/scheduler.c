@@ -1,30 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/scheduler - thousands of members on a shard: who wants a step, and who is alive.
+ * Decides which of a shard's replicas to step, and feeds them heartbeats.
  *
- * Most logs have nothing to do most of the time, so nothing may be done for each of them: not in a
- * turn of the shard, and not for a beat.
+ * Most logs are idle, so neither an event loop iteration nor a heartbeat may do work for every log.
+ * A replica is stepped only when an event has put it in the shard's schedule list.
  *
- *     durable, promised  --+
- *     read, saved          +--> [news] a, f, b --> shard_members_step: a, f, b, nobody else
- *     its timer            |
- *     it waits for room  --+
- *
- *     beat of a node --> the owner notes when --> a member asks, when its time comes
- *
- * A follower's time comes about once a timeout. It asks then when its leader was heard, which puts
- * its time off, as if each beat had been told. The one place where a beat must not be missed in
- * between is a vote: its leader may be relying on this voter's silence. So it asks before, too.
+ * The owner records only when each node's last heartbeat arrived. A follower polls that time when
+ * its election timer fires, which has the same effect as handling every heartbeat. It also polls
+ * before voting, because its leader's lease relies on it not voting.
  */
 #include "base/mutant.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 
-/* A shorter suspend is within what a lease leaves for clocks that drift; and a thread that was kept
- * from the processor looks like one. */
+/* Shorter suspends fit in the lease's allowance for clock drift, and cannot be told apart from
+ * preemption. */
 #define SLEPT_NS_MIN UINT64_C(10000000)
 
-/* -- Who wants a step -- */
+/* -- Scheduling -- */
 
 void member_note(struct member *member)
 {
@@ -41,7 +34,7 @@ void shard_members_step(struct shard *shard)
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
     ASSERT(shard->news.ends.next);
 
-    /* Who waits for room notes itself again, for the next turn. */
+    /* Stop at the current last entry: a replica with deferred effects reschedules itself. */
     const struct list_node *last = list_last(&shard->news);
     struct list_node *node = last ? list_pop_front(&shard->news) : NULL;
     while (node) {
@@ -50,7 +43,7 @@ void shard_members_step(struct shard *shard)
     }
 }
 
-/* -- What the owner sees -- */
+/* -- Status reported to the owner -- */
 
 static bool is_following(const struct member *member)
 {
@@ -68,7 +61,8 @@ bool member_leads(const struct member *member, int32_t *ret_epoch)
     ASSERT(ret_epoch);
 
     *ret_epoch = member->replica.promise;
-    /* A leader waits for nothing but room for its opening batch; others may have it meanwhile. */
+    /* A leader's only deferred effect is its epoch start batch. Until that is appended, it sends no
+     * heartbeats. */
     return member->replica.role == REPLICA_LEADER && member->failure.code == PYR_OK &&
            !member_waits(member);
 }
@@ -110,7 +104,7 @@ void member_show(struct member *member)
     }
 }
 
-/* -- Who is alive -- */
+/* -- Heartbeats -- */
 
 static void ask_leader(struct member *member)
 {
@@ -180,7 +174,7 @@ bool member_heard(struct member *member,
     ASSERT(number <= REPLICA_STRANGER_ASKING);
 
     if (member->failure.code == PYR_OK && epoch > member->replica.promise) {
-        effects_shorten(member); /* Somebody newer speaks. */
+        effects_shorten(member); /* A newer epoch has appeared. */
     }
     if (member_waits(member)) {
         effects_commit(member, number, epoch, committed);
@@ -233,8 +227,8 @@ void member_hand_over(struct member *member, const struct quorum_member *to)
     }
 }
 
-/* Return when the machine of @shard was found to have been suspended last; 0: it was not. Its clock
- * had stood still, and that of the voters gone on: what they confirmed before is no lease. */
+/* Return when the machine was last found to have been suspended, or 0. Its monotonic clock stopped
+ * while the voters' clocks ran, so earlier confirmations no longer support a lease. */
 static uint64_t woke_ns(struct shard *shard)
 {
     uint64_t slept_ns = io_slept_ns(shard->io);

@@ -1,22 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/snapshot - the fold of a member's log: read at the start, saved in the background.
+ * Builds a replica's state from its snapshot and log, and saves snapshots in the background.
  *
- *      open      snapshot, or none --> the log behind it: segments, cache --> known
- *      later     16 MiB of batches, all durable --> a copy as of the commit point --> job: the file
- *      a cut that is too deep, no memory --> nothing is known --> as at the open, in a step
+ * The state is built at open, and rebuilt after a truncation deeper than its undo history or after
+ * running out of memory. Building blocks. A failed build is retried with backoff; meanwhile
+ * idempotent and conditional appends fail, but the log keeps working.
  *
- * Reading blocks. That is how a start is; later it is rare: more batches would have to be cut than
- * undos are kept, or memory be short. What cannot be read is tried again, less and less often, and
- * judging says what is wrong; the log itself goes on.
+ * A job saves a snapshot as of the commit offset after every 16 MiB of batches. While the log
+ * starts at 0, a snapshot only speeds up startup, and one that is ahead of the log after a crash is
+ * ignored (FOL-2). Saving only when the committed data is locally durable makes that rare.
  *
- * Why a job writes the file and nothing waits for it: it saves time and nothing else. What is ahead
- * of the log after a crash, since the log lost what was committed elsewhere and not yet on this
- * disk, is passed over (FOL-2); waiting until all is durable makes that rare.
- *
- * That is so while the log has its begin. Once that is gone nothing but the snapshot knows what it
- * said, so the start of the log waits for one (log_start.c), and one that is ahead is waited
- * for: its place is committed, so the log will have it.
+ * Once the log start has advanced, the snapshot is the only record of the deleted part
+ * (log_start.c). If it is ahead of the log, the replica waits: its offset is committed, so the log
+ * will reach it.
  */
 #include "io/full_io.h"
 #include "partition/log/internal.h"
@@ -24,7 +20,7 @@
 #include "partition/replica/internal.h"
 #include "segment/writer.h"
 
-/* The writing of a snapshot. */
+/* A snapshot write in progress. */
 struct fold_save {
     struct io_job job;
     struct member *member;
@@ -32,14 +28,14 @@ struct fold_save {
     char folder[PATH_BYTES_MAX];
     uint8_t *data;
     size_t count;
-    int64_t offset; /* Of which it is. */
+    int64_t offset; /* The offset that the snapshot covers. */
     enum pyr_err err;
     bool is_done;
 };
 
 /* -- The snapshot -- */
 
-/* Read the file at @path whole; NULL if that cannot be. Gives: io_free. */
+/* Read a whole file, or return NULL. The caller must free the result with io_free(). */
 static uint8_t *file_read(struct io *io, const char *path, size_t *ret_count)
 {
     ASSERT(path);
@@ -64,7 +60,7 @@ static uint8_t *file_read(struct io *io, const char *path, size_t *ret_count)
     return data;
 }
 
-/* Read the snapshot; NULL if that cannot be. Gives: io_free. */
+/* Read the snapshot file, or return NULL. The caller must free the result with io_free(). */
 static uint8_t *snapshot_read(const struct partition *partition, size_t *ret_count)
 {
     char folder[PATH_BYTES_MAX];
@@ -78,7 +74,6 @@ static uint8_t *snapshot_read(const struct partition *partition, size_t *ret_cou
                : NULL;
 }
 
-/* Return whether the log has @place. */
 static bool has_place(const struct member *member, struct quorum_position place)
 {
     const struct epoch_table *epochs = &member->replica.epochs;
@@ -88,9 +83,9 @@ static bool has_place(const struct member *member, struct quorum_position place)
     return place.end <= epochs->offset_end && epochs_before(epochs, place.end) == place.epoch;
 }
 
-/* Wait until the log has the place of the snapshot in @data, and go by the members that it names
- * until then. PYR_ERR_BUSY: so it is; PYR_ERR_CORRUPT: that is no snapshot, or not ahead of the
- * log; PYR_ERR_NO_MEMORY. */
+/* Start waiting for the log to reach the snapshot in @data, using its configuration meanwhile.
+ * Returns PYR_ERR_BUSY on success, PYR_ERR_CORRUPT if the snapshot is invalid or not ahead of the
+ * log, or PYR_ERR_NO_MEMORY. */
 static enum pyr_err snapshot_await(struct member *member, struct bytes data)
 {
     struct partition *partition = member->partition;
@@ -102,7 +97,8 @@ static enum pyr_err snapshot_await(struct member *member, struct bytes data)
                     !has_place(member, place.position);
     struct membership *membership = &member->membership;
     if (is_ahead && !membership->is_known) {
-        int64_t end = member->replica.epochs.offset_end; /* What others have there, it has not. */
+        /* The local log differs from its peers' there. */
+        int64_t end = member->replica.epochs.offset_end;
         end = place.position.end > end ? place.position.end : end;
         bool has_members = place.has_members && !MUTANT(blind_by_old_members); /* BLD-1 */
         if (membership_begin(membership, has_members ? &place.members : NULL, end,
@@ -116,8 +112,8 @@ static enum pyr_err snapshot_await(struct member *member, struct bytes data)
     return is_ahead ? PYR_ERR_BUSY : PYR_ERR_CORRUPT;
 }
 
-/* Begin at the snapshot, if there is one that the log has the place of; else at the log's begin, if
- * that is there; else wait for the place. */
+/* Initialize the state from the snapshot if the log contains its position, or else empty if the log
+ * starts at 0. Otherwise wait for the log to reach the snapshot. */
 static enum pyr_err snapshot_load(struct member *member)
 {
     struct partition *partition = member->partition;
@@ -133,7 +129,7 @@ static enum pyr_err snapshot_load(struct member *member)
                           &member->replica.epochs, partition->offset_committed);
     }
     if (err == PYR_OK && member->fold.conditions.offset_end < partition->offset_start) {
-        fold_forget(&member->fold); /* Only a file that was put there can be so old (STR-2). */
+        fold_forget(&member->fold); /* Only a manually placed file can be this old (STR-2). */
         err = PYR_ERR_CORRUPT;
     }
     if (err == PYR_OK) {
@@ -149,9 +145,9 @@ static enum pyr_err snapshot_load(struct member *member)
     return err;
 }
 
-/* -- The log -- */
+/* -- Applying the log -- */
 
-/* Fold in the batches of @run that are not yet. */
+/* Apply the batches of @run that have not been applied yet. */
 static enum pyr_err run_fold(struct fold *fold, struct bytes run)
 {
     ASSERT(fold->is_known);
@@ -160,7 +156,7 @@ static enum pyr_err run_fold(struct fold *fold, struct bytes run)
     while (run.count > 0 && fold->is_known) {
         struct batch_header header;
         enum pyr_err err = batch_header_read(run, &header, NULL);
-        ASSERT(err == PYR_OK); /* Who read it has verified it. */
+        ASSERT(err == PYR_OK); /* The reader has verified it. */
         if (header.base_offset >= fold->conditions.offset_end) {
             fold_append(fold, (struct bytes){run.data, header.bytes}, &header);
         }
@@ -169,7 +165,7 @@ static enum pyr_err run_fold(struct fold *fold, struct bytes run)
     return fold->is_known ? PYR_OK : PYR_ERR_NO_MEMORY;
 }
 
-/* Fold in what segments have that the cache has not. */
+/* Apply the segment that holds *@offset, and advance *@offset. */
 static enum pyr_err segments_fold(struct member *member, struct log_reader *reader, int64_t *offset)
 {
     struct segment_log *segments = member->partition->segments;
@@ -199,7 +195,7 @@ static enum pyr_err segments_fold(struct member *member, struct log_reader *read
     return err;
 }
 
-/* Fold in all that the log has behind what is folded. */
+/* Apply the rest of the log. */
 static enum pyr_err log_fold(struct member *member)
 {
     struct partition *partition = member->partition;
@@ -226,8 +222,8 @@ static enum pyr_err log_fold(struct member *member)
     return err;
 }
 
-/* Fold the log, or as far as it is whole. Where it is damaged, a snapshot that is ahead of it says
- * what stood there: its place is committed, so the log will have it (repair.c). */
+/* Build the state. If the log is damaged, fall back to waiting for a snapshot that is ahead of it
+ * (repair.c). */
 static enum pyr_err fold_read(struct member *member)
 {
     ASSERT(!member->fold.is_known);
@@ -284,7 +280,7 @@ void member_fold_await(struct member *member, struct quorum_position place)
     member->fold_failure = PYR_ERR_BUSY;
 }
 
-/* Return whether the log has what its fold waits for, if it waits. */
+/* Return whether the log has reached the awaited snapshot position, or none is awaited. */
 static bool is_awaited_there(const struct member *member)
 {
     ASSERT(!member->fold.is_known);
@@ -325,7 +321,7 @@ static void save_free(struct io *io, struct fold_save *save)
     }
 }
 
-/* Begin to save what is committed; without memory, not now. */
+/* Start saving a snapshot as of the commit offset. Does nothing if out of memory. */
 static void save_begin(struct member *member)
 {
     struct partition *partition = member->partition;
@@ -338,7 +334,7 @@ static void save_begin(struct member *member)
     if (save) {
         data = fold_encode(&member->fold, &partition->id, &member->replica.epochs, &save->count);
     }
-    member->fold.bytes_news = 0; /* Also if it cannot be: tried again when there is as much more. */
+    member->fold.bytes_news = 0; /* Also on failure: retry after another interval. */
     if (!data) {
         io_free(io, save);
         return;
@@ -354,7 +350,7 @@ static void save_begin(struct member *member)
     io_job_start(partition->shard->loop, &save->job);
 }
 
-/* Return whether saving now is of use, after at least @bytes of batches. */
+/* Return whether a snapshot can be saved and at least @bytes were appended since the last one. */
 static bool save_is_due(const struct member *member, uint64_t bytes)
 {
     const struct partition *partition = member->partition;
@@ -420,7 +416,7 @@ bool member_fold_covers(struct member *member, int64_t offset)
     if (member->fold_saved >= offset || MUTANT(start_without_fold)) {
         return true;
     }
-    /* Also on a full disk: it is small, and what it allows to be removed is not. */
+    /* Try even on a full disk: the snapshot is small and allows segments to be deleted. */
     const struct partition *partition = member->partition;
     bool may_save = !member->saving && partition->shard->failure.code == PYR_OK &&
                     !partition->is_deleting &&

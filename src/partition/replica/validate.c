@@ -1,23 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/replica/validate - appends that a leader judges before it makes them.
+ * Validates idempotent and conditional appends on the leader.
  *
- *      the batch in its room --> fold --> repeat?  ---------> the offsets that it has
- *                                         token?   --+
- *                                         end?     --+------> refused; of a producer: a control
- *                                         holds    -------->  appended     batch in its place
+ * A duplicate gets its original offsets. A batch whose token or expected end does not match is
+ * refused, and if it has a producer id, a control batch consumes its sequence numbers. Other
+ * batches are appended. The reservation keeps any other append from coming in between.
  *
- * Between the look at the fold and the append nothing can come: the room is this batch's. What is
- * judged rests on what the log holds, committed or not, so each answer names the batch that has to
- * be committed before it leaves (PRD-4): the epoch at an end, of which the table of epochs says
- * whether it still stands (EPT-2).
+ * Validation also uses uncommitted batches, so each response names a batch that must be committed
+ * before it is sent (PRD-4); the epoch table shows whether that batch survived (EPT-2).
  *
- * Some answers say that something is missing: a gap, an end that the log does not have. A leader
- * that was overthrown and does not know it yet might say so of what its successor has. They leave
- * only behind a barrier, a round of beats sent after the judgement.
+ * A response that reports something missing, such as a sequence gap, could be wrong if it came from
+ * a deposed leader. It is sent only after a heartbeat round has confirmed leadership.
  *
- * A leader judges once its opening batch is committed. Before, it cannot know whether what its log
- * ends with will stay; an answer would only wait for the same thing.
+ * A leader starts validating once its epoch start batch is committed. Any earlier response would
+ * have to wait for that anyway.
  */
 #include <inttypes.h>
 
@@ -25,7 +21,6 @@
 #include "partition/shard/internal.h"
 #include "record/control.h"
 
-/* Return PYR_OK if appends are judged here now. */
 static enum pyr_err judge_check(const struct member *member, struct pyr_error *reterr)
 {
     const struct replica *replica = &member->replica;
@@ -37,19 +32,19 @@ static enum pyr_err judge_check(const struct member *member, struct pyr_error *r
     }
     ASSERT(replica->role == REPLICA_LEADER);
     if (member->partition->offset_committed <= replica->opening) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s': its leader does not know all of it yet",
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "log '%s': the new leader has not committed its first batch yet; retry",
                        member->partition->name);
     }
     if (!member->fold.is_known) {
         enum pyr_err failure = member->fold_failure;
         return err_set(reterr, failure == PYR_OK ? PYR_ERR_BUSY : failure,
-                       "log '%s' has to be read for what it says of producers",
-                       member->partition->name);
+                       "log '%s': its producer state is not loaded", member->partition->name);
     }
     return PYR_OK;
 }
 
-/* Return the batch that ends at @offset_end, of which nothing but the end is known. */
+/* Return a proposal that stands for the batch ending at @offset_end. */
 static struct member_proposal batch_before(const struct member *member, int64_t offset_end)
 {
     const struct epoch_table *epochs = &member->replica.epochs;
@@ -59,7 +54,7 @@ static struct member_proposal batch_before(const struct member *member, int64_t 
     if (offset_end == 0) {
         return (struct member_proposal){0};
     }
-    /* What the core has not been told of is this leader's own: a stamp of the clock. */
+    /* A batch unknown to the core is this leader's own clock record. */
     bool is_told = offset_end <= epochs->offset_end;
     return (struct member_proposal){.epoch = is_told ? epochs_before(epochs, offset_end)
                                                      : member->partition->epoch,
@@ -95,7 +90,7 @@ static enum member_verdict verdict_of(enum producer_verdict verdict, enum condit
     return MEMBER_FULL;
 }
 
-/* Answer as @judged says, with nothing appended. */
+/* Build the response for @judged when nothing is appended. */
 static struct member_answer answer_of(const struct member *member,
                                       const struct condition_answer *judged)
 {
@@ -108,7 +103,8 @@ static struct member_answer answer_of(const struct member *member,
                                    .rests_on = batch_before(member, producer->offset_end),
                                    .epoch = member->replica.promise,
                                    .judged_ns = io_now_mono_ns(member->partition->shard->io)};
-    if (answer.rests_on.epoch == EPOCH_NONE) { /* It is below the log's begin, and so committed. */
+    /* It is below the log start, and therefore committed. */
+    if (answer.rests_on.epoch == EPOCH_NONE) {
         answer.rests_on = (struct member_proposal){0};
     }
     bool is_repeat = producer->verdict == PRODUCER_DUPLICATE;
@@ -123,7 +119,7 @@ static struct member_answer answer_of(const struct member *member,
     return answer;
 }
 
-/* Answer that @proposal was appended, as the batch itself or as one that says it is refused. */
+/* Build the response for @proposal, which is either the batch or its refusal record. */
 static struct member_answer answer_appended(const struct member *member,
                                             const struct member_proposal *proposal,
                                             enum condition_reason reason)
@@ -140,7 +136,7 @@ static struct member_answer answer_appended(const struct member *member,
                                   .judged_ns = io_now_mono_ns(member->partition->shard->io)};
 }
 
-/* Append, in place of @batch, a control batch that takes its sequences. */
+/* Append a control batch that consumes the sequence numbers of the refused @batch. */
 static enum pyr_err judge_refuse(struct member *member,
                                  const struct producer_batch *batch,
                                  enum condition_reason reason,
@@ -164,7 +160,7 @@ static enum pyr_err judge_refuse(struct member *member,
     return err;
 }
 
-/* Read the batch of @bytes in the reserved room, as one that a client may append. */
+/* Parse the reserved batch of @bytes and check that a client may append it. */
 static enum pyr_err batch_read(const struct member *member,
                                size_t bytes,
                                struct producer_batch *ret_batch,
@@ -178,8 +174,9 @@ static enum pyr_err batch_read(const struct member *member,
     struct bytes batch = {chunk->data + chunk->bytes_used, bytes};
     enum pyr_err err = batch_header_read(batch, &header, reterr);
     if (err == PYR_OK && header.bytes != bytes) {
-        err = err_set(reterr, PYR_ERR_INVALID, "a batch of %" PRIu32 " bytes in %zu", header.bytes,
-                      bytes);
+        err = err_set(reterr, PYR_ERR_INVALID,
+                      "the batch header declares %" PRIu32 " bytes, but the batch has %zu",
+                      header.bytes, bytes);
     }
     if (err == PYR_OK) {
         err = batch_check_produced(&header, reterr);
@@ -190,11 +187,10 @@ static enum pyr_err batch_read(const struct member *member,
     }
     header.base_offset = member->partition->offset_end;
     *ret_batch = (struct producer_batch){.id = PRODUCER_NO_ID};
-    (void)fold_producer(&header, ret_batch); /* Else it is nobody's. */
+    (void)fold_producer(&header, ret_batch); /* A batch without a producer keeps PRODUCER_NO_ID. */
     return PYR_OK;
 }
 
-/* Judge @batch under @request. */
 static enum pyr_err judge(struct member *member,
                           const struct producer_batch *batch,
                           const struct member_request *request,
@@ -206,12 +202,14 @@ static enum pyr_err judge(struct member *member,
     ASSERT(fold->conditions.offset_end == member->partition->offset_end); /* FOL-1 */
 
     if (request->token < CONDITION_NONE || request->expected_end < CONDITION_NONE) {
-        return err_set(reterr, PYR_ERR_INVALID, "log '%s': a token or expected end below -1",
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "log '%s': the token and the expected end must be at least -1",
                        member->partition->name);
     }
     enum pyr_err err = fold_reserve(fold, batch->id);
     if (err != PYR_OK) {
-        return err_set(reterr, err, "log '%s': no memory for a producer", member->partition->name);
+        return err_set(reterr, err, "log '%s': out of memory for producer state",
+                       member->partition->name);
     }
     const struct condition_request asked = {.token = request->token,
                                             .expected_end = request->expected_end};
@@ -253,7 +251,7 @@ enum pyr_err member_append_if(struct member *member,
     case CONDITION_ANSWER:
         member_unreserve(member);
         *ret_answer = answer_of(member, &judged);
-        member_note(member); /* A stamp that came with the room. */
+        member_note(member); /* Reserving space may have appended a clock record. */
         return PYR_OK;
     case CONDITION_REFUSE:
         return judge_refuse(member, &batch, judged.reason, ret_answer, reterr);
@@ -277,8 +275,8 @@ enum pyr_err member_raise_token(struct member *member,
 
     enum pyr_err err = judge_check(member, reterr);
     if (err == PYR_OK && token < 0) {
-        err =
-            err_set(reterr, PYR_ERR_INVALID, "log '%s': a token below 0", member->partition->name);
+        err = err_set(reterr, PYR_ERR_INVALID, "log '%s': the token must not be negative",
+                      member->partition->name);
     }
     if (err == PYR_OK && member->has_reserved) {
         err = err_set(reterr, PYR_ERR_BUSY, "log '%s': a batch is being built",

@@ -1,32 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/shard/backpressure - how much of replicated logs may wait in memory to be committed.
+ * Limits the uncommitted bytes of replicated logs.
  *
- * What is not committed stands in no segment (PAR-9), so it stays in the cache for as long as its
- * quorum is away. Of one log, and of all, a share of the cache may wait; then a leader takes no
- * more appends, and a follower no more batches. That holds nothing up for ever:
+ * Uncommitted batches cannot be flushed (PAR-9), so they stay in the cache while a quorum is
+ * unavailable. Each log, and all logs together, may use a share of the cache; beyond that, leaders
+ * and followers reject appends.
  *
- *      of the leader's own epoch    what W have is committed, and makes room for what follows
- *      of epochs before             nothing is committed before the opening batch of the leader's
- *                                   epoch is, which stands behind all of them
+ * Batches of the leader's own epoch free their space as they commit. Batches of earlier epochs
+ * commit only with the leader's epoch start batch, which follows them all, so a follower must
+ * accept them even if its cache is smaller than the original leader's. The cache grows for them, by
+ * at most CACHE_GROWTH_BYTES_MAX, and shrinks once they are flushed.
  *
- * So the second kind has to be taken, however small the cache is: it may be smaller than that of
- * whoever took these batches from clients, or than it was before a start. The cache becomes larger
- * for them, as it does for those that a start finds in the journal (partition/recovery/recovery.c), and as it was
- * again when they are written. CACHE_GROWTH_BYTES_MAX bounds it.
+ * Such old-epoch batches also get three times the usual allowance. Otherwise two leaders that were
+ * partitioned could each be full of data that only the other can help commit.
  *
- * And however full it is of the first kind: where two leaders were cut off, each is full of what
- * only the other can help to commit. Of the second kind three times as much may wait.
- *
- * Where more leaders were cut off than that has room for, some of each log and all of none would
- * help nobody. So of the second half of that room one log has all until it is level, then the next:
- *
- *      some of each log | all of the log whose turn it is |
- *      0 .............. half ........................... the most
- *
- * Of those that want more it is the one with the lowest id. All nodes go by that, so they bring the
- * same log level, and it is committed whatever its quorum. Who asks no more, since its leader has
- * gone, loses its turn after a while.
+ * If even that is not enough, a part of every log would let none commit. The second half of the
+ * allowance therefore goes to one log at a time, until it has caught up. All nodes pick the waiting
+ * log with the lowest id, so they work on the same one. A log loses its turn if it stops asking.
  */
 #include <string.h>
 
@@ -34,7 +24,8 @@
 #include "base/mutant.h"
 #include "partition/shard/internal.h"
 
-/* Return whether it is the turn of @partition, which wants more of the room that one log has. */
+/* Claim the second half of the allowance for @partition. Returns false if a log with a lower id
+ * holds it. */
 static bool turn_take(struct partition *partition)
 {
     struct shard *shard = partition->shard;
@@ -76,13 +67,14 @@ enum pyr_err uncommitted_check(struct partition *partition,
     uint64_t most = share < UNCOMMITTED_BYTES_MAX ? share : UNCOMMITTED_BYTES_MAX;
     uint64_t log_max = most / UNCOMMITTED_LOG_SHARE * slack;
     bool is_old = slack > 1 && partition->epoch_last != partition->epoch;
-    if (is_old) { /* Every commit of this log waits for it. */
+    if (is_old) { /* Every commit of this log depends on these batches. */
         most = share < UNCOMMITTED_OLD_BYTES_MAX ? share : UNCOMMITTED_OLD_BYTES_MAX;
     }
     uint64_t all_max = most + most / 4 * (slack - 1);
     bool is_within = partition->cached.bytes_unwritten + bytes <= log_max &&
                      shard->cache.bytes_unwritten + bytes <= all_max;
-    bool is_first = partition->cached.bytes_unwritten == 0; /* However large, one may come. */
+    /* The first batch is always admitted, whatever its size. */
+    bool is_first = partition->cached.bytes_unwritten == 0;
     if (!partition->is_replicated || is_first) {
         return PYR_OK;
     }
@@ -92,8 +84,9 @@ enum pyr_err uncommitted_check(struct partition *partition,
     }
     partition->appends_waited++;
     shard_flush_urge(shard);
-    return err_set(reterr, PYR_ERR_BUSY, "log '%s': %zu bytes wait to be committed or written",
-                   partition->name, partition->cached.bytes_unwritten);
+    return err_set(reterr, PYR_ERR_BUSY,
+                   "log '%s': %zu bytes are waiting to be committed or flushed", partition->name,
+                   partition->cached.bytes_unwritten);
 }
 
 bool uncommitted_widen(struct partition *partition, size_t bytes)
@@ -107,12 +100,12 @@ bool uncommitted_widen(struct partition *partition, size_t bytes)
     uint64_t wanted = align_up(UNCOMMITTED_SHARE * waiting + 1, BLOCK_BYTES);
     uint64_t held = cache->bytes + cache_chunk_needed(bytes);
     if (!cache->evictable_first && held > wanted) {
-        wanted = held; /* Chunks that are hardly used. */
+        wanted = held; /* Mostly empty chunks take up the space. */
     }
     uint64_t most = shard->options.cache_bytes_max + CACHE_GROWTH_BYTES_MAX;
     wanted = wanted < most ? wanted : most;
     if (partition->is_dirty || wanted <= cache->bytes_max) {
-        return false; /* It will have room, or lacks that of the journal. */
+        return false; /* A flush will free space, or the WAL is the bottleneck. */
     }
     cache->bytes_max = wanted;
     return true;
@@ -130,7 +123,7 @@ void uncommitted_settle(struct shard *shard)
     }
     while (cache->bytes > bytes_max && cache_evict_one(cache)) {
     }
-    if (cache->bytes <= bytes_max) { /* CCH-1: readers may hold more, until the next write. */
+    if (cache->bytes <= bytes_max) { /* CCH-1: if readers hold more, retry after the next flush. */
         cache->bytes_max = bytes_max;
     }
 }

@@ -1,20 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/shard/checkpoint - letting the journal forget: bring every log to a target, then say so.
+ * Takes checkpoints, which let the WAL discard old entries.
  *
- * A checkpoint replaces all journal entries below a position. It begins by noting that position and
- * every log's end at that moment; then each log is written and synced up to there, a few at a time
- * while appends go on; then the journal is given one row per log. What the rows claim is in synced
- * segments (SHD-1), and what came after the position is still in the journal: replay skips what a
- * claim already covers.
+ * A checkpoint notes the WAL position and the end of every log. In FLUSHING, each log is flushed
+ * and synced up to that target, a few at a time, while appends continue. In WRITING, the WAL
+ * durably stores one entry per log, and can then recycle its files before the noted position. An
+ * entry refers only to synced segments (SHD-1), and replay skips anything that it already covers.
  *
- * What is not committed may be in no segment (PAR-9). It would hold up the checkpoint for as long
- * as its quorum is away, and the journal of all logs with it; so a log that has nothing to write
- * but that is ready too, and its row carries those batches.
- *
- *      IDLE -> FLUSHING: P = journal's end, targets = ends
- *           -> WRITING:  rows to the journal, which writes a file, renames it, and marks it durable
- *           -> IDLE:     files of the journal below P are recycled
+ * Uncommitted batches cannot be flushed (PAR-9). Waiting for them would let one unavailable quorum
+ * fill the WAL for all logs, so they are copied into the log's checkpoint entry instead.
  */
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -38,7 +32,7 @@ void shard_checkpoint_request(struct shard *shard)
     shard->is_checkpoint_urged = true;
 }
 
-/* Return whether the journal is so full that its oldest files should be freed. */
+/* Return whether a checkpoint was requested or the WAL is more than half full. */
 static bool checkpoint_is_due(const struct shard *shard)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -57,7 +51,7 @@ static void checkpoint_begin(struct shard *shard)
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
 
     shard->is_checkpoint_urged = false;
-    /* Behind the last append the journal has marks of its own only: it may forget those as well. */
+    /* After the last append the WAL holds only its own markers, which it may also discard. */
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
     shard->checkpoint_position =
@@ -71,8 +65,7 @@ static void checkpoint_begin(struct shard *shard)
     shard->checkpoint_state = SHARD_CHECKPOINT_FLUSHING;
 }
 
-/* Return up to where the segments of @partition are to be synced: as far as its target is
- * committed. */
+/* Return the offset to sync @partition up to: the committed part of its checkpoint target. */
 static int64_t row_target(const struct partition *partition)
 {
     ASSERT(partition->checkpoint_target <= partition->offset_end);
@@ -82,8 +75,8 @@ static int64_t row_target(const struct partition *partition)
     return partition->checkpoint_target < end ? partition->checkpoint_target : end;
 }
 
-/* Return whether a row can say where @partition was when the checkpoint began: what the segments do
- * not have of it is all in the cache. */
+/* Return whether @partition is synced up to its target, apart from uncommitted batches in the
+ * cache. */
 static bool row_is_ready(const struct partition *partition)
 {
     ASSERT(partition->offset_synced <= partition->offset_written);
@@ -96,7 +89,7 @@ static bool row_is_ready(const struct partition *partition)
            partition->offset_written >= row_target(partition);
 }
 
-/* Start what brings @partition nearer to its target; false if nothing could be started. */
+/* Start the next flush or sync that @partition needs. Returns false if none could start. */
 static bool checkpoint_advance(struct shard *shard, struct partition *partition)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -115,14 +108,14 @@ static bool checkpoint_advance(struct shard *shard, struct partition *partition)
     return is_planned;
 }
 
-/* Start work for the logs that are behind their targets. Returns whether none is. */
+/* Start jobs for the logs that are behind their targets. Returns whether all logs are ready. */
 static bool checkpoint_flush(struct shard *shard)
 {
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING);
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
-    /* Everything before `checkpoint_next` was ready. Who reached its target stays so; who waits for
-     * a commit may have got one, and is looked at again in the end. */
+    /* Logs before `checkpoint_next` were ready. A commit can make one unready again, so all are
+     * rechecked at the end. */
     while (shard->checkpoint_next && row_is_ready(shard->checkpoint_next)) {
         shard->checkpoint_next = shard->checkpoint_next->next;
     }
@@ -143,7 +136,7 @@ static bool checkpoint_flush(struct shard *shard)
     return !shard->checkpoint_next;
 }
 
-/* Return the batches of @chunk that a row up to @target carries, from *@offset on, and move it. */
+/* Return the batches of @chunk from *@offset up to @target, and advance *@offset. */
 static struct bytes cached_part(const struct cache_chunk *chunk, int64_t target, int64_t *offset)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
@@ -160,8 +153,8 @@ static struct bytes cached_part(const struct cache_chunk *chunk, int64_t target,
     return part;
 }
 
-/* Copy the batches that the row of @partition carries to @data, unless it is NULL; return their
- * bytes. */
+/* Return the size of the cached batches that belong in the checkpoint entry, and copy them to @data
+ * unless it is NULL. */
 static size_t cached_walk(const struct partition *partition, uint8_t *data)
 {
     ASSERT(partition->checkpoint_target <= partition->offset_end);
@@ -196,7 +189,7 @@ size_t checkpoint_row_put(const struct partition *partition,
     return bytes;
 }
 
-/* Return the log start that may be claimed: not past what is synced. */
+/* Return the log start to record, capped at the synced end. */
 static int64_t row_start(const struct partition *partition, const struct segment_end *end)
 {
     ASSERT(end->offset <= partition->offset_end);
@@ -206,8 +199,7 @@ static int64_t row_start(const struct partition *partition, const struct segment
     return partition->offset_start < end->offset ? partition->offset_start : end->offset;
 }
 
-/* Return how far the log reached before it lost its newest segment, unless segments have that
- * again. */
+/* Return the log end from before a lost tail, or zero once the segments have reached it again. */
 static struct quorum_position row_had(const struct partition *partition,
                                       const struct segment_end *end)
 {
@@ -220,7 +212,7 @@ static struct quorum_position row_had(const struct partition *partition,
     return is_there ? nothing : partition->had;
 }
 
-/* Return below where deletions may vanish from @partition once a checkpoint says so. */
+/* Return the offset below which tombstones may be purged once this checkpoint is durable. */
 static int64_t compaction_purge_line(const struct partition *partition)
 {
     ASSERT(partition->purge_durable <= partition->purge_written);
@@ -237,8 +229,8 @@ static int64_t compaction_purge_line(const struct partition *partition)
     return line > partition->purge_written ? line : partition->purge_written;
 }
 
-/* The claim is what is synced now, which is at or past the target, or the cache has the rest; what
- * a replicated log has beyond brings its own stamps. */
+/* The recovery point is the current synced end. A replicated log records the clock at that point,
+ * since later batches carry their own clock records. */
 void checkpoint_row_fill(const struct partition *partition, struct log_state *state)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
@@ -335,7 +327,7 @@ static void checkpoint_write(struct shard *shard)
     shard->checkpoint_state = SHARD_CHECKPOINT_WRITING;
 }
 
-/* Note that the starts in the checkpoint just made are durable. */
+/* Mark the values in the completed checkpoint as durable. */
 static void retention_checkpoint_done(struct shard *shard)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -354,7 +346,7 @@ static void retention_checkpoint_done(struct shard *shard)
     }
 }
 
-/* Note that a checkpoint has rows of all logs: the states of restored ones are not needed. */
+/* Remove the deleted.state files of restored logs, which the checkpoint now covers. */
 static void delete_checkpoint_done(struct shard *shard)
 {
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
@@ -367,7 +359,7 @@ static void delete_checkpoint_done(struct shard *shard)
         }
         folder_path(shard->folder, at->name, folder);
         if (segment_path_join(path, folder, SEGMENT_DELETED_FILE_NAME)) {
-            (void)!io_remove(shard->io, path); /* What stays is passed over. */
+            (void)!io_remove(shard->io, path); /* A leftover file is ignored. */
         }
         at->has_state_file = false;
     }
@@ -402,7 +394,7 @@ void shard_checkpoint_step(struct shard *shard)
             checkpoint_retry_later(shard);
         }
         if (err == PYR_ERR_DISK_FULL) {
-            shard_disk_full(shard, &error); /* The journal will run full, and nothing frees it. */
+            shard_disk_full(shard, &error); /* Without checkpoints the WAL will fill up. */
         }
         if (err != PYR_OK) {
             return;

@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/shard/commit - the one rule that says what is committed.
+ * Advances the commit offset.
  *
- * With one replica, what this replica has under the log's policy is committed: under `always` what
- * is on stable storage, under `batch` and `os` what was appended. In a replicated log their quorum
- * takes the place of this rule: who drives the replica says what is committed, and nothing else
- * moves the commit point.
+ * An unreplicated log commits according to its sync policy: with `always` once data is on stable
+ * storage, and with `batch` or `os` once it is appended. A replicated log commits only when its
+ * replica calls partition_commit_to().
  */
 #include <inttypes.h>
 
@@ -14,7 +13,6 @@
 #include "partition/shard/internal.h"
 #include "partition/state/state.h"
 
-/* Move the commit point to where the rule puts it. */
 static void commit_advance(struct partition *partition)
 {
     ASSERT(partition->offset_committed <= partition->offset_end);
@@ -67,8 +65,8 @@ void partition_commit_written(struct partition *partition)
     commit_advance(partition);
 }
 
-/* Return @offset, or where the batch begins that it lies in: what is told from outside may lie in
- * the midst of one, and of no batch a part is committed. */
+/* Round @offset down to a batch boundary. An offset from a peer may fall inside a batch, and
+ * batches commit whole. */
 static int64_t commit_floor(struct partition *partition, int64_t offset)
 {
     ASSERT(offset > partition->offset_committed);
@@ -78,7 +76,7 @@ static int64_t commit_floor(struct partition *partition, int64_t offset)
         return offset;
     }
     struct cache_chunk *chunk = cache_acquire(&partition->cached, offset);
-    ASSERT(chunk); /* PAR-9: nothing at or past the commit point leaves the cache. */
+    ASSERT(chunk); /* PAR-9: uncommitted data never leaves the cache. */
     int64_t floor = cache_chunk_floor(chunk, offset, &partition->commit_place);
     cache_chunk_release(chunk);
     return floor;
@@ -125,12 +123,12 @@ void commit_note(struct partition *partition)
                                     .number = partition->entry_number + 1,
                                     .parts = {{partition->heard, partition->heard_bytes}},
                                     .commit_lag = wal_commit_lag(0, 0)};
-    /* Nobody waits for it: the next flush takes it along, or a timer. */
+    /* No caller waits for it; the next WAL write or a timer syncs it. */
     const struct wal_need need = {WAL_NEED_DURABLE_BY,
                                   io_now_mono_ns(shard->io) + shard->options.buffer_time_ns};
     uint64_t position = 0;
     if (wal_append(shard->wal, &entry, need, &position, NULL) == PYR_OK) {
         partition->entry_number++;
         shard->position_end = position;
-    } /* Else the next write notes more. */
+    } /* On failure, the next flush records a later offset. */
 }

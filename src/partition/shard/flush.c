@@ -1,22 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/shard/flush - from the cache to the segments, in big writes.
+ * Flushes the write cache to segments in large writes.
  *
- * A log with unwritten bytes stands in the shard's dirty list, oldest first. It is written when the
- * oldest byte has been there for the buffer time, when enough has gathered for a good write, when
- * someone waits for room, or when a checkpoint wants it. A good write waits while a burst goes on
- * and the cache has room: nobody waits for it, but for the journal, and the two share one device.
- * Catching up is no burst: it goes on for long, and what gathered would hit the device at once.
- * What is written stays in the cache for readers until its memory is needed.
+ * A log with unflushed bytes is in the shard's dirty list. It is flushed when its oldest byte
+ * reaches the buffer time, when enough has accumulated, when an append needs cache space, or for a
+ * checkpoint. Flushed data stays cached for readers until it is evicted.
  *
- *      dirty list:   [oldest] [..] [..]        (flush.c)
- *                       |
- *                       v   a free slot
- *                    WORK_APPEND --apply--> written; WORK_SYNC if the checkpoint waits for it;
- *                                           WORK_PREPARE if the next segment's file is wanted
+ * During a burst of appends, a size-triggered flush is postponed while the cache has space, so that
+ * it does not compete with the WAL for the device. This does not apply to a follower that is
+ * catching up, whose backlog would then hit the device all at once.
  *
- * A full disk is not the end: what is in memory and journal stays there, appends are refused, and
- * the write is tried again by a timer. Any other failure is (SEG-6, SHD: FAILED).
+ * On a full disk the data stays in the cache and the WAL, appends are rejected, and a timer retries
+ * the flush. Any other I/O error fails the shard (SEG-6).
  */
 #include <stdio.h>
 
@@ -33,7 +28,7 @@ void shard_flush_urge(struct shard *shard)
     shard->is_flush_urged = true;
 }
 
-/* Waking is all the timer is for: the step after the dispatch looks at what is due. */
+/* The timer only wakes the event loop; shard_step() does the work. */
 static void flush_timer_fire(struct io_timer *timer)
 {
     ASSERT(timer);
@@ -53,7 +48,7 @@ void shard_flush_timer(struct shard *shard)
         deadline_ns = is_sooner ? quiet_ns : deadline_ns;
     }
     if (shard->is_disk_full) {
-        deadline_ns = shard->disk_retry_ns; /* Nothing is written before, however old it is. */
+        deadline_ns = shard->disk_retry_ns; /* No flush starts before the retry time. */
     }
     shard->flush_timer.fire = flush_timer_fire;
     if (deadline_ns == IO_TIME_NEVER) {
@@ -65,15 +60,9 @@ void shard_flush_timer(struct shard *shard)
 
 /* -- The dirty list -- */
 
-/*
- * Which logs have bytes to write to their segments, oldest first.
- *
- *      dirty list:   [oldest] [..] [..]    a log that gathered FLUSH_BYTES_TARGET moves to the
- * front
- *
- * A log alone becomes dirty by an append. Of a replicated one only what is committed is written
- * (PAR-9), so that it becomes dirty by a commit.
- */
+/* The dirty list is ordered oldest first, except that a log with FLUSH_BYTES_TARGET unflushed bytes
+ * moves to the front. An unreplicated log becomes dirty on append, and a replicated log on commit
+ * (PAR-9). */
 
 void dirty_unlink(struct partition *partition)
 {
@@ -96,7 +85,6 @@ void dirty_unlink(struct partition *partition)
     partition->is_dirty = false;
 }
 
-/* Put @partition, which is not in it, into the list of logs with bytes to write. */
 static void dirty_link(struct partition *partition, bool is_front)
 {
     struct shard *shard = partition->shard;
@@ -141,15 +129,11 @@ void shard_dirty(struct shard *shard, struct partition *partition)
 
 /* -- Selecting the batches of one write -- */
 
-/*
- * What one write takes from the cache to a segment.
- *
- *      cache:   | chunk: written |--- span ---| |--- span ---| |-- too much, or not committed --|
- *                                 whole batches, borrowed until the write is applied
- */
+/* A write takes spans of whole batches from the cache, and holds references to their chunks until
+ * it completes. */
 
-/* Return how many of the first bytes of @span are whole batches of at most @bytes_max together, or
- * the first batch, if that is larger. */
+/* Return the size of the leading batches of @span that fit in @bytes_max, but at least the first
+ * batch. */
 static size_t batches_within(struct bytes span, size_t bytes_max)
 {
     ASSERT(span.count > 0);
@@ -168,7 +152,7 @@ static size_t batches_within(struct bytes span, size_t bytes_max)
     return bytes;
 }
 
-/* Return the unwritten batches of @chunk that may be written. */
+/* Return the unflushed batches of @chunk that may be flushed. */
 static struct bytes span_of(const struct partition *partition, const struct cache_chunk *chunk)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
@@ -177,7 +161,7 @@ static struct bytes span_of(const struct partition *partition, const struct cach
     int64_t end = flush_end(partition);
     size_t bytes_end = chunk->bytes_used;
     if (chunk->offset_end > end) {
-        /* The first unwritten chunk is written up to the log's line, those behind it not at all. */
+        /* Only the first unflushed chunk can be partly flushed. */
         int64_t first = chunk->bytes_written > 0 ? partition->offset_written : chunk->offset_first;
         struct cache_place place = {chunk->serial, chunk->bytes_written, first};
         if (first < end) {
@@ -189,11 +173,14 @@ static struct bytes span_of(const struct partition *partition, const struct cach
     return (struct bytes){chunk->data + chunk->bytes_written, bytes_end - chunk->bytes_written};
 }
 
-/* Return how much of @span lies before its first stamp, which may be in front if @takes_first.
+/*
+ * Return the size of the part of @span before its first clock record. If @takes_first, a leading
+ * clock record is included.
  *
- * A segment says in its last point what the log's clock was there (segment/log.h). A write has one
- * clock, and may end with the segment: so a replicated log's, which has to be that of its batches,
- * changes with the first batch of a write. */
+ * A segment's last digest entry stores the log's clock (segment/log.h). A write carries one clock
+ * value and may be cut short by a roll, so in a replicated log a clock record must be the first
+ * batch of its write.
+ */
 static size_t stamp_position(struct bytes span, bool takes_first)
 {
     size_t position = 0;
@@ -204,7 +191,7 @@ static size_t stamp_position(struct bytes span, bool takes_first)
         struct batch_header header;
         int64_t clock_ms = 0;
         enum pyr_err err = batch_header_read(rest, &header, NULL);
-        ASSERT(err == PYR_OK); /* It was read before it came into the cache. */
+        ASSERT(err == PYR_OK); /* Validated before it entered the cache. */
         if ((position > 0 || !takes_first) &&
             clock_read((struct bytes){rest.data, header.bytes}, &header, &clock_ms)) {
             return position;
@@ -214,15 +201,14 @@ static size_t stamp_position(struct bytes span, bool takes_first)
     return position;
 }
 
-/* Take references of the unwritten pieces of @partition, up to what one write takes, which is one
- * batch at least: there is one. */
+/* Select and reference the batches for one write. There must be at least one. */
 static void parts_take(struct partition *partition, struct work_parts *parts)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(parts->count <= FLUSH_PARTS_MAX);
 
     size_t bytes = 0;
-    /* On a full disk in small pieces: where there is room for one, it goes on. */
+    /* Use small writes on a full disk, so that a little free space is enough to make progress. */
     size_t bytes_max = partition->shard->is_disk_full ? FLUSH_BYTES_TARGET : FLUSH_BYTES_MAX;
     parts->count = 0;
     parts->ends_at_stamp = false;
@@ -233,7 +219,7 @@ static void parts_take(struct partition *partition, struct work_parts *parts)
             span.count = batches_within(span, bytes_max - bytes);
         }
         if (parts->count > 0 && span.count > bytes_max - bytes) {
-            break; /* A single batch, too large for the rest of this write. */
+            break; /* The next batch does not fit in this write. */
         }
         if (partition->is_replicated) {
             size_t position = stamp_position(span, parts->count == 0);
@@ -253,8 +239,8 @@ static void parts_take(struct partition *partition, struct work_parts *parts)
     ASSERT(parts->count > 0);
 }
 
-/* Return what the clock of @partition is behind @parts, and behind any batch of them. What stands
- * there is for good in a replicated log, and its clock may be ahead by what is not. */
+/* Return the clock value to store with @parts. For a replicated log it comes from the batches
+ * themselves, because the log's clock may reflect uncommitted records. */
 static int64_t parts_clock(const struct partition *partition, const struct work_parts *parts)
 {
     ASSERT(parts->count > 0);
@@ -267,11 +253,10 @@ static int64_t parts_clock(const struct partition *partition, const struct work_
     struct batch_header header;
     enum pyr_err err = batch_header_read(first, &header, NULL);
     ASSERT(err == PYR_OK);
-    first.count = header.bytes; /* No other is a stamp. */
+    first.count = header.bytes; /* Only the first batch can be a clock record. */
     return clock_behind(first, partition->clock_written_ms);
 }
 
-/* Give back what parts_take took. */
 static void parts_release(struct work_parts *parts)
 {
     ASSERT(parts->count <= FLUSH_PARTS_MAX);
@@ -292,7 +277,7 @@ int64_t flush_end(const struct partition *partition)
     return partition->is_replicated ? partition->offset_committed : partition->offset_end;
 }
 
-/* What has no memory now is tried again by a step, and somebody has to make one. */
+/* Handle a planning error. Running out of memory schedules a retry. */
 static void plan_refused(struct shard *shard, enum pyr_err err, const struct pyr_error *error)
 {
     ASSERT(err != PYR_OK);
@@ -342,7 +327,7 @@ bool flush_plan_sync(struct partition *partition, struct work *work)
     if (err != PYR_OK) {
         plan_refused(partition->shard, err, &error);
         if (err == PYR_ERR_NO_MEMORY) {
-            shard_checkpoint_request(partition->shard); /* It syncs all, and is tried again. */
+            shard_checkpoint_request(partition->shard); /* The checkpoint retries the sync. */
         }
         return false;
     }
@@ -377,7 +362,8 @@ void shard_disk_full(struct shard *shard, const struct pyr_error *error)
 
     shard->disk_full_ns = shard->is_disk_full ? shard->disk_full_ns : io_now_mono_ns(shard->io);
     shard->is_disk_full = true;
-    wal_set_frugal(shard->wal, true); /* What is freed is for the segments: they free journal. */
+    /* Leave any freed space to segments, since flushing frees the WAL. */
+    wal_set_frugal(shard->wal, true);
     shard->disk_retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
     (void)snprintf(shard->disk_full_reason, sizeof shard->disk_full_reason, "%s", error->message);
     shard->progress++;
@@ -420,7 +406,7 @@ static void append_apply(struct partition *partition, struct work *work)
     cache_written(&shard->cache, &partition->cached, (size_t)bytes);
     uncommitted_settle(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;
-    if (bytes > 0) { /* Else it is the next segment's. */
+    if (bytes > 0) { /* If nothing was written, the clock belongs to the next segment. */
         partition->clock_written_ms = work->parts.clock_ms;
     }
     ASSERT(partition->offset_written <= flush_end(partition)); /* PAR-1, PAR-9 */
@@ -428,9 +414,9 @@ static void append_apply(struct partition *partition, struct work *work)
     partition->goes_on = false;
     dirty_unlink(partition);
     if (partition->offset_written < flush_end(partition)) {
-        /* What this write had to leave is as old as before, and goes on at once. */
+        /* The remainder of a write that was cut short keeps its age and continues at once. */
         partition->dirty_since_ns = is_cut ? partition->dirty_since_ns : io_now_mono_ns(shard->io);
-        /* In front of older ones, whose turn nobody sees before this is written. */
+        /* Put it first, or the timer would follow a later deadline. */
         partition->goes_on = is_cut;
         dirty_link(partition, is_cut || partition->is_large);
     }
@@ -452,7 +438,8 @@ static void sync_apply(struct partition *partition, struct work *work)
     struct shard *shard = partition->shard;
     enum pyr_err err = segment_sync_apply(partition->segments, &work->as.sync, &error);
     if (err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY) {
-        /* What goes before the sync found no room; nothing was lost. A checkpoint tries again. */
+        /* A step before the fsync lacked space or memory. Nothing was lost, and a checkpoint
+         * retries. */
         shard_checkpoint_request(shard);
         if (err == PYR_ERR_DISK_FULL) {
             shard_disk_full(shard, &error);
@@ -480,7 +467,7 @@ static void sync_apply(struct partition *partition, struct work *work)
     shard_flush_timer(shard);
 }
 
-/* The files have been renamed; the next run, or the next open, takes them away. */
+/* The files have been renamed; a second run, or the next open, deletes them. */
 static void removal_apply(struct partition *partition, struct work *work)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
@@ -518,7 +505,7 @@ void flush_apply(struct work *work)
         removal_apply(partition, work);
         return;
     case WORK_COMPACT:
-        return; /* The next step, or the end, is the next plan's. */
+        return; /* compaction_plan() handles the result. */
     case WORK_SCRUB:
         work->apply(partition->shard, work);
         return;
@@ -532,7 +519,7 @@ void flush_apply(struct work *work)
 
 /* -- Scheduling -- */
 
-/* Note whether appends go on, and have the timer see when they no longer do. */
+/* Track the time of the last append, so that the timer fires when a burst ends. */
 static void flush_watch_appends(struct shard *shard, uint64_t now_ns)
 {
     ASSERT(shard->appended_seen <= shard->position_end);
@@ -548,7 +535,7 @@ static void flush_watch_appends(struct shard *shard, uint64_t now_ns)
     }
 }
 
-/* Return whether what is worth a write should leave the device to the journal for now. */
+/* Return whether to postpone a size-triggered flush in favor of WAL writes. */
 static bool flush_gives_way(const struct partition *partition, uint64_t now_ns)
 {
     const struct shard *shard = partition->shard;
@@ -562,7 +549,6 @@ static bool flush_gives_way(const struct partition *partition, uint64_t now_ns)
            shard->cache.bytes_unwritten <= shard->cache.bytes_max / FLUSH_GIVES_WAY_SHARE;
 }
 
-/* Return whether the first dirty log should be written now. */
 static bool flush_is_due(struct shard *shard, const struct partition *partition, uint64_t now_ns)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -591,8 +577,8 @@ struct work *shard_work_free(struct shard *shard)
     return NULL;
 }
 
-/* The next log to write: the first of the dirty list that is due and not being written. Those with
- * enough for a good write stand in front, and may have to give way to older ones behind. */
+/* Return the first dirty log that is due and not being flushed. Large logs are at the front but may
+ * be postponed, so the search continues past them. */
 static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -611,7 +597,7 @@ static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
     return NULL;
 }
 
-/* After an append to a segment: the sync that its log asks for, and the next file. */
+/* After a flush, start the sync that the log's options require and preallocate the next segment. */
 static void flush_follow(struct shard *shard, struct partition *partition)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -628,14 +614,14 @@ static void flush_follow(struct shard *shard, struct partition *partition)
     }
 }
 
-/* Apply the result of the finished @work, and start what it made possible. */
+/* Apply the result of the finished @work and start any follow-up jobs. */
 static void flush_finish(struct shard *shard, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FINISHED);
     ASSERT(work->partition->shard == shard);
 
     struct partition *partition = work->partition;
-    /* What made a preparation fail may last: the next append tries again. */
+    /* A failed preallocation may fail again, so it waits for the next flush. */
     bool is_followed = work->kind != WORK_PREPARE && work->kind != WORK_SCRUB;
     flush_apply(work);
     if (is_followed && shard->failure.code == PYR_OK) {
@@ -643,8 +629,8 @@ static void flush_finish(struct shard *shard, struct work *work)
     }
 }
 
-/* Apply the works that have finished; syncs last, and none beside an append of its log. The kernel
- * tells only once that it could not write something back, and may have told the append. */
+/* Apply finished jobs. A sync is applied last, and not while its log is being flushed: the kernel
+ * reports a writeback error only once, possibly to the flush. */
 static void flush_finish_all(struct shard *shard)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -686,7 +672,7 @@ void shard_flush_step(struct shard *shard)
         work = shard_work_free(shard);
         partition = flush_next(shard, now_ns);
         if (shard->is_disk_full) {
-            break; /* One write tells whether there is room again. */
+            break; /* One write is enough to probe for free space. */
         }
     }
     if (shard->cache.bytes_unwritten == 0) {

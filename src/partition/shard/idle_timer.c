@@ -1,26 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/shard/idle_timer - what wakes a shard that nobody touches.
+ * Wakes an idle shard for the maintenance check: retention, segment age and compaction.
  *
- * Whatever is due is started by a turn of the shard (shard.c), and a turn comes with whoever
- * drives: a thread that appends, an operation that ends, a timer. Writes of the cache, the journal,
- * the scrub and the graces of deleted logs have timers of their own. What is looked at once a
- * second, expiry, age of segments and compaction, has one here. It is started for a reason only, so
- * that a shard of which nothing will expire sleeps:
+ * Work starts only from shard_step(), so an idle shard needs a timer. Checks are at least a second
+ * apart, and the timer runs only when there is a reason:
  *
- *      something happened since the last look     -> when the next look may be
- *      a log wants its clock to show a later time -> then, or in a minute, whichever is sooner
- *      a compaction waits, a write had no memory  -> when the next look may be
- *      a checkpoint is wanted, or under way       -> likewise, but not before it may be tried again
- *      nothing of that                            -> never
+ *      activity since the last check              -> at the next allowed check
+ *      a segment will expire or roll              -> at that time, but within a minute
+ *      a compaction waits, a flush lacked memory  -> at the next allowed check
+ *      a checkpoint is pending                    -> likewise, but not before its retry time
+ *      none of these                              -> never
  *
- * No more often than a look may be, which is once a second. The minute is for the wall clock, which
- * the log's clock follows, and which may be set forward while the timer runs by another one.
+ * The one-minute cap exists because the log's clock follows the wall clock, which may jump forward
+ * while the monotonic timer runs.
  */
 #include "base/assert.h"
 #include "partition/shard/internal.h"
 
-/* Waking is all the timer is for: the step after the dispatch looks at what is due. */
+/* The timer only wakes the event loop; shard_step() does the work. */
 static void idle_timer_fire(struct io_timer *timer)
 {
     ASSERT(timer);
@@ -45,7 +42,7 @@ void shard_idle_end(struct shard *shard)
     io_timer_stop(shard->loop, &shard->idle_timer);
 }
 
-/* Have the shard turned at @due_ns, if it is not sooner. */
+/* Wake the shard at @due_ns at the latest. */
 static void idle_wake(struct shard *shard, uint64_t due_ns)
 {
     ASSERT(due_ns >= shard->retention_due_ns);
@@ -75,7 +72,8 @@ void shard_looked(struct shard *shard, uint64_t due_ns)
     shard->idle_progress = shard->progress;
     shard->idle_position = shard->position_end;
     if (shard->compactions > 0 || shard->wants_look) {
-        due_ns = shard->retention_due_ns; /* One may wait for a reader, who tells nobody. */
+        /* A compaction may be waiting for a reader, which sends no notification. */
+        due_ns = shard->retention_due_ns;
     }
     shard->wants_look = false;
     io_timer_stop(shard->loop, &shard->idle_timer);
@@ -93,7 +91,7 @@ void shard_idle_step(struct shard *shard)
         shard->idle_progress = shard->progress;
         shard_look_soon(shard);
     }
-    /* One that failed moves nothing, and a look before it may be tried again does not help it. */
+    /* A failed checkpoint does not count as progress, so wake up for its retry. */
     if (shard->is_checkpoint_urged || shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
         bool is_later = shard->checkpoint_retry_ns > shard->retention_due_ns;
         idle_wake(shard, is_later ? shard->checkpoint_retry_ns : shard->retention_due_ns);

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * partition/shard/jobs - from planned to finished.
- */
 #include "partition/shard/jobs.h"
 
 #include <errno.h>
@@ -42,7 +39,7 @@ static void work_tail_read(struct work *work)
     }
     enum pyr_err err = err_from_errno(work->tail_error);
     if (err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY) {
-        /* It passes: the sync counts as not done, and is done again. */
+        /* A transient error: treat the sync as not done, so that it is retried. */
         work->as.sync.err =
             err_set_errno(&work->as.sync.error, work->tail_error, "read back '%s'", path);
     }

@@ -1,16 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/shard/jobs - background work on a log's files: one slot per piece, planned, run, applied.
+ * Job slots for a shard's background file I/O.
  *
- * The segment room splits each piece of file work into plan (owner), run (any thread) and apply
- * (owner). A slot carries one piece through these three: the owner plans and starts a job, the pool
- * runs it, the loop's dispatch marks the slot finished, and the shard's next step applies it. Slots
- * are few and fixed, so the number of files that are written at once is bounded.
+ * Each job is planned on the shard's thread, run on the thread pool, and applied by the next
+ * shard_step(). Its slot goes from FREE to RUNNING to FINISHED and back. The fixed number of slots
+ * bounds how many files are written at once.
  *
- *      FREE --plan--> RUNNING --job done--> FINISHED --apply--> FREE, or RUNNING with the next
- * piece
- *
- * Threads: the shard's owner; work_run on the pool.
+ * Threads: the shard's thread; work_run runs on the thread pool.
  */
 #ifndef SHARD_JOBS_H
 #define SHARD_JOBS_H
@@ -32,30 +28,30 @@ enum work_state {
 };
 
 enum work_kind {
-    WORK_APPEND,  /* A run of the cache to the segment. */
-    WORK_SYNC,    /* What was written to stable storage. */
-    WORK_PREPARE, /* The next segment's file. */
-    WORK_REMOVE,  /* Segments below the log start. */
+    WORK_APPEND,  /* Flush cached batches to a segment. */
+    WORK_SYNC,    /* Sync the flushed data. */
+    WORK_PREPARE, /* Preallocate the next segment file. */
+    WORK_REMOVE,  /* Remove segments below the log start. */
     WORK_COMPACT, /* One step of a compaction. */
     WORK_SCRUB,   /* One step of the scrub. */
-    WORK_CLEAR,   /* The folder of a deleted log; of no partition, */
-    WORK_NOTES,   /* and so are the shard's notes. */
+    WORK_CLEAR,   /* Remove a deleted log's directory. Has no partition. */
+    WORK_NOTES,   /* Write the hints file. Has no partition. */
     WORK_KINDS,
 };
 
-/* The parts of one append: pieces of chunks, each with a reference. */
+/* The data of one flush: spans of referenced cache chunks. */
 struct work_parts {
     struct cache_chunk *chunks[FLUSH_PARTS_MAX];
     struct bytes spans[FLUSH_PARTS_MAX];
     size_t count;
-    int64_t clock_ms;   /* The log's clock behind them; of a sync, behind what it covers. */
-    bool ends_at_stamp; /* The next write begins with a stamp of the clock. */
+    int64_t clock_ms;   /* The log's clock at the end of the flushed or synced data. */
+    bool ends_at_stamp; /* The next write starts with a clock record. */
 };
 
 /* WORK_CLEAR: removes the directory of a deleted log; see cleanup/trash.h. */
 struct deleted_clear {
     struct io *io;
-    const char *parent; /* The data folder. */
+    const char *parent; /* The data directory. */
     char path[PATH_BYTES_MAX];
     struct deleted *deleted;
     int error;
@@ -64,7 +60,7 @@ struct deleted_clear {
 /* WORK_NOTES: writes the shard's hints file; see cleanup/hints.h. */
 struct notes_write {
     struct io *io;
-    char folder[PATH_BYTES_MAX]; /* The journal's. */
+    char folder[PATH_BYTES_MAX]; /* The WAL directory. */
     uint8_t *data;
     size_t count;
     enum pyr_err err;
@@ -76,9 +72,9 @@ struct work {
     enum work_kind kind;
     struct partition *partition;
     struct work_parts parts;
-    uint8_t tail[BLOCK_BYTES]; /* WORK_SYNC, result: the last block, */
-    uint32_t tail_bytes;       /* as far as it lies below the synced end, */
-    int tail_error;            /* or an errno value. */
+    uint8_t tail[BLOCK_BYTES]; /* WORK_SYNC output: the partial last block below the synced end. */
+    uint32_t tail_bytes;
+    int tail_error; /* The errno from reading it, or 0. */
 
     /* Callbacks for the kinds of job that cleanup/ implements. */
     void (*run)(struct work *work); /* WORK_CLEAR and WORK_NOTES; called on a pool thread. */

@@ -13,10 +13,10 @@
 #include "partition/shard/internal.h"
 #include "record/batch.h"
 
-/* -- The pending ring -- */
+/* -- The pending queue -- */
 
-/* Rows leave the ring when they are durable, and nothing but a full ring asks for that under the
- * policy os: ask once it is half full, so that nobody has to wait. */
+/* Under sync policy `os` nothing else requests a sync, so request one when the queue is half full,
+ * before appends would have to wait. */
 static void pending_relieve(struct shard *shard)
 {
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
@@ -53,7 +53,7 @@ void pending_pop_durable(struct shard *shard)
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
     uint64_t durable = wal_durable_position(shard->wal);
-    shard->progress += durable != shard->durable_seen; /* A gather buffer is free again. */
+    shard->progress += durable != shard->durable_seen; /* A WAL write buffer is free again. */
     shard->durable_seen = durable;
     uint32_t count = shard->pending_count;
     struct histogram *append_ns = shard->options.append_ns;
@@ -137,7 +137,7 @@ void shard_fail(struct shard *shard, const struct pyr_error *error)
                    "the log has failed and takes no appends: %s", error->message);
     shard->progress++;
     for (const struct partition *at = shard->partitions; at; at = at->next) {
-        shard_tell_member(at); /* Nobody leads any more. */
+        shard_tell_member(at); /* So that it stops leading. */
     }
 }
 
@@ -225,26 +225,16 @@ size_t shard_batch_bytes_max(const struct shard *shard)
 
 const char *shard_describe(const struct shard *shard)
 {
-    ASSERT(shard->describe[0] != '\0'); /* Nothing that changes: any thread may ask. */
+    ASSERT(shard->describe[0] != '\0'); /* Check only immutable state: any thread may call this. */
 
     return shard->describe;
 }
 
 /* -- The registry of logs -- */
 
-/*
- * The logs of a shard: one list, and two tables to find one by its id or its name.
- *
- *     by_id    [..][*][..]  -> log -> log          the journal names a log by its id, once an entry
- *     by_name  [*][..][..]  -> log                 people name it by its name
- *
- * A start asks once for each journal entry and once for each folder, so that with a list alone a
- * thousand logs would be looked through millions of times.
- *
- * When you add a table, also take the log out of it in logs_remove.
- */
+/* Logs are kept in a list and in hash tables by id and by name. Recovery does a lookup for every
+ * WAL entry and directory, which would be too slow with the list alone. */
 
-/* Return where the chain of the logs begins that may be called @name. */
 static struct partition **chain_of_name(struct shard *shard, const char *name)
 {
     ASSERT(shard);
@@ -254,7 +244,6 @@ static struct partition **chain_of_name(struct shard *shard, const char *name)
     return &shard->by_name[checksum_hash64(0, text) % SHARD_LOG_CHAINS];
 }
 
-/* Return where the chain of the logs begins that may have @id. */
 static struct partition **chain_of_id(struct shard *shard, const struct log_id *id)
 {
     ASSERT(shard);
@@ -333,7 +322,6 @@ void logs_remove(struct shard *shard, struct partition *partition)
 
 /* -- One log -- */
 
-/* Return the error of a call with the deleted @partition. */
 enum pyr_err partition_check(const struct partition *partition, struct pyr_error *reterr)
 {
     ASSERT(partition->offset_written <= partition->offset_end);

@@ -1,29 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/shard/shard - one loop, one journal, and the logs that share them.
+ * A shard: one event loop, one WAL, and the logs that share them.
  *
- * Part of the path:  server, embed -> [shard] -> partition -> wal, segment
+ * The owner drives the shard by calling io_loop_wait() (with no lock held), io_loop_dispatch() and
+ * shard_step(). A step processes completed WAL writes and background jobs, and starts new work.
+ * Only opening and closing block.
  *
- * The shard is driven from outside: whoever owns it calls io_loop_wait (without any lock it may
- * hold), io_loop_dispatch, and then shard_step, which folds in what the journal and the background
- * jobs did and starts what is due. Nothing in here waits, except to open and to close.
+ * partition_append() adds an entry to the WAL and to the pending queue, and shard_kick() submits
+ * the write. Once it is durable, shard_step() advances the commit offset. Cached data is later
+ * flushed to segments, and a checkpoint is taken when the WAL is half full.
  *
- *      append -> partition_append -> [pending, in journal order] -> shard_kick -> wal
- *      wal durable -> shard_step -> pop pending -> commit lines move
- *      cache old or large -> flush job -> segments;  journal half full -> flush, sync, checkpoint
- *
- * Life: shard_open (recovers) -> OPEN -> shard_stop -> STOPPING -> shard_is_quiet -> shard_close.
- *
- *      OPEN ---- a journal write or a sync fails ----> FAILED   (appends refused, reads go on)
- *
- * Failure modes:   a failed sync or durable write -> FAILED for good, nothing more is acknowledged
- *                  full disk -> appends refused with PYR_ERR_DISK_FULL, tried again by a timer
+ * A failed WAL write or fsync fails the shard permanently: appends are rejected, but reads
+ * continue. On a full disk, appends fail with PYR_ERR_DISK_FULL until a retry succeeds.
  *
  * Invariants:
- *   SHD-1  a checkpoint claims only what stands in synced segments
- *   SHD-2  pending appends become durable in the order of the journal
+ *   SHD-1  a checkpoint's recovery points cover only synced segment data
+ *   SHD-2  pending appends become durable in WAL order
  *
- * Threads: one owner at a time.   Memory: all queues are bounded; see base/limits.h.
+ * Threads: one owner at a time. All queues are bounded; see base/limits.h.
  */
 #ifndef SHARD_SHARD_H
 #define SHARD_SHARD_H
@@ -32,40 +26,42 @@
 #include "partition/shard/partition_state.h"
 
 struct shard_options {
-    struct folder *folder;        /* Kept until shard_close. */
-    uint32_t index;               /* Which of the folder's shards. */
-    uint64_t cache_bytes_max;     /* Bound of the write cache. */
-    uint64_t buffer_time_ns;      /* The longest an append stays only in cache and journal. */
-    uint64_t wal_file_bytes;      /* 0: the default. */
-    uint32_t wal_files_max;       /* 0: the default. */
-    uint32_t wal_depth;           /* Flushes in flight; 0: the default. */
-    uint32_t direct_batch_bytes;  /* See segment_files, likewise the next; 0: the default. */
+    struct folder *folder;    /* Must stay valid until shard_close(). */
+    uint32_t index;           /* The shard's number in the data directory. */
+    uint64_t cache_bytes_max; /* Size limit of the write cache. */
+    uint64_t buffer_time_ns;  /* Maximum time before an append is flushed to a segment. */
+    uint64_t wal_file_bytes;  /* 0: the default. */
+    uint32_t wal_files_max;   /* 0: the default. */
+    uint32_t wal_depth;       /* WAL writes in flight; 0: the default. */
+    /* This and the next field are as in struct segment_files; 0: the default. */
+    uint32_t direct_batch_bytes;
     uint32_t direct_buffer_bytes; /* A multiple of BLOCK_BYTES. */
     uint64_t scrub_bytes_per_s;   /* See partition/cleanup/scrub.c; 0: never. */
-    uint64_t scrub_interval_ns;   /* From the beginning of a pass to that of the next. */
-    uint64_t delete_grace_ns;     /* How long a deleted log's folder stays. */
+    uint64_t scrub_interval_ns;   /* Time between the starts of two scrub passes. */
+    uint64_t delete_grace_ns;     /* How long a deleted log can be restored. */
     uint32_t segment_handles_max; /* Open segments, two files each; 0: the default. */
-    struct histogram *append_ns;  /* Kept: times from append to durability; NULL: nobody asks. */
-    struct histogram *flush_ns;   /* Likewise, of the journal's writes. */
-    bool accepts_clock_step;      /* The operator confirms a step of the wall clock. */
-    bool without_direct;          /* For tests of the fall-back. */
+    /* Optional: records append-to-durable latency. Must outlive the shard. */
+    struct histogram *append_ns;
+    struct histogram *flush_ns; /* Likewise, for WAL write latency. */
+    bool accepts_clock_step;    /* The operator has confirmed a jump of the wall clock. */
+    bool without_direct;        /* Disable direct I/O, to test the fallback. */
 };
 
-/* What a shard's journal and cache did and have. */
+/* WAL and cache statistics of a shard. */
 struct shard_counters {
-    uint64_t appends; /* Entries of the journal, */
+    uint64_t appends; /* WAL entries. */
     uint64_t append_bytes;
-    uint64_t flushes; /* its writes, */
+    uint64_t flushes; /* WAL writes. */
     uint64_t flush_bytes;
-    uint64_t journal_files; /* how often it began a file, */
-    uint64_t journal_bytes; /* and what is in that. */
+    uint64_t journal_files; /* WAL files started. */
+    uint64_t journal_bytes; /* Bytes in the active WAL file. */
     uint64_t cache_bytes;
-    uint64_t cache_bytes_unwritten; /* Of these, not yet in segments. */
-    uint64_t waiting_ns; /* How long the oldest flush under way has taken so far; 0: none is. */
-    uint64_t full_ns;    /* How long the disk has been full; 0: it is not. */
+    uint64_t cache_bytes_unwritten; /* Cached bytes not yet flushed. */
+    uint64_t waiting_ns;            /* How long pending appends have waited for the WAL, or 0. */
+    uint64_t full_ns;               /* How long the disk has been full, or 0. */
 };
 
-/* What opening found; sums over the shard's logs. */
+/* Recovery statistics, summed over the shard's logs. */
 struct shard_report {
     uint32_t partitions;
     uint64_t segments;
@@ -77,39 +73,40 @@ struct shard_report {
     uint64_t quarantined;
     bool was_clean;
     bool
-        has_changed; /* The number of shards did, see partition/reshard.h: the logs were opened twice, and
-                         batches and records are those of the first time. */
+        /* The shard count changed (partition/reshard.h). The logs were opened twice; batches and
+         * records are from the first time. */
+        has_changed;
     char cut_reason[160];
 };
 
-/* What the scrub did since the shard was opened; sums over its logs. */
+/* Scrub statistics since the shard was opened, summed over its logs. */
 struct shard_scrub_report {
-    uint64_t passes; /* That are over. */
+    uint64_t passes; /* Completed passes. */
     uint64_t bytes;
     uint64_t damages;
     uint64_t errors;
-    uint64_t mends;  /* Damaged stretches that other replicas gave back. */
+    uint64_t mends;  /* Damaged ranges repaired from other replicas. */
     char first[320]; /* The first damage or error: log, file, position, offset; empty if none. */
 };
 
 /** Fill *@ret_counters with what @shard has counted since it was opened. */
 void shard_count(const struct shard *shard, struct shard_counters *ret_counters);
 
-/** Return the number of deleted logs whose folders are still there. */
+/** Return the number of deleted logs whose directories still exist. */
 uint32_t shard_partitions_deleted(const struct shard *shard);
 
-/** Hand the journal what should go now. After every group of appends. */
+/** Submit the WAL writes that are due. Call after each group of appends. */
 void shard_kick(struct shard *shard);
 
-/** Return whether the journal would hand an append of now to the device at once. Who can wait
- * gathers while it is false. */
+/** Return whether the WAL could write a new append at once. While this is false, callers may as
+ * well keep batching. */
 bool shard_can_flush(const struct shard *shard);
 
-/** Ask that everything of the shard appended so far becomes durable, whatever the policies. */
+/** Start syncing everything appended so far, regardless of sync policies. */
 void shard_sync_begin(struct shard *shard);
 
-/** Return how often room was freed or a line moved: who waits for room looks again when it changes.
- */
+/** Return a counter that increases whenever space is freed or an offset advances. A blocked caller
+ * should retry when it changes. */
 uint64_t shard_progress(const struct shard *shard);
 
 /** Return PYR_OK, or PYR_ERR_FAILED with the reason once a sync or a durable write failed. */
@@ -118,32 +115,29 @@ enum pyr_err shard_health(const struct shard *shard, struct pyr_error *reterr);
 /** Return the number of logs. */
 uint32_t shard_partitions(const struct shard *shard);
 
-/** Return the first of all logs, open or not; its `next` leads to the others. Borrows, until one is
- * made or deleted. NULL: there is none. */
+/** Return the head of the list of all logs, open or not, or NULL. Valid until a log is created or
+ * deleted. */
 const struct partition *shard_partition_first(const struct shard *shard);
 
 /** Return PYR_OK, or PYR_ERR_DISK_FULL with the reason while writes to segments find no space. */
 enum pyr_err shard_space(const struct shard *shard, struct pyr_error *reterr);
 
-/** Return the journal position up to which everything is with the kernel. */
+/** Return the WAL position up to which everything has been written to the kernel. */
 uint64_t shard_written_position(const struct shard *shard);
 
-/** Return the largest batch that the shard takes: the limit, or what fits a journal file. Any
- * thread.
- */
+/** Return the size of the largest batch that the shard accepts, which must fit in a WAL file. Safe
+ * on any thread. */
 size_t shard_batch_bytes_max(const struct shard *shard);
 
-/** Describe how the shard writes, such as "uring, direct, durable flag". Borrows from @shard. Any
- * thread. */
+/** Describe the shard's I/O mode, such as "uring, direct, durable flag". The shard owns the string.
+ * Safe on any thread. */
 const char *shard_describe(const struct shard *shard);
 
 /** Return PYR_OK, or PYR_ERR_NOT_FOUND if the log was deleted. */
 enum pyr_err partition_check(const struct partition *partition, struct pyr_error *reterr);
 
-/**
- * Note that everything of the replicated @partition below @offset is committed. What is committed
- * already stays so. PYR_ERR_OUT_OF_RANGE past the end.
- */
+/** Advance the commit offset of the replicated @partition to @offset; it never moves back. Returns
+ * PYR_ERR_OUT_OF_RANGE past the log end. */
 MUST_CHECK enum pyr_err partition_commit_to(struct partition *partition,
                                             int64_t offset,
                                             struct pyr_error *reterr);

@@ -1,27 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * partition/shard/throttle - two walks and a debt.
- */
 #include "partition/shard/throttle.h"
 
 #include "base/assert.h"
 #include "base/limits.h"
 
 enum {
-    STEP_PARTS = 512, /* A step of a walk is one of so many parts of where it stands. */
+    STEP_PARTS = 512, /* One step changes an estimate by 1/STEP_PARTS of its value. */
     LATE_STEPS = 99,
-    LATE_COMMITS_MAX = 8, /* That one counts for: a single stall of the disk is soon forgiven. */
+    /* Cap on the weight of one late commit, so that a single disk stall fades quickly. */
+    LATE_COMMITS_MAX = 8,
     STEPS_MAX = STEP_PARTS / 2,
-    USUAL_SLOWER = 4, /* What is usual moves by so much smaller steps: it is a yardstick. */
-    GAIN = 2,         /* Records that are fed for one that is appended, at least. */
-    DEBT_PIECES = 16, /* So much is owed at most, and at first: who was late is not paced. */
+    USUAL_SLOWER = 4, /* The baseline moves this many times more slowly than the pause. */
+    GAIN = 2,         /* Minimum records sent per record appended. */
+    DEBT_PIECES = 16, /* The initial and maximum debt, in messages. */
 };
 
-#define STEP_NS     UINT64_C(1000000) /* Between rare commits so much time counts as one. */
-#define QUIET_NS    UINT64_C(200000000)
-#define REST_NS_MIN UINT64_C(100000) /* From less, a walk would take long to matter again. */
+/* When commits are rare, this much time counts as one commit. */
+#define STEP_NS  UINT64_C(1000000)
+#define QUIET_NS UINT64_C(200000000)
+/* From a lower value, the pause would take too long to grow again. */
+#define REST_NS_MIN UINT64_C(100000)
 
-/* Return where a walk at @value_ns goes: up if @is_late, else down by @steps of so many @parts. */
+/* Return the next estimate: raise @value_ns if @is_late, else lower it by @steps / @parts. */
 static uint64_t walk(uint64_t value_ns, bool is_late, uint64_t steps, uint64_t parts)
 {
     ASSERT(steps > 0);
@@ -38,7 +38,7 @@ static uint64_t within(uint64_t value, uint64_t least, uint64_t most)
     return value < most ? value : most;
 }
 
-/* Return whether somebody is being fed, or was a moment ago. */
+/* Return whether a follower is catching up, or was a moment ago. */
 static bool is_feeding(const struct pace *pace, uint64_t now_ns)
 {
     ASSERT(pace->rest_ns <= PACE_REST_NS_MAX);
@@ -46,8 +46,8 @@ static bool is_feeding(const struct pace *pace, uint64_t now_ns)
     return pace->booked_ns > 0 && now_ns < pace->booked_ns + QUIET_NS;
 }
 
-/* Return the rest after a commit of @spent_ns. Only one commit at a time is timed, so one that is
- * very late stands for those that came meanwhile and were late as well. */
+/* Return the new pause after a commit that took @spent_ns. Only one commit is timed at once, so a
+ * very late one also stands for those that waited with it. */
 static uint64_t rest_next(const struct pace *pace, uint64_t spent_ns, uint64_t steps)
 {
     uint64_t late_ns = pace->usual_ns + pace->usual_ns / 4;
@@ -87,7 +87,7 @@ uint64_t pace_book(struct pace *pace, size_t bytes, uint64_t now_ns)
     ASSERT(now_ns >= pace->commit_ns);
 
     if (!is_feeding(pace, now_ns)) {
-        pace->rest_ns = PACE_REST_NS_MAX / 4; /* To begin too fast would be felt at once. */
+        pace->rest_ns = PACE_REST_NS_MAX / 4; /* Start slowly, to avoid a latency spike. */
     }
     bool is_quiet = pace->commit_ns == 0 || now_ns > pace->commit_ns + QUIET_NS;
     uint64_t from_ns = pace->booked_ns > now_ns ? pace->booked_ns : now_ns;

@@ -1,31 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/shard/throttle - how fast those who are behind are fed, so that those who append do not feel it.
+ * Adaptive throttle for followers that are catching up.
  *
- * Part of the path:  time to commit -> [pace] -> feed -> a follower that is behind
+ * Unthrottled catch-up saturates disks and links and delays client appends, and no fixed rate suits
+ * all loads. The shard therefore learns its p99 commit latency while no follower is behind, and
+ * pauses between catch-up messages for as long as it takes to preserve that latency. A commit more
+ * than 25% above the baseline lengthens the pause, and any other shortens it.
  *
- * A follower that was away takes all that disks, processors and links give, and appends stand in
- * the same queues. A rate that an operator sets is wrong for most hours of the day; so the shard
- * goes by what it wants to protect. It learns how long commits take while nobody is behind, and
- * rests between two pieces for as long as keeps them there:
+ * Both values are estimated in the same way: one late commit weighs as much as 99 timely ones, so
+ * the estimate settles where 1% are late. For the pause, a commit counts once per millisecond of
+ * lateness. When commits are rare, elapsed time counts in their place, and without commits there is
+ * no pause.
  *
- *      commit   . . : . . | . . : . # . . # . . . . . .    #: over the usual by a quarter
- *      rest               |\__      |\_   |\____           longer by each #, else shorter
- *           nobody behind |   \_____|  \__|     \_____
- *
- * Both are the same walk: one commit that is late weighs as much as 99 that are not, so it settles
- * where one in a hundred is. For the rest, one that is late by milliseconds counts once for each:
- * so many appends have waited with it. Where commits are rare, time counts in their place. Where
- * there are none, nobody rests.
- *
- * Copies are missing meanwhile, so giving way has limits: PACE_REST_NS_MAX for a shard, and for
- * each follower two records for one that is appended (struct pace_debt).
+ * The log is under-replicated meanwhile, so throttling is bounded: the pause is at most
+ * PACE_REST_NS_MAX, and each follower is sent at least two records per record appended (struct
+ * pace_debt).
  *
  * Invariants:
- *   PAC-1  No piece waits for longer than PACE_WAIT_NS_MAX, and none where nothing is appended
- *   PAC-2  A follower that is paced gains on its leader
+ *   PAC-1  no message is delayed longer than PACE_WAIT_NS_MAX, and none is delayed while nothing is
+ *          appended
+ *   PAC-2  a throttled follower still gains on its leader
  *
- * Threads: the shard's owner.   Memory: none.
+ * Threads: only the thread that owns the shard.
  */
 #ifndef SHARD_THROTTLE_H
 #define SHARD_THROTTLE_H
@@ -34,29 +30,31 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Of a shard. Zeroed is one that knows nothing yet. */
+/* Throttle state of a shard. Zero-initialize it. */
 struct pace {
-    uint64_t usual_ns;  /* What 99 of 100 commits stay below while nobody is behind; 0: unknown. */
-    uint64_t rest_ns;   /* After PACE_PIECE_BYTES. */
-    uint64_t commit_ns; /* When the last commit was timed; 0: never. */
-    uint64_t booked_ns; /* When the last piece that was booked may go. */
+    uint64_t usual_ns;  /* Baseline p99 commit latency; 0 if unknown. */
+    uint64_t rest_ns;   /* The pause after each PACE_PIECE_BYTES. */
+    uint64_t commit_ns; /* Time of the last latency sample, or 0. */
+    uint64_t booked_ns; /* Send time of the last scheduled message. */
 };
 
-/* Of a follower: what it was fed, against twice the end of its leader's log. */
+/* Per follower: records sent, to be compared with twice the leader's log end. */
 struct pace_debt {
     int64_t paid;
 };
 
-/** Note that a commit has taken @spent_ns, until @now_ns. */
+/** Record a commit that took @spent_ns and finished at @now_ns. */
 void pace_commit(struct pace *pace, uint64_t spent_ns, uint64_t now_ns);
 
-/** Note that @bytes went to somebody who is still behind; return when its next piece may go. */
+/** Record that @bytes were sent to a lagging follower, and return when its next message may be
+ * sent. */
 uint64_t pace_book(struct pace *pace, size_t bytes, uint64_t now_ns);
 
-/** Note that a follower was sent @records more of a log that ends at @offset_end. */
+/** Record that a follower was sent @records more, while the log ends at @offset_end. */
 void pace_debt_pay(struct pace_debt *debt, int64_t records, int64_t offset_end);
 
-/** Return whether the next piece has to go at once, since the log ends at @offset_end by now. */
+/** Return whether the follower must be sent more at once to keep gaining on a log that ends at
+ * @offset_end. */
 bool pace_debt_is_due(const struct pace_debt *debt, int64_t offset_end);
 
 #endif /* SHARD_THROTTLE_H */

@@ -24,7 +24,7 @@ int64_t clock_behind(struct bytes batches, int64_t clock_ms)
         struct batch_header header;
         int64_t stamp_ms = 0;
         enum pyr_err err = batch_header_read(batches, &header, NULL);
-        ASSERT(err == PYR_OK); /* It was read before it came into the cache. */
+        ASSERT(err == PYR_OK); /* Validated before it entered the cache. */
         struct bytes batch = {batches.data, header.bytes};
         bool is_stamp = clock_read(batch, &header, &stamp_ms);
         clock_ms = is_stamp && stamp_ms > clock_ms ? stamp_ms : clock_ms;

@@ -7,10 +7,10 @@
 
 #include "record/batch.h"
 
-/** Return whether the @batch with @header is a stamp, and what it says. */
+/** Return whether @batch is a clock record, and if so store its time in *@ret_ms. */
 bool clock_read(struct bytes batch, const struct batch_header *header, int64_t *ret_ms);
 
-/** Return the newest stamp up to the end of @batches, which are whole and follow on @clock_ms. */
+/** Return the log's clock after @batches, given that it was @clock_ms before them. */
 int64_t clock_behind(struct bytes batches, int64_t clock_ms);
 
 #endif /* STATE_CLOCK_RECORD_H */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * partition/state/conditions - judging, folding in, and back.
- */
 #include "partition/state/conditions.h"
 
 #include "base/mutant.h"
@@ -125,7 +122,7 @@ int64_t conditions_start(const struct conditions *conditions)
     if (conditions->undo_start > conditions->committed) {
         return 0;
     }
-    /* What the oldest undo would bring back is as of the commit end. */
+    /* The oldest undo record holds the state as of the commit offset. */
     return conditions->undo_count > 0 ? conditions->undos[conditions->undo_first].start
                                       : conditions->start;
 }

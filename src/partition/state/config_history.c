@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * partition/state/config_history - rows in their order, and their bytes.
- */
 #include "partition/state/config_history.h"
 
 #include <string.h>
@@ -20,7 +17,7 @@ enum {
 ASSERT_STATIC(1 + QUORUM_CONFIGURATIONS_MAX *
                           (HEAD_BYTES + (QUORUM_VOTERS_MAX + QUORUM_LEARNERS_MAX) * MEMBER_BYTES) <=
                   CONTROL_CONFIG_BYTES_MAX,
-              "the largest finds room");
+              "the largest configuration fits");
 
 /* -- Rows -- */
 
@@ -86,7 +83,7 @@ enum pyr_err membership_reserve(struct membership *membership, uint32_t count)
     return PYR_OK;
 }
 
-/* Drop the rows that no cut brings back: those below the newest one that is committed. */
+/* Drop the rows before the newest committed one. */
 static void rows_settle(struct membership *membership)
 {
     uint32_t old = 0;
@@ -172,8 +169,8 @@ void membership_truncate(struct membership *membership, int64_t offset)
     ASSERT(membership->count <= membership->count_max);
     ASSERT(offset >= 0);
 
-    /* Below the commit point only what a log has that is on its way there is cut: it was emptied,
-     * or could not be read. */
+    /* Ignore truncation below the commit offset. It happens only while a reset or damaged log
+     * catches up to its snapshot. */
     offset = offset > membership->committed ? offset : membership->committed;
     if (offset >= membership->offset_end) {
         return;
@@ -198,7 +195,7 @@ void membership_commit(struct membership *membership, int64_t offset)
     }
 }
 
-/* -- Bytes -- */
+/* -- Encoding -- */
 
 static uint8_t *members_put(uint8_t *to, const struct quorum_member *members, int32_t count)
 {
@@ -250,7 +247,7 @@ static void members_get(const uint8_t *from, struct quorum_member *members, int3
     }
 }
 
-/* Take a configuration from the front of @from; false if none stands there. */
+/* Decode a configuration from the front of @from. Returns false if it is invalid. */
 static bool config_get(struct bytes *from, struct quorum_config *ret_config)
 {
     ASSERT(from->data || from->count == 0);

@@ -1,38 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/state/config_history - what a log says of its own members: the newest configuration in it.
+ * The history of a log's replica set configurations.
  *
- * Part of the path:  append, follow, cut, commit -> fold -> [membership] -> member -> core
+ * A configuration is a control batch in the log itself. As in Raft, it takes effect when it is
+ * appended, not when it commits, so a truncation can restore the previous one. The history holds
+ * the newest committed configuration and all later ones.
  *
- * A configuration is a control batch of the log that it is about, so that all who hold the same
- * prefix go by the same one. It counts from the moment that it is in a replica's log, not from its
- * commit; so a cut brings the one before back, and all that may be cut are kept, on top of the
- * newest that is committed:
+ * A log without any uses its initial configuration, which is not stored here. A snapshot includes
+ * the newest committed configuration (partition/state/state.h).
  *
- *      log     0 . . . . . C1 . . . committed . . . C2 . . C3 . . end
- *      rows                C1                       C2     C3            a cut below C3: C2 again
+ * Encoding, big-endian, after the version of record/control.h:
  *
- * A log without any has the configuration that it was made with: that comes from outside, is the
- * same for all replicas and for ever, and takes no memory here. A snapshot of the fold holds the
- * newest one that is committed there (partition/state/state.h), so that a start finds it in a log whose
- * beginning it does not read.
- *
- *   what a batch says, big-endian (behind the version of record/control.h)
- *   1   configurations: 1, or 2 during a change, the one that it leads to last
+ *   1   number of configurations: 1, or 2 (old, then new) during joint consensus
  *       then for each:
- *   1   voters, N
+ *   1   number of voters
  *   1   write quorum
  *   1   read quorum
- *   1   flags: 1 unclean elections are allowed
- *   1   learners
- *   18  each voter, then each learner: node (2), storage (16)
+ *   1   flags: 1 allows unclean elections
+ *   1   number of learners
+ *   18  each voter, then each learner: node id (2), storage id (16)
  *
  * Invariants:
- *   MBS-1  The newest row is the newest configuration of the log, whatever was cut
- *   MBS-2  What is read as a configuration was checked as one
+ *   MBS-1  the newest row is the newest configuration in the log, even after truncation
+ *   MBS-2  every configuration that is encoded or decoded has been validated
  *
- * Threads: the shard's owner.   Memory: io_alloc; none for a log without configurations.
- * Reference: docs/internals/replication.md "Membership changes".
+ * Threads: only the thread that owns the shard. See "Membership changes" in
+ * docs/internals/replication.md.
  */
 #ifndef STATE_CONFIG_HISTORY_H
 #define STATE_CONFIG_HISTORY_H
@@ -43,8 +36,8 @@
 
 /* One configuration of the log. */
 struct membership_row {
-    int64_t offset_end; /* Where its batch ends. */
-    bool is_joint;      /* The change from `config` to `next` is under way. */
+    int64_t offset_end; /* End offset of its batch. */
+    bool is_joint;      /* Joint consensus of `config` and `next`. */
     struct quorum_config config;
     struct quorum_config next; /* Unused if it is not joint. */
 };
@@ -54,65 +47,63 @@ struct membership {
     struct membership_row *rows; /* Oldest first. Only the first may be committed. */
     uint32_t count;
     uint32_t count_max;
-    int64_t offset_end; /* All batches below were looked at. */
+    int64_t offset_end; /* All batches below this offset have been applied. */
     int64_t committed;
-    bool is_known;    /* The log was looked at from its start, or a snapshot, to its end. */
-    uint64_t changes; /* Grows whenever the newest row becomes another. */
+    bool is_known;    /* The whole log has been applied, from its start or a snapshot. */
+    uint64_t changes; /* Increases whenever the newest row changes. */
 };
 
-/** Set up @membership of a log of which nothing was looked at. */
+/** Initialize an empty @membership. */
 void membership_init(struct membership *membership, struct io *io);
 
-/** Give its memory back. A zeroed one is accepted. */
+/** Free the memory of @membership. Accepts a zeroed struct. */
 void membership_deinit(struct membership *membership);
 
-/** Begin to look at a log from @offset on, with @row (NULL: none) of what is below; whatever was
- * looked at before was for nothing. What lies below @committed will not be cut. PYR_ERR_NO_MEMORY,
- * but not without a row. */
+/** Discard the history and start applying the log at @offset, where @row (or NULL) is in effect.
+ * Nothing below @committed will be truncated. Can fail with PYR_ERR_NO_MEMORY only if @row is
+ * given. */
 MUST_CHECK enum pyr_err membership_begin(struct membership *membership,
                                          const struct membership_row *row,
                                          int64_t offset,
                                          int64_t committed);
 
-/** Go on with @row (NULL: none), for which there is room: the newest that is committed at @offset,
- * of a log that was emptied. It may have to get there yet; what it says on its way is older. */
+/** Replace the history after a log reset with @row (or NULL), the configuration committed at
+ * @offset. Space must have been reserved. Batches below @offset that arrive later are ignored. */
 void membership_restart(struct membership *membership,
                         const struct membership_row *row,
                         int64_t offset);
 
-/** Return the newest configuration of the log, or NULL: it has none. Borrows, until the next call.
- */
+/** Return the newest configuration, or NULL. Valid until the history next changes. */
 const struct membership_row *membership_newest(const struct membership *membership);
 
-/** Return the newest one at or below @offset, or NULL. Borrows likewise. */
+/** Return the configuration in effect at @offset, or NULL. Valid until the history next changes. */
 const struct membership_row *membership_at(const struct membership *membership, int64_t offset);
 
-/** Take memory for @count more rows. PYR_ERR_NO_MEMORY. */
+/** Reserve space for @count more rows. Returns PYR_ERR_NO_MEMORY on failure. */
 MUST_CHECK enum pyr_err membership_reserve(struct membership *membership, uint32_t count);
 
-/** Look at the whole @batch with @header, the next of the log; one that was looked at is passed
- * over. PYR_ERR_NO_MEMORY: it says something, and nothing was reserved for that. */
+/** Apply the log's next @batch, ignoring one that was already applied. Can fail with
+ * PYR_ERR_NO_MEMORY for a configuration batch, unless space was reserved. */
 MUST_CHECK enum pyr_err membership_append(struct membership *membership,
                                           struct bytes batch,
                                           const struct batch_header *header);
 
-/** Forget what came from batches at or past @offset. */
+/** Drop the configurations from batches at or past @offset. */
 void membership_truncate(struct membership *membership, int64_t offset);
 
-/** Note that what lies below @offset is not cut any more. */
+/** Advance the commit offset to @offset. */
 void membership_commit(struct membership *membership, int64_t offset);
 
-/* -- Bytes -- */
+/* -- Encoding -- */
 
-/** Write what a batch says of @row to @out, which has room for CONTROL_CONFIG_BYTES_MAX. Return how
- * many bytes that are. */
+/** Encode @row into @out, which must hold CONTROL_CONFIG_BYTES_MAX bytes. Returns the size. */
 size_t membership_write(const struct membership_row *row, struct bytes_mut out);
 
-/** Read what a batch says, which may be anything, into @ret_row, but for the offset. False: it is
- * no configuration that can be gone by (MBS-2). */
+/** Decode the untrusted @from into @ret_row, except for its offset. Returns false if it is not a
+ * valid configuration (MBS-2). */
 bool membership_read(struct bytes from, struct membership_row *ret_row);
 
-/** Return whether the whole @batch with @header is a configuration, and which. */
+/** Return whether @batch is a configuration batch, and if so decode it into @ret_row. */
 bool membership_read_batch(struct bytes batch,
                            const struct batch_header *header,
                            struct membership_row *ret_row);

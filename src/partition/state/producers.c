@@ -1,12 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/state/producers - finding a producer's row, judging a batch, folding it in, and back.
- *
- * Rows are found by chains of a table that has as many as there are rows. A new producer looks at
- * all rows for the longest idle one; that is rare, and bounded.
- *
- * Length: the fold, its undoing and its copy in bytes read and write the same rows; apart, the
- * insides of a row would stand in a header.
+ * Rows are found through a chained hash table. Adding a producer scans all rows for the least
+ * recently used one, which is rare and bounded.
  */
 #include "partition/state/producers.h"
 
@@ -16,7 +11,7 @@
 /* Sequences count modulo this: INT32_MAX is followed by 0. */
 #define SEQUENCE_MASK ((uint32_t)INT32_MAX)
 
-/* A sequence at most this far behind is an old one, else it is ahead. */
+/* A sequence number at most this far behind is old; otherwise it counts as ahead. */
 #define SEQUENCES_BEHIND_MAX (INT32_MAX / 2)
 
 enum {
@@ -40,7 +35,7 @@ static int32_t *head_of(const struct producers *producers, int64_t id)
 {
     ASSERT(id > PRODUCER_NO_ID);
     ASSERT(producers->row_count > 0);
-    /* Fibonacci hashing: ids that are handed out in blocks spread. */
+    /* Fibonacci hashing spreads ids that are allocated in blocks. */
     uint64_t mixed = ((uint64_t)id * UINT64_C(0x9e3779b97f4a7c15)) >> 32;
     return &producers->heads[mixed % (uint64_t)producers->row_count];
 }
@@ -57,7 +52,7 @@ static int32_t row_find(const struct producers *producers, int64_t id)
     return row;
 }
 
-/* Make @row that of @id, which has none. Either may be none. */
+/* Reassign @row to @id and update the hash chains. Either id may be PRODUCER_NO_ID. */
 static void row_rename(struct producers *producers, int32_t row, int64_t id)
 {
     ASSERT(row >= 0);
@@ -78,7 +73,6 @@ static void row_rename(struct producers *producers, int32_t row, int64_t id)
     }
 }
 
-/* Return the newest batch of @row, which has one. */
 static const struct producer_entry *entry_newest(const struct producer_row *row)
 {
     ASSERT(row->count > 0);
@@ -104,9 +98,8 @@ static bool is_expired(const struct producers *producers, const struct producer_
            producers->clock.stamp_ms - row->stamp_ms > producers->expiry_ms;
 }
 
-/* Return the row for a new producer: that of the longest idle one if it has expired, else an empty
- * one, else that of the longest idle. Stamps rise with offsets, so that none is expired if this is
- * not. */
+/* Choose the row for a new producer, as described in producers.h. Times increase with offsets, so
+ * if the least recently used row has not expired, none has. */
 static int32_t row_idle(const struct producers *producers)
 {
     ASSERT(producers->row_count > 0);
@@ -144,7 +137,7 @@ bool producers_wants_row(const struct producers *producers, int64_t id)
 
 /* -- Setting up -- */
 
-/* Let the rows from @first on be empty, and all chains. */
+/* Empty the rows from @first onward, and all hash chains. */
 static void rows_clear(struct producers *producers, int32_t first)
 {
     ASSERT(first >= 0);
@@ -191,9 +184,9 @@ void producers_init(struct producers *producers,
     producers_reset(producers, offset_start);
 }
 
-/* -- Other memory -- */
+/* -- Moving and copying -- */
 
-/* Chain the rows below @row_count, which are filled, and let the others be empty. */
+/* Rebuild the hash chains for the first @row_count rows, and empty the rest. */
 static void rows_chain(struct producers *producers, int32_t row_count)
 {
     ASSERT(row_count <= producers->row_count);
@@ -262,7 +255,7 @@ void producers_copy(const struct producers *producers,
     }
 }
 
-/* -- Judging -- */
+/* -- Validation -- */
 
 static int64_t later(int64_t left, int64_t right)
 {
@@ -271,7 +264,7 @@ static int64_t later(int64_t left, int64_t right)
     return left > right ? left : right;
 }
 
-/* The answer to a producer that has no row, or an expired one. */
+/* Validate a batch of an unknown or expired producer. */
 static struct producer_answer answer_unknown(const struct producers *producers,
                                              const struct producer_batch *batch,
                                              bool has_row)
@@ -282,7 +275,7 @@ static struct producer_answer answer_unknown(const struct producers *producers,
     const struct producer_lost *lost = &producers->lost;
     bool is_anew = batch->epoch > lost->epoch && batch->sequence_first == 0;
     if (batch->id <= lost->id && !is_anew) { /* PRD-5 */
-        /* That a row had expired, and was not lost, rests on the clock. */
+        /* The distinction between expired and evicted depends on the clock record. */
         int64_t clock_end = producers->expiry_ms > 0 ? producers->clock.offset_end : 0;
         return (struct producer_answer){.verdict = PRODUCER_LOST,
                                         .offset_end = later(lost->offset_end, clock_end)};
@@ -304,7 +297,7 @@ static struct producer_answer answer_unknown(const struct producers *producers,
     return (struct producer_answer){.verdict = PRODUCER_ACCEPTED};
 }
 
-/* Return the remembered batch of @row with just the sequences of @batch, or NULL. */
+/* Return the remembered batch with exactly the sequence numbers of @batch, or NULL. */
 static const struct producer_entry *entry_find(const struct producer_row *row,
                                                const struct producer_batch *batch)
 {
@@ -320,7 +313,7 @@ static const struct producer_entry *entry_find(const struct producer_row *row,
     return NULL;
 }
 
-/* The answer to a producer in the epoch of its row. */
+/* Validate a batch in the producer's current epoch. */
 static struct producer_answer answer_known(const struct producer_row *row,
                                            const struct producer_batch *batch)
 {
@@ -348,7 +341,8 @@ static struct producer_answer answer_known(const struct producer_row *row,
 struct producer_answer producers_check(const struct producers *producers,
                                        const struct producer_batch *batch)
 {
-    ASSERT(batch->epoch >= 0); /* batch_check_produced: a whole identity, or none. */
+    /* batch_check_produced() ensures that the producer fields are all set. */
+    ASSERT(batch->epoch >= 0);
     ASSERT(batch->sequence_first >= 0);
     ASSERT(batch->sequence_count > 0);
 
@@ -371,9 +365,9 @@ struct producer_answer producers_check(const struct producers *producers,
                                     .offset_end = entry_newest(row)->offset_end};
 }
 
-/* -- The fold -- */
+/* -- Applying batches -- */
 
-/* Keep how things are before the batch that ends at @offset_end changes @row. */
+/* Save an undo record before the batch that ends at @offset_end changes @row. */
 static void undo_push(struct producers *producers, int32_t row, int64_t offset_end)
 {
     ASSERT(offset_end > producers->offset_end);
@@ -407,7 +401,7 @@ static void undo_push(struct producers *producers, int32_t row, int64_t offset_e
     producers->undo_count++;
 }
 
-/* Let whoever has @row be lost to a batch that ends at @offset_end, unless it expired. */
+/* Record the eviction of the producer in @row, unless it has expired. */
 static void row_lose(struct producers *producers,
                      const struct producer_row *row,
                      int64_t offset_end)
@@ -545,7 +539,6 @@ static bool entry_equal(const struct producer_entry *left, const struct producer
            left->sequence_count == right->sequence_count && left->refusal == right->refusal;
 }
 
-/* Return whether @left and @right, of one producer, are alike. */
 static bool row_equal(const struct producer_row *left, const struct producer_row *right)
 {
     ASSERT(left->id == right->id);
@@ -589,7 +582,7 @@ bool producers_equal(const struct producers *left, const struct producers *right
     return is_equal;
 }
 
-/* -- The state in bytes -- */
+/* -- Encoding -- */
 
 int32_t producers_encoded_rows(struct bytes data)
 {
@@ -666,7 +659,6 @@ void producers_encode(const struct producers *producers, struct bytes_mut data)
     put_le16(data.data + 48, (uint16_t)producers->lost.epoch);
 }
 
-/* Return whether all of @data is 0. */
 static bool is_zero(const uint8_t *data, size_t count)
 {
     ASSERT(data);
@@ -707,7 +699,7 @@ static enum pyr_err header_decode(struct producers *producers, const uint8_t *fr
     return PYR_OK;
 }
 
-/* Decode one batch behind those that @row has. */
+/* Decode one entry and add it to @row. */
 static bool entry_decode(struct producer_row *row, int64_t offset_end, const uint8_t *from)
 {
     ASSERT(row->count < PRODUCER_BATCHES_REMEMBERED);
@@ -734,7 +726,7 @@ static bool entry_decode(struct producer_row *row, int64_t offset_end, const uin
     return true;
 }
 
-/* Decode row @index from the front of @data. Return what it takes, 0 if it cannot be. */
+/* Decode row @index from the front of @data. Returns the bytes consumed, or 0 if it is invalid. */
 static size_t row_decode(struct producers *producers, int32_t index, struct bytes data)
 {
     ASSERT(index < producers->row_count);

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/state/snapshot_format - what is known of a log, as bytes and back.
+ * Encodes and decodes snapshots.
  *
- * A snapshot is taken of what is committed, while the fold itself is at the log's end: of a copy,
- * which is taken back as a cut would.
+ * The live state includes uncommitted batches, so a snapshot is made from a copy that is truncated
+ * to the commit offset.
  */
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -16,8 +16,8 @@ enum {
     FOLD_VERSION = 2,
     HEAD_BYTES = 64,
     CRC_BYTES = 4,
-    PRODUCERS_BYTES_MIN = 56,  /* Of an encoded state, */
-    PRODUCERS_BYTES_ROW = 536, /* and of each row at the most. */
+    PRODUCERS_BYTES_MIN = 56,  /* Size of the producer state's header. */
+    PRODUCERS_BYTES_ROW = 536, /* Maximum size of one producer row. */
     MEMBERS_BYTES_MAX = 8 + CONTROL_CONFIG_BYTES_MAX,
     PRODUCERS_CLOCK_POSITION = 16,
 };
@@ -30,8 +30,8 @@ size_t fold_encoded_bytes_max(void)
            (size_t)FOLD_PRODUCERS_MAX * PRODUCERS_BYTES_ROW + MEMBERS_BYTES_MAX;
 }
 
-/* Write the newest configuration of @membership (may be NULL) at or below @offset to @to. Return
- * how many bytes that are. */
+/* Encode the configuration in effect at @offset to @to, and return its size. @membership may be
+ * NULL. */
 static size_t members_put(const struct membership *membership, int64_t offset, uint8_t *to)
 {
     ASSERT(offset >= 0);
@@ -44,8 +44,8 @@ static size_t members_put(const struct membership *membership, int64_t offset, u
     return 8 + membership_write(row, (struct bytes_mut){to + 8, CONTROL_CONFIG_BYTES_MAX});
 }
 
-/* Put the state of @producers and @conditions, which end alike, behind a head, and what is known of
- * @membership there. */
+/* Allocate a snapshot and encode the state into it. The caller adds the log id, epoch and
+ * checksum. */
 static uint8_t *state_put(struct io *io,
                           const struct producers *producers,
                           const struct conditions *conditions,
@@ -115,7 +115,7 @@ uint8_t *fold_encode(const struct fold *fold,
     return data;
 }
 
-/* Return whether the whole of @data can have been encoded, for log @log. */
+/* Check the framing, checksum and log id of @data. */
 static enum pyr_err head_check(struct bytes data, const struct log_id *log)
 {
     ASSERT(log);
@@ -138,7 +138,7 @@ static enum pyr_err head_check(struct bytes data, const struct log_id *log)
     return memcmp(data.data + 8, log->value, LOG_ID_BYTES) == 0 ? PYR_OK : PYR_ERR_FOREIGN;
 }
 
-/* Read the configuration in @data, of a snapshot at @offset. */
+/* Decode the configuration of a snapshot at @offset. */
 static bool members_get(struct bytes data, int64_t offset, struct membership_row *ret_row)
 {
     ASSERT(data.count > 0);
@@ -172,7 +172,7 @@ enum pyr_err fold_inspect(struct bytes data, const struct log_id *log, struct fo
                : PYR_ERR_CORRUPT;
 }
 
-/* Take the producers of @data, in rows that they fit. */
+/* Allocate rows for the producers in @data and decode them. */
 static enum pyr_err producers_take(struct fold *fold, struct bytes data)
 {
     ASSERT(fold->is_known);
@@ -196,7 +196,7 @@ static enum pyr_err producers_take(struct fold *fold, struct bytes data)
     return producers_decode(&fold->producers, data);
 }
 
-/* Take the configuration in @data, of a snapshot at @offset, if somebody wants to know it. */
+/* Load the snapshot's configuration, unless the history is absent or already known. */
 static enum pyr_err members_take(struct fold *fold,
                                  struct bytes data,
                                  int64_t offset,

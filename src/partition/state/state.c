@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * partition/state/state - folding in, taking back, and the memory for it.
- */
 #include "partition/state/state.h"
 
 #include "base/limits.h"
@@ -54,7 +51,7 @@ void fold_begin(struct fold *fold, int64_t offset_start, int64_t committed)
     }
 }
 
-/* Return how many there are to be instead of @count, which are all in use. */
+/* Return the next capacity for a full array of @count entries. */
 static uint32_t grown(uint32_t count, uint32_t first, uint32_t most)
 {
     ASSERT(count < most);
@@ -64,7 +61,7 @@ static uint32_t grown(uint32_t count, uint32_t first, uint32_t most)
     return wanted < most ? wanted : most;
 }
 
-/* See that one more undo of the producers finds room, as far as there may be any. */
+/* Ensure space for one more producer undo record, up to FOLD_UNDOS_MAX. */
 static bool producers_undo_reserve(struct fold *fold)
 {
     struct producers *producers = &fold->producers;
@@ -87,7 +84,7 @@ static bool producers_undo_reserve(struct fold *fold)
     return true;
 }
 
-/* Likewise of the conditions. */
+/* Ensure space for one more condition undo record, up to FOLD_UNDOS_MAX. */
 static bool conditions_undo_reserve(struct fold *fold)
 {
     struct conditions *conditions = &fold->conditions;
@@ -110,7 +107,7 @@ static bool conditions_undo_reserve(struct fold *fold)
     return true;
 }
 
-/* Have @count rows for producers, more than now. */
+/* Grow the producer table to @count rows. */
 static bool rows_reserve(struct fold *fold, int32_t count)
 {
     struct producers *producers = &fold->producers;
@@ -150,7 +147,7 @@ enum pyr_err fold_reserve(struct fold *fold, int64_t id)
     return is_there ? PYR_OK : PYR_ERR_NO_MEMORY;
 }
 
-/* -- The fold -- */
+/* -- Applying batches -- */
 
 bool fold_producer(const struct batch_header *header, struct producer_batch *ret_batch)
 {
@@ -171,7 +168,7 @@ bool fold_producer(const struct batch_header *header, struct producer_batch *ret
     return true;
 }
 
-/* What one batch says. */
+/* The parts of one batch that change the state. */
 struct step {
     bool has_producer;
     struct producer_batch producer;
@@ -225,13 +222,13 @@ void fold_append(struct fold *fold, struct bytes batch, const struct batch_heade
     ASSERT(header->base_offset >= 0);
 
     if (fold->membership && membership_append(fold->membership, batch, header) != PYR_OK) {
-        ASSERT(!fold->membership->is_known); /* Else there was room, see config_admit. */
+        ASSERT(!fold->membership->is_known); /* Otherwise config_admit() has reserved space. */
         fold_forget(fold);
     }
     if (!fold->is_known) {
         return;
     }
-    ASSERT(header->base_offset == fold->conditions.offset_end); /* FOL-1: nothing is left out. */
+    ASSERT(header->base_offset == fold->conditions.offset_end); /* FOL-1: no batch is skipped. */
     struct step step = step_read(batch, header);
     int64_t id = step.has_producer ? step.producer.id : PRODUCER_NO_ID;
     int64_t offset_end = batch_offset_end(header);

@@ -1,50 +1,41 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/state/state - what a replica knows by folding its log: producers, the token, the users' end.
+ * The state that a replica derives by applying its log: producer state, the fencing token, and the
+ * end of the last data batch.
  *
- * Part of the path:  append, follow, cut, commit -> [fold] -> judge;  member -> file -> next start
+ * Every replica applies each batch as it is appended and undoes it on truncation, so a new leader
+ * has the state at once. At startup it loads a snapshot and applies only the log after it.
  *
- * Every batch that enters the log of a member is folded in, whoever wrote it; a cut takes the fold
- * back, and the commit point says what is never taken back (partition/state/producers, conditions). So
- * a replica that becomes leader knows at once what the leader before it knew.
+ * Memory is allocated on demand, because most logs have no producers. If an allocation fails or a
+ * truncation exceeds the undo records, the state becomes unknown until it is rebuilt. Requests that
+ * need it wait, but the log keeps working.
  *
- *      log     0 ............. | committed | . . . end
- *              |-- snapshot ---|
- *              a start reads the snapshot, and of the log only what is behind it
+ * The snapshot is a file in the log's directory. Its offset and epoch identify the log prefix that
+ * it covers (EPT-2), so a snapshot that is ahead of the log or of a truncated branch is detected.
  *
- * Thousands of logs have no producers: no row is taken before the first one comes, and the few
- * undos that what is not committed needs grow with it. When memory cannot be had, or a cut goes
- * deeper than the undos, nothing is known any more until the log is folded anew: what is asked for
- * meanwhile waits, and the log goes on.
- *
- * The snapshot is a file of the log's folder. It says which place of the log it is of, by offset
- * and epoch: the same epoch at the same offset is the same log up to there (EPT-2), so that one
- * which is ahead of the log, or of what was cut, is known for what it is. One that is missing or
- * damaged costs time and nothing else.
- *
- *   position  bytes  what it holds, little-endian
+ *   position  bytes  contents, little-endian
  *   0         4      "PFLD"
  *   4         2      version, 2
- *   6         2      bytes of the configuration; 0: there is none
+ *   6         2      size of the configuration, or 0
  *   8         16     log id
- *   24        8      offset: all batches below are folded in
- *   32        4      epoch of the last of them; 0: there is none
- *   36        4      bytes of the producers' state
- *   40        8      users' end: behind the last batch that is no control batch
- *   48        8      token, -1: never raised
- *   56        8      the log's start, as its batches say
- *   64        ...    the producers' state (partition/state/producers.h)
- *   .         ...    the newest configuration: where its batch ends (8), and what that says
+ *   24        8      offset below which all batches are applied
+ *   32        4      epoch of the last applied batch, or 0
+ *   36        4      size of the producer state
+ *   40        8      end offset of the last data batch
+ *   48        8      token, or -1
+ *   56        8      log start offset from control batches
+ *   64        ...    producer state (partition/state/producers.h)
+ *   .         ...    newest configuration: its end offset (8), then its encoding
  *                    (partition/state/config_history.h)
- *   .         4      CRC32C of all before
+ *   .         4      CRC32C of all the above
  *
  * Invariants:
- *   FOL-1  What is known is what a plain fold over the log's batches gives
- *   FOL-2  A snapshot is taken only if the log has its place: that epoch at that offset
- *   FOL-3  A snapshot holds nothing that was not committed when it was made
+ *   FOL-1  the state, when known, equals the result of applying all batches of the log in order
+ *   FOL-2  a snapshot is loaded only if the log has its epoch at its offset
+ *   FOL-3  a snapshot holds only data that was committed when it was made
  *
- * Threads: the shard's owner.   Memory: io_alloc, within the limits FOLD_ of base/limits.h.
- * Reference: docs/internals/replication.md, docs/reference/formats/snapshot.md.
+ * Threads: only the thread that owns the shard. See docs/internals/replication.md and
+ * docs/reference/formats/snapshot.md.
  */
 #ifndef STATE_STATE_H
 #define STATE_STATE_H
@@ -61,77 +52,78 @@
 
 struct fold {
     struct io *io;
-    struct membership *membership; /* Of the same log, fed and saved along; NULL: nobody asks. It is
-                                      known also while nothing below is. */
-    bool is_known;                 /* false: nothing below means anything; fold anew. */
-    uint64_t bytes_news;           /* Of batches folded since the last snapshot. */
+    /* Optional configuration history, updated and saved with this state. It stays valid when
+     * is_known is false. */
+    struct membership *membership;
+    bool is_known;       /* If false, the fields below are invalid and must be rebuilt. */
+    uint64_t bytes_news; /* Bytes applied since the last snapshot. */
     struct producers producers;
     struct conditions conditions;
 };
 
-/** Set up @fold; nothing is known yet. */
+/** Initialize @fold as unknown. */
 void fold_init(struct fold *fold, struct io *io);
 
-/** Give the memory of @fold back; nothing is known any more. A zeroed one is accepted. */
+/** Free the memory of @fold and mark it unknown. Accepts a zeroed struct. */
 void fold_forget(struct fold *fold);
 
-/** Let what is known be that of an empty log, to fold from @offset_start on. What lies below
- * @committed will not be cut. */
+/** Reset @fold to the empty state, to apply the log from @offset_start. Nothing below @committed
+ * will be truncated. */
 void fold_begin(struct fold *fold, int64_t offset_start, int64_t committed);
 
-/** Return whether the batch of @header is a producer's, and as what it is folded in. */
+/** Return whether @header belongs to an idempotent producer, and if so fill in @ret_batch. */
 bool fold_producer(const struct batch_header *header, struct producer_batch *ret_batch);
 
-/** Take memory for one more batch of the producer @id, or of none (PRODUCER_NO_ID): it is judged as
- * if all memory there may be were there. PYR_ERR_NO_MEMORY: nothing has changed. */
+/** Reserve memory for one more batch of producer @id (or PRODUCER_NO_ID), so that validation does
+ * not depend on the current capacity. On PYR_ERR_NO_MEMORY the state is unchanged. */
 MUST_CHECK enum pyr_err fold_reserve(struct fold *fold, int64_t id);
 
-/** Fold in the whole @batch with @header, whose offsets are the log's. Without memory nothing is
- * known any more. */
+/** Apply @batch, whose @header has its final offsets. If memory runs out, the state becomes
+ * unknown. */
 void fold_append(struct fold *fold, struct bytes batch, const struct batch_header *header);
 
-/** Take back what came from batches at or past @offset. If that cannot be, nothing is known any
- * more. */
+/** Undo the batches at or past @offset. If that is impossible, the state becomes unknown. */
 void fold_truncate(struct fold *fold, int64_t offset);
 
-/** Note that what lies below @offset is not cut any more. */
+/** Advance the commit offset to @offset. */
 void fold_commit(struct fold *fold, int64_t offset);
 
-/** Return whether both know the same. */
+/** Return whether both states are equal. */
 bool fold_equal(const struct fold *left, const struct fold *right);
 
 /* -- Snapshots -- */
 
-/** Return the most bytes of a snapshot. */
+/** Return the maximum size of a snapshot. */
 size_t fold_encoded_bytes_max(void);
 
-/** Return the snapshot of @fold, of log @log with @epochs, in *@ret_count bytes, or NULL: there is
- * no memory, or it cannot be taken back to what is committed. Gives: io_free. */
+/** Encode a snapshot of @fold as of its commit offset, and store its size in *@ret_count. The
+ * caller must free it with io_free(). Returns NULL if out of memory or if the undo records do not
+ * reach the commit offset. */
 uint8_t *fold_encode(const struct fold *fold,
                      const struct log_id *log,
                      const struct epoch_table *epochs,
                      size_t *ret_count);
 
-/* Of when a snapshot is. */
+/* The log position, clock and configuration of a snapshot. */
 struct fold_place {
-    struct quorum_position position; /* Of the log, with the epoch of the batch before. */
-    int64_t clock_ms;                /* The log's clock there; 0: it had none. */
-    bool has_members;                /* The log says who they are: */
+    struct quorum_position position; /* Its end offset, and the epoch of the batch before it. */
+    int64_t clock_ms;                /* The log's clock there, or 0. */
+    bool has_members;                /* `members` is set. */
     struct membership_row members;
 };
 
-/** Return whether @data, which may be anything, is a snapshot of log @log, and of when.
- * PYR_ERR_CORRUPT; PYR_ERR_VERSION; PYR_ERR_FOREIGN: of another log. */
+/** Validate the untrusted @data as a snapshot of @log and describe it in @ret_place. Errors:
+ * PYR_ERR_CORRUPT, PYR_ERR_VERSION, PYR_ERR_FOREIGN (another log's). */
 MUST_CHECK enum pyr_err fold_inspect(struct bytes data,
                                      const struct log_id *log,
                                      struct fold_place *ret_place);
 
 /**
- * Begin @fold at the snapshot in @data, which may be anything, of log @log with @epochs. As
- * fold_begin, with the rest of the log from conditions.offset_end on to be folded in.
+ * Initialize @fold from the untrusted snapshot @data, like fold_begin(). The caller then applies
+ * the log from conditions.offset_end.
  *
- * After an error nothing is known. PYR_ERR_CORRUPT; PYR_ERR_VERSION; PYR_ERR_FOREIGN: of another
- * log; PYR_ERR_OUT_OF_RANGE: the log does not have its place (FOL-2); PYR_ERR_NO_MEMORY.
+ * On error the state is unknown. Errors: those of fold_inspect(), PYR_ERR_OUT_OF_RANGE (@epochs
+ * does not contain its position, FOL-2), PYR_ERR_NO_MEMORY.
  */
 MUST_CHECK enum pyr_err fold_decode(struct fold *fold,
                                     struct bytes data,

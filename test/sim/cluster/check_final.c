@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/storm_judge - is all as it should be, once nobody breaks anything or asks for anything?
+ * The final checks of the cluster fuzzer, run after faults and clients have stopped.
  *
- *     unrest      all nodes are up, formed, and know the same metadata
- *                 who should hold a partition does, and nobody else
- *                 one replica leads each; later on, the one that should
- *                 nothing waits at any station
- *     metadata    see model_metadata.c
- *     records     each replica has the same; each stream stands there once and in its order, with
- *                 all that was acknowledged
+ *   - Convergence: all nodes are up and have the same metadata. Exactly the assigned nodes host
+ *     each partition, and each has one leader (eventually the preferred one). No shard has pending
+ *     work.
+ *   - Metadata: see model_metadata.c.
+ *   - Records: all replicas are identical, and contain each acknowledged record once and in order.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -21,44 +19,44 @@
 
 enum { READ_BYTES = 1024 * 1024, LOG_BYTES_MAX = 64 * 1024 * 1024 };
 
-/* -- Rest -- */
+/* -- Convergence -- */
 
-/* Return what @station has still to do, or NULL. */
+/* Return a description of the pending work of @station, or NULL. */
 static const char *station_unrest(const struct station *station)
 {
     const struct office *office = station->office;
     if (station->holdings) {
-        return "a station has notes that it did not carry out";
+        return "a shard has pending replica operations";
     }
     if (station->request_count > 0) {
-        return "a station has requests that it did not answer";
+        return "a shard has pending requests";
     }
     if (station->wishes > 0) {
-        return "a log does not have the members that it should";
+        return "a log has not reached its target replicas";
     }
     if (station->busy || station->is_restless) {
-        return "a station is busy";
+        return "a shard is busy";
     }
     if (office && (office->is_deciding || office->asking.first || office->refused ||
                    office->seen != cluster_meta_changes_end(office->meta))) {
-        return "an office has something to do";
+        return "a metadata manager has pending work";
     }
     return NULL;
 }
 
-/* Return what node @number lacks, or NULL. */
+/* Return why node @number has not converged, or NULL. */
 static const char *node_unrest(struct storm *storm, int32_t number)
 {
     const char *unrest = NULL;
     if (!town_is_up(storm->town, number) || !town_has_formed(storm->town, number)) {
-        return "a node is not there, or belongs to no cluster";
+        return "a node is down or has not joined the cluster";
     }
     const struct office *office = town_station(storm->town, number, 0)->office;
     const struct office *first = town_station(storm->town, 0, 0)->office;
     if (!office->log || office->log->partition->offset_committed == 0 ||
         cluster_meta_end(office->meta) != office->log->partition->offset_committed ||
         cluster_meta_end(office->meta) != cluster_meta_end(first->meta)) {
-        return "a node does not know all metadata";
+        return "a node's metadata is not up to date";
     }
     for (uint32_t index = 0; index < town_stations(storm->town, number) && !unrest; index++) {
         unrest = station_unrest(town_station(storm->town, number, index));
@@ -78,7 +76,7 @@ static const struct resident *resident_at(struct storm *storm,
     return resident_find(town_station(storm->town, number, index), &partition->log);
 }
 
-/* Return whether @partition is to have a replica at node @number. */
+/* Return whether @partition is assigned to node @number. */
 static bool is_held_at(const struct cluster_partition *partition, int32_t number)
 {
     bool is_held = false;
@@ -88,15 +86,15 @@ static bool is_held_at(const struct cluster_partition *partition, int32_t number
     return is_held;
 }
 
-/* Return what is wrong with @resident, which should be there or not, or NULL. *@offset_end is that
- * of the replicas before it, or -1. */
+/* Return why @resident, which must exist exactly if @is_held, has not converged, or NULL.
+ * *@offset_end is the log end of the replicas checked so far, or -1. */
 static const char *replica_unrest(const struct resident *resident,
                                   bool is_held,
                                   int64_t *offset_end)
 {
     if (is_held != (resident != NULL)) {
-        return is_held ? "a replica is not where it should be"
-                       : "a replica is where it should not be";
+        return is_held ? "an assigned replica is missing"
+                       : "a node hosts a replica that is not assigned to it";
     }
     if (!resident) {
         return NULL;
@@ -104,12 +102,12 @@ static const char *replica_unrest(const struct resident *resident,
     const struct partition *log = resident->partition;
     *offset_end = *offset_end < 0 ? log->offset_end : *offset_end;
     return log->offset_end != *offset_end || log->offset_committed != *offset_end
-               ? "a replica is behind the others, or does not know what is committed"
+               ? "a replica's log end or high watermark lags"
                : NULL;
 }
 
-/* Return whether @partition is held by a node that is to hold nothing, and others could hold it: a
- * topic that is restored meanwhile may have more copies than nodes stay. */
+/* Return whether @partition is still on a decommissioned node although enough other nodes remain. A
+ * restored topic may need more replicas than that. */
 static bool is_left(struct storm *storm,
                     const struct cluster_topic *topic,
                     const struct cluster_partition *partition)
@@ -124,7 +122,7 @@ static bool is_left(struct storm *storm,
     return is_left && (uint32_t)topic->rules.voter_count <= cluster_nodes_staying(meta);
 }
 
-/* Return what is wrong with @partition, or NULL. */
+/* Return why @partition has not converged, or NULL. */
 static const char *partition_unrest(struct storm *storm,
                                     const struct cluster_topic *topic,
                                     const struct cluster_partition *partition,
@@ -134,7 +132,7 @@ static const char *partition_unrest(struct storm *storm,
     int32_t leader_count = 0;
     int64_t offset_end = -1;
     const char *unrest =
-        is_left(storm, topic, partition) ? "a node that leaves has a partition yet" : NULL;
+        is_left(storm, topic, partition) ? "a decommissioned node still hosts a partition" : NULL;
     for (int32_t number = 0; number < storm->options->nodes && !unrest; number++) {
         const struct resident *resident = resident_at(storm, number, topic, partition);
         int32_t epoch = 0;
@@ -145,13 +143,13 @@ static const char *partition_unrest(struct storm *storm,
         }
     }
     if (!unrest && leader_count != 1) {
-        unrest = leader_count == 0 ? "a partition has no leader" : "two lead one partition";
+        unrest = leader_count == 0 ? "a partition has no leader" : "a partition has two leaders";
     }
     bool is_right = !is_late || leader == partition->replicas[0].node.value;
-    return unrest || is_right ? unrest : "a partition is led by another node than should";
+    return unrest || is_right ? unrest : "a partition is not led by its preferred leader";
 }
 
-/* Return whether @station keeps a log that it does not hold. */
+/* Return whether @station stores a log that it does not host. */
 static bool has_leftovers(struct station *station)
 {
     const struct partition *partition = shard_partition_first(station_shard(station));
@@ -169,7 +167,7 @@ static const char *leftovers_unrest(struct storm *storm)
             has = has || has_leftovers(town_station(storm->town, number, index));
         }
     }
-    return has ? "a node keeps a log whose topic is gone" : NULL;
+    return has ? "a node still stores a log of a purged topic" : NULL;
 }
 
 const char *judge_unrest(struct storm *storm, bool is_late)
@@ -183,7 +181,7 @@ const char *judge_unrest(struct storm *storm, bool is_late)
     }
     const struct cluster_meta *meta = town_station(storm->town, 0, 0)->office->meta;
     struct cluster_topic topic = {0};
-    uint32_t replicas = (uint32_t)storm->options->nodes; /* Of the metadata log. */
+    uint32_t replicas = (uint32_t)storm->options->nodes; /* Replicas of the metadata log. */
     while (!unrest && cluster_meta_topic_next(meta, &topic)) {
         struct cluster_partition partition = {.topic = topic.id, .number = -1};
         while (!unrest && cluster_meta_partition_next(meta, &partition)) {
@@ -197,14 +195,15 @@ const char *judge_unrest(struct storm *storm, bool is_late)
         }
     }
     if (!unrest && replicas != 0) {
-        unrest = "there are replicas of what is not there";
+        unrest = "there are replicas of partitions that do not exist";
     }
     return unrest ? unrest : leftovers_unrest(storm);
 }
 
-/* -- For who looks into a violation -- */
+/* -- Diagnostics for a violation -- */
 
-/* Write who votes and learns under @config: node, and its disk and stay in a few digits. */
+/* Append the voters and learners (+) of @config, each as a node ID and a short hash of its storage
+ * ID. */
 static void config_tell(struct text *text, const struct quorum_config *config)
 {
     for (int32_t index = 0; index < config->rules.voter_count + config->learner_count; index++) {
@@ -226,16 +225,16 @@ static void resident_tell(struct storm *storm, const struct resident *resident)
     struct text text = text_of(line, sizeof line);
     member_config(resident->member, &now);
     config_tell(&text, &(struct quorum_config){.rules.voter_count = 1, .voters = {resident->self}});
-    text_format(&text, "%s%s%s, promise %d.%d, has %lld to %lld, committed %lld;%s members",
-                replica->role == REPLICA_LEADER ? " leads" : "",
-                replica->role == REPLICA_STOPPED ? " has stopped" : "",
-                replica->is_asking ? " asks what it had told" : "", replica->promise / EPOCH_NODES,
-                replica->promise % EPOCH_NODES, (long long)log->offset_start,
-                (long long)log->offset_end, (long long)log->offset_committed,
-                now.is_changing ? " changing" : "");
+    text_format(
+        &text, "%s%s%s, promised epoch %d.%d, offsets %lld to %lld, committed %lld;%s members",
+        replica->role == REPLICA_LEADER ? " leads" : "",
+        replica->role == REPLICA_STOPPED ? " has stopped" : "",
+        replica->is_asking ? " is checking for a rollback" : "", replica->promise / EPOCH_NODES,
+        replica->promise % EPOCH_NODES, (long long)log->offset_start, (long long)log->offset_end,
+        (long long)log->offset_committed, now.is_changing ? " changing" : "");
     config_tell(&text, &now.config);
     if (resident->has_wish) {
-        text_format(&text, "; move %u wants", resident->move);
+        text_format(&text, "; reassignment %u targets", resident->move);
         config_tell(&text, &resident->wanted);
     }
     storm_tell(storm, "log '%s' at%s", log->name, line);
@@ -287,9 +286,8 @@ bool judge_read(struct storm *storm,
             return false;
         }
         if (!is_answered || fetch->error != PYR_OK || answer.payload.count == 0) {
-            storm_violate(storm, "node %d does not give what it has from offset %lld on: %s",
-                          number + 1, (long long)offset,
-                          is_answered ? err_name(fetch->error) : "no answer");
+            storm_violate(storm, "node %d: fetch from offset %lld failed: %s", number + 1,
+                          (long long)offset, is_answered ? err_name(fetch->error) : "no response");
             free(batches.data);
             return false;
         }
@@ -316,7 +314,7 @@ bool judge_read(struct storm *storm,
 
 /* -- Records -- */
 
-/* Look at @record of @log: it is the next one of its stream. */
+/* Check that @record of @log is the next one of its stream. */
 static void record_judge(struct storm *storm,
                          const struct log_id *log,
                          const struct record_view *record,
@@ -329,18 +327,18 @@ static void record_judge(struct storm *storm,
     unsigned long number = strtoul(text, &end, 10);
     unsigned long place = strtoul(end + 1, NULL, 10);
     if (number >= storm->stream_count || !log_id_equal(&storm->streams[number].log, log)) {
-        storm_violate(storm, "record '%s' is not where it was sent to", text);
+        storm_violate(storm, "record '%s' is in the wrong partition", text);
         return;
     }
     if (place != seen[number]) {
-        storm_violate(storm, "'%s-%d': stream %lu has record %lu where %u should be",
+        storm_violate(storm, "'%s-%d': stream %lu has record %lu where %u was expected",
                       storm->streams[number].name, storm->streams[number].partition, number, place,
                       seen[number]);
     }
     seen[number]++;
 }
 
-/* Look at @batches, the whole of the log of @stream. */
+/* Check @batches, which are the whole log of @stream. */
 static void log_judge(struct storm *storm, const struct storm_stream *stream, struct bytes batches)
 {
     uint32_t seen[STREAMS_MAX] = {0};
@@ -363,13 +361,13 @@ static void log_judge(struct storm *storm, const struct storm_stream *stream, st
         bool is_right = !log_id_equal(&one->log, &stream->log) || is_excused ||
                         seen[number] == one->acknowledged || seen[number] == one->sent;
         if (!is_right) {
-            storm_violate(storm, "'%s-%d' has %u records of stream %u: %u were acknowledged",
+            storm_violate(storm, "'%s-%d' has %u records of stream %u, but %u were acknowledged",
                           one->name, one->partition, seen[number], number, one->acknowledged);
         }
     }
 }
 
-/* Look at all replicas of the log of @stream, if its topic is there. */
+/* Check all replicas of the log of @stream, if its topic exists. */
 static void stream_judge(struct storm *storm, const struct storm_stream *stream)
 {
     const struct cluster_meta *meta = town_station(storm->town, 0, 0)->office->meta;
@@ -386,7 +384,7 @@ static void stream_judge(struct storm *storm, const struct storm_stream *stream)
         bool is_read = judge_read(storm, number, &stream->log, stream->key, 0, &batches);
         size_t count = batches.count < first.count ? batches.count : first.count;
         bool is_alike = count == 0 || memcmp(first.data, batches.data, count) == 0;
-        if (is_read && !is_alike) { /* A leader may have moved since the first was read. */
+        if (is_read && !is_alike) { /* Lengths may differ after a leader change. */
             storm_violate(storm, "the replicas of '%s-%d' differ", stream->name, stream->partition);
         }
         if (first.data) {

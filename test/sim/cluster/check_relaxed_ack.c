@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/storm_haste - topics that answer from memory: what a stream may lose.
+ * Tracks which records a stream may lose when its topic acknowledges before fsync.
  *
- *     sent      answered from memory      committed somewhere
- *      |------------------|------------------------|
- *      '-- if as many nodes fall meanwhile as had it, the stream is exposed: it may lose its end
- *
- * An exposed stream stays so: what it is told may be void, and so it ends at the first hole that
- * the log finds in its sequences. Every other stream is judged as if each answer had waited for
- * disks.
+ * A stream becomes "exposed" if, between sending a batch and its commit, as many nodes crash as
+ * held the batch. It may then lose its tail. An exposed stream stays exposed, and ends at the first
+ * sequence gap that the leader reports. All other streams are checked as if every acknowledgement
+ * were durable.
  */
 #include "node/internal.h"
 #include "sim/cluster/fuzz_internal.h"
@@ -42,7 +39,7 @@ void haste_fell(struct storm *storm, int32_t number)
     }
 }
 
-/* Note that all that @stream was told is on enough disks. */
+/* Mark all acknowledged records of @stream as durable. */
 static void stream_save(struct storm_stream *stream)
 {
     stream->safe = stream->acknowledged;
@@ -60,13 +57,13 @@ void haste_receipt(struct storm *storm,
         return;
     }
     if (!storm->options->is_hasty) {
-        storm_violate(storm, "stream %u was answered from memory", stream->number);
+        storm_violate(storm, "stream %u was acknowledged before fsync", stream->number);
     }
     storm_count(storm, STORM_COUNT_relaxed_acks);
     expose(storm, stream);
 }
 
-/* Return whether a node that is up knows the end of @stream to be committed. */
+/* Return whether any running node has committed the end of @stream. */
 static bool is_committed(struct storm *storm, const struct storm_stream *stream)
 {
     bool is_known = false;

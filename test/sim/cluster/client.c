@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * town/asking - each question is asked until somebody answers it who can.
- */
 #include "sim/cluster/client.h"
 
 #include "base/time_units.h"
@@ -14,7 +11,7 @@ struct bytes ask_text(const char *string)
     return (struct bytes){(const uint8_t *)string, strlen(string)};
 }
 
-/* Ask node @number, if it is up, for a change of topics. */
+/* Send a topic change to node @number, if it is up. */
 static enum pyr_err topic_try(struct town *town, int32_t number, struct wire_message *question)
 {
     struct wire_message answer;
@@ -78,7 +75,7 @@ bool ask_partition(struct town *town,
     return true;
 }
 
-/* Return the question that appends one record, whose batch lies in @memory. */
+/* Return a produce request for one record, building its batch in @memory. */
 static struct wire_message produce_of(const struct log_id *log,
                                       const char *value,
                                       const struct batch_stamp *stamp,
@@ -147,7 +144,7 @@ int64_t ask_append(struct town *town, int32_t nodes, const struct log_id *log, c
     return answer.offset;
 }
 
-/* Add the values of the records of @batch to @text; return the offset behind it. */
+/* Append the record values of @batch to @text, and return the batch's end offset. */
 static int64_t batch_read(struct bytes batch, size_t *ret_bytes, char *text)
 {
     struct batch_header header;

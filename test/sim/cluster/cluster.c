@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/town - the world of struct station_world: virtual disks, clocks and mailboxes.
+ * Implements the brokers' environment (struct station_world) with virtual disks, clocks and
+ * mailboxes, and schedules the nodes.
  */
 #include "sim/cluster/cluster.h"
 
@@ -16,7 +17,7 @@
 
 enum { LOOP_OPS = 64 };
 
-/* -- What a station wants of the outside -- */
+/* -- Broker callbacks -- */
 
 static bool room_take(void *ctx, size_t bytes, struct station_room *ret_room)
 {
@@ -91,7 +92,7 @@ static void tell(void *ctx, const char *event, const char *text)
     }
 }
 
-/* -- The town -- */
+/* -- The cluster -- */
 
 struct town *town_create(const struct town_options *options)
 {
@@ -119,9 +120,9 @@ struct town *town_create(const struct town_options *options)
     return town;
 }
 
-/* -- A node's life -- */
+/* -- Starting and stopping nodes -- */
 
-/* Open the folder of @node, and know itself. */
+/* Open the data directory of @node and load its identity. */
 static enum pyr_err node_begin(struct town_node *node, struct pyr_error *reterr)
 {
     struct town *town = node->town;
@@ -202,7 +203,7 @@ void town_start(struct town *town, int32_t number)
         err = folder_set_ready(&node->folder, &error);
     }
     if (err != PYR_OK) {
-        (void)fprintf(stderr, "# node %d does not start: %s\n", number + 1, error.message);
+        (void)fprintf(stderr, "# node %d failed to start: %s\n", number + 1, error.message);
     }
     ASSERT(err == PYR_OK);
     node->is_up = true;
@@ -218,7 +219,6 @@ void town_start(struct town *town, int32_t number)
     }
 }
 
-/* Close all of @node. */
 static void node_leave(struct town_node *node)
 {
     for (uint32_t index = 0; index < node->station_count; index++) {
@@ -239,11 +239,11 @@ static void node_leave(struct town_node *node)
     sim_destroy(node->sim);
     node->is_up = false;
     for (int32_t other = TOWN_CLIENT; other < node->town->options.nodes; other++) {
-        links_drop(node->town, other, node->number); /* What it sent itself may still come. */
+        links_drop(node->town, other, node->number); /* Frames that it sent may still arrive. */
     }
 }
 
-/* Close all of @node without a word to its disk. */
+/* Close @node without writing to its disk. */
 static void node_fall(struct town_node *node)
 {
     const struct pyr_error crash = {.code = PYR_ERR_IO, .message = "crash"};
@@ -309,7 +309,7 @@ void town_destroy(struct town *town)
     free(town);
 }
 
-/* -- Looking and changing -- */
+/* -- Accessors and fault injection -- */
 
 bool town_is_up(const struct town *town, int32_t number)
 {
@@ -373,7 +373,7 @@ uint64_t town_hash(const struct town *town)
 
 /* -- Time -- */
 
-/* Find which station of @node does something next. */
+/* Find the shard of @node with the earliest event. */
 static void node_look(struct town_node *node)
 {
     node->is_stale = false;
@@ -391,7 +391,7 @@ static void node_look(struct town_node *node)
     }
 }
 
-/* Return the node that does something first, and when; TOWN_CLIENT: none does. */
+/* Return the node with the earliest event, and its time, or TOWN_CLIENT if there is none. */
 static int32_t node_first(struct town *town, uint64_t *ret_ns)
 {
     int32_t first = TOWN_CLIENT;
@@ -412,7 +412,7 @@ static int32_t node_first(struct town *town, uint64_t *ret_ns)
     return first;
 }
 
-/* Close @node if it has been told to stop, and all its stations are done. */
+/* Close @node if it is stopping and all its shards are idle. */
 static void node_end(struct town_node *node)
 {
     bool is_quiet = node->is_stopping;
@@ -424,7 +424,7 @@ static void node_end(struct town_node *node)
     }
 }
 
-/* Let the station of @node whose turn it is do what is due. */
+/* Run one event loop iteration on the next shard of @node. */
 static void node_step(struct town_node *node)
 {
     struct town_station *station = &node->stations[node->next];

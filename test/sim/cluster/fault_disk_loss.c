@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/storm_disks - whether a node may lose its disk now, and the cluster still has everything.
+ * Decides whether a node may lose its disk without the cluster losing data.
  *
- * W and E are 2 of 3 here, so that each log survives one lost disk at a time: the next may go when
- * the members of all logs are nodes with the disks that they have now. Logs of deleted topics are
- * copied to nobody, and can be restored: where there are any, only one disk goes in the whole run.
+ * The write and election quorums are 2 of 3, so each log tolerates one lost disk at a time. The
+ * next may be lost once every log's voters all have their current disks. Logs of deleted topics are
+ * not re-replicated but can be restored, so no further disk is lost while any exist.
  */
 #include "node/controller/metadata_manager.h"
 #include "sim/cluster/fuzz_internal.h"
@@ -19,7 +19,8 @@ bool disks_is_gone(struct storm *storm, const struct quorum_member *member)
                                  &town_station(storm->town, number, 0)->node->self.storage);
 }
 
-/* Return whether each voter of @resident's log has the disk that it voted with. */
+/* Return whether the configuration of @resident is stable and none of its voters has lost its
+ * disk. */
 static bool is_whole(struct storm *storm, const struct resident *resident)
 {
     struct member_config now;
@@ -31,7 +32,7 @@ static bool is_whole(struct storm *storm, const struct resident *resident)
     return is_whole;
 }
 
-/* Return whether all logs at node @number, which is up, are whole. */
+/* Return whether is_whole() holds for every log on the running node @number. */
 static bool has_whole_logs(struct storm *storm, int32_t number)
 {
     bool are_whole = true;
@@ -44,7 +45,7 @@ static bool has_whole_logs(struct storm *storm, int32_t number)
     return are_whole;
 }
 
-/* Return whether node @number, which is up, knows of no deleted topic. */
+/* Return whether the running node @number knows of no restorable deleted topic. */
 static bool has_no_deleted(struct storm *storm, int32_t number)
 {
     const struct office *office = town_station(storm->town, number, 0)->office;

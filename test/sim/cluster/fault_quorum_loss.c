@@ -1,16 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/storm_ruin - more disks go at once than quorums bear, and an operator says that they are
- * gone.
+ * Loses more disks at once than the quorums tolerate, and recovers with forced reconfigurations.
  *
- *     trouble --> all is whole --> two nodes come back empty --> trouble again --> all is whole
- *                                                                 '-- orders, as long as it takes
+ * After the cluster has converged, two nodes restart with empty disks and a second fault phase
+ * runs. All replicas were caught up and one of each log survives, so no data may be lost and the
+ * usual checks apply. The simulated operator names only disks that are really gone, but contacts
+ * each replica separately, at random times, and repeats the request if a restart made the node
+ * forget it.
  *
- * All was level before, and one copy of each log is left: so nothing may be lost, and the judge is
- * the same as ever. What the operator says is true, and that is all that can be asked of it: it
- * tells each replica by itself, at any moment, and again when a node has forgotten it over a start.
- *
- * Replicas that answered from memory may need such an order for one lost disk (check_relaxed_ack.c).
+ * With relaxed acknowledgement, even one lost disk may need a forced reconfiguration
+ * (check_relaxed_ack.c).
  */
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
@@ -19,9 +18,9 @@
 
 #define ORDER_NS (5 * NS_PER_S)
 
-/* -- The ruin -- */
+/* -- Choosing the victims -- */
 
-/* Return whether the log of @resident has a voter that is not among @victims, a bit a node. */
+/* Return whether the log of @resident has a voter outside the node bitmask @victims. */
 static bool survives(const struct resident *resident, uint32_t victims)
 {
     const struct quorum_set *set = &member_replica(resident->member)->set;
@@ -32,7 +31,7 @@ static bool survives(const struct resident *resident, uint32_t victims)
     return has_one;
 }
 
-/* Return whether all logs that node @number holds survive @victims. */
+/* Return whether every log on node @number survives the loss of @victims. */
 static bool all_survive(struct storm *storm, int32_t number, uint32_t victims)
 {
     bool do_all = true;
@@ -59,8 +58,7 @@ uint32_t ruin_draw(struct storm *storm)
 
 /* -- The operator -- */
 
-/* Return whether the node of @voter is up, and has no copy of the log of @resident under that name.
- */
+/* Return whether the node of @voter is up but no longer hosts that replica of the log. */
 static bool has_left(struct storm *storm,
                      const struct resident *resident,
                      const struct quorum_member *voter)
@@ -75,8 +73,8 @@ static bool has_left(struct storm *storm,
     return !copy || !quorum_member_equal(&copy->self, voter);
 }
 
-/* Return whether @resident is to be told that its voter @number is gone. As `pyralog cluster elect`
- * sees to, no node is named that runs and is not heard there. */
+/* Return whether to declare voter @number of @resident lost. Like `pyralog cluster elect`, never
+ * name a running node that this replica cannot reach. */
 static bool is_named(struct storm *storm, const struct resident *resident, int32_t number)
 {
     const struct replica *replica = member_replica(resident->member);
@@ -88,7 +86,7 @@ static bool is_named(struct storm *storm, const struct resident *resident, int32
                        : storm->is_ruined && disks_is_gone(storm, voter));
 }
 
-/* Tell @resident, at node @number, whose disks are gone, if it has no leader. */
+/* Send a forced reconfiguration to @resident on node @number, if it has no leader. */
 static void order_give(struct storm *storm, int32_t number, const struct resident *resident)
 {
     const struct quorum_set *set = &member_replica(resident->member)->set;
@@ -104,10 +102,11 @@ static void order_give(struct storm *storm, int32_t number, const struct residen
     }
     struct wire_message order = {
         .kind = WIRE_VOTERS_BURY,
-        .correlation = TOWN_POSTED, /* No call has the number 0. */
+        .correlation = TOWN_POSTED, /* Matches no call; the response is not awaited. */
         .shard = folder_shard_key(resident->partition->name),
         .as.voters_bury = {.log = resident->partition->id, .nodes = nodes, .node_count = count}};
-    storm_tell(storm, "log '%s' at node %d shall go on without %u disks, the first of node %d",
+    storm_tell(storm,
+               "log '%s' on node %d is forced to continue without %u disks, the first on node %d",
                resident->partition->name, number + 1, count, nodes[0].node.value);
     storm_count(storm, STORM_COUNT_forced_reconfigs);
     town_post(storm->town, number, &order);

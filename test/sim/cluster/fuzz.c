@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * town/storm - what a seed decides, what goes wrong, and the three parts of a run.
- */
 #include "sim/cluster/fuzz.h"
 
 #include <stdarg.h>
@@ -22,9 +19,8 @@ enum {
 
 #define TICK_NS (10 * NS_PER_MS)
 
-/* From the end of trouble: all questions are answered, and all logs led; and all is as it should
- * be, leaders too, which move one after the other and only to nodes that have stayed for a while.
- */
+/* Deadlines after the faults end: for all responses and leaders, and for the preferred leaders. The
+ * latter move one at a time, and only to nodes that have been up for a while. */
 #define ANSWERS_NS (90 * NS_PER_S)
 #define REST_NS    (240 * NS_PER_S)
 
@@ -35,7 +31,7 @@ static bool is_chosen(struct prng *prng, uint64_t tenths)
     return prng_below(prng, 10) < tenths;
 }
 
-/* Let partitions go to other nodes in some storms: these have nodes for that. */
+/* Enable reassignments in some runs, adding nodes if necessary. */
 static void moves_draw(struct storm_options *options)
 {
     struct prng prng = prng_of(options->seed, 4);
@@ -49,7 +45,7 @@ static void moves_draw(struct storm_options *options)
     }
 }
 
-/* Let the metadata log lose its begin in some storms: much changes there, and little is kept. */
+/* In some runs, force compaction of the metadata log with frequent changes and small limits. */
 static void metadata_draw(struct storm_options *options)
 {
     struct prng prng = prng_of(options->seed, 8);
@@ -63,7 +59,7 @@ static void metadata_draw(struct storm_options *options)
     options->grace_ns = (1 + prng_below(&prng, 5)) * NS_PER_S;
 }
 
-/* In a tenth of the seeds the cluster is in the midst of an upgrade. */
+/* In a tenth of the seeds, the cluster is in the middle of a rolling upgrade. */
 static void versions_draw(struct storm_options *options)
 {
     struct prng prng = prng_of(options->seed, 11);
@@ -101,7 +97,7 @@ void storm_options_draw(uint64_t seed, struct storm_options *ret_options)
         options.weights[fault] = is_chosen(&prng, 6) ? 1 + (uint32_t)prng_below(&prng, 10) : 0;
     }
     options.weights[STORM_FAULT_crash_controller] += 4;
-    struct prng disks = prng_of(seed, 2); /* By itself, so that other seeds stay what they were. */
+    struct prng disks = prng_of(seed, 2); /* Leaves the other draws unchanged. */
     options.weights[STORM_FAULT_lost_disk] =
         is_chosen(&disks, 3) ? 5 + (uint32_t)prng_below(&disks, 20) : 0;
     struct prng late = prng_of(seed, 3); /* Likewise. */
@@ -138,7 +134,7 @@ const char *storm_count_name(enum storm_count count)
     return names[count];
 }
 
-/* -- Telling -- */
+/* -- Tracing and callbacks -- */
 
 void storm_tell(const struct storm *storm, const char *format, ...)
 {
@@ -179,7 +175,8 @@ static void answered(void *ctx, const struct wire_message *answer)
     uint32_t asker = (uint32_t)((answer->correlation & ~TOWN_POSTED) >> 32);
     if (answer->kind == WIRE_VOTERS_BURY_ANSWER) {
         const struct bytes text = answer->as.log_answer.message;
-        storm_tell(storm, "an order is answered: %.*s", (int)text.count, (const char *)text.data);
+        storm_tell(storm, "forced reconfiguration response: %.*s", (int)text.count,
+                   (const char *)text.data);
     } else if (asker < ADMINS_MAX) {
         admin_take(storm, asker, answer);
     } else if (asker < ADMINS_MAX + WRITERS_MAX) {
@@ -245,7 +242,7 @@ static void fall(struct storm *storm, int32_t number, uint64_t end_ns)
     }
 }
 
-/* Let @fault happen to node @number until @end_ns. */
+/* Inject @fault on node @number until @end_ns. */
 static void fault_begin(struct storm *storm,
                         enum storm_fault fault,
                         int32_t number,
@@ -305,7 +302,7 @@ static void fault_begin(struct storm *storm,
     }
 }
 
-/* Let the next fault happen, if it is time. */
+/* Inject the next fault if it is due. */
 static void faults_step(struct storm *storm)
 {
     uint64_t now_ns = town_now_ns(storm->town);
@@ -329,7 +326,7 @@ static void faults_step(struct storm *storm)
     fault_begin(storm, fault, number, end_ns);
 }
 
-/* Give node @number, which is about to start, the newest program: now and then, and in the end. */
+/* Upgrade node @number before it starts: at random, and always once the faults have ended. */
 static void node_upgrade(struct storm *storm, int32_t number)
 {
     if (storm->is_old[number] && (storm->is_calm || is_chosen(&storm->prng, 2))) {
@@ -341,13 +338,13 @@ static void node_upgrade(struct storm *storm, int32_t number)
     }
 }
 
-/* End what was to last until @now_ns for node @number. */
+/* End the faults on node @number that expire by @now_ns. */
 static void node_mend(struct storm *storm, int32_t number, uint64_t now_ns)
 {
     if (!town_is_up(storm->town, number) && storm->down_ns[number] <= now_ns) {
         node_upgrade(storm, number);
         storm_tell(storm, "node %d starts", number + 1);
-        town_fill_disk(storm->town, number, UINT64_MAX); /* A start may need room, and says so. */
+        town_fill_disk(storm->town, number, UINT64_MAX); /* Startup may need free space. */
         town_start(storm->town, number);
         storm->disk_ns[number] = 0;
         if (storm->start_ns[number] > 0 && !storm->is_calm) {
@@ -379,7 +376,7 @@ static void node_mend(struct storm *storm, int32_t number, uint64_t now_ns)
 
 /* -- The run -- */
 
-/* Go on for a moment, with @is_calm no new faults. */
+/* Run one tick. No new faults start once is_calm is set. */
 static void storm_tick(struct storm *storm)
 {
     uint64_t now_ns = town_now_ns(storm->town);
@@ -399,11 +396,11 @@ static void storm_tick(struct storm *storm)
     if (controller != NOBODY && controller != storm->controller) {
         storm->controller = controller;
         storm_count(storm, STORM_COUNT_controller_changes);
-        storm_tell(storm, "node %d decides about topics", controller + 1);
+        storm_tell(storm, "node %d is the controller", controller + 1);
     }
 }
 
-/* Go on until all is as it should be, leaders too if @is_late, or for @ns at most. */
+/* Run until the cluster converges, including preferred leaders if @is_late, for at most @ns. */
 static void storm_rest(struct storm *storm, bool is_late, uint64_t ns)
 {
     uint64_t end_ns = town_now_ns(storm->town) + ns;
@@ -411,10 +408,9 @@ static void storm_rest(struct storm *storm, bool is_late, uint64_t ns)
     while (!storm->result->is_violated && unrest) {
         storm_tick(storm);
         bool is_done = admins_are_done(storm) && writers_are_done(storm) && mover_is_done(storm);
-        unrest = is_done ? judge_unrest(storm, is_late) : "a question waits for its answer";
+        unrest = is_done ? judge_unrest(storm, is_late) : "a request has no response";
         if (unrest && town_now_ns(storm->town) > end_ns) {
-            storm_violate(storm, "%.0f s after the end of all trouble: %s", (double)ns / 1e9,
-                          unrest);
+            storm_violate(storm, "%.0f s after the faults ended: %s", (double)ns / 1e9, unrest);
         }
     }
 }
@@ -448,7 +444,7 @@ static void storm_begin(struct storm *storm)
     mover_init(storm);
 }
 
-/* Let everything break until @end_ns, and then mend. */
+/* Inject faults until @end_ns, then wait for convergence. */
 static void storm_weather(struct storm *storm, uint64_t end_ns)
 {
     const struct storm_options *options = storm->options;
@@ -458,10 +454,11 @@ static void storm_weather(struct storm *storm, uint64_t end_ns)
     }
     storm->is_calm = true;
     uint64_t calm_ns = town_now_ns(storm->town);
-    storm_tell(storm, "the end of all trouble");
+    storm_tell(storm, "all faults end");
     for (int32_t number = 0; number < options->nodes; number++) {
         if (storm->is_old[number]) {
-            fall(storm, number, calm_ns); /* Moves, and who is left behind, need newer versions. */
+            /* Restart it to upgrade; reassignment and log reset need that. */
+            fall(storm, number, calm_ns);
         }
     }
     storm_rest(storm, false, ANSWERS_NS);
@@ -471,13 +468,13 @@ static void storm_weather(struct storm *storm, uint64_t end_ns)
     storm->result->heal_ns = town_now_ns(storm->town) - calm_ns;
 }
 
-/* Let @victims, a bit a node, lose their disks at once, and everything break once more. */
+/* Wipe the disks of the nodes in the bitmask @victims at once, then run another fault phase. */
 static void storm_ruin(struct storm *storm, uint32_t victims)
 {
     uint64_t now_ns = town_now_ns(storm->town);
     for (int32_t number = 0; number < storm->options->nodes; number++) {
         if ((victims >> number & 1) != 0) {
-            storm_tell(storm, "ruin: node %d", number + 1);
+            storm_tell(storm, "quorum loss: node %d", number + 1);
             fault_begin(storm, STORM_FAULT_lost_disk, number,
                         now_ns + prng_below(&storm->prng, storm->options->life_ns));
         }

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * town/readers - what members of a group ask, and what their answers must not say.
- */
 #include "sim/cluster/group_clients.h"
 
 #include <stdio.h>
@@ -19,9 +16,9 @@ enum { TRIES = 60, SESSION_MS = 6000, REBALANCE_MS = 5000, WAIT_MS = 300 };
 
 static const struct topic_id topic = {{7}};
 
-/* -- Asking -- */
+/* -- Requests -- */
 
-/* Return whom an answer to a question about the group names as its coordinator; -1: nobody. */
+/* Return the coordinator named in the group response @answer, or -1. */
 static int32_t leader_of(const struct wire_message *answer)
 {
     switch ((uint32_t)answer->kind) {
@@ -62,7 +59,7 @@ bool readers_ask(struct readers *readers,
     return false;
 }
 
-/* Find the partition that keeps the group; false: it is not known yet. */
+/* Find the partition that stores the group. Return false if it is not known yet. */
 static bool log_find(struct readers *readers)
 {
     struct wire_topic_name names[1] = {{.name = bytes_of_text(OFFSETS_TOPIC)}};
@@ -108,7 +105,7 @@ void readers_begin(struct readers *readers, struct town *town, int32_t nodes, co
 
 /* -- Joining -- */
 
-/* Note the generation that @answer says. */
+/* Record the generation and members in the join response. */
 static void joined_note(struct readers *readers,
                         struct reader *reader,
                         const struct wire_group_join_answer *answer)
@@ -163,9 +160,9 @@ static enum wire_verdict join_step(struct readers *readers, struct reader *reade
     return verdict;
 }
 
-/* -- Sharing out -- */
+/* -- Assignment -- */
 
-/* Note that reader @number was given the partitions of @bits in its generation. */
+/* Record that member @number was assigned the partitions in @bits for its generation. */
 static void owned_note(struct readers *readers, uint32_t number, uint8_t bits)
 {
     struct reader *reader = &readers->all[number];
@@ -173,7 +170,8 @@ static void owned_note(struct readers *readers, uint32_t number, uint8_t bits)
     for (uint32_t partition = 0; partition < READER_PARTITIONS; partition++) {
         if ((bits >> partition & 1) != 0) {
             uint8_t owner = (uint8_t)(number + 1);
-            CHECK(owners[partition] == 0 || owners[partition] == owner); /* One a generation. */
+            /* One owner per generation. */
+            CHECK(owners[partition] == 0 || owners[partition] == owner);
             owners[partition] = owner;
         }
     }
@@ -233,12 +231,12 @@ int64_t readers_offset(struct readers *readers, uint32_t partition)
     }
     CHECK_INT(answer.as.offsets_answer.error, PYR_OK);
     int64_t offset = answer.as.offsets_answer.offsets[0].offset;
-    CHECK(offset >= readers->committed[partition]); /* It never goes back. */
+    CHECK(offset >= readers->committed[partition]); /* Committed offsets never decrease. */
     readers->committed[partition] = offset;
     return offset;
 }
 
-/* Let @reader commit @offset for @partition under @generation. */
+/* Commit @offset for @partition as @reader in @generation. */
 static enum wire_verdict commit(struct readers *readers,
                                 const struct reader *reader,
                                 int32_t generation,
@@ -262,7 +260,7 @@ static enum wire_verdict commit(struct readers *readers,
     return (enum wire_verdict)answer.as.offsets_answer.verdict;
 }
 
-/* Read on in the next partition, if @reader has it, and say that it lives. */
+/* Advance the offset of the next partition, if @reader owns it, and send a heartbeat. */
 static enum wire_verdict read_step(struct readers *readers, struct reader *reader)
 {
     uint32_t partition = reader->turn++ % READER_PARTITIONS;

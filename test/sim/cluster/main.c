@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/storm_main - storms by hand: `storm 1 2000` runs seeds, `storm 7` tells one.
+ * Runs the cluster fuzzer by hand: `cluster_fuzz 1 2000` runs a range of seeds, and `cluster_fuzz
+ * 7` prints the history of one.
  *
- * A third word chooses among the seeds: `hasty`, those in which topics answer from memory;
- * `ruinous`, those in which too many disks go.
+ * A third argument filters the seeds: `relaxed` selects those with relaxed acknowledgement, and
+ * `quorum_loss` those that lose too many disks.
  *
- * Of several seeds each has a process of its own, so that one that aborts or hangs is a violation
- * like others. The last line is the verdict.
+ * In a range, each seed runs in its own process, so an abort or a hang counts as a violation. The
+ * last line of output is the verdict.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -29,11 +30,11 @@ static void print(const struct storm_result *sum)
         (void)printf("%s %" PRIu64 "  ", storm_count_name((enum storm_count)count),
                      sum->counts[count]);
     }
-    (void)printf("\nvirtual time %.0f s; the slowest healed within %.1f s; hash %016" PRIx64 "\n",
+    (void)printf("\nvirtual time %.0f s; longest time to converge %.1f s; hash %016" PRIx64 "\n",
                  (double)sum->virtual_ns / 1e9, (double)sum->heal_ns / 1e9, sum->hash);
 }
 
-/* Run @seed, telling all of it to @history unless that is NULL. */
+/* Run @seed, printing its events to @history unless that is NULL. */
 static void run(uint64_t seed, FILE *history, struct storm_result *ret_result)
 {
     struct storm_options options;
@@ -46,8 +47,8 @@ static void run(uint64_t seed, FILE *history, struct storm_result *ret_result)
 static void run_apart(uint64_t seed, struct storm_result *ret_result)
 {
     int ends[2];
-    *ret_result = (struct storm_result){.is_violated = true,
-                                        .violation = "its process died, or took too long"};
+    *ret_result =
+        (struct storm_result){.is_violated = true, .violation = "the process died or timed out"};
     if (pipe(ends) != 0) {
         return;
     }
@@ -84,7 +85,7 @@ static bool is_of_kind(uint64_t seed, const char *kind)
 {
     struct storm_options options;
     storm_options_draw(seed, &options);
-    return strcmp(kind, "hasty") == 0 ? options.is_hasty : options.is_ruinous;
+    return strcmp(kind, "relaxed") == 0 ? options.is_hasty : options.is_ruinous;
 }
 
 int main(int argc, char **argv)

@@ -1,21 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/storm_model - the metadata log as a plain list of facts, and what must be true of it.
+ * A model of the metadata log: a plain list with one row per key, built by replaying the log.
  *
- * The log is read record by record into a list in which each key stands once; finding one means
- * looking at all. While it grows:
+ * During the replay, it checks that:
  *
- *     no two topics are alive under one name                             (TOP-1)
- *     no request is carried out twice                                    (TOP-2)
- *     a topic comes with its partitions, each on as many nodes as it says, no node twice  (TOP-3)
- *     a topic goes its way: alive, deleted, alive again or gone
+ *   - No two live topics have the same name (TOP-1).
+ *   - No request is applied twice (TOP-2).
+ *   - A topic has all its partitions, each on the right number of distinct nodes (TOP-3).
+ *   - A topic goes from alive to deleted, and from there to alive or gone.
  *
- * In the end the list is held against the fold of every node, and what was answered against the
- * requests in the log: what was done is there, once, about the topic that the client was told, and
- * nothing is there that was declined.
+ * The list is then compared with every node's metadata image, and the clients' responses with the
+ * requests in the log. A successful request must appear once, for the reported topic; a rejected
+ * one must not appear.
  *
- * The log is compacted. Facts may come again as they were. Where its begin is gone, only the end
- * can be judged, and what was answered may be among what is gone.
+ * The log is compacted, so records may repeat unchanged. If its start offset has advanced, only the
+ * final state can be checked, and successful requests may be missing.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -25,9 +24,9 @@
 #include "record/iterator.h"
 #include "sim/cluster/fuzz_internal.h"
 
-/* A fact of the list. */
+/* One metadata record in the model. */
 struct row {
-    struct bytes key; /* Both lie in the log's bytes. */
+    struct bytes key; /* Key and value point into the log's bytes. */
     struct bytes value;
     struct cluster_fact fact;
 };
@@ -37,7 +36,7 @@ struct model {
     size_t row_count;
     size_t row_room;
     struct row *rows;
-    size_t request_count; /* Of the log, in their order. */
+    size_t request_count; /* Requests in log order. */
     size_t request_room;
     struct cluster_request *requests;
     int64_t offset_start; /* Of the log. */
@@ -55,7 +54,8 @@ static struct row *row_find(const struct model *model, struct bytes key)
     return NULL;
 }
 
-/* Return memory for one more thing of @bytes behind @count at @things, which have *@room. */
+/* Grow the array @things, which has @count elements of @bytes and capacity *@room, to fit one
+ * more. */
 static void *room_make(void *things, size_t count, size_t *room, size_t bytes)
 {
     if (count < *room) {
@@ -83,9 +83,9 @@ static void row_set(struct model *model, const struct row *row)
     *old = *row;
 }
 
-/* -- What must be true of each step -- */
+/* -- Checks during the replay -- */
 
-/* Look at @fact, which is about to be put into the list. */
+/* Check the topic state transition in @row before it is applied. */
 static void topic_judge(struct model *model, const struct row *row)
 {
     const struct cluster_topic *topic = &row->fact.as.topic;
@@ -113,7 +113,7 @@ static void request_judge(struct model *model, const struct cluster_request *req
         }
         if (before->time_ms != request->time_ms || before->action != request->action ||
             !topic_id_equal(&before->topic, &request->topic)) {
-            storm_violate(model->storm, "a request was carried out twice");
+            storm_violate(model->storm, "a request was applied twice");
         }
         return;
     }
@@ -122,7 +122,7 @@ static void request_judge(struct model *model, const struct cluster_request *req
     model->requests[model->request_count++] = *request;
 }
 
-/* Return how many partitions of @topic the list has, each on good nodes. */
+/* Check the replicas of each partition of @topic, and return the number of partitions. */
 static int32_t partitions_judge(const struct model *model, const struct cluster_topic *topic)
 {
     int32_t count = 0;
@@ -146,7 +146,7 @@ static int32_t partitions_judge(const struct model *model, const struct cluster_
     return count;
 }
 
-/* Return whether another topic than that of row @index is alive under its name. */
+/* Return whether an earlier row has a live topic with the same name as row @index. */
 static bool has_namesake(const struct model *model, size_t index)
 {
     const struct cluster_topic *topic = &model->rows[index].fact.as.topic;
@@ -160,7 +160,7 @@ static bool has_namesake(const struct model *model, size_t index)
     return false;
 }
 
-/* Look at the whole list, between two batches. */
+/* Check the whole model at a batch boundary. */
 static void batch_judge(const struct model *model)
 {
     for (size_t index = 0; index < model->row_count; index++) {
@@ -175,7 +175,7 @@ static void batch_judge(const struct model *model)
                           wanted);
         }
         if (topic->state == CLUSTER_TOPIC_ALIVE && has_namesake(model, index)) {
-            storm_violate(model->storm, "two topics are alive as '%s'", topic->name);
+            storm_violate(model->storm, "two live topics are named '%s'", topic->name);
         }
     }
 }
@@ -187,7 +187,7 @@ static void record_take(struct model *model, const struct record_view *record)
     struct row row = {.key = record->key, .value = record->value};
     enum pyr_err err = cluster_fact_read(record->key, record->value, &row.fact, NULL);
     if (err != PYR_OK) {
-        storm_violate(model->storm, "the metadata at offset %lld is no fact",
+        storm_violate(model->storm, "the metadata record at offset %lld is invalid",
                       (long long)record->offset);
         return;
     }
@@ -219,9 +219,9 @@ static void log_take(struct model *model, struct bytes batches)
     }
 }
 
-/* -- The end -- */
+/* -- Final checks -- */
 
-/* Hold the fold of node @number against the list. */
+/* Compare the metadata image of node @number with the model. */
 static void fold_judge(const struct model *model, int32_t number)
 {
     struct storm *storm = model->storm;
@@ -232,19 +232,21 @@ static void fold_judge(const struct model *model, int32_t number)
     for (; entry; entry = kv_rows_after(&meta->facts, kv_entry_key(entry))) {
         const struct row *row = row_find(model, kv_entry_key(entry));
         if (!row || !bytes_equal(row->value, kv_entry_value(entry))) {
-            storm_violate(storm, "node %d has a fact that the log has not", number + 1);
+            storm_violate(storm, "node %d has a metadata record that is not in the log",
+                          number + 1);
         }
         count++;
     }
     if (count != model->row_count) {
-        storm_violate(storm, "node %d has %zu facts of %zu", number + 1, count, model->row_count);
+        storm_violate(storm, "node %d has %zu metadata records instead of %zu", number + 1, count,
+                      model->row_count);
     }
     if (cluster_meta_check(meta, &error) != PYR_OK) {
         storm_violate(storm, "node %d: %s", number + 1, error.message);
     }
 }
 
-/* Hold @request, as its client knows it, against the log. */
+/* Compare the outcome that the client saw for @request with the log. */
 static void answer_judge(const struct model *model, const struct storm_request *request)
 {
     const struct cluster_request *done = NULL;
@@ -254,19 +256,20 @@ static void answer_judge(const struct model *model, const struct storm_request *
         done = is_it ? &model->requests[index] : NULL;
     }
     if (request->end == REQUEST_DONE && !done && model->offset_start > 0) {
-        return; /* It was forgotten, or its record has gone with the log's begin. */
+        return; /* Its record may have been compacted away. */
     }
     if (request->end == REQUEST_DONE && !done) {
-        storm_violate(model->storm, "request %u was answered, and is not in the log", number);
+        storm_violate(model->storm, "request %u succeeded but is not in the log", number);
     } else if (request->end == REQUEST_DECLINED && done) {
-        storm_violate(model->storm, "request %u was declined, and carried out", number);
+        storm_violate(model->storm, "request %u was rejected but applied", number);
     } else if (request->end == REQUEST_DONE && (done->action != request->action ||
                                                 !topic_id_equal(&done->topic, &request->topic))) {
-        storm_violate(model->storm, "request %u did something else than was answered", number);
+        storm_violate(model->storm, "request %u had a different effect than its response reported",
+                      number);
     }
 }
 
-/* Return the end of the fold of all nodes, or -1 if they are not at the same. */
+/* Return the end offset of all nodes' metadata images, or -1 if they differ. */
 static int64_t fold_end(struct storm *storm)
 {
     int64_t end = cluster_meta_end(town_station(storm->town, 0, 0)->office->meta);
@@ -277,7 +280,7 @@ static int64_t fold_end(struct storm *storm)
     return end;
 }
 
-/* Return where the log begins, at the node that is furthest. */
+/* Return the highest start offset of the metadata log on any node. */
 static int64_t log_start(struct storm *storm)
 {
     int64_t start = 0;
@@ -288,7 +291,8 @@ static int64_t log_start(struct storm *storm)
     return start;
 }
 
-/* Read the log from @start on at all nodes, and hold them against each other. Gives: free. */
+/* Read the log from @start on every node and compare the replicas. The caller must free the
+ * result. */
 static struct bytes_mut log_read(struct storm *storm, int64_t start)
 {
     struct bytes_mut first = {0};
@@ -317,11 +321,12 @@ void judge_metadata(struct storm *storm)
     struct bytes_mut batches = {0};
     int64_t end = -1;
     while (!storm->result->is_violated && (end < 0 || fold_end(storm) != end)) {
-        free(batches.data); /* A topic was gone meanwhile, or another node leads. */
+        free(batches.data); /* Retry: the log changed during the read. */
         town_run(storm->town, NS_PER_S / 2);
         end = fold_end(storm);
         model.offset_start = log_start(storm);
-        bool is_known = model.offset_start < end; /* To all: the leader is the first. */
+        /* The leader's start may be ahead of the others. */
+        bool is_known = model.offset_start < end;
         batches = is_known ? log_read(storm, model.offset_start) : (struct bytes_mut){0};
         end = is_known && log_start(storm) == model.offset_start ? end : -1;
     }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/town_links - frames on their way between nodes, and from and to clients.
+ * The simulated network: frames in transit between nodes, and between nodes and clients.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -11,7 +11,7 @@
 #define ROOM_BYTES ((size_t)(8 * MIB))
 #define BURST_NS   UINT64_C(10000000)
 
-/* Of a frame for a node that is paused. */
+/* The arrival time of a frame held for a paused node. */
 #define WAITING_NS (UINT64_MAX - 1)
 
 enum { BURST_FRAMES_MAX = 20000 };
@@ -83,7 +83,7 @@ void links_deinit(struct town *town)
 void links_drop(struct town *town, int32_t from, int32_t to)
 {
     size_t count = town->frame_count;
-    town->frame_count = 0; /* What is kept is pushed again, to places before it. */
+    town->frame_count = 0; /* Kept frames are pushed to already visited slots. */
     for (size_t index = 0; index < count; index++) {
         struct town_frame *frame = town->frames[index];
         if (frame->from == from && frame->to == to) {
@@ -108,7 +108,7 @@ void links_resume(struct town *town, int32_t number)
 
 /* -- Sending -- */
 
-/* NOLINTNEXTLINE(readability-non-const-parameter): it is given away. */
+/* NOLINTNEXTLINE(readability-non-const-parameter): ownership of data is transferred. */
 void links_send(struct town *town, int32_t from, int32_t to, uint8_t *data, size_t count)
 {
     bool is_lost = from != TOWN_CLIENT && to != TOWN_CLIENT && town->is_cut[from][to];
@@ -140,8 +140,8 @@ void town_set_version(struct town *town, int32_t number, uint8_t version)
     town->nodes[number].versions_behind = WIRE_VERSION - version;
 }
 
-/* Let @greeting offer so many versions fewer. Who hears it speaks as to an older program, and where
- * both do, so do both. */
+/* Lower the highest protocol version in @greeting by @versions, so that the receiver treats the
+ * sender as an older release. */
 static void greeting_age(struct bytes_mut greeting, uint8_t versions)
 {
     uint8_t copy[BLOCK_BYTES];
@@ -185,7 +185,7 @@ void town_cut(struct town *town, int32_t left, int32_t right, bool is_cut)
     }
 }
 
-/* Send @question to node @number as a client does. */
+/* Send @question to node @number as a client. */
 static void question_send(struct town *town, int32_t number, const struct wire_message *question)
 {
     size_t bytes = wire_head_bytes(question);
@@ -206,14 +206,14 @@ void town_post(struct town *town, int32_t number, struct wire_message *question)
     question_send(town, number, question);
 }
 
-/* -- Arriving -- */
+/* -- Delivery -- */
 
 uint64_t links_next_ns(const struct town *town)
 {
     return town->frame_count > 0 ? town->frames[0]->time_ns : UINT64_MAX;
 }
 
-/* Give @frame, an answer, to the client that waits for it. */
+/* Deliver the response @frame to the waiting client. */
 static void answer_arrive(struct town *town, struct town_frame *frame, uint64_t correlation)
 {
     if (correlation == town->correlation) {
@@ -232,7 +232,7 @@ static void answer_arrive(struct town *town, struct town_frame *frame, uint64_t 
     links_free(frame);
 }
 
-/* Give @frame to station @index of @node. */
+/* Deliver @frame to shard @index of @node. */
 static void station_arrive(struct town_node *node, uint32_t index, struct town_frame *frame)
 {
     struct station *station = node->stations[index].station;
@@ -274,7 +274,7 @@ void links_arrive(struct town *town)
         town->burst = 0;
     }
     town->burst++;
-    ASSERT(town->burst < BURST_FRAMES_MAX); /* They answer answers. */
+    ASSERT(town->burst < BURST_FRAMES_MAX); /* Detects an endless message loop. */
     town->hash = checksum_hash64(town->hash ^ frame->time_ns, data);
     if (frame->to == TOWN_CLIENT) {
         answer_arrive(town, frame, header.correlation);
@@ -297,7 +297,7 @@ void links_arrive(struct town *town)
     station_arrive(node, 0, frame);
 }
 
-/* -- Asking -- */
+/* -- Synchronous requests -- */
 
 bool town_ask(struct town *town,
               int32_t number,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/storm_calls - a question is asked until somebody answers it, of one node after the other.
+ * Retries a fuzzer client's request, on different nodes, until it gets a definite response.
  */
 #include "sim/cluster/fuzz_internal.h"
 
@@ -25,7 +25,7 @@ void call_open(struct storm *storm, struct storm_call *call, uint64_t patience_n
     call->patience_ns = patience_ns;
 }
 
-/* Return a node that is up, if there is any. */
+/* Return a random node, preferring one that is up. */
 static int32_t node_any(struct storm *storm)
 {
     int32_t nodes = storm->options->nodes;
@@ -56,7 +56,7 @@ void call_ask(struct storm *storm, struct storm_call *call, struct wire_message 
         storm_count(storm, STORM_COUNT_sent_twice);
         call->sent++;
     }
-    call->node = NOBODY; /* Who does not answer is not asked again at once. */
+    call->node = NOBODY; /* After a timeout, retry on a random node. */
     call->again_ns = now_ns + call->patience_ns;
 }
 
@@ -80,5 +80,5 @@ void call_again(struct storm *storm, struct storm_call *call, struct node_id hin
 bool call_is_vague(enum pyr_err error)
 {
     return error == PYR_ERR_NOT_LEADER || error == PYR_ERR_BUSY || error == PYR_ERR_TIMEOUT ||
-           error == PYR_ERR_DISK_FULL; /* Later, or of another node. */
+           error == PYR_ERR_DISK_FULL;
 }

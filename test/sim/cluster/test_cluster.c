@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/test_town - nodes form a cluster, and keep what they were given, whoever falls.
+ * Tests of complete simulated nodes: bootstrap, topics, and keeping records through failures.
  *
- * Covers node/broker_shard.c, node/hosted_partition.c, node/peer/rpc.c, node/peer/heartbeat.c, node/service/request.c,
- * node/service/produce.c, node/service/fetch.c, node/service/list_offsets.c, node/reading.c, node/replica_manager.c, node/controller/bootstrap.c,
- * node/leadership.c, node/reassignment.c, node/controller/metadata_manager.c, node/controller/controller.c, node/service/metadata.c and
- * node/service/status.c, as other nodes and clients meet them.
+ * Covers node/broker_shard.c, node/hosted_partition.c, node/peer/rpc.c, node/peer/heartbeat.c,
+ * node/service/request.c, node/service/produce.c, node/service/fetch.c,
+ * node/service/list_offsets.c, node/reading.c, node/replica_manager.c, node/controller/bootstrap.c,
+ * node/leadership.c, node/reassignment.c, node/controller/metadata_manager.c,
+ * node/controller/controller.c, node/service/metadata.c and node/service/status.c, as seen by peers
+ * and clients.
  */
 #include <stdio.h>
 #include <string.h>
@@ -25,7 +27,7 @@
 #define TOPIC ASK_TOPIC
 #define SHARD ASK_SHARD
 
-/* Return how long it takes until one of the nodes but @absent takes an append. */
+/* Return the time until a node other than @absent accepts an append. */
 static uint64_t pause_of(struct town *town, int32_t nodes, int32_t absent, const struct log_id *log)
 {
     uint64_t since_ns = town_now_ns(town);
@@ -39,10 +41,10 @@ static uint64_t pause_of(struct town *town, int32_t nodes, int32_t absent, const
     return town_now_ns(town) - since_ns;
 }
 
-/* Elections that come to nothing wait longer each time. Once somebody answers again that is over:
- * writes must not wait for a patience that only solitude has made so long. And who stands still is
- * replaced as soon as all have noticed, however differently they do. */
-TEST(town, pauses_briefly_once_a_quorum_is_there)
+/* Failed elections back off, but the backoff must end as soon as a peer responds again. A paused
+ * leader is replaced as soon as all followers have noticed, even if they do so at different
+ * times. */
+TEST(town, elects_quickly_once_a_quorum_is_back)
 {
     const int32_t nodes = 3;
     for (uint64_t seed = 1; seed <= 6; seed++) {
@@ -75,7 +77,7 @@ TEST(town, pauses_briefly_once_a_quorum_is_there)
     }
 }
 
-/* Return how often the replicas of TOPIC were stepped so far. */
+/* Return the total number of steps that the replicas of TOPIC have run. */
 static uint64_t steps_of(struct town *town, int32_t nodes)
 {
     uint64_t steps = 0;
@@ -88,9 +90,9 @@ static uint64_t steps_of(struct town *town, int32_t nodes)
     return steps;
 }
 
-/* A node may hold thousands of logs in which nothing happens. While all beat in time, none of them
- * looks around a few times in each time-out; a leader that falls is missed as soon as ever. */
-TEST(town, rests_where_nothing_happens)
+/* A node may host thousands of idle logs. While heartbeats arrive on time, they must not wake up
+ * several times per election timeout, yet a leader crash must be detected just as quickly. */
+TEST(town, idle_replicas_rarely_wake)
 {
     const int32_t nodes = 3;
     struct town *town = town_of(nodes, 6);
@@ -99,7 +101,7 @@ TEST(town, rests_where_nothing_happens)
     CHECK_INT(ask_create(town, nodes, TOPIC, 1), PYR_OK);
     town_run(town, 20 * S);
     uint64_t before = steps_of(town, nodes);
-    town_run(town, 40 * S); /* As many time-outs. */
+    town_run(town, 40 * S); /* 40 election timeouts. */
     CHECK(steps_of(town, nodes) - before < 60);
 
     CHECK(ask_partition(town, 0, TOPIC, &log, &leader));
@@ -108,14 +110,14 @@ TEST(town, rests_where_nothing_happens)
     town_destroy(town);
 }
 
-/* What an idle node costs is being woken, so most answers go with its next beat. That wait is not
- * the link's, and must not be shown as if it were. */
-TEST(town, answers_with_its_next_beat_where_nothing_happens)
+/* To save wakeups, an idle node sends most heartbeat responses with its own next heartbeat. That
+ * delay must not count toward the reported round-trip time. */
+TEST(town, idle_node_piggybacks_heartbeat_responses)
 {
     struct town *town = town_create(&(struct town_options){.nodes = 3, .seed = 1, .link_ns = MS});
     for (int32_t number = 0; number < 3; number++) {
         town_start(town, number);
-        town_run(town, 33 * MS); /* So that they do not beat together. */
+        town_run(town, 33 * MS); /* Stagger their heartbeats. */
     }
     town_run(town, 30 * S);
     const struct station *station = town_station(town, 0, 0);
@@ -134,8 +136,8 @@ TEST(town, answers_with_its_next_beat_where_nothing_happens)
     town_destroy(town);
 }
 
-/* Who asks for what is not there yet must not wait for an answer that never comes. */
-TEST(town, answers_what_it_cannot_do)
+/* A request for something that does not exist yet must get an error, not hang. */
+TEST(town, responds_to_requests_it_cannot_serve)
 {
     struct town *town = town_of(1, 4);
     struct wire_message question = {.kind = WIRE_OFFSETS_FETCH};
@@ -146,7 +148,8 @@ TEST(town, answers_what_it_cannot_do)
     town_destroy(town);
 }
 
-/* Ask shard 0 of node @number how it is, from @subject on; return its JSON, at most @bytes_max. */
+/* Request the status of @subject from shard 0 of node @number, and store up to @bytes_max of its
+ * JSON. */
 static enum pyr_err status_ask(struct town *town,
                                int32_t number,
                                const char *subject,
@@ -163,8 +166,8 @@ static enum pyr_err status_ask(struct town *town,
     return body->error;
 }
 
-/* A node says how it is also before it can do anything: that is when people ask. */
-TEST(town, says_how_it_is)
+/* Status must work before the cluster has formed, which is when operators need it. */
+TEST(town, reports_status_before_and_after_bootstrap)
 {
     struct town *town =
         town_create(&(struct town_options){.nodes = 3, .seed = 6, .link_ns = MS / 5});
@@ -187,8 +190,8 @@ TEST(town, says_how_it_is)
     town_destroy(town);
 }
 
-/* A cluster that opened without one of its nodes could open twice (FRM-1, FRM-2): so it waits, and
- * whoever falls meanwhile goes on where it was. */
+/* FRM-1, FRM-2: a cluster that could form without all its nodes could form twice. Bootstrap waits
+ * for all of them, and resumes after crashes. */
 TEST(town, waits_for_all_nodes_to_form)
 {
     const int32_t nodes = 3;
@@ -225,9 +228,10 @@ TEST(town, waits_for_all_nodes_to_form)
     town_destroy(town);
 }
 
-/* Who has a proposal says so to all, and nobody may answer that with the same, or the nodes talk
- * without end until the one that proposed it is back: the town ends who does. */
-TEST(town, waits_in_silence_for_who_proposed)
+/* A node that receives a bootstrap proposal announces it. Peers must not reply with the same
+ * announcement, or they would loop until the proposer is back. The simulator aborts on such a
+ * loop. */
+TEST(town, waits_quietly_for_the_bootstrap_proposer)
 {
     const int32_t nodes = 5;
     for (uint64_t turn = 0; turn < 30; turn++) {
@@ -236,7 +240,7 @@ TEST(town, waits_in_silence_for_who_proposed)
         for (int32_t number = 0; number < nodes; number++) {
             town_start(town, number);
         }
-        town_run(town, 500 * MS + turn * MS / 5); /* The proposal comes after half a second. */
+        town_run(town, 500 * MS + turn * MS / 5); /* The proposal is made after 500 ms. */
         town_crash(town, 0);
         town_run(town, 3 * S);
         town_start(town, 0);
@@ -248,8 +252,8 @@ TEST(town, waits_in_silence_for_who_proposed)
     }
 }
 
-/* Nodes that know nothing but each other's numbers become one cluster, and it serves, also when
- * the leader falls. What is acknowledged is committed (NOD-3), and in its order (NOD-2). */
+/* New nodes form a cluster that keeps serving after a leader crash. Acknowledged records are
+ * committed (NOD-3) and ordered (NOD-2). */
 TEST(town, forms_and_keeps_records)
 {
     const int32_t nodes = 3;
@@ -282,8 +286,7 @@ TEST(town, forms_and_keeps_records)
     town_destroy(town);
 }
 
-/* Let node @number of @town fall, and come back with an empty disk; wait until all of its logs have
- * it as a voter again. */
+/* Crash node @number and restart it with an empty disk. */
 static void disk_lose(struct town *town, int32_t number)
 {
     town_crash(town, number);
@@ -292,7 +295,7 @@ static void disk_lose(struct town *town, int32_t number)
     town_start(town, number);
 }
 
-/* Return whether node @number has all logs of @town and votes in each. */
+/* Return whether node @number is a voter in exactly @logs logs. */
 static bool is_full_member(struct town *town, int32_t number, uint32_t logs)
 {
     uint32_t voting = 0;
@@ -308,7 +311,7 @@ static bool is_full_member(struct town *town, int32_t number, uint32_t logs)
     return voting == logs;
 }
 
-/* Return a number for a producer, as node @number gives it. */
+/* Get a new producer ID from node @number. */
 static int64_t producer_number(struct town *town, int32_t number)
 {
     struct wire_message question = {.kind = WIRE_PRODUCER_ID, .as.producer_id = {.producer = -1}};
@@ -317,9 +320,9 @@ static int64_t producer_number(struct town *town, int32_t number)
     return answer.as.producer_id_answer.producer;
 }
 
-/* A disk that was put back counts a start again. With the same number, what a new producer appends
- * would be acknowledged as a repeat of an old one's, and be nowhere. */
-TEST(town, gives_other_numbers_where_a_start_is_counted_again)
+/* A rolled-back disk repeats a start count. If it also repeated producer IDs, a new producer's
+ * batches would be acknowledged as duplicates and never stored. */
+TEST(town, issues_new_producer_ids_after_a_rollback)
 {
     struct town *town = town_of(1, 22);
     int64_t producer = producer_number(town, 0);
@@ -333,9 +336,8 @@ TEST(town, gives_other_numbers_where_a_start_is_counted_again)
     town_destroy(town);
 }
 
-/* A node whose disk was lost is started with an empty folder, and the cluster takes it back: it
- * votes in all logs again, so that another may fall, and nothing is lost. Each node in turn, the
- * one that formed the cluster first. */
+/* A node restarted with an empty data directory becomes a voter in all its logs again, without data
+ * loss. Each node is wiped in turn, starting with the one that bootstrapped the cluster. */
 TEST(town, takes_nodes_back_with_empty_disks)
 {
     const int32_t nodes = 3;
@@ -357,7 +359,8 @@ TEST(town, takes_nodes_back_with_empty_disks)
             town_run(town, S);
         }
         CHECK(is_full_member(town, number, 3));
-        CHECK(producer_number(town, number) != producer); /* Or what is new passes for a repeat. */
+        /* Otherwise new batches look like duplicates. */
+        CHECK(producer_number(town, number) != producer);
     }
     town_run(town, 5 * S);
 
@@ -371,8 +374,9 @@ TEST(town, takes_nodes_back_with_empty_disks)
     town_destroy(town);
 }
 
-/* Few logs change their members at once. The metadata log is not held up by that, or a node with an
- * empty disk would never learn which logs it is to hold, and the others would wait for it. */
+/* Only a few logs reconfigure at once, but the metadata log is exempt from that limit. Otherwise a
+ * node with an empty disk would never learn its assignments, and the other logs would wait for
+ * it. */
 TEST(town, takes_a_node_back_into_many_logs)
 {
     const int32_t nodes = 3;
@@ -397,9 +401,9 @@ TEST(town, takes_a_node_back_into_many_logs)
     town_destroy(town);
 }
 
-/* Who has just come back with an empty disk gets new logs on that one, not on the one that is gone:
- * where all copies are needed to begin, such a log never would. */
-TEST(town, gives_new_topics_to_disks_that_are_there)
+/* New topics must be assigned to a node's replacement disk, not the lost one. Otherwise a log that
+ * needs all replicas for an election would never start. */
+TEST(town, assigns_new_topics_to_the_replacement_disk)
 {
     const int32_t nodes = 3;
     struct town *town = town_of(nodes, 24);
@@ -413,7 +417,7 @@ TEST(town, gives_new_topics_to_disks_that_are_there)
     town_run(town, 5 * S);
 
     disk_lose(town, 2);
-    town_run(town, 10 * MS); /* The others have been greeted. */
+    town_run(town, 10 * MS); /* Let the handshakes complete. */
     CHECK_INT(ask_topic(town, nodes, &question), PYR_OK);
     for (int32_t wait = 0; wait < 20 && !is_full_member(town, 2, 2); wait++) {
         town_run(town, S);
@@ -423,7 +427,7 @@ TEST(town, gives_new_topics_to_disks_that_are_there)
     town_destroy(town);
 }
 
-/* Return the write quorum by which the log of TOPIC goes at node @number; 0: it is changing. */
+/* Return the write quorum of TOPIC on node @number, or 0 during a reconfiguration. */
 static int32_t write_quorum_at(struct town *town, int32_t number)
 {
     uint32_t index = folder_shard_of(TOPIC "-0", town_stations(town, number));
@@ -434,8 +438,8 @@ static int32_t write_quorum_at(struct town *town, int32_t number)
     return set->half_count == 1 ? set->halves[0].write_quorum : 0;
 }
 
-/* A topic gets another write quorum while it is in use, also at nodes that were down meanwhile or
- * start again: they fold the old decision first, and do not lead the log back to it. */
+/* The write quorum of a live topic can be changed. A restarting node replays the old setting first,
+ * but must not revert the log to it. */
 TEST(town, changes_quorums_of_a_topic)
 {
     const int32_t nodes = 3;
@@ -466,9 +470,9 @@ TEST(town, changes_quorums_of_a_topic)
     town_destroy(town);
 }
 
-/* Who came back must lead again what it should, or one node ends up with all the work; and an
- * operator can say who leads. */
-TEST(town, leads_where_it_should)
+/* Leadership returns to the preferred node after it restarts, which keeps the load balanced. An
+ * operator can also move it. */
+TEST(town, returns_leadership_to_the_preferred_node)
 {
     const int32_t nodes = 3;
     struct town *town = town_of(nodes, 3);
@@ -502,7 +506,7 @@ TEST(town, leads_where_it_should)
     town_destroy(town);
 }
 
-/* Tell node @number that the two others are gone for ever; return what it says. */
+/* Force node @number to continue without the other two nodes, and return the result. */
 static enum pyr_err bury_others(struct town *town, int32_t number, const struct log_id *log)
 {
     struct wire_message answer;
@@ -515,9 +519,9 @@ static enum pyr_err bury_others(struct town *town, int32_t number, const struct 
     return answer.as.log_answer.error;
 }
 
-/* Nobody leads with one node of three, but by an operator's order, which is refused while another
- * answers. */
-TEST(town, leads_without_who_is_gone_for_ever_if_it_is_told)
+/* One node of three can lead only after a forced reconfiguration, which is rejected while another
+ * node is reachable. */
+TEST(town, elects_after_a_forced_reconfiguration)
 {
     const int32_t nodes = 3;
     struct town *town = town_of(nodes, 12);
@@ -542,8 +546,8 @@ TEST(town, leads_without_who_is_gone_for_ever_if_it_is_told)
     town_destroy(town);
 }
 
-/* The one that is left was away when "lost" came, and its log grows past that place again. */
-TEST(town, tells_a_reader_that_what_it_read_was_given_up)
+/* The surviving replica never received "lost", and its log later grows past that offset. */
+TEST(town, reports_divergence_to_a_reader)
 {
     const int32_t nodes = 3;
     struct town *town = town_of(nodes, 12);
@@ -563,7 +567,7 @@ TEST(town, tells_a_reader_that_what_it_read_was_given_up)
     CHECK_INT(bury_others(town, left, &log), PYR_OK);
     town_run(town, 5 * S);
     struct wire_message answer;
-    struct wire_message far = {/* Of an epoch that this log has not come to yet. */
+    struct wire_message far = {/* From an epoch that this log has not reached. */
                                .kind = WIRE_FETCH,
                                .shard = SHARD,
                                .as.fetch = {.log = log,
@@ -590,7 +594,7 @@ TEST(town, tells_a_reader_that_what_it_read_was_given_up)
     town_destroy(town);
 }
 
-/* Ask whoever leads the log called @name to let it begin at @offset. */
+/* Ask the leader of the log @name to trim it to @offset. */
 static enum pyr_err trim(struct town *town,
                          int32_t nodes,
                          const char *name,
@@ -611,7 +615,7 @@ static enum pyr_err trim(struct town *town,
     return err;
 }
 
-/* Return the first offset of the topic's log at node @number. */
+/* Return the log start offset of TOPIC on node @number. */
 static int64_t start_at(struct town *town, int32_t number)
 {
     uint32_t index = folder_shard_of(TOPIC "-0", town_stations(town, number));
@@ -621,8 +625,8 @@ static int64_t start_at(struct town *town, int32_t number)
     return log->offset_start;
 }
 
-/* What a user deletes is gone at all nodes, for good; nobody deletes what the cluster lives on. */
-TEST(town, begins_where_it_is_told)
+/* Trimmed records are permanently deleted on all nodes. The metadata log cannot be trimmed. */
+TEST(town, trims_a_log_on_all_nodes)
 {
     const int32_t nodes = 3;
     struct town *town = town_of(nodes, 2);
@@ -636,7 +640,8 @@ TEST(town, begins_where_it_is_told)
 
     CHECK_INT(trim(town, nodes, TOPIC "-0", &log, offset + 100), PYR_ERR_OUT_OF_RANGE);
     CHECK_INT(trim(town, nodes, TOPIC "-0", &log, offset), PYR_OK);
-    CHECK_INT(trim(town, nodes, TOPIC "-0", &log, offset), PYR_OK); /* Its answer was lost. */
+    /* A retry after a lost response. */
+    CHECK_INT(trim(town, nodes, TOPIC "-0", &log, offset), PYR_OK);
     CHECK_INT(trim(town, nodes, TOPIC "-0", &log, 0), PYR_OK);
     const struct log_id *own = &town_station(town, 0, 0)->office->log->id;
     CHECK_INT(trim(town, nodes, "__meta-0", own, 1), PYR_ERR_INVALID);
@@ -651,8 +656,8 @@ TEST(town, begins_where_it_is_told)
     town_destroy(town);
 }
 
-/* A retried request must neither create nor delete twice, and what was deleted comes back whole:
- * every node does what is committed in the metadata log, and nothing else (OFC-1, OFC-2). */
+/* OFC-1, OFC-2: retried requests are applied once, and a restored topic has all its records. Nodes
+ * act only on committed metadata. */
 TEST(town, deletes_and_restores_topics)
 {
     const int32_t nodes = 3;
@@ -685,13 +690,13 @@ TEST(town, deletes_and_restores_topics)
     town_destroy(town);
 }
 
-/* Return the shard of node @number that has the topic's log. */
+/* Return the shard on node @number that hosts TOPIC. */
 static struct shard *shard_at(struct town *town, int32_t number)
 {
     return station_shard(town_station(town, number, SHARD % town_stations(town, number)));
 }
 
-/* Start a town of @nodes that has the topic, and in which deleted ones can be restored for 2 s. */
+/* Start a cluster of @nodes that has TOPIC and a 2 s grace period for deleted topics. */
 static struct town *town_with_topic(int32_t nodes, uint64_t seed)
 {
     struct town *town = town_create(&(struct town_options){.nodes = nodes,
@@ -711,9 +716,9 @@ static struct town *town_with_topic(int32_t nodes, uint64_t seed)
     return town;
 }
 
-/* What a node holds of a topic that was deleted while it was down, and is gone for good, nobody
- * tells it to remove: it must find out, or its disk fills with what nobody knows of. */
-TEST(town, removes_what_went_while_it_was_down)
+/* A node that was down while a topic was deleted and purged must find and remove its stray replica,
+ * or its disk would fill up. */
+TEST(town, removes_topics_purged_while_it_was_down)
 {
     const int32_t nodes = 3;
     struct town *town = town_with_topic(nodes, 6);
@@ -731,7 +736,7 @@ TEST(town, removes_what_went_while_it_was_down)
     town_destroy(town);
 }
 
-/* Return how many stations of other nodes say to @station that they lead @log. */
+/* Return how many remote shards claim leadership of @log in their heartbeats to @station. */
 static int beats_at(const struct station *station, const struct log_id *log)
 {
     struct beats_heard heard;
@@ -745,7 +750,7 @@ static int beats_at(const struct station *station, const struct log_id *log)
     return count;
 }
 
-/* Return how often @log is heard to be led, over all stations of the town. */
+/* Return the sum of beats_at() over all shards. */
 static int beats_about(struct town *town, int32_t nodes, const struct log_id *log)
 {
     int count = 0;
@@ -757,9 +762,9 @@ static int beats_about(struct town *town, int32_t nodes, const struct log_id *lo
     return count;
 }
 
-/* The heartbeats forget a topic that was deleted. Else each one would make every later beat longer,
- * and after some ten thousand no leader would be confirmed any more. */
-TEST(town, says_no_more_that_it_leads_what_was_deleted)
+/* Heartbeats must drop deleted topics. Otherwise they would keep growing until no leader could be
+ * confirmed. */
+TEST(town, drops_deleted_topics_from_heartbeats)
 {
     const int32_t nodes = 3;
     struct town *town = town_with_topic(nodes, 8);
@@ -776,17 +781,16 @@ TEST(town, says_no_more_that_it_leads_what_was_deleted)
     town_destroy(town);
 }
 
-/* A deleted topic can be restored until the metadata say that it is gone. If a node went by its own
- * clock it could have removed its replica, and would begin anew with nothing: what was acknowledged
- * would be lost. */
-TEST(town, keeps_what_may_be_restored)
+/* A deleted topic can be restored until the metadata marks it as gone. A node that purged it by its
+ * own clock could lose acknowledged records. */
+TEST(town, keeps_restorable_topics)
 {
     const int32_t nodes = 3;
     struct town *town = town_with_topic(nodes, 7);
     CHECK_INT(ask_choose(town, nodes, WIRE_TOPIC_DELETE, TOPIC, 2), PYR_OK);
     town_run(town, S / 2);
     for (int32_t number = 0; number < nodes; number++) {
-        town_cut(town, number, (number + 1) % nodes, true); /* Now nobody decides anything. */
+        town_cut(town, number, (number + 1) % nodes, true); /* No controller can be elected now. */
     }
 
     town_run(town, 60 * S);
@@ -797,9 +801,9 @@ TEST(town, keeps_what_may_be_restored)
     town_destroy(town);
 }
 
-/* Whoever waits for a decision that cannot be made is told so when the node stops, and nothing of
- * it stays behind (NOD-1): the simulator looks for memory that was not given back. */
-TEST(town, stops_while_it_decides)
+/* NOD-1: a request that waits for the controller gets an error at shutdown, and leaks no memory
+ * (the simulator checks). */
+TEST(town, stops_with_a_pending_controller_request)
 {
     const int32_t nodes = 3;
     struct town *town = town_of(nodes, 4);
@@ -817,7 +821,7 @@ TEST(town, stops_while_it_decides)
     for (int32_t number = 0; number < nodes; number++) {
         silent += !town_ask(town, number, &question, 50 * MS, &answer);
     }
-    CHECK_INT(silent, 1); /* Who decides about topics. */
+    CHECK_INT(silent, 1); /* The controller. */
     for (int32_t number = 0; number < nodes; number++) {
         town_stop(town, number);
     }
@@ -828,8 +832,8 @@ TEST(town, stops_while_it_decides)
     town_destroy(town);
 }
 
-/* Under the policy `batch` a sync may come late. A leader must not lose
- * its place over that, or no append would ever be committed. */
+/* With sync policy `batch`, an fsync may be delayed. The leader must not lose leadership over that,
+ * or nothing would ever commit. */
 TEST(town, syncs_late_and_keeps_its_leader)
 {
     const int32_t nodes = 3;
@@ -847,7 +851,7 @@ TEST(town, syncs_late_and_keeps_its_leader)
     town_run(town, 10 * S);
     CHECK(ask_partition(town, 0, TOPIC, &log, &leader));
 
-    int32_t other = (leader + 1) % nodes; /* Nothing else is written there that would be synced. */
+    int32_t other = (leader + 1) % nodes; /* No other writes trigger a sync there. */
     struct wire_message move = {.kind = WIRE_LEADER_MOVE,
                                 .shard = SHARD,
                                 .as.leader_move = {.log = log, .node = {other + 1}}};
@@ -867,7 +871,7 @@ TEST(town, syncs_late_and_keeps_its_leader)
     town_destroy(town);
 }
 
-/* Let nodes fall and come back while records are appended; all must be there, at every node. */
+/* Crash and restart nodes while appending, then check that every node has all records. */
 static void storm(uint64_t seed)
 {
     const int32_t nodes = 3;
@@ -894,7 +898,7 @@ static void storm(uint64_t seed)
     for (int32_t number = 0; number < nodes; number++) {
         int seen = 0;
         ask_read(town, number, &log, found);
-        for (const char *one = found; *one; one++) { /* A retry may have made two of one. */
+        for (const char *one = found; *one; one++) { /* Retries may have added duplicates. */
             seen += *one == 'a' + seen;
         }
         CHECK_INT(seen, rounds);
@@ -902,8 +906,7 @@ static void storm(uint64_t seed)
     town_destroy(town);
 }
 
-/* Whatever falls, as long as two of three come back: what was acknowledged is there, in order. */
-TEST(town, keeps_records_in_a_storm)
+TEST(town, keeps_records_through_random_crashes)
 {
     for (uint64_t seed = 10; seed < 10 + case_scale(20); seed++) {
         storm(seed);
@@ -916,7 +919,7 @@ static void answer_ignore(void *ctx, const struct wire_message *answer)
     CHECK(answer);
 }
 
-/* Post @count batches of 1 MiB for @log to node @number, which may commit none of them. */
+/* Send @count batches of 1 MiB for @log to node @number, without waiting for them to commit. */
 static void flood(struct town *town, int32_t number, const struct log_id *log, uint64_t count)
 {
     static uint8_t memory[MIB + KIB];
@@ -940,10 +943,9 @@ static void flood(struct town *town, int32_t number, const struct log_id *log, u
     }
 }
 
-/* Two leaders that were cut off under load, the third node being down, have each as much that is
- * not committed as they may. Each commits nothing more before the other has taken all of that: so
- * the other must, though it is full itself. Else both would wait for ever. */
-TEST(town, takes_what_two_leaders_left)
+/* With the third node down, two isolated leaders each reach their limit of uncommitted data. Each
+ * must still accept the other's uncommitted batches as a follower, or they would deadlock. */
+TEST(town, two_full_leaders_do_not_deadlock)
 {
     static const char *const names[] = {"a", "b", "c", "d", "e", "f"};
 

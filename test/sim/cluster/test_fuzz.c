@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/test_storm - clusters whose topics change while everything breaks: seeds that must be good,
- * and a seed that must repeat.
+ * Runs the cluster fuzzer on random and regression seeds, and checks that it is deterministic.
  *
- * Covers src/node and src/cluster together; a seed that fails is told by `storm SEED`.
+ * Covers src/node and src/metadata together. To see the history of a failing seed, run
+ * `cluster_fuzz SEED`.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -16,7 +16,7 @@ enum { SEEDS = 50, SEEDS_TWICE = 3, SEEDS_ALONE = 5 };
 #define MS UINT64_C(1000000)
 #define S  (1000 * MS)
 
-/* Run the storm of @options, which must be good. */
+/* Run @options, and fail the test on a violation. */
 static void run_storm(const struct storm_options *options)
 {
     struct storm_result result;
@@ -26,9 +26,10 @@ static void run_storm(const struct storm_options *options)
     }
 }
 
-/* After any storm every node agrees, what was answered holds, nothing acknowledged is missing, and
- * each partition is where and led as it should be (TOP-1, TOP-2, TOP-3, OFC-1, OFC-2, DCN-1). */
-TEST(storm, leaves_a_cluster_as_it_was_told)
+/* After every run, all nodes agree, responses match the metadata log, no acknowledged record is
+ * missing, and each partition has the right replicas and leader (TOP-1, TOP-2, TOP-3, OFC-1, OFC-2,
+ * DCN-1). */
+TEST(storm, converges_to_the_acknowledged_state)
 {
     for (uint64_t seed = 1; seed <= case_scale(SEEDS); seed++) {
         struct storm_options options;
@@ -37,36 +38,36 @@ TEST(storm, leaves_a_cluster_as_it_was_told)
     }
 }
 
-/* Seeds that were bad once, and why. */
-TEST(storm, keeps_what_was_mended)
+/* Seeds that once failed, with the cause. */
+TEST(storm, passes_regression_seeds)
 {
     static const struct {
         uint64_t seed;
         const char *reason;
     } rows[] = {
-        {3385, "a promise was taken back, since the checkpoint had it before the journal"},
-        {10646, "the metadata log got no new member, while others waited for who learns from it"},
-        {40060, "a replica was given up for good that a full disk had no room for"},
-        {50247, "a node that started made logs anew of topics that were long gone"},
-        {11095, "a log that was led was not asked about, though its topic was gone"},
-        {4151, "a clock was held back, and the older of two deleted topics was restored"},
-        {8623, "a disk was full while the log of the metadata was made, which never was then"},
-        {5254, "a replica that all it knew had left helped nobody into the lead"},
+        {3385, "a promised epoch regressed because the checkpoint had it before the WAL"},
+        {10646, "the metadata log could not add a member while other logs waited for that node"},
+        {40060, "a replica was abandoned permanently because the disk was full"},
+        {50247, "a starting node recreated the logs of purged topics"},
+        {11095, "a log with a leader was not checked as a stray, although its topic was gone"},
+        {4151, "a clock was held back, so the older of two deleted topics was restored"},
+        {8623, "creating the metadata log was never retried after a full disk"},
+        {5254, "a replica whose known peers had all left did not vote for any leader"},
     };
 
     for (size_t row = 0; row < sizeof rows / sizeof rows[0]; row++) {
         struct storm_options options;
         storm_options_draw(rows[row].seed, &options);
-        options.is_hasty = false; /* As when they were found. */
+        options.is_hasty = false; /* As when the bugs were found. */
         options.is_ruinous = false;
         print_message("%s\n", rows[row].reason);
         run_storm(&options);
     }
 }
 
-/* A node that starts leads before it has read its metadata again, if its disk is slow: what it
- * decides then must not stand (DCN-1). One node alone is in that state again and again. */
-TEST(storm, decides_on_all_that_was_decided)
+/* DCN-1: with a slow disk, a restarted node leads before it has replayed its metadata, and must not
+ * make decisions on that stale state. A single-node cluster hits this often. */
+TEST(storm, controller_uses_complete_metadata)
 {
     for (uint64_t seed = 1; seed <= SEEDS_ALONE; seed++) {
         struct storm_options options;
@@ -85,7 +86,7 @@ TEST(storm, decides_on_all_that_was_decided)
     }
 }
 
-/* Without this, no violation could be looked at twice. */
+/* Determinism is what makes violations reproducible. */
 TEST(storm, repeats_a_seed_frame_for_frame)
 {
     for (uint64_t seed = 1; seed <= SEEDS_TWICE; seed++) {

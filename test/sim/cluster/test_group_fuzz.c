@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/test_strangers - clients that ask about groups whatever comes into their minds.
- *
- * Each question is in the form of the protocol, and makes sense by chance only: names that others
- * have, generations that are over, shares of nobody. All of them must be answered, and no node may
- * fall over one.
+ * Fuzzes the consumer group API with well-formed but mostly meaningless requests: other members'
+ * names, old generations, and assignments for unknown members. Every request must get a response,
+ * and no node may crash.
  *
  * Covers node/service/group_host.c, node/service/groups.c and group/.
  */
@@ -16,14 +14,14 @@
 
 enum { NODES = 3, STEPS = 3000, ROWS = 4 };
 
-/* Who asks, and what it has heard. */
+/* The fuzzing client's state. */
 struct stranger {
     struct prng prng;
     struct log_id log;
     uint64_t questions;
     uint64_t answers;
-    int32_t generation; /* One that there was just now. */
-    uint32_t shared;    /* Times that one was given something. */
+    int32_t generation; /* The last generation seen. */
+    uint32_t shared;    /* Non-empty assignments received. */
     struct wire_group_protocol protocols[ROWS];
     struct wire_group_share shares[ROWS];
     struct wire_group_offset offsets[ROWS];
@@ -45,7 +43,7 @@ static uint32_t below(struct stranger *stranger, uint32_t count)
     return (uint32_t)prng_below(&stranger->prng, count);
 }
 
-/* Return one of a few names; now and then one that nobody can have. */
+/* Return one of a few names, or occasionally an invalid one. */
 static struct bytes any_name(struct stranger *stranger)
 {
     static const uint8_t names[] = {'a', 'b', 'c', 'd', 0};
@@ -111,8 +109,9 @@ static struct wire_message any_offsets(struct stranger *stranger)
 {
     uint32_t count = below(stranger, ROWS + 1);
     for (uint32_t index = 0; index < count; index++) {
+        /* Includes UINT32_MAX. */
         stranger->offsets[index] =
-            (struct wire_group_offset){.partition = below(stranger, 5) - 1, /* Also the last. */
+            (struct wire_group_offset){.partition = below(stranger, 5) - 1,
                                        .offset = (int64_t)below(stranger, 9) - 1,
                                        .metadata = any_name(stranger)};
     }
@@ -155,7 +154,7 @@ static struct wire_message any_question(struct stranger *stranger)
     }
 }
 
-/* Let a stranger ask all nodes, while the group's coordinator changes now and then. */
+/* Send random requests to all nodes, occasionally moving the group's coordinator. */
 static void ask_on(uint64_t seed)
 {
     static struct readers readers;
@@ -191,7 +190,7 @@ static void ask_on(uint64_t seed)
     town_destroy(town);
 }
 
-TEST(strangers, are_answered_whatever_they_ask)
+TEST(group_fuzz, responds_to_every_request)
 {
     for (uint64_t seed = 1; seed <= case_scale(10); seed++) {
         print_message("# seed %llu\n", (unsigned long long)seed);

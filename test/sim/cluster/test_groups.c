@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/test_groups - groups of consumers in whole clusters: one owner for each partition, and
- * offsets that never go back, whoever falls.
+ * Tests of consumer groups on a simulated cluster: each partition has one owner and committed
+ * offsets never decrease, even through crashes.
  *
- * Covers node/service/group_host.c, node/service/groups.c and node/applier.c, as members and tools meet them.
+ * Covers node/service/group_host.c, node/service/groups.c and node/applier.c, as seen by members
+ * and tools.
  */
 #include <stdio.h>
 
@@ -18,7 +19,7 @@
 
 #define HALF_HOUR_MS 1800000
 
-/* Let the first @count readers go on until all have their partitions. */
+/* Step the first @count members until all have their assignments. */
 static void settle(struct readers *readers, uint32_t count)
 {
     uint32_t settled = 0;
@@ -32,8 +33,7 @@ static void settle(struct readers *readers, uint32_t count)
     CHECK_INT(settled, count);
 }
 
-/* A group shares out its partitions, and its offsets are there for whoever reads next. */
-TEST(groups, share_out_and_commit)
+TEST(groups, assign_and_commit)
 {
     static struct readers readers;
     struct town *town = town_of(3, 1);
@@ -52,7 +52,7 @@ TEST(groups, share_out_and_commit)
     town_destroy(town);
 }
 
-/* Ask about the group as a whole. */
+/* Send a request of @kind about the whole group. */
 static struct wire_message call(struct readers *readers, enum wire_kind kind)
 {
     struct wire_message answer = {0};
@@ -63,9 +63,8 @@ static struct wire_message call(struct readers *readers, enum wire_kind kind)
     return answer;
 }
 
-/* People see who reads what; and a group that reads is neither forgotten nor wound back under its
- * members' hands. */
-TEST(groups, are_shown_and_forgotten_once_they_are_empty)
+/* A group can be described and listed. It can be deleted only when it has no members. */
+TEST(groups, are_described_and_deleted_when_empty)
 {
     static struct readers readers;
     struct town *town = town_of(3, 2);
@@ -93,7 +92,7 @@ TEST(groups, are_shown_and_forgotten_once_they_are_empty)
     CHECK_INT(answer.as.group_list_answer.groups[0].members, 0);
     CHECK(bytes_equal(answer.as.group_list_answer.groups[0].type, bytes_of_text("consumer")));
     settle(&readers, 1);
-    reader_leave(&readers, 0); /* And at once, as a script does: */
+    reader_leave(&readers, 0); /* Delete right away, as a script would. */
     answer = call(&readers, WIRE_GROUP_DELETE);
     CHECK_INT(answer.as.group_answer.verdict, WIRE_VERDICT_DONE);
     answer = call(&readers, WIRE_GROUP_DESCRIBE);
@@ -101,9 +100,9 @@ TEST(groups, are_shown_and_forgotten_once_they_are_empty)
     town_destroy(town);
 }
 
-/* A record that is no group's would end all groups that are kept beside it, and a token would keep
- * their coordinator from writing: clients may do neither. */
-TEST(groups, have_their_log_to_themselves)
+/* A foreign record would break every group in the log, and a fencing token would lock out the
+ * coordinator. Clients may write neither. */
+TEST(groups, reject_client_writes_to_their_log)
 {
     static struct readers readers;
     struct town *town = town_of(3, 4);
@@ -143,7 +142,7 @@ static void hear_nothing(void *ctx, const struct wire_message *answer)
     (void)answer;
 }
 
-/* Post a commit of the group @name, which has no members. */
+/* Send an offset commit for the memberless group @name, without waiting. */
 static void commit_post(struct readers *readers, const char *name, uint64_t number)
 {
     static const uint8_t beside[OFFSETS_METADATA_BYTES_MAX];
@@ -161,7 +160,7 @@ static void commit_post(struct readers *readers, const char *name, uint64_t numb
     town_post(readers->town, readers->coordinator, &question);
 }
 
-/* Start a town in which the group of @readers had a member. */
+/* Start a cluster in which the group of @readers exists but is empty. */
 static struct town *town_with_group(struct readers *readers, uint64_t seed)
 {
     struct town *town = town_create(&(struct town_options){.nodes = 3,
@@ -178,14 +177,14 @@ static struct town *town_with_group(struct readers *readers, uint64_t seed)
     return town;
 }
 
-/* Nor does a group stay for ever that nobody uses, where others beside it commit all the time. */
+/* An unused group expires even while other groups in its log commit constantly. */
 TEST(groups, expire_beside_busy_ones)
 {
     static struct readers readers;
     struct town *town = town_with_group(&readers, 6);
     CHECK_INT(call(&readers, WIRE_GROUP_DESCRIBE).as.group_describe_answer.verdict,
               WIRE_VERDICT_DONE);
-    /* The log's clock believes no larger steps. */
+    /* The log's clock ignores larger steps. */
     for (uint64_t number = 0; number < (uint64_t)GROUP_IDLE_MS / HALF_HOUR_MS; number++) {
         for (int32_t node = 0; node < 3; node++) {
             sim_step_wall(sim_of(town_station(town, node, 0)->io), HALF_HOUR_MS);
@@ -204,8 +203,8 @@ TEST(groups, expire_beside_busy_ones)
     town_destroy(town);
 }
 
-/* A group can be forgotten though others beside it commit all the time. */
-TEST(groups, are_forgotten_beside_busy_ones)
+/* A group can be deleted even while other groups in its log commit constantly. */
+TEST(groups, are_deleted_beside_busy_ones)
 {
     static struct readers readers;
     struct town *town = town_with_group(&readers, 5);
@@ -228,7 +227,7 @@ TEST(groups, are_forgotten_beside_busy_ones)
     town_destroy(town);
 }
 
-/* Count what a node says of logs of the cluster's own that it cannot read. */
+/* Count the node's log messages about unreadable internal logs. */
 static void hear_trouble(void *ctx, int32_t number, const char *event, const char *text)
 {
     int *troubles = ctx;
@@ -237,8 +236,8 @@ static void hear_trouble(void *ctx, int32_t number, const char *event, const cha
     *troubles += strstr(event, "_unreadable") != NULL;
 }
 
-/* Let the only node of @town start, and read nothing of the files called @name from @after_ns on,
- * for ten seconds. */
+/* Restart the only node, and after @after_ns fail all reads of paths containing @name for ten
+ * seconds. */
 static void start_unreadable(struct town *town, const char *name, uint64_t after_ns)
 {
     const struct sim_fault fault = {.kind = SIM_READ,
@@ -254,9 +253,9 @@ static void start_unreadable(struct town *town, const char *name, uint64_t after
     sim_faults_clear(sim);
 }
 
-/* A disk that cannot be read gets no better by being asked without a pause, nor does the node's log
- * by being told each time. Once it can, the groups are there. */
-TEST(groups, are_read_again_after_a_rest)
+/* After a read error, the node must back off instead of spinning and flooding its log. The groups
+ * load once reads succeed again. */
+TEST(groups, reload_with_backoff_after_read_errors)
 {
     static struct readers readers;
     int troubles = 0;
@@ -271,14 +270,14 @@ TEST(groups, are_read_again_after_a_rest)
     town_run(town, 10 * S);
     readers_begin(&readers, town, 1, "orders-app");
     readers.beside_bytes = OFFSETS_METADATA_BYTES_MAX;
-    readers.places = 2000; /* All of these count, so that compaction leaves them. */
+    readers.places = 2000; /* Distinct keys, so that compaction keeps them. */
     for (uint64_t number = 1; number < 8000; number++) {
         commit_post(&readers, "orders-app", number);
         town_run(town, 2 * MS);
     }
-    town_run(town, 60 * S); /* Now its segments have it, and the cache has room for little of it. */
+    town_run(town, 60 * S); /* Now most of the data is only in segments. */
 
-    start_unreadable(town, "__offsets", 20 * MS); /* Open are its replicas, the groups not read. */
+    start_unreadable(town, "__offsets", 20 * MS); /* Replicas open, groups not loaded. */
     CHECK(troubles > 0);
     CHECK(troubles <= 12);
     troubles = 0;
@@ -289,14 +288,14 @@ TEST(groups, are_read_again_after_a_rest)
     town_run(town, 5 * S);
     CHECK_INT(call(&readers, WIRE_GROUP_DESCRIBE).as.group_describe_answer.verdict,
               WIRE_VERDICT_DONE);
-    start_unreadable(town, "__offsets", 0); /* Not even its replicas are opened. */
+    start_unreadable(town, "__offsets", 0); /* The replicas cannot open either. */
     town_run(town, 10 * S);
     CHECK_INT(call(&readers, WIRE_GROUP_DESCRIBE).as.group_describe_answer.verdict,
               WIRE_VERDICT_DONE);
     town_destroy(town);
 }
 
-/* Return where the log of groups of @readers begins at node @number. */
+/* Return the start offset of the groups' log on node @number. */
 static int64_t groups_start(struct readers *readers, int32_t number)
 {
     for (uint32_t index = 0; index < town_stations(readers->town, number); index++) {
@@ -309,9 +308,9 @@ static int64_t groups_start(struct readers *readers, int32_t number)
     return -1;
 }
 
-/* The log of groups is as long as what it holds, however often they commit; and a node that begins
- * where it begins knows all of them. */
-TEST(groups, are_kept_in_a_log_that_forgets)
+/* Compaction bounds the groups' log however often they commit, and a node that replays the
+ * compacted log has all offsets. */
+TEST(groups, survive_compaction)
 {
     static struct readers readers;
     struct town *town = town_of(3, 8);
@@ -331,13 +330,13 @@ TEST(groups, are_kept_in_a_log_that_forgets)
     town_run(town, 5 * S);
 
     for (uint32_t partition = 0; partition < READER_PARTITIONS; partition++) {
-        CHECK(readers_offset(&readers, partition) > 0); /* It never goes back. */
+        CHECK(readers_offset(&readers, partition) > 0); /* Offsets never decrease. */
     }
     CHECK_INT(reader_step(&readers, 0), WIRE_VERDICT_DONE);
     town_destroy(town);
 }
 
-/* Another coordinator goes on with the group as it was: its members notice nothing but a pause. */
+/* A new coordinator continues the same generation; members notice only a pause. */
 TEST(groups, outlive_their_coordinator)
 {
     static struct readers readers;
@@ -361,7 +360,7 @@ TEST(groups, outlive_their_coordinator)
     town_destroy(town);
 }
 
-/* Who falls, comes back, or sleeps while others read in its place. */
+/* Inject a random fault: crash or restart a node, pause the members, or disturb one of them. */
 static void trouble(struct readers *readers, struct prng *prng, int32_t *down)
 {
     struct town *town = readers->town;
@@ -387,7 +386,7 @@ static void trouble(struct readers *readers, struct prng *prng, int32_t *down)
         reader_leave(readers, number);
         break;
     case 5:
-        readers->all[number].state = READER_OUT; /* A process that ends without a word. */
+        readers->all[number].state = READER_OUT; /* The member dies without leaving. */
         break;
     default:
         reader_echo(readers, number);
@@ -395,7 +394,7 @@ static void trouble(struct readers *readers, struct prng *prng, int32_t *down)
     }
 }
 
-/* Let a group live through what @seed decides. */
+/* Run a group under the random faults that @seed determines. */
 static void storm(uint64_t seed)
 {
     static struct readers readers;
@@ -424,9 +423,9 @@ static void storm(uint64_t seed)
     town_destroy(town);
 }
 
-/* Through falls of coordinators and members a partition has one owner in each generation, and what
- * was committed never goes back (GRP-3 to GRP-6). */
-TEST(groups, share_out_and_commit_in_a_storm)
+/* Through coordinator and member crashes, a partition has one owner per generation and committed
+ * offsets never decrease (GRP-3 to GRP-6). */
+TEST(groups, assign_and_commit_under_random_faults)
 {
     uint64_t seeds = case_scale(20);
     for (uint64_t seed = 1; seed <= seeds; seed++) {

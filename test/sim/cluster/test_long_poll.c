@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/test_waits - clients that let a node wait for news for as long as it will.
+ * Tests of long-polling requests, including ones that ask for the longest possible wait.
  *
- * Covers node/service/request.c, and how node/service/fetch.c and node/service/groups.c wait.
+ * Covers node/service/request.c, and the waiting in node/service/fetch.c and node/service/groups.c.
  */
 #include "lib/case.h"
 #include "sim/cluster/group_clients.h"
@@ -10,7 +10,7 @@
 #define MS UINT64_C(1000000)
 #define S  (1000 * MS)
 
-/* Counts what became of questions. */
+/* Response counters. */
 struct heard {
     uint32_t answered;
     uint32_t refused;
@@ -23,8 +23,8 @@ static void hear(void *ctx, const struct wire_message *answer)
     heard->refused += answer->as.outcome.error == PYR_ERR_BUSY;
 }
 
-/* Return a question for what is behind the offset 1 of the log that keeps the group, where nothing
- * is: the leader's first batch is before it. */
+/* Return a fetch at offset 1 of the group's log. That is the log end, since it holds only the
+ * leader's first batch. */
 static struct wire_message fetch(const struct readers *readers, uint8_t level, uint32_t wait_ms)
 {
     return (struct wire_message){.kind = WIRE_FETCH,
@@ -37,15 +37,14 @@ static struct wire_message fetch(const struct readers *readers, uint8_t level, u
                                               .level = level}};
 }
 
-/* Who waits at the end of a log hears of what is appended at once, and else that there is nothing
- * when it wanted to: also where it was made sure before that this is the end. */
-TEST(waits, end_when_they_should)
+/* At every consistency level, a fetch at the log end returns empty after its requested wait. */
+TEST(waits, end_after_the_requested_time)
 {
     static struct readers readers;
     struct town *town = town_of(3, 3);
     struct wire_message answer;
     readers_begin(&readers, town, 3, "orders-app");
-    CHECK_INT(readers_offset(&readers, 0), -1); /* Now it is known who leads. */
+    CHECK_INT(readers_offset(&readers, 0), -1); /* Also finds the leader. */
     for (uint8_t level = 0; level < 3; level++) {
         struct wire_message question = fetch(&readers, level, 1000);
         uint64_t begin_ns = town_now_ns(town);
@@ -63,9 +62,9 @@ TEST(waits, end_when_they_should)
     town_destroy(town);
 }
 
-/* A node has places for so many requests. A client that asks for news without end, and for weeks
- * each time, must leave some of them to others, and all of them soon after it has gone. */
-TEST(waits, leave_room_and_end)
+/* A node has a limited number of request slots. A client that floods it with very long polls must
+ * leave slots for others, and all its polls must time out soon. */
+TEST(waits, leave_slots_free_and_time_out)
 {
     enum { QUESTIONS = REQUESTS_MAX + 1000 };
     static struct readers readers;
@@ -87,15 +86,15 @@ TEST(waits, leave_room_and_end)
     }
     town_run(town, S);
     CHECK(heard.refused >= QUESTIONS / 2 && heard.refused == heard.answered);
-    CHECK_INT(readers_offset(&readers, 0), -1); /* Others are served. */
+    CHECK_INT(readers_offset(&readers, 0), -1); /* Other requests are still served. */
 
     town_run(town, 70 * S);
     CHECK_INT(heard.answered, QUESTIONS);
     town_destroy(town);
 }
 
-/* Who joins a group waits for the others, and no longer than a node will have it. */
-TEST(waits, for_a_group_end_too)
+/* A join waits for the other members, but no longer than the node's limit. */
+TEST(waits, for_a_join_are_capped)
 {
     static struct readers readers;
     static struct heard heard;
@@ -125,7 +124,7 @@ TEST(waits, for_a_group_end_too)
     town_post(town, 0, &question);
     town_run(town, 5 * S);
     CHECK_INT(heard.answered, 1);
-    question.as.group_join.member = bytes_of_text("second"); /* The first never joins again. */
+    question.as.group_join.member = bytes_of_text("second"); /* The first never rejoins. */
     question.correlation = TOWN_POSTED + 1;
     town_post(town, 0, &question);
 

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/test_metadata - the metadata log does not grow with all that ever changed, and whoever
- * missed what is gone from it knows all that counts.
+ * Tests that compaction bounds the metadata log, and that a node that missed compacted records
+ * still reaches the current state.
  *
- * Covers node/applier.c and node/controller/metadata_manager.c where the log has lost its begin.
+ * Covers node/applier.c and node/controller/metadata_manager.c after the log start offset has
+ * advanced.
  */
 #include "base/endian.h"
 #include "lib/case.h"
@@ -15,7 +16,8 @@
 
 enum {
     NODES = 3,
-    CHANGES = 3 * CLUSTER_REQUESTS_MAX, /* Of one topic. Results of the newest are kept. */
+    /* Changes to one topic; only the newest results are kept. */
+    CHANGES = 3 * CLUSTER_REQUESTS_MAX,
     RECORDS_MAX = 5 * CLUSTER_REQUESTS_MAX,
 };
 
@@ -24,7 +26,7 @@ static const struct office *office_at(struct town *town, int32_t number)
     return town_station(town, number, 0)->office;
 }
 
-/* Return the question that changes a setting of TOPIC, as request @request. */
+/* Return a request, with ID @request, that changes a setting of the topic. */
 static struct wire_message question_of(struct town *town, uint32_t request)
 {
     struct cluster_topic topic;
@@ -38,14 +40,13 @@ static struct wire_message question_of(struct town *town, uint32_t request)
     return question;
 }
 
-/* Change a setting of TOPIC, as request @request. */
 static void alter(struct town *town, uint32_t request)
 {
     struct wire_message question = question_of(town, request);
     CHECK_INT(ask_topic(town, NODES - 1, &question), PYR_OK);
 }
 
-/* Let the metadata log be in small files, so that some can go. */
+/* Use small segments for the metadata log, so that old ones can be deleted. */
 static void files_shrink(struct town *town)
 {
     for (int32_t number = 0; number < NODES; number++) {
@@ -70,8 +71,8 @@ static bool has_replica(struct town *town, int32_t number, const char *name)
     return shard_partition_find(town_station(town, number, index)->shard, name) != NULL;
 }
 
-/* Let @town go on for a while; whatever node @number is asked meanwhile, it must not say that a
- * topic is not there which it has only not read again yet. */
+/* Query node @number for three seconds. It must never report the topic as missing just because it
+ * is still reloading the metadata. */
 static void check_never_denies(struct town *town, int32_t number)
 {
     uint64_t end_ns = town_now_ns(town) + 3 * S;
@@ -90,7 +91,7 @@ static void check_never_denies(struct town *town, int32_t number)
     CHECK(answers > 0);
 }
 
-/* Check that node @number knows what the others do, and acts on it. */
+/* Check that node @number has the current metadata and the matching replicas. */
 static void check_knows(struct town *town, int32_t number)
 {
     const struct office *office = office_at(town, number);
@@ -108,10 +109,10 @@ static void check_knows(struct town *town, int32_t number)
     CHECK(!has_replica(town, number, "gone-0"));
 }
 
-/* Each change is a record, and so is what became of it. The log keeps what counts, and a bit more:
- * else the disk, and each start, would pay for all that ever was. A node that was cut off all the
- * time finds that the log has lost what it would have read next, and so does one that starts. */
-TEST(metadata, keeps_what_counts)
+/* Each change and its result add records, and compaction must keep the log close to its live size.
+ * A node that was isolated throughout, and one that restarts, must both recover from the compacted
+ * log. */
+TEST(metadata, is_compacted_and_reloaded)
 {
     struct town *town = town_of(NODES, 1);
     CHECK_INT(ask_create(town, NODES, ASK_TOPIC, 1), PYR_OK);
@@ -127,7 +128,7 @@ TEST(metadata, keeps_what_counts)
     for (uint32_t change = 1; change <= CHANGES; change++) {
         alter(town, change << 8);
     }
-    town_run(town, START_WAIT_NS + 10 * S); /* So long it is waited for. */
+    town_run(town, START_WAIT_NS + 10 * S); /* The log start waits this long for a lagging node. */
 
     CHECK(records_at(town, 0) < RECORDS_MAX);
     int64_t known = cluster_meta_end(office_at(town, 2)->meta);
@@ -144,16 +145,15 @@ TEST(metadata, keeps_what_counts)
     town_destroy(town);
 }
 
-/* Hear an answer that nobody waits for. */
 static void answer_drop(void *ctx, const struct wire_message *answer)
 {
     CHECK(!ctx);
     CHECK_INT(answer->kind, WIRE_TOPIC_ALTER_ANSWER);
 }
 
-/* Clients change topics without a pause, so that there is always one more who waits. What nobody
- * asks for is done all the same: else data of deleted topics stay, and moves do not end. */
-TEST(metadata, does_its_chores_while_much_is_asked)
+/* The controller's periodic tasks must run even when requests are always queued. Otherwise deleted
+ * topics are never purged and reassignments never finish. */
+TEST(metadata, runs_periodic_tasks_under_load)
 {
     struct town *town = town_create(
         &(struct town_options){.nodes = 1, .seed = 2, .grace_ns = S, .answered = answer_drop});

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/test_moves - partitions go to other nodes, and come back.
+ * Tests of partition reassignment on a simulated cluster.
  *
- * Covers metadata/reassignment.c, node/reassignment.c and node/replica_manager.c, as whole nodes do it.
+ * Covers metadata/reassignment.c, node/reassignment.c and node/replica_manager.c.
  */
 #include "lib/case.h"
 #include "node/controller/metadata_manager.h"
@@ -15,17 +15,17 @@ enum { REPLICAS = 3, TEXT_BYTES = 512 };
 #define MS UINT64_C(1000000)
 #define S  (1000 * MS)
 
-/* Where the log is, as the metadata say it. */
+/* The partition's assignment according to the metadata. */
 struct place {
     struct log_id log;
     int32_t leader;
     int32_t count;
-    int32_t nodes[REPLICATION_FACTOR_MAX]; /* From 0. */
+    int32_t nodes[REPLICATION_FACTOR_MAX]; /* 0-based. */
     uint32_t moves;
     bool is_moving;
 };
 
-/* Ask node @number where the log is. */
+/* Get the partition's assignment from node @number. */
 static struct place look(struct town *town, int32_t number)
 {
     struct wire_topic_name names[1] = {{.name = ask_text(ASK_TOPIC)}};
@@ -46,7 +46,8 @@ static struct place look(struct town *town, int32_t number)
     return place;
 }
 
-/* Ask for the log to be held by @nodes, as many as hold it now; node @from knows where it is. */
+/* Reassign the partition to @nodes, keeping the replica count. Node @from supplies the current
+ * assignment. */
 static enum pyr_err move(struct town *town, int32_t town_nodes, const int32_t *nodes, int32_t from)
 {
     const struct place place = look(town, from);
@@ -63,7 +64,7 @@ static enum pyr_err move(struct town *town, int32_t town_nodes, const int32_t *n
     return ask_topic(town, town_nodes, &question);
 }
 
-/* Return whether node @number, which is up, has anything of the log. */
+/* Return whether the running node @number stores any data of the log. */
 static bool has_log(struct town *town, int32_t number, const struct log_id *log)
 {
     const struct station *station =
@@ -76,7 +77,7 @@ static bool has_log(struct town *town, int32_t number, const struct log_id *log)
            shard_partition_find(station->shard, ASK_TOPIC "-0");
 }
 
-/* Return whether node @number is to hold a log that is at @place. */
+/* Return whether node @number is in the assignment @place. */
 static bool is_holder(const struct place *place, int32_t number)
 {
     bool is_holder = false;
@@ -86,7 +87,8 @@ static bool is_holder(const struct place *place, int32_t number)
     return is_holder;
 }
 
-/* Go on until node @number says that the log has moved, and those who left have removed it. */
+/* Run until node @number reports the reassignment as complete and the old nodes have removed their
+ * replicas. */
 static void await_move(struct town *town, int32_t town_nodes, int32_t number)
 {
     bool is_over = false;
@@ -102,8 +104,8 @@ static void await_move(struct town *town, int32_t town_nodes, int32_t number)
     }
 }
 
-/* Each of the nodes leaves in its turn, the leader too, and comes back to a copy that it has no
- * more. Nothing is lost, and who left keeps nothing. */
+/* Each node in turn, including the leader, is removed and later added back. No record is lost, and
+ * a removed node keeps no data. */
 TEST(town, moves_a_partition_around)
 {
     const int32_t nodes = 4;
@@ -133,7 +135,7 @@ TEST(town, moves_a_partition_around)
     town_destroy(town);
 }
 
-/* Cut node @left from all but @right, or mend that. */
+/* Cut or restore the links from node @left to all nodes except @right. */
 static void leave_alone_with(struct town *town,
                              int32_t nodes,
                              int32_t left,
@@ -147,7 +149,7 @@ static void leave_alone_with(struct town *town,
     }
 }
 
-/* Let node @to lead the metadata log. */
+/* Make node @to the controller. */
 static void controller_move(struct town *town, int32_t nodes, int32_t to)
 {
     for (int32_t number = 0; number < nodes; number++) {
@@ -163,10 +165,10 @@ static void controller_move(struct town *town, int32_t nodes, int32_t to)
     CHECK(member_leads(town_station(town, to, 0)->office->log->member, &epoch));
 }
 
-/* Node 0 is away while the log goes from 0 1 2 to 0 3 4 and then back to 0 1 3. Node 1 has
- * forgotten all by then, and gets nothing yet: if it were who it had been, the old members 0 and 1
- * could elect each other, and lose what was acknowledged without them. MOV-2, NOD-5. */
-TEST(town, takes_nobody_for_who_it_was)
+/* MOV-2, NOD-5: node 0 is down while the partition moves from 0 1 2 to 0 3 4 and then to 0 1 3.
+ * Node 1's new replica is still empty. If it had its old identity, 0 and 1 could form a quorum and
+ * lose acknowledged records. */
+TEST(town, gives_a_readded_replica_a_new_identity)
 {
     const int32_t nodes = 5;
     struct town *town = town_of(nodes, 32);
@@ -213,7 +215,7 @@ TEST(town, takes_nobody_for_who_it_was)
     town_destroy(town);
 }
 
-/* Create the topic with one copy, or whatever @settings say. */
+/* Create the topic with @settings. */
 static void create(struct town *town, int32_t nodes, const struct wire_settings *settings)
 {
     struct wire_message question = {.kind = WIRE_TOPIC_CREATE,
@@ -226,8 +228,8 @@ static void create(struct town *town, int32_t nodes, const struct wire_settings 
     town_run(town, 5 * S);
 }
 
-/* The only copy of a log may not go before another one has all of it. MOV-1. */
-TEST(town, moves_the_only_copy)
+/* MOV-1: a sole replica is not removed until its replacement has all its data. */
+TEST(town, moves_a_sole_replica)
 {
     const int32_t nodes = 3;
     struct town *town = town_of(nodes, 33);
@@ -256,9 +258,8 @@ static const struct partition *log_at(struct town *town, int32_t number)
     return log;
 }
 
-/* A node that gets a log whose oldest records are gone is told where it begins, and gets the rest.
- */
-TEST(town, moves_a_log_without_its_begin)
+/* A new replica of a log whose start offset has advanced begins at that offset. */
+TEST(town, moves_a_trimmed_log)
 {
     const int32_t nodes = 4;
     struct town *town = town_of(nodes, 34);
@@ -281,9 +282,9 @@ TEST(town, moves_a_log_without_its_begin)
     town_destroy(town);
 }
 
-/* A node that starts folds the metadata from their beginning. What they said of an older stay must
- * not be done to the copy that it got since. */
-TEST(town, keeps_what_came_back_over_a_start)
+/* A starting node replays the metadata from the beginning. Records about an earlier assignment must
+ * not affect its current replica. */
+TEST(town, keeps_a_readded_replica_across_restarts)
 {
     const int32_t nodes = 3;
     struct town *town = town_of(nodes, 35);
@@ -316,7 +317,7 @@ TEST(town, keeps_what_came_back_over_a_start)
     town_destroy(town);
 }
 
-/* Ask for node @number to leave, or to stay. */
+/* Decommission node @number, or cancel that if @is_back. */
 static enum pyr_err leave(struct town *town, int32_t nodes, int32_t number, bool is_back)
 {
     struct wire_message question = {
@@ -339,7 +340,7 @@ static uint32_t logs_of(struct town *town, int32_t number)
     return count;
 }
 
-/* Create the topic with @partitions partitions, and wait until they are there. */
+/* Create a topic with @partitions partitions, and wait for them. */
 static void create_wide(struct town *town, int32_t nodes, uint32_t partitions)
 {
     struct wire_message question = {.kind = WIRE_TOPIC_CREATE,
@@ -351,9 +352,10 @@ static void create_wide(struct town *town, int32_t nodes, uint32_t partitions)
     town_run(town, 10 * S);
 }
 
-/* A node that leaves gives away all it has, and gets nothing new; the metadata log goes on without
- * its vote. Nobody can leave whom a topic needs for its copies. DRN-1. */
-TEST(town, lets_nodes_leave)
+/* DRN-1: a decommissioned node gives up all its partitions, gets no new ones, and stops voting in
+ * the metadata log. A node that a topic needs for its replication factor cannot be
+ * decommissioned. */
+TEST(town, decommissions_nodes)
 {
     const int32_t nodes = 4;
     const int32_t gone = 1;
@@ -385,9 +387,9 @@ TEST(town, lets_nodes_leave)
     town_destroy(town);
 }
 
-/* What a node held that does not come back is given to others, after the time that is set for that;
- * when it is back after all, it removes what it has. */
-TEST(town, replaces_who_is_gone_for_long)
+/* The replicas of a node that stays down are reassigned after the configured time. If it returns,
+ * it removes its old data. */
+TEST(town, replaces_a_node_that_stays_down)
 {
     const int32_t nodes = 4;
     struct town *town = town_create(&(struct town_options){.nodes = nodes,
@@ -415,8 +417,7 @@ TEST(town, replaces_who_is_gone_for_long)
     town_destroy(town);
 }
 
-/* A topic gets more copies, and fewer, while it is in use. */
-TEST(town, changes_how_many_copies_there_are)
+TEST(town, changes_the_replication_factor)
 {
     const int32_t nodes = 5;
     static const uint32_t counts[] = {1, 3, 5, 2, 4, 1, 3};
@@ -452,9 +453,9 @@ TEST(town, changes_how_many_copies_there_are)
     town_destroy(town);
 }
 
-/* All others that a node knows to hold a log may have left it while the node was away. Those who
- * came in their place must be able to bring it level. */
-TEST(town, takes_back_whom_all_others_have_left)
+/* While a node is down, all the peers that it knows may be replaced. The new replicas must be able
+ * to catch it up. */
+TEST(town, catches_up_a_replica_whose_peers_were_replaced)
 {
     const int32_t nodes = 5;
     struct town *town = town_of(nodes, 39);
@@ -479,9 +480,9 @@ TEST(town, takes_back_whom_all_others_have_left)
     town_destroy(town);
 }
 
-/* A controller wanted other members for the metadata, and lost its lead before they came. Were it
- * to keep that wish, it would look at it for ever, and act on it when it leads again. */
-TEST(town, leaves_the_members_of_the_metadata_to_who_leads)
+/* A former controller must drop its pending target configuration for the metadata log. Otherwise it
+ * would poll it forever, and apply it when it leads again. */
+TEST(town, former_controller_drops_its_target_config)
 {
     const int32_t nodes = 3;
     struct town *town = town_of(nodes, 39);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/test_haste - topics that are acknowledged from memory, as clients and operators meet them.
+ * Tests of topics that acknowledge before fsync, as seen by clients and operators.
  *
  * Covers partition/replica/relaxed_ack.c.
  */
@@ -25,7 +25,8 @@ struct hasty {
     int32_t third;
 };
 
-/* Begin a town with a topic of @policy, whose syncs may be put off for longer than an election. */
+/* Start a cluster with a topic that has sync @policy and a sync interval longer than an
+ * election. */
 static struct hasty hasty_of(uint64_t seed, enum partition_policy policy)
 {
     struct hasty hasty = {.town = town_of(NODES, seed)};
@@ -44,14 +45,14 @@ static struct hasty hasty_of(uint64_t seed, enum partition_policy policy)
     return hasty;
 }
 
-/* Return the copy that node @number has. */
+/* Return the replica on node @number. */
 static const struct partition *partition_of(const struct hasty *hasty, int32_t number)
 {
     uint32_t index = ASK_SHARD % town_stations(hasty->town, number);
     return shard_partition_find(town_station(hasty->town, number, index)->shard, ASK_TOPIC "-0");
 }
 
-/* Append @value at whoever leads within twenty seconds; return whether somebody does. */
+/* Try for twenty seconds to append @value on any node, and return whether it succeeded. */
 static bool appends(struct hasty *hasty, const char *value)
 {
     for (int32_t tries = 0; tries < 200; tries++) {
@@ -65,7 +66,7 @@ static bool appends(struct hasty *hasty, const char *value)
     return false;
 }
 
-/* Append "a" so that only the memories of the leader and the second have it. */
+/* Append "a" so that it is only in the memory of the leader and the second node. */
 static void append_to_two(struct hasty *hasty)
 {
     town_cut(hasty->town, hasty->leader, hasty->third, true);
@@ -84,7 +85,7 @@ static void check_reads(struct hasty *hasty, const char *wanted)
     town_destroy(hasty->town);
 }
 
-TEST(haste, answers_before_any_sync_and_lets_a_reader_wait_for_it)
+TEST(haste, acks_before_fsync_and_leader_reads_wait)
 {
     struct hasty hasty = hasty_of(1, PARTITION_POLICY_BATCH);
     struct wire_produce_answer receipt = ask_produce(hasty.town, hasty.leader, &hasty.log, "a");
@@ -104,8 +105,9 @@ TEST(haste, answers_before_any_sync_and_lets_a_reader_wait_for_it)
     town_destroy(hasty.town);
 }
 
-/* The policy changes on disks that take long for a checkpoint. HST-1 */
-TEST(haste, begins_once_a_start_would_know_of_it)
+/* HST-1: after a policy change, relaxed acknowledgements start only once the checkpoint records the
+ * flag. Slow disks widen that window. */
+TEST(haste, starts_after_the_flag_is_durable)
 {
     struct hasty hasty = hasty_of(5, PARTITION_POLICY_ALWAYS);
     struct wire_message alter = {
@@ -132,8 +134,9 @@ TEST(haste, begins_once_a_start_would_know_of_it)
     check_reads(&hasty, "ab");
 }
 
-/* The second has lost it and the third never had it: these two must not elect each other. */
-TEST(haste, waits_for_the_one_that_still_has_it)
+/* The second node lost the record and the third never had it, so these two must not form a
+ * quorum. */
+TEST(haste, waits_for_the_replica_with_the_record)
 {
     struct hasty hasty = hasty_of(2, PARTITION_POLICY_BATCH);
     append_to_two(&hasty);
@@ -150,7 +153,7 @@ TEST(haste, waits_for_the_one_that_still_has_it)
     check_reads(&hasty, "ab");
 }
 
-TEST(haste, goes_on_without_what_all_have_lost_once_all_are_there)
+TEST(haste, accepts_a_total_loss_once_all_are_back)
 {
     struct hasty hasty = hasty_of(3, PARTITION_POLICY_OS);
     append_to_two(&hasty);
@@ -168,7 +171,7 @@ TEST(haste, goes_on_without_what_all_have_lost_once_all_are_there)
 }
 
 /* HST-2 */
-TEST(haste, loses_nothing_and_waits_for_nobody_after_an_orderly_stop)
+TEST(haste, needs_no_recovery_after_a_clean_shutdown)
 {
     struct hasty hasty = hasty_of(4, PARTITION_POLICY_BATCH);
     append_to_two(&hasty);
@@ -185,7 +188,7 @@ TEST(haste, loses_nothing_and_waits_for_nobody_after_an_orderly_stop)
     check_reads(&hasty, "ab");
 }
 
-/* Append a record of producer 1 with @sequence, if the log ends at @expected_end. */
+/* Append a record from producer 1 with @sequence, if the log ends at @expected_end. */
 static struct wire_produce_answer append_if(struct hasty *hasty,
                                             int32_t sequence,
                                             int64_t expected_end)
@@ -197,8 +200,9 @@ static struct wire_produce_answer append_if(struct hasty *hasty,
     return ask_produce_as(hasty->town, hasty->leader, &hasty->log, "a", &stamp, expected_end);
 }
 
-/* Both are PYR_ERR_CONDITION. After the one a producer goes on, after the other it begins anew. */
-TEST(haste, tells_a_refusal_by_an_end_and_a_hole_by_none)
+/* A failed condition and a sequence gap both return PYR_ERR_CONDITION. Only the former has an end
+ * offset, so the producer knows whether to continue or start over. */
+TEST(haste, distinguishes_a_failed_condition_from_a_gap)
 {
     struct hasty hasty = hasty_of(6, PARTITION_POLICY_BATCH);
     struct wire_produce_answer first = append_if(&hasty, 0, -1);
@@ -215,8 +219,9 @@ TEST(haste, tells_a_refusal_by_an_end_and_a_hole_by_none)
     check_reads(&hasty, "aa");
 }
 
-/* Who was told that records are gone must not read them, though the order is in memory at first. */
-TEST(haste, answers_a_trim_once_the_log_begins_there)
+/* A trim is acknowledged only once it has taken effect, so that the client cannot read the deleted
+ * records afterward. */
+TEST(haste, acks_a_trim_after_it_takes_effect)
 {
     struct hasty hasty = hasty_of(7, PARTITION_POLICY_BATCH);
     int64_t end = ask_produce(hasty.town, hasty.leader, &hasty.log, "a").offset_end;
@@ -232,8 +237,8 @@ TEST(haste, answers_a_trim_once_the_log_begins_there)
     town_destroy(hasty.town);
 }
 
-/* What only the leader holds was acknowledged to nobody: no read waits for it. */
-TEST(haste, lets_no_reader_wait_for_what_nobody_was_told)
+/* A record that only the leader holds was never acknowledged, so reads do not wait for it. */
+TEST(haste, reads_do_not_wait_for_unacked_records)
 {
     struct hasty hasty = hasty_of(8, PARTITION_POLICY_BATCH);
     town_cut(hasty.town, hasty.leader, hasty.second, true);

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/storm_admins - clients that create, alter, delete and restore topics.
+ * Fuzzer clients that create, alter, delete and restore topics.
  *
- * Each has names of its own and asks one thing at a time, so that it knows what the answer has to
- * be: a topic that it has created is there until it deletes it, whoever leads by then. A question
- * that was asked twice, and once declined, may still be carried out later: nobody knows, so the
- * name is given up, and the judge makes of it what the log says.
+ * Each admin has its own topic names and one request in flight, so it can predict every response
+ * regardless of controller changes. If a request was sent twice and one attempt was rejected, the
+ * other may still be applied later. The admin then abandons the name, and the checker accepts
+ * whatever the metadata log says.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -16,10 +16,10 @@ enum { PARTITIONS_MAX = 4, TIMEOUT_MS = 2000, TIMEOUT_SHORT_MS = 500, ECHO_PERCE
 
 #define PATIENCE_NS (3 * NS_PER_S)
 
-/* A question with the short timeout is not carried out later than this after it was sent. */
+/* A request with the short timeout is never applied later than this after it was sent. */
 #define COPY_NS (2 * NS_PER_S)
 
-/* The grace time is over for some by the log's clock, which may be a little ahead. */
+/* The grace period is measured by the log's clock, which may run slightly ahead. */
 #define GRACE_SLACK_NS (2 * NS_PER_S)
 
 /* -- Names -- */
@@ -42,7 +42,7 @@ void admins_init(struct storm *storm)
     }
 }
 
-/* Return the newest deleted topic of @name; NULL: there is none. */
+/* Return the most recently deleted topic of @name, or NULL. */
 static const struct storm_grave *grave_newest(const struct storm_name *name)
 {
     return name->grave_count > 0 ? &name->graves[name->grave_count - 1] : NULL;
@@ -57,9 +57,9 @@ static void grave_add(struct storm_name *name, const struct topic_id *id, uint64
     name->graves[name->grave_count++] = (struct storm_grave){.id = *id, .since_ns = since_ns};
 }
 
-/* -- Asking -- */
+/* -- Requests -- */
 
-/* Choose what to do with @name next: mostly what makes sense. */
+/* Choose the next action for @name, usually one that is valid in its state. */
 static enum cluster_action action_draw(struct storm *storm, const struct storm_name *name)
 {
     uint64_t dice = prng_below(&storm->prng, 100);
@@ -78,7 +78,7 @@ static enum cluster_action action_draw(struct storm *storm, const struct storm_n
                        : CLUSTER_ACTION_ALTER;
 }
 
-/* Return a name with which @admin has something to do; NULL: none. */
+/* Return the name for the next request of @admin, or NULL if there is none. */
 static struct storm_name *name_draw(struct storm *storm, struct storm_admin *admin)
 {
     if (!storm->is_calm) {
@@ -86,23 +86,24 @@ static struct storm_name *name_draw(struct storm *storm, struct storm_admin *adm
     }
     for (uint32_t index = 0; index < admin->name_count; index++) {
         struct storm_name *name = &admin->names[index];
-        if (!name->is_alive && name->grave_count > 0) { /* What comes back must be whole. */
+        /* Restore it, so that its records get checked. */
+        if (!name->is_alive && name->grave_count > 0) {
             return name;
         }
     }
     return NULL;
 }
 
-/* Return whether @request is among the newest, so that the cluster knows what became of it for as
- * long as a copy of it that is sent now may be under way. */
+/* Return whether @request is recent enough that the cluster would still deduplicate a retry sent
+ * now. */
 static bool is_remembered(const struct storm *storm, const struct storm_request *request)
 {
     uint32_t newer = storm->request_count - (uint32_t)(request - storm->requests);
     return storm->options->requests_max == 0 || newer < storm->options->requests_max / 2;
 }
 
-/* Return whether one more request may be made: not while the cluster would forget one that may
- * still arrive again. */
+/* Return whether a new request may start. It must not make the cluster forget a request that may
+ * still be retried. */
 static bool may_begin(const struct storm *storm)
 {
     uint32_t burst = storm->options->requests_max / 2;
@@ -150,7 +151,7 @@ static void admin_begin(struct storm *storm, struct storm_admin *admin)
     call_open(storm, &admin->call, PATIENCE_NS);
 }
 
-/* Return @asked as the wire has it. Borrows. */
+/* Return the wire message for @asked. It points into @asked. */
 static struct wire_message question_of(const struct storm *storm,
                                        const struct storm_question *asked)
 {
@@ -191,14 +192,14 @@ static struct wire_message question_of(const struct storm *storm,
     return question;
 }
 
-/* Let what @admin once asked, and got, arrive again: a copy that was long under way. Nobody waits
- * for what is answered, and nothing may come of it (TOP-2). */
+/* Occasionally resend a completed request of @admin, as a late duplicate. It must have no effect
+ * (TOP-2). */
 static void echo_send(struct storm *storm, const struct storm_admin *admin)
 {
     if (admin->echo.request && is_remembered(storm, admin->echo.request) &&
         prng_below(&storm->prng, 100) < ECHO_PERCENT) {
         struct wire_message question = question_of(storm, &admin->echo);
-        question.correlation = TOWN_POSTED; /* No call has the number 0. */
+        question.correlation = TOWN_POSTED; /* Matches no call; responses are ignored. */
         for (int32_t number = 0; number < storm->options->nodes; number++) {
             town_post(storm->town, number, &question);
         }
@@ -236,9 +237,9 @@ bool admins_are_done(const struct storm *storm)
     return true;
 }
 
-/* -- Answers -- */
+/* -- Responses -- */
 
-/* Return what the question of @admin has to be answered with. */
+/* Return the expected result of the pending request of @admin. */
 static enum pyr_err answer_expected(const struct storm_admin *admin)
 {
     const struct storm_name *name = admin->name;
@@ -262,18 +263,19 @@ static enum pyr_err answer_expected(const struct storm_admin *admin)
     return PYR_OK;
 }
 
-/* Return whether what @admin wants to restore may be gone for good by now. */
+/* Return whether the topic that @admin wants to restore may have been purged by now. */
 static bool may_be_gone(const struct storm *storm, const struct storm_admin *admin)
 {
     const struct storm_grave *grave = grave_newest(admin->name);
     bool is_late = grave && town_now_ns(storm->town) - grave->since_ns + GRACE_SLACK_NS >=
                                 storm->options->grace_ns;
-    bool may_jump = storm->result->faults[STORM_FAULT_clock_jump] > 0; /* The log's clock, too. */
+    /* The log's clock may jump too. */
+    bool may_jump = storm->result->faults[STORM_FAULT_clock_jump] > 0;
     return admin->question.request->action == CLUSTER_ACTION_RESTORE && grave &&
            (is_late || may_jump);
 }
 
-/* Note that the question of @admin was carried out, on @topic. */
+/* Record that the pending request of @admin was applied to @topic. */
 static void admin_done(struct storm *storm, struct storm_admin *admin, const struct topic_id *topic)
 {
     struct storm_name *name = admin->name;
@@ -301,7 +303,7 @@ static void admin_done(struct storm *storm, struct storm_admin *admin, const str
         break;
     }
     if (!is_right) {
-        storm_violate(storm, "request %u about '%s' was carried out on another topic of that name",
+        storm_violate(storm, "request %u for '%s' was applied to another topic of that name",
                       (unsigned)(request - storm->requests), name->name);
     }
     name->is_alive = request->action != CLUSTER_ACTION_DELETE;
@@ -313,7 +315,7 @@ static void admin_declined(struct storm *storm, struct storm_admin *admin, enum 
     storm_count(storm, STORM_COUNT_declined);
     admin->question.request->end = REQUEST_DECLINED;
     if (error == PYR_ERR_NOT_FOUND && admin->question.request->action == CLUSTER_ACTION_RESTORE) {
-        admin->name->grave_count = 0; /* The older ones went before. */
+        admin->name->grave_count = 0; /* Older ones were purged even earlier. */
     }
     if (admin->call.answered < admin->call.sent) {
         admin->question.request->end = REQUEST_UNKNOWN;
@@ -341,7 +343,7 @@ void admin_take(struct storm *storm, uint32_t index, const struct wire_message *
         storm, "request %u: %s '%s': %s", (unsigned)(admin->question.request - storm->requests),
         actions[admin->question.request->action], admin->name->name, err_name(answer->error));
     if (!is_expected) {
-        storm_violate(storm, "request %u, to %s '%s', was answered with %s, not %s",
+        storm_violate(storm, "request %u, to %s '%s', returned %s instead of %s",
                       (unsigned)(admin->question.request - storm->requests),
                       actions[admin->question.request->action], admin->name->name,
                       err_name(answer->error), err_name(expected));

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/storm_writers - clients that write to partitions, read from them, and move their leaders.
+ * Fuzzer clients that produce, fetch and transfer leadership.
  *
- * What a writer gives to a partition is a stream: records "stream:number" of one producer, batch
- * after batch, each sent until it is acknowledged. In the end they must stand in the log once each,
- * in their order. A stream whose topic was deleted waits with its batch; it may be restored.
+ * A stream is the records, with values "stream:number", that one producer sends to one partition.
+ * Each batch is retried until it is acknowledged. At the end, the records must be in the log once
+ * each and in order. A stream whose topic was deleted keeps its pending batch, because the topic
+ * may be restored.
  */
 #include <string.h>
 
@@ -16,7 +17,7 @@ enum { TIMEOUT_MS = 2000, PLEASE_ALL = 2, LEVEL_LEADER = 1 };
 
 #define PATIENCE_NS (3 * NS_PER_S)
 
-/* A writer whose topic is not there looks for another one after a while. */
+/* A writer whose topic is missing for this long picks another one. */
 #define FRUITLESS_NS (6 * NS_PER_S)
 
 void writers_init(struct storm *storm)
@@ -26,9 +27,9 @@ void writers_init(struct storm *storm)
     }
 }
 
-/* -- What to do next -- */
+/* -- Choosing the next task -- */
 
-/* Choose a topic that is there, as its admin knows; false: there is none. */
+/* Choose a random topic name, and return whether its admin considers it alive. */
 static bool topic_draw(struct storm *storm, struct storm_writer *writer)
 {
     struct storm_admin *admin = &storm->admins[prng_below(&storm->prng, storm->options->admins)];
@@ -37,7 +38,7 @@ static bool topic_draw(struct storm *storm, struct storm_writer *writer)
     return name->is_alive;
 }
 
-/* Return a stream that nobody writes just now, if it is easily found: its topic may be back. */
+/* Pick a random stream and return it if no writer is using it. Its topic may have been restored. */
 static struct storm_stream *stream_resume(struct storm *storm)
 {
     uint64_t number = prng_below(&storm->prng, STREAMS_MAX);
@@ -52,7 +53,7 @@ static struct storm_stream *stream_resume(struct storm *storm)
     return &storm->streams[number];
 }
 
-/* Return how far @log reaches at least, by all that its writers were told. */
+/* Return the highest offset that acknowledgements guarantee for @log. */
 static int64_t end_told(const struct storm *storm, const struct log_id *log)
 {
     int64_t end = 0;
@@ -90,9 +91,9 @@ static void writer_begin(struct storm *storm, struct storm_writer *writer)
     writer->call.node = stream && stream->leader.value > 0 ? stream->leader.value - 1 : NOBODY;
 }
 
-/* -- Asking -- */
+/* -- Requests -- */
 
-/* Put the batch that @stream sends next into @memory. */
+/* Build the next batch of @stream in @memory. */
 static struct bytes batch_make(struct storm *storm,
                                struct storm_stream *stream,
                                struct bytes_mut memory)
@@ -118,7 +119,7 @@ static struct bytes batch_make(struct storm *storm,
     return (struct bytes){batch.data, batch.count};
 }
 
-/* Ask what @writer has to ask. */
+/* Send the request for the current task of @writer. */
 static void writer_ask(struct storm *storm, struct storm_writer *writer)
 {
     struct storm_stream *stream = writer->stream;
@@ -186,9 +187,9 @@ bool writers_are_done(const struct storm *storm)
     return true;
 }
 
-/* -- Answers -- */
+/* -- Responses -- */
 
-/* Begin a stream to a partition that @answer names; false: it names none. */
+/* Start a stream to a random partition in @answer. Return false if it has none. */
 static bool stream_begin(struct storm *storm,
                          struct storm_writer *writer,
                          const struct wire_metadata_answer *answer)
@@ -215,7 +216,7 @@ static bool stream_begin(struct storm *storm,
     return true;
 }
 
-/* Take the number that @answer gives to the producer of @stream: nobody else may have it. */
+/* Store the producer ID from @answer in @stream, and check that it is unique. */
 static void producer_take(struct storm *storm,
                           struct storm_stream *stream,
                           const struct wire_producer_id_answer *answer)
@@ -224,13 +225,13 @@ static void producer_take(struct storm *storm,
     stream->epoch = answer->epoch;
     for (uint32_t other = 0; other < stream->number; other++) {
         if (storm->streams[other].producer == stream->producer) {
-            storm_violate(storm, "streams %u and %u got the same producer's id", other,
+            storm_violate(storm, "streams %u and %u got the same producer ID", other,
                           stream->number);
         }
     }
 }
 
-/* Take the receipt @answer. Return whether the batch needs no other try. */
+/* Handle a produce response. Return false to retry. */
 static bool receipt_take(struct storm *storm,
                          struct storm_stream *stream,
                          const struct wire_produce_answer *answer)
@@ -266,7 +267,7 @@ static bool receipt_take(struct storm *storm,
     return true;
 }
 
-/* Take what a read found. Return whether it needs no other try. */
+/* Handle a fetch response. Return false to retry. */
 static bool reading_take(struct storm *storm,
                          const struct storm_writer *writer,
                          const struct wire_fetch_answer *answer)
@@ -286,7 +287,7 @@ static bool reading_take(struct storm *storm,
     return true;
 }
 
-/* Take @message, the answer of what @writer does. Return whether it needs no other try. */
+/* Handle the response for the current task of @writer. Return false to retry. */
 static bool task_take(struct storm *storm,
                       struct storm_writer *writer,
                       const struct wire_message *message)
@@ -332,7 +333,7 @@ void writer_take(struct storm *storm, uint32_t index, const struct wire_message 
     struct node_id leader = writer->stream ? writer->stream->leader : (struct node_id){0};
     call_again(storm, &writer->call, leader);
     if (now_ns - writer->call.since_ns > FRUITLESS_NS && writer->task != WRITER_BEGINS) {
-        writer->call.is_open = false; /* Its batch stays, in case the topic comes back. */
+        writer->call.is_open = false; /* Keep its batch in case the topic is restored. */
         writer->stream = NULL;
     }
 }

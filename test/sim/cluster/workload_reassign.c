@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * town/storm_moves - an operator who gives partitions to other nodes, whatever else goes on.
+ * A simulated operator who reassigns random partitions to random nodes while faults are injected.
  *
- *      where is what? --> some partition, and nodes by chance --> move it there --> a while -->
- * again
- *
- * Now and then a node shall leave instead, or stay after all. It does not wait until a move is
- * over, so that many are changed on their way, and taken back. That all are over in the end, and
- * that nobody keeps a copy who should not, is for check_final.c.
+ * Occasionally it decommissions a node instead, or cancels that. It does not wait for a
+ * reassignment to finish, so many are changed or reverted midway. check_final.c verifies that all
+ * of them finish and that no stray replica remains.
  */
 #include <string.h>
 
@@ -56,7 +53,7 @@ bool mover_is_done(const struct storm *storm)
     return !storm->mover.call.is_open;
 }
 
-/* Choose a partition of @answer, and who shall hold it. False: there is none. */
+/* Choose a partition in @answer and its target replicas. Return false if there is none. */
 static bool move_draw(struct storm *storm, const struct wire_metadata_answer *answer)
 {
     struct storm_mover *mover = &storm->mover;
@@ -73,8 +70,8 @@ static bool move_draw(struct storm *storm, const struct wire_metadata_answer *an
         nodes[place] = node + 1;
     }
     bool is_node = prng_below(&mover->prng, 100) < LEAVE_PERCENT;
-    /* Where disks are lost, only one ever leaves: the others make three copies of what is new, and
-     * two would not outlive a lost one. */
+    /* If disks can be lost, only node 1 is ever decommissioned. New topics then still get three
+     * replicas; two would not survive a lost disk. */
     int32_t leaving = storm->options->weights[STORM_FAULT_lost_disk] > 0 ? 1 : nodes[0];
     mover->leaving.value = is_node ? leaving : 0;
     mover->is_back = prng_below(&mover->prng, 2) == 0;
@@ -103,12 +100,13 @@ void mover_take(struct storm *storm, const struct wire_message *message)
         const struct wire_topic_answer *answer = &message->as.topic_answer;
         if (answer->error == PYR_OK && mover->leaving.value > 0) {
             storm_count(storm, STORM_COUNT_decommissions);
-            storm_tell(storm, "node %d shall %s", mover->leaving.value,
+            storm_tell(storm, "node %d is asked to %s", mover->leaving.value,
                        mover->is_back ? "stay" : "leave");
         } else if (answer->error == PYR_OK) {
             storm_count(storm, STORM_COUNT_reassignments);
-            storm_tell(storm, "a partition goes to nodes %d, %d, %d", mover->nodes[0].node.value,
-                       mover->nodes[1].node.value, mover->nodes[2].node.value);
+            storm_tell(storm, "a partition is reassigned to nodes %d, %d, %d",
+                       mover->nodes[0].node.value, mover->nodes[1].node.value,
+                       mover->nodes[2].node.value);
         } else if (answer->error == PYR_ERR_NOT_LEADER) {
             call_again(storm, &mover->call, answer->controller);
             return;

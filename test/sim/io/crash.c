@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/crash - what a crash leaves of a virtual disk, and the recording of a workload's events.
+ * Builds crash images of a virtual disk, and records the events of a workload.
  */
 #include <stdarg.h>
 #include <stdio.h>
@@ -13,22 +13,22 @@
 
 enum { SNAPSHOTS_FIRST = 256 };
 
-/* How the sectors of one crash are chosen. */
+/* How a crash chooses the surviving sectors. */
 enum choice {
     CHOICE_NONE,
     CHOICE_ALL,
-    CHOICE_HALF,   /* Each sector by a coin. */
+    CHOICE_HALF,   /* Each sector survives with probability 1/2. */
     CHOICE_FEW,    /* One sector in 16 survives. */
     CHOICE_MOST,   /* One sector in 16 is lost. */
-    CHOICE_WRITES, /* Each write whole or not at all. */
-    CHOICE_PREFIX, /* Writes in their order up to one that is torn. */
+    CHOICE_WRITES, /* Each write survives completely or not at all. */
+    CHOICE_PREFIX, /* A prefix of the writes survives; the next one is torn. */
     CHOICE_END,
 };
 
 struct crash {
     enum choice choice;
     enum choice name_choice;
-    uint32_t garbage_one_in; /* Of the lost sectors; 0 is none. */
+    uint32_t garbage_one_in; /* Chance that a lost sector holds garbage; 0: never. */
     struct sim_random random;
 };
 
@@ -120,7 +120,7 @@ static void spill_garbage(struct crash *crash,
     block_unref(block);
 }
 
-/* Apply a part of `write` to *content: all of it if `is_certain`. */
+/* Apply a random part of @write to *@content, or all of it if @is_certain. */
 static void crash_write(struct crash *crash,
                         struct sim_content **content,
                         const struct sim_write *write,
@@ -139,8 +139,7 @@ static void crash_write(struct crash *crash,
     }
 }
 
-/* Return how many of the entries' length changes survive: at least those before the last certain
- * write. */
+/* Return how many length changes survive: at least those before the last durable write. */
 static size_t choose_lengths(struct crash *crash, struct pending **entries, size_t count)
 {
     size_t all = 0;
@@ -159,7 +158,7 @@ static size_t choose_lengths(struct crash *crash, struct pending **entries, size
     return least + sim_random_below(&crash->random, (uint32_t)(all - least + 1));
 }
 
-/* Apply a part of a list to *content. */
+/* Apply a random part of the pending @list to *@content. */
 static void crash_list(struct crash *crash, struct sim_content **content, struct pending *list)
 {
     size_t count = 0;
@@ -186,7 +185,7 @@ static void crash_list(struct crash *crash, struct sim_content **content, struct
     free(entries);
 }
 
-/* Let some of the writes in flight make the file longer, up to the end of any of their sectors. */
+/* Let in-flight writes extend the file, each up to a random sector boundary. */
 static void crash_extend(struct crash *crash, struct sim_content **content, struct pending *flights)
 {
     for (const struct pending *entry = flights; entry; entry = entry->older) {
@@ -203,7 +202,8 @@ static void crash_extend(struct crash *crash, struct sim_content **content, stru
     }
 }
 
-/* Return what a crash leaves of a file; `node` itself if nothing was at stake. */
+/* Return the file @node as it is after a crash. If it has no unflushed changes, that is @node
+ * itself. */
 static struct node *crash_file(struct crash *crash, struct node *node)
 {
     if (!node->pending && !node->flights && node->durable == node->cached) {
@@ -221,9 +221,9 @@ static struct node *crash_file(struct crash *crash, struct node *node)
     return left;
 }
 
-/* -- Names -- */
+/* -- Directory entries -- */
 
-/* Apply a part of the changes to the durable names of `image`: of each name a first part. */
+/* Apply a random subset of the directory changes to @image: a prefix of those for each name. */
 static void crash_names(struct crash *crash, struct sim_disk *image, const struct sim_disk *disk)
 {
     bool *lost = sim_must(calloc(disk->change_count + 1, sizeof *lost));

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/names - folders of the virtual disk: paths, names, and changes of names that are not flushed.
+ * Directories of the virtual disk: path lookup, entries, and unflushed changes to them.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -67,7 +67,7 @@ static int compare_name(const struct name_text *name, const char *text, size_t c
     return order != 0 ? order : name->text[count] != 0;
 }
 
-/* Return the place at which `text` stands or would stand. */
+/* Return the index at which @text is or would be inserted. */
 static size_t names_place(const struct names *names, const char *text, size_t count)
 {
     size_t first = 0;
@@ -94,7 +94,7 @@ uint32_t names_find(const struct names *names, const char *text, size_t count)
     return SIM_NO_FILE;
 }
 
-/* Put `name` at `place` of names that nobody else uses, or take out what stands there. */
+/* Insert, replace or remove the entry at @place in *@names, which must not be shared. */
 static void names_set_own(struct names **names,
                           size_t place,
                           bool is_there,
@@ -148,7 +148,7 @@ void names_set(struct names **names, struct name_text *name, uint32_t number)
 
 /* -- Paths -- */
 
-/* Split `path` into the number of its folder and its last name. A path "/" has an empty name. */
+/* Split @path into its directory's number and its last component, which is empty for "/". */
 static int resolve(const struct sim_disk *disk,
                    const char *path,
                    uint32_t *ret_folder,
@@ -255,7 +255,7 @@ void change_apply(struct sim_disk *disk, const struct change *change)
     }
 }
 
-/* Note a change and carry it out in the cached state. The names are taken over. */
+/* Record @change and apply it to the cached state, taking ownership of its names. */
 static void change_add(struct sim_disk *disk, struct change change)
 {
     if (change.from) {
@@ -386,7 +386,7 @@ bool changes_meet(const struct change *one, const struct change *two)
     return false;
 }
 
-/* Return the name of `number` among `names`, NULL if it has none there. */
+/* Return the name of file @number in @names, or NULL. */
 static const char *name_of_number(const struct names *names, size_t number)
 {
     for (size_t row = 0; row < names->count; row++) {
@@ -397,7 +397,7 @@ static const char *name_of_number(const struct names *names, size_t number)
     return NULL;
 }
 
-/* Return whether the durable names of any folder have `number`. */
+/* Return whether any directory has a durable entry for file @number. */
 static bool has_durable_name(const struct sim_disk *disk, size_t number)
 {
     for (size_t folder = 0; folder < disk->node_count; folder++) {
@@ -409,7 +409,7 @@ static bool has_durable_name(const struct sim_disk *disk, size_t number)
     return false;
 }
 
-/* Files that no name, durable or cached, no change and no handle knows any more are gone. */
+/* Free the files that no entry (durable or cached), pending change or handle refers to. */
 static void sweep(struct sim_disk *disk)
 {
     for (size_t number = 1; number < disk->node_count; number++) {
@@ -438,10 +438,10 @@ int disk_sync_folder(struct sim_disk *disk, const char *path)
         return ENOTDIR;
     }
 
-    /* From the newest to the oldest: what touches the folder, and what an already chosen change of
-     * the same name must not overtake. */
+    /* Going from newest to oldest, choose the changes to this directory, and any earlier change to
+     * a name that a chosen change affects. */
     bool *chosen = sim_must(calloc(disk->change_count + 1, sizeof *chosen));
-    size_t oldest = disk->change_count; /* Of the chosen ones. */
+    size_t oldest = disk->change_count; /* Oldest chosen change. */
     for (size_t index = disk->change_count; index-- > 0;) {
         const struct change *change = &disk->changes[index];
         chosen[index] = (change->from && change->from_folder == folder) ||
@@ -466,7 +466,7 @@ int disk_sync_folder(struct sim_disk *disk, const char *path)
     free(chosen);
     if (has_changed) {
         sweep(disk);
-        record_event(disk, "sync folder '%s'", path);
+        record_event(disk, "sync directory '%s'", path);
     }
     return 0;
 }
@@ -496,8 +496,7 @@ size_t sim_disk_file_count(const struct sim_disk *disk)
     return count;
 }
 
-/* Put "/" and the name of `number`, and the names of its folders before it, at the end of `path`.
- * Return where they begin. */
+/* Write the absolute path of file @number at the end of @path, and return its start index. */
 static size_t path_before(const struct sim_disk *disk, uint32_t number, struct bytes_mut path)
 {
     size_t begin = path.count - 1;
@@ -516,7 +515,7 @@ static size_t path_before(const struct sim_disk *disk, uint32_t number, struct b
         path.data[begin] = '/';
         memcpy(path.data + begin + 1, text, letters);
         number = (uint32_t)folder;
-        folder = SIZE_MAX; /* Look for the folder's own name, from the start. */
+        folder = SIZE_MAX; /* Restart the loop to find the parent's name. */
     }
     return begin;
 }

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * sim/disk - files of the virtual disk: nodes, writes, flushes, space.
- */
 #include "sim/io/disk.h"
 
 #include <errno.h>
@@ -10,7 +7,7 @@
 #include "base/assert.h"
 #include "sim/io/disk_internal.h"
 
-/* What a disk without a limit says is free: a tebibyte. */
+/* The free space that an unlimited disk reports: 1 TiB. */
 #define SPACE_BLOCKS_UNLIMITED ((UINT64_C(1) << 40) / BLOCK_BYTES)
 
 enum { NODES_FIRST = 16 };
@@ -71,7 +68,7 @@ void pending_unref(struct pending *pending)
     }
 }
 
-/* Put `entry` on top of *list. A use of its write is taken over. */
+/* Push @entry onto *@list, taking over a reference to its write. */
 static void pending_push(struct pending **list, struct pending entry)
 {
     struct pending *pending = sim_must(malloc(sizeof *pending));
@@ -109,13 +106,13 @@ void pending_apply(struct sim_content **content, const struct pending *entry)
     }
 }
 
-/* Rebuild *list without those that `drop` names: up to a number, or one write. */
+/* Remove from *@list the entries numbered up to @number_last, and the entry for @write. */
 static void pending_drop(struct pending **list, uint64_t number_last, const struct sim_write *write)
 {
     struct pending *newest = *list;
     bool are_all = newest && (newest->number <= number_last ||
                               (newest->depth == 1 && write && newest->write == write));
-    if (are_all) { /* As nearly always. */
+    if (are_all) { /* The common case. */
         pending_unref(newest);
         *list = NULL;
         return;
@@ -355,8 +352,7 @@ size_t disk_read_direct(const struct sim_disk *disk,
     return content_read(is_forgotten ? node->durable : node->cached, position, span);
 }
 
-/* Return a write of `count` bytes whose blocks are those of `content`, with `data` put over them.
- */
+/* Create a write whose blocks are those of @content, overlaid with @count bytes of @data. */
 static struct sim_write *write_create(const struct sim_content *content,
                                       int64_t position,
                                       const uint8_t *data,
@@ -400,7 +396,7 @@ struct sim_write *disk_write_begin(struct sim_disk *disk,
     struct node *node = node_own(disk, number);
     struct sim_write *write = write_create(node->cached, position, span.data, span.count);
     write->is_durable = is_durable;
-    write->users++; /* One use for the list, one for the caller. */
+    write->users++; /* One reference for the list, one for the caller. */
     node->pending_count++;
     pending_push(&node->flights, (struct pending){.number = node->pending_count, .write = write});
     record_event(disk, "begin write %u %lld+%zu%s", number, (long long)position, span.count,
@@ -408,7 +404,7 @@ struct sim_write *disk_write_begin(struct sim_disk *disk,
     return write;
 }
 
-/* Return whether `write` shows, around what it writes, what `content` has there now. */
+/* Return whether the unwritten parts of the edge blocks of @write still match @content. */
 static bool has_surroundings(const struct sim_write *write, const struct sim_content *content)
 {
     static const uint8_t zeros[BLOCK_BYTES];
@@ -424,8 +420,8 @@ static bool has_surroundings(const struct sim_write *write, const struct sim_con
                                BLOCK_BYTES - end) == 0);
 }
 
-/* Return the first `count` bytes of `write` as a write that shows them over `content` as it is now:
- * what lies around them may have changed since it began. */
+/* Return the first @count bytes of @write, rebased on the current @content. The surrounding bytes
+ * may have changed since the write started. */
 static struct sim_write *write_settle(const struct sim_content *content,
                                       const struct sim_write *write,
                                       size_t count)
@@ -450,7 +446,7 @@ static struct sim_write *write_settle(const struct sim_content *content,
     return settled;
 }
 
-/* Put the blocks of `write`, which show its bytes over `*content`, there as they are. */
+/* Store the whole blocks of the rebased @write in *@content. */
 static void write_show(struct sim_content **content, const struct sim_write *write)
 {
     uint64_t first = (uint64_t)write->position / BLOCK_BYTES;
@@ -460,8 +456,8 @@ static void write_show(struct sim_content **content, const struct sim_write *wri
     }
 }
 
-/* Show the first `count` bytes of `write` in the cache of `node`, and make them durable or pending.
- */
+/* Apply the first @count bytes of @write to the cached contents of @node, and make them durable or
+ * pending. */
 static void write_land(struct node *node, const struct sim_write *write, size_t count)
 {
     struct sim_write *settled = write_settle(node->cached, write, count);
@@ -546,7 +542,7 @@ void disk_sync_end(struct sim_disk *disk, uint32_t number, uint64_t point, bool 
     node->has_lost = node->has_lost || is_lost;
     if (!node->pending && !node->has_lost) {
         content_unref(node->durable);
-        node->durable = content_ref(node->cached); /* The same bytes, now also the same memory. */
+        node->durable = content_ref(node->cached); /* Share the identical contents. */
     }
     record_event(disk, "%s %u", is_lost ? "lost sync" : "sync", number);
 }
@@ -607,7 +603,7 @@ void disk_unlock(struct sim_disk *disk, uint32_t number)
     disk->live[number].is_locked = false;
 }
 
-/* -- Damage -- */
+/* -- Corruption -- */
 
 bool sim_disk_poke(struct sim_disk *disk, const char *path, int64_t position, struct bytes span)
 {

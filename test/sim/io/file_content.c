@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * sim/content - blocks, chunks and contents with counts of users, copied when they are changed.
- */
 #include "sim/io/file_content.h"
 
 #include <stdlib.h>
@@ -23,7 +20,7 @@ struct sim_content {
     struct sim_chunk **chunks;
 };
 
-/* Stands for every reserved block; it is never counted, changed or freed. */
+/* Shared by all reserved blocks. It is never reference-counted, modified or freed. */
 static const struct sim_block zero_block = {.users = 1};
 
 static void *must(void *memory)
@@ -91,7 +88,7 @@ static void chunk_unref(struct sim_chunk *chunk)
     free(chunk);
 }
 
-/* Make the chunk at *place one that only its content uses. */
+/* Return the chunk at *@place for modification, creating or copying it if necessary. */
 static struct sim_chunk *chunk_own(struct sim_chunk **place)
 {
     struct sim_chunk *chunk = *place;
@@ -138,7 +135,7 @@ void content_unref(struct sim_content *content)
     free(content);
 }
 
-/* Return a content with one user, the chunks of `content` and room for `chunk_count`. */
+/* Return a new copy of @content that shares its chunks and has capacity for @chunk_count. */
 static struct sim_content *content_copy(const struct sim_content *content, size_t chunk_count)
 {
     struct sim_content *own = must(malloc(sizeof *own));
@@ -155,7 +152,7 @@ static struct sim_content *content_copy(const struct sim_content *content, size_
     return own;
 }
 
-/* Make *place a content with one user and with room for `bytes`. */
+/* Make *@place unshared, with capacity for @bytes. */
 static struct sim_content *content_own(struct sim_content **place, int64_t bytes)
 {
     struct sim_content *content = *place;
@@ -193,7 +190,7 @@ struct sim_block *content_block(const struct sim_content *content, uint64_t inde
     return content->chunks[chunk]->blocks[index % CHUNK_BLOCKS];
 }
 
-/* Put `block` (a use of it is taken over; NULL makes a hole) at `index`. The content is owned. */
+/* Store @block at @index, taking over a reference; NULL makes a hole. @content must be unshared. */
 static void block_set(struct sim_content *content, uint64_t index, struct sim_block *block)
 {
     ASSERT(index / CHUNK_BLOCKS < content->chunk_count);
@@ -205,7 +202,7 @@ static void block_set(struct sim_content *content, uint64_t index, struct sim_bl
     block_unref(before);
 }
 
-/* Return block `index` as one that may be changed. The content is owned. */
+/* Return block @index for modification. @content must be unshared. */
 static struct sim_block *block_own(struct sim_content *content, uint64_t index)
 {
     struct sim_block *block = content_block(content, index);

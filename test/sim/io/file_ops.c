@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/file - blocking calls of the simulated environment.
+ * The blocking file operations of the simulated I/O backend.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -12,7 +12,7 @@
 #include "sim/io/io_internal.h"
 
 enum {
-    HOLDER = 4711, /* The process id that a lock names. */
+    HOLDER = 4711, /* The process ID reported as the holder of a lock. */
 };
 
 struct sim_file *sim_file_of(struct io_file *file)
@@ -20,7 +20,7 @@ struct sim_file *sim_file_of(struct io_file *file)
     return container_of(file, struct sim_file, base);
 }
 
-/* Decide on a call that names a path. Return its error; a slow one moves the clock. */
+/* Apply any fault to a call on @path: return its error, and advance the clock if it is slow. */
 static int decide_path(struct sim *sim, enum sim_kind kind, const char *path)
 {
     struct outcome outcome = sim_decide(sim, kind, path, 0, 0);
@@ -167,7 +167,7 @@ void sim_mappings_refresh(struct sim *sim, uint32_t number, int64_t position, si
     }
 }
 
-/* Let the write land on another block of its file, if it has another. */
+/* Store @write in a different block of its file, if the file has one. */
 static void misdirect(struct sim *sim, uint32_t number, const struct sim_write *write)
 {
     uint64_t blocks = (uint64_t)disk_bytes(sim->disk, number) / BLOCK_BYTES;
@@ -198,7 +198,7 @@ static void flip_bit(struct sim *sim, uint32_t number, int64_t position, size_t 
         if (content_bytes(node->durable) > at) {
             content_write(&node->durable, at, (struct bytes){&byte, 1});
         }
-        node->has_lost = true; /* A later flush must not mend it. */
+        node->has_lost = true; /* A later flush must not repair it. */
     }
 }
 
@@ -213,7 +213,7 @@ int sim_write_finish(struct sim *sim,
     size_t stored = count;
     bool is_fault = outcome->is_fault;
     if (is_fault && outcome->effect == SIM_FAIL) {
-        /* Nobody knows how much of it is there. */
+        /* A failed write may store any prefix. */
         size_t sectors = count / SECTOR_BYTES;
         stored = SECTOR_BYTES * (size_t)sim_random_below(&sim->fault_random, (uint32_t)sectors + 1);
     } else if (is_fault && outcome->effect == SIM_SHORT) {
@@ -226,7 +226,7 @@ int sim_write_finish(struct sim *sim,
         misdirect(sim, number, write);
     }
     if (is_fault && outcome->effect == SIM_FAIL) {
-        write->is_durable = false; /* Nor whether it will be there after a crash. */
+        write->is_durable = false; /* The stored part may not survive a crash. */
     }
 
     disk_write_end(sim->disk, number, write, stored);
@@ -273,7 +273,7 @@ int sim_file_read_at(struct io *io,
     return 0;
 }
 
-/* Every second block of a file is in memory. */
+/* Treats every second block of a file as being in the page cache. */
 int sim_file_read_resident(struct io *io,
                            struct io_file *base,
                            struct bytes_mut span,
@@ -316,7 +316,7 @@ int sim_file_sync(struct io *io, struct io_file *base)
     return error;
 }
 
-/* It fails as a sync does, and else leaves all as unsafe as it was. */
+/* On failure, acts like a failed sync. On success, makes nothing durable. */
 int sim_file_write_back(struct io *io, struct io_file *base, int64_t position, int64_t bytes)
 {
     struct sim *sim = sim_of(io);
@@ -331,7 +331,7 @@ int sim_file_write_back(struct io *io, struct io_file *base, int64_t position, i
     return error;
 }
 
-/* -- Shape -- */
+/* -- File size -- */
 
 int sim_file_allocate(struct io *io, struct io_file *base, int64_t bytes)
 {
@@ -413,7 +413,7 @@ bool sim_file_map_is_resident(struct io *io, struct bytes span)
     return !sim_of(io)->is_cold;
 }
 
-/* -- Names -- */
+/* -- Directory operations -- */
 
 int sim_file_rename(struct io *io, const char *from, const char *to)
 {

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * sim/io - the simulated environment: creating it, its clock, and deciding on faults.
- */
 #include "sim/io/io.h"
 
 #include <errno.h>
@@ -101,7 +98,7 @@ void sim_set_stale(struct sim *sim, const char *name)
 
 void sim_note(struct sim *sim, uint64_t value)
 {
-    /* FNV-1a over words: enough to tell two runs apart. */
+    /* FNV-1a over words is enough to distinguish runs. */
     sim->trace = (sim->trace ^ value) * UINT64_C(0x100000001b3);
 }
 
@@ -158,7 +155,6 @@ static bool draw(struct sim *sim, uint32_t chance)
     return chance > 0 && sim_random_below(&sim->fault_random, MILLION) < chance;
 }
 
-/* Draw a fault by the chances. */
 static struct outcome decide_by_chance(struct sim *sim, enum sim_kind kind)
 {
     const struct sim_chances *chances = &sim->options.chances;
@@ -240,7 +236,7 @@ static void sim_io_destroy(struct io *io)
 
     ASSERT(!sim->mappings);
     for (size_t index = 0; index < sim->event_count; index++) {
-        ASSERT(!sim->events[index].job); /* What hangs may stay; jobs are over. */
+        ASSERT(!sim->events[index].job); /* Hung operations may remain, but jobs may not. */
     }
     io_deinit(io);
     free(sim->events);

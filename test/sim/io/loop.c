@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * sim/loop - loops of the simulated environment: operations and jobs as events in virtual time.
+ * The event loops of the simulated I/O backend. Operations and jobs are events in virtual time.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -134,7 +134,7 @@ void sim_job_start(struct io_loop *loop, struct io_job *job)
     events_push(sim, (struct event){.time_ns = draw_time_ns(sim, 0), .loop = loop, .job = job});
 }
 
-/* -- Happening -- */
+/* -- Completing -- */
 
 static int finish_read(struct sim *sim, const struct event *event, size_t *ret_count)
 {
@@ -163,7 +163,8 @@ static int finish_write(struct sim *sim, const struct event *event, size_t *ret_
     if (!event->write) {
         return event->outcome.error;
     }
-    ASSERT(disk_write_holds(event->write, op->data)); /* The buffer was changed in flight. */
+    /* Fails if the buffer was modified in flight. */
+    ASSERT(disk_write_holds(event->write, op->data));
     return sim_write_finish(sim, file->number, event->write, event->count, &event->outcome,
                             ret_count);
 }
@@ -229,7 +230,7 @@ void sim_wait(struct io_loop *loop, uint64_t deadline_ns)
     while (!loop_has_news(loop) && !atomic_load(&loop->is_woken)) {
         bool has_event = sim->event_count > 0 && sim->events[0].time_ns <= until_ns;
         if (!has_event) {
-            ASSERT(until_ns != IO_TIME_NEVER); /* Nothing can ever end this wait: it hangs. */
+            ASSERT(until_ns != IO_TIME_NEVER); /* Nothing can end this wait: a deadlock. */
             sim->now_ns = until_ns > sim->now_ns ? until_ns : sim->now_ns;
             return;
         }
@@ -239,7 +240,7 @@ void sim_wait(struct io_loop *loop, uint64_t deadline_ns)
 
 void sim_kick(struct io_loop *loop)
 {
-    (void)loop; /* The only thread is awake. */
+    (void)loop; /* There is no other thread to wake. */
 }
 
 /* -- Creating and destroying -- */

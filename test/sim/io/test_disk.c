@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The virtual disk: what a crash leaves, and what faults do. If the simulator is kinder than a
- * disk, every proof that stands on it is worth nothing.
+ * Tests for the virtual disk: crash images and injected faults. Every crash test relies on this
+ * disk being at least as harsh as a real one.
  */
 #include <errno.h>
 
@@ -24,7 +24,7 @@ struct fixture {
     struct io_file *file;
 };
 
-/* A disk with the file "/a", whose name is durable and whose first two blocks hold 'o', durably. */
+/* Create a disk with a fully durable file "/a" of two blocks of 'o'. */
 static struct fixture fixture_create(void)
 {
     struct fixture fixture = {.disk = sim_disk_create()};
@@ -56,7 +56,7 @@ static void fill(struct fixture *fixture, char letter, int64_t position, size_t 
         0);
 }
 
-/* Read the file at `path` of `disk` whole. Return its length, or -1 if there is none. */
+/* Read all of @path on @disk. Return its length, or -1 if it does not exist. */
 static int64_t slurp(struct sim_disk *disk, const char *path, uint8_t *data, size_t room)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
@@ -81,10 +81,9 @@ static size_t letters(const uint8_t *data, size_t count, uint8_t letter)
     return found;
 }
 
-/* -- Crashes: bytes -- */
+/* -- Crashes: file data -- */
 
-/* A completed durable write survives every crash, whatever else is unflushed. */
-TEST(sim_crash, never_takes_back_a_durable_write)
+TEST(sim_crash, never_loses_a_durable_write)
 {
     struct fixture fixture = fixture_create();
     static uint8_t data[2 * BLOCK_BYTES];
@@ -102,7 +101,6 @@ TEST(sim_crash, never_takes_back_a_durable_write)
     fixture_destroy(&fixture);
 }
 
-/* An unflushed write may be there, not there, torn between any two sectors, or garbage. */
 TEST(sim_crash, tears_an_unflushed_write_at_sectors_and_sometimes_leaves_garbage)
 {
     struct fixture fixture = fixture_create();
@@ -134,7 +132,6 @@ TEST(sim_crash, tears_an_unflushed_write_at_sectors_and_sometimes_leaves_garbage
     fixture_destroy(&fixture);
 }
 
-/* A sync makes what was written before it certain. */
 TEST(sim_crash, keeps_what_a_sync_covered)
 {
     struct fixture fixture = fixture_create();
@@ -152,8 +149,8 @@ TEST(sim_crash, keeps_what_a_sync_covered)
     fixture_destroy(&fixture);
 }
 
-/* A failed flush forgets: reads still see the bytes, the next sync "succeeds", a crash takes them.
- * That is why a failed sync is final. IO-4 */
+/* IO-4: after a failed sync, reads still see the data and the next sync succeeds, but a crash loses
+ * it. This is why a failed sync is fatal. */
 TEST(sim_fault, failed_sync_loses_data_and_the_next_one_lies)
 {
     struct fixture fixture = fixture_create();
@@ -174,9 +171,8 @@ TEST(sim_fault, failed_sync_loses_data_and_the_next_one_lies)
     fixture_destroy(&fixture);
 }
 
-/* The length is a matter of its own: a longer file may come back short, with or without its bytes.
- */
-TEST(sim_crash, may_take_back_a_length_that_was_not_synced)
+/* A file's length and its data reach the disk independently. */
+TEST(sim_crash, may_lose_an_unsynced_length)
 {
     struct fixture fixture = fixture_create();
     static uint8_t data[4 * BLOCK_BYTES];
@@ -201,7 +197,7 @@ TEST(sim_crash, may_take_back_a_length_that_was_not_synced)
     fixture_destroy(&fixture);
 }
 
-/* A durable write that makes the file longer takes its length along. */
+/* A durable write that extends the file also makes the new length durable. */
 TEST(sim_crash, keeps_the_length_of_a_durable_write)
 {
     struct fixture fixture = fixture_create();
@@ -218,9 +214,9 @@ TEST(sim_crash, keeps_the_length_of_a_durable_write)
     fixture_destroy(&fixture);
 }
 
-/* -- Crashes: names -- */
+/* -- Crashes: directory entries -- */
 
-/* A name is durable only after its folder was synced; syncing the file is not enough. */
+/* Syncing the file alone does not make its name durable. */
 TEST(sim_crash, may_lose_a_new_name_until_its_folder_is_synced)
 {
     struct fixture fixture = fixture_create();
@@ -245,9 +241,7 @@ TEST(sim_crash, may_lose_a_new_name_until_its_folder_is_synced)
     fixture_destroy(&fixture);
 }
 
-/* The bytes of a file and its name go their own ways: a crash may take the one and leave the other.
- */
-TEST(sim_crash, takes_names_or_bytes_alone)
+TEST(sim_crash, loses_names_and_data_independently)
 {
     struct fixture fixture = fixture_create();
     struct io_file *file = NULL;
@@ -272,9 +266,9 @@ TEST(sim_crash, takes_names_or_bytes_alone)
     fixture_destroy(&fixture);
 }
 
-/* A replaced name leads to the old file or the new one, never to none; and two names are in no
- * order. */
-TEST(sim_crash, keeps_a_rename_whole_and_names_in_no_order)
+/* After a rename over an existing name, the name refers to the old or the new file. Changes to
+ * different names survive independently. */
+TEST(sim_crash, keeps_renames_atomic_but_unordered)
 {
     struct fixture fixture = fixture_create();
     static const char *const made[] = {"/new", "/c", "/d"};
@@ -303,7 +297,7 @@ TEST(sim_crash, keeps_a_rename_whole_and_names_in_no_order)
     fixture_destroy(&fixture);
 }
 
-/* A removed file may come back, with its bytes; not after its folder was synced. */
+/* A removed file may reappear until its directory is synced. */
 TEST(sim_crash, may_bring_back_a_removed_file)
 {
     struct fixture fixture = fixture_create();
@@ -329,7 +323,6 @@ static void count_completion(struct io_op *op)
     (*count)++;
 }
 
-/* While a durable write is in flight any of its sectors may be old or new. */
 TEST(sim_crash, tears_a_durable_write_in_flight)
 {
     struct fixture fixture = fixture_create();
@@ -399,13 +392,13 @@ static void change_buffer_in_flight(void *ctx)
     io_loop_wait(loop, IO_TIME_NEVER);
 }
 
-/* The buffer is the kernel's until completion. */
+/* The kernel owns the buffer until the write completes. */
 TEST(sim_io, aborts_when_a_buffer_is_changed_in_flight)
 {
     EXPECT_ABORT(change_buffer_in_flight, NULL);
 }
 
-/* Completions come in another order than submissions. IO-3 */
+/* IO-3: completions may arrive out of submission order. */
 TEST(sim_io, completes_out_of_order)
 {
     struct fixture fixture = fixture_create();
@@ -443,7 +436,6 @@ TEST(sim_io, completes_out_of_order)
 
 /* -- Faults -- */
 
-/* The n-th operation of a kind fails, once, for the files that are meant. */
 TEST(sim_fault, fails_the_nth_write_of_the_named_file)
 {
     struct fixture fixture = fixture_create();
@@ -464,7 +456,7 @@ TEST(sim_fault, fails_the_nth_write_of_the_named_file)
     fixture_destroy(&fixture);
 }
 
-/* A short write is resumed from a block boundary until all is there. IO-10 */
+/* IO-10: a short write is resumed from a block boundary until it is complete. */
 TEST(sim_fault, short_writes_are_resumed_to_the_last_byte)
 {
     struct fixture fixture = fixture_create();
@@ -481,7 +473,7 @@ TEST(sim_fault, short_writes_are_resumed_to_the_last_byte)
     fixture_destroy(&fixture);
 }
 
-/* A read that stays short in the middle of a file is an error, not the file's end. IO-10 */
+/* IO-10: repeated short reads in the middle of a file are an error, not end of file. */
 TEST(sim_fault, short_reads_never_look_like_the_end_of_the_file)
 {
     struct fixture fixture = fixture_create();
@@ -501,8 +493,7 @@ TEST(sim_fault, short_reads_never_look_like_the_end_of_the_file)
     fixture_destroy(&fixture);
 }
 
-/* Writes that are lost, land elsewhere or with a flipped bit are all reported as done. */
-TEST(sim_fault, lies_are_reported_as_success)
+TEST(sim_fault, silent_write_faults_report_success)
 {
     static const enum sim_effect effects[] = {SIM_LOST, SIM_MISDIRECTED, SIM_FLIP};
 
@@ -525,8 +516,8 @@ TEST(sim_fault, lies_are_reported_as_success)
     }
 }
 
-/* A full disk refuses new blocks, takes overwrites and reserved space, and gives room when freed.
- */
+/* A full disk rejects new blocks but accepts overwrites and writes to reserved space. Truncation
+ * frees space. */
 TEST(sim_disk, runs_full_at_the_nth_block)
 {
     struct fixture fixture = fixture_create();
@@ -549,7 +540,6 @@ TEST(sim_disk, runs_full_at_the_nth_block)
     fixture_destroy(&fixture);
 }
 
-/* A copy is a point to roll back to; later changes do not reach it. */
 TEST(sim_disk, can_be_rolled_back_to_a_copy)
 {
     struct fixture fixture = fixture_create();
@@ -626,7 +616,6 @@ static uint64_t run_trace(uint64_t seed)
     return trace;
 }
 
-/* One seed, one run. */
 TEST(sim_io, repeats_a_run_from_its_seed)
 {
     CHECK(run_trace(5) == run_trace(5));
@@ -642,7 +631,7 @@ static void wait_for_nothing(void *ctx)
     io_loop_wait(loop, IO_TIME_NEVER);
 }
 
-/* A program that hangs is found at once, not by a time-out. */
+/* A hang is detected immediately, without a timeout. */
 TEST(sim_io, aborts_on_a_wait_that_nothing_can_end)
 {
     EXPECT_ABORT(wait_for_nothing, NULL);

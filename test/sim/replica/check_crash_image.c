@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_image - what a crash of every node at this moment would leave, opened and looked
- * at.
+ * Verifies acknowledged batches against crash images.
  *
- * The counting of copies in check_logs.c believes what a partition says is durable. This does not:
- * the disks are copied as if the power went now and took all that was not flushed, and a recovery
- * must bring the batch back on W of them.
+ * check_logs.c trusts each partition's own report of what is durable. This check does not: it
+ * copies every disk as if power failed now and all unflushed data were lost, runs recovery, and
+ * requires the batch on W of the images.
  */
 #include <string.h>
 
@@ -28,7 +27,6 @@ static bool find(void *ctx, const struct batch_header *header, struct bytes batc
     return true;
 }
 
-/* Return whether the image of @node has @batch. */
 static bool image_has(struct world *world,
                       const struct world_node *node,
                       uint32_t log,
@@ -48,11 +46,11 @@ static bool image_has(struct world *world,
     if (world_disk_open(world->options, image, &error)) {
         struct partition *partition = replica->partition;
         enum pyr_err err = partition_commit_to(partition, partition->offset_end, &error);
-        ASSERT(err == PYR_OK); /* So that segments are read, too. */
+        ASSERT(err == PYR_OK); /* Makes segments readable too. */
         (void)read_walk(world, replica, partition->offset_start, partition->offset_end, find,
                         &search);
     } else {
-        world_violate(world, "node %d: a crash image does not open: %s", node->number + 1,
+        world_violate(world, "node %d: cannot open a crash image: %s", node->number + 1,
                       error.message);
     }
     world_disk_leave(image);
@@ -63,10 +61,10 @@ static bool image_has(struct world *world,
 void image_check(struct world *world, uint32_t log, const struct world_batch *batch)
 {
     if (rollback_is_on(world)) {
-        return; /* A disk that was put back has less than it promised. */
+        return; /* A rolled-back disk is expected to lack data. */
     }
-    struct world_holders holders =
-        judge_holders(world, log, batch->epoch, batch->offset_end); /* For disks that are lost. */
+    /* Only its lost disks are used. */
+    struct world_holders holders = judge_holders(world, log, batch->epoch, batch->offset_end);
     holders.nodes = 0;
     world_count(world, WORLD_COUNT_crash_images);
     for (int32_t number = 0; number < world->options->nodes; number++) {
@@ -75,7 +73,8 @@ void image_check(struct world *world, uint32_t log, const struct world_batch *ba
     }
     int32_t missing = members_missing(world, log, batch->offset_end, &holders);
     if (missing > 0) {
-        world_violate(world, "log %u: offset %lld is acknowledged and in %d crash images too few",
+        world_violate(world,
+                      "log %u: acknowledged offset %lld is in too few crash images (%d short of W)",
                       log, (long long)batch->offset, missing);
     }
 }

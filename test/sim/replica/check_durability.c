@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_promises - what a node may not forget, and what a leader may not lack.
+ * Checks durability and leader completeness.
  *
- * What left a node as promised, and what it knew to be durable, is there after any crash. Who opens
- * an epoch has all that was committed below it, nobody opened that epoch before, and no leader of a
- * lower one believes in its lease at that moment.
+ * A promised epoch that a node has sent, and data that it considered durable, must survive any
+ * crash. A new leader must have every batch committed in lower epochs, must be the only node to
+ * start its epoch, and must not overlap with the lease of an earlier leader.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -13,7 +13,7 @@
 #include "partition/replica/internal.h"
 #include "sim/replica/internal.h"
 
-/* -- Durable copies -- */
+/* -- Durable replicas -- */
 
 static int32_t epoch_in(const struct epoch_row *rows, uint32_t count, int64_t offset)
 {
@@ -24,7 +24,7 @@ static int32_t epoch_in(const struct epoch_row *rows, uint32_t count, int64_t of
     return epoch;
 }
 
-/* Return the smaller of @end and where @effects cut the log. */
+/* Return the smaller of @end and the offset to which @effects truncate the log. */
 static int64_t cut_end(const struct replica_effect *effects, uint32_t count, int64_t end)
 {
     for (uint32_t index = 0; index < count; index++) {
@@ -35,8 +35,8 @@ static int64_t cut_end(const struct replica_effect *effects, uint32_t count, int
     return end;
 }
 
-/* Return up to where @replica, which is up, is durable and its table of epochs says what it holds:
- * where effects wait, a cut may be among them that the table has had already. */
+/* Return the offset up to which the running @replica is durable and its epoch table is accurate.
+ * The table may already reflect a truncation that is still pending. */
 static int64_t durable_end_of(const struct world_replica *replica)
 {
     const struct member *member = replica->member;
@@ -44,8 +44,8 @@ static int64_t durable_end_of(const struct world_replica *replica)
                    partition_durable_end(replica->partition));
 }
 
-/* Return the epochs of @replica, which is up. The last effects of one that has failed may not have
- * been carried out at all: there the log itself is asked. Gives: free of *@ret_rows. */
+/* Return the epoch table of the running @replica. A failed replica may not have applied its last
+ * effects, so its table is rebuilt from the log. The caller must free *@ret_rows. */
 static struct epoch_table epochs_of(const struct world_replica *replica,
                                     struct epoch_row **ret_rows)
 {
@@ -98,8 +98,8 @@ struct world_holders judge_holders(struct world *world,
 
 /* -- Leaders -- */
 
-/* Return whether all that was committed below its epoch stands in the log of @core. A late vote may
- * let a candidate win when a higher epoch has committed long since: that one it cannot know. */
+/* Return whether the log of @core has everything committed in lower epochs. Higher epochs are
+ * excluded: a delayed vote can elect a candidate long after they have committed. */
 static bool has_committed(const struct world_log *log, const struct replica *core)
 {
     size_t place = log->committed_count;
@@ -109,7 +109,7 @@ static bool has_committed(const struct world_log *log, const struct replica *cor
     if (place > 0 && core->epochs.offset_end < log->committed[place - 1].offset_end) {
         return false;
     }
-    while (place > 0) { /* A look per epoch, from the newest: EPT-2. */
+    while (place > 0) { /* One check per epoch is enough (EPT-2). */
         const struct world_batch *batch = &log->committed[place - 1];
         if (epochs_before(&core->epochs, batch->offset_end) != batch->epoch) {
             return core->epochs.count > 0 && batch->offset_end <= core->epochs.rows[0].offset_start;
@@ -127,14 +127,14 @@ static void opening_note(struct world *world, struct world_replica *replica, int
     const struct world_node *node = &world->nodes[replica->node];
     for (size_t index = 0; index < log->opening_count; index++) {
         if (log->openings[index].epoch == epoch) {
-            world_violate(world, "log %u: epoch %d is opened by node %d and was by node %d",
-                          replica->log, epoch, replica->node + 1, log->openings[index].node + 1);
+            world_violate(world, "log %u: node %d and node %d both started epoch %d", replica->log,
+                          replica->node + 1, log->openings[index].node + 1, epoch);
         }
     }
     if (node->machine != node->number || world->phase == PHASE_RUIN) {
         world_violate(world, "node %d log %u: leads %s", replica->node + 1, replica->log,
-                      world->phase == PHASE_RUIN ? "though too few disks are left to elect"
-                                                 : "in another node's machine");
+                      world->phase == PHASE_RUIN ? "although too few disks remain for an election"
+                                                 : "with its disk in another node's machine");
     }
     if (log->opening_count == log->opening_room) {
         log->opening_room *= 2;
@@ -165,7 +165,8 @@ static void rivals_check(struct world *world, const struct world_replica *replic
         world_count(world, WORLD_COUNT_concurrent_leaders);
         node_clock_set(world, node);
         if (core->promise < replica->promise && member_lease_holds(member)) {
-            world_violate(world, "log %u: node %d opens an epoch under the lease of node %d",
+            world_violate(world,
+                          "log %u: node %d started an epoch while node %d still held a lease",
                           replica->log, replica->node + 1, number + 1);
         }
     }
@@ -179,8 +180,8 @@ void judge_role(struct world *world, struct world_replica *replica)
         return;
     }
     if (core->role == REPLICA_STOPPED) {
-        world_violate(world, "node %d log %u: is told to cut what is committed", replica->node + 1,
-                      replica->log);
+        world_violate(world, "node %d log %u: was asked to truncate committed records",
+                      replica->node + 1, replica->log);
         return;
     }
     bool leads_anew = core->role == REPLICA_LEADER &&
@@ -195,13 +196,13 @@ void judge_role(struct world *world, struct world_replica *replica)
         rivals_check(world, replica);
         haste_opening(world, replica);
         if (!has_committed(&world->logs[replica->log], core)) {
-            world_violate(world, "node %d log %u: leads and lacks what is committed",
+            world_violate(world, "node %d log %u: became leader without all committed records",
                           replica->node + 1, replica->log);
         }
     }
 }
 
-/* -- Promises -- */
+/* -- Promised epochs -- */
 
 void judge_send(struct world *world,
                 struct world_replica *replica,
@@ -225,7 +226,7 @@ void judge_send(struct world *world,
     while (rest.count > 0) {
         struct batch_header header;
         if (batch_header_read(rest, &header, NULL) != PYR_OK) {
-            world_violate(world, "node %d log %u: sends what is no batch", replica->node + 1,
+            world_violate(world, "node %d log %u: sent a malformed batch", replica->node + 1,
                           replica->log);
             return;
         }
@@ -234,7 +235,7 @@ void judge_send(struct world *world,
     }
 }
 
-/* Begin to look at @replica, which has started. */
+/* Reset the checker's view of @replica after a start. */
 static void start_note(struct world *world, struct world_replica *replica)
 {
     const struct replica *core = member_replica(replica->member);
@@ -270,19 +271,20 @@ void judge_start(struct world *world, struct world_replica *replica)
         return;
     }
     if (core->promise < replica->promise_told || core->promise < kept->promise_durable) {
-        world_violate(world, "node %d log %u: comes back with promise %d, it had told %d",
+        world_violate(world, "node %d log %u: restarted with promised epoch %d, but had sent %d",
                       replica->node + 1, replica->log, core->promise, replica->promise_told);
     }
     int32_t epoch = epoch_in(kept->rows, kept->row_count, kept->durable_end - 1);
     bool is_there = epochs->offset_end >= kept->durable_end &&
                     epochs_before(epochs, kept->durable_end) == epoch;
-    /* A start that has to walk a whole segment meets old damage, and then knows what it lacks. */
+    /* Recovery may scan a whole segment and find old corruption. The loss is acceptable if the
+     * replica knows about it. */
     bool is_known =
         world->nodes[replica->node].was_damaged &&
         quorum_position_compare(core->had, (struct quorum_position){epoch, kept->durable_end}) >= 0;
     if (kept->durable_end > 0 && !is_there && !is_known) {
         world_violate(world,
-                      "node %d log %u: comes back with end %" PRId64 ", %" PRId64 " was durable",
+                      "node %d log %u: restarted with log end %" PRId64 ", %" PRId64 " was durable",
                       replica->node + 1, replica->log, epochs->offset_end, kept->durable_end);
     }
     start_note(world, replica);
@@ -293,7 +295,7 @@ void judge_crash(struct world_replica *replica)
     const struct replica *core = member_replica(replica->member);
     bool takes_part = !core->is_asking && member_health(replica->member, NULL) == PYR_OK;
     if (replica->world->nodes[replica->node].is_rolled_back && !takes_part) {
-        return; /* What it had before is what counts. */
+        return; /* Keep the state from before the rollback. */
     }
     struct epoch_row *rows;
     const struct epoch_table epochs = epochs_of(replica, &rows);
@@ -317,8 +319,8 @@ void judge_lease_read(struct world *world, struct world_replica *replica)
     world_count(world, WORLD_COUNT_lease_reads);
     if (replica->partition->offset_committed < log->acknowledged_end) {
         world_violate(world,
-                      "node %d log %u: holds a lease and knows %" PRId64 " of %" PRId64
-                      " acknowledged",
+                      "node %d log %u: holds a lease with high watermark %" PRId64 ", but %" PRId64
+                      " was acknowledged",
                       replica->node + 1, replica->log, replica->partition->offset_committed,
                       log->acknowledged_end);
     }

@@ -1,27 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_table - a table on each replica of a log with keys, held against a plain fold.
+ * Builds a key-value table on each replica of a compacted log, and compares it with a model: an
+ * array of the newest record per key in the committed history.
  *
- *      committed batches of a replica -> its table -> readers
- *      the log's history              -> an array: the newest record of each key
+ *   - After each batch, both must agree on the keys in it. Occasionally, after a start, and at the
+ *     end, all keys are compared, also by forward and backward scans.
+ *   - This must hold through lag, crashes, truncation, log resets and compaction: no key reappears
+ *     or vanishes, and each value is the one that the client wrote.
  *
- *   - behind every batch both say the same of each key in it; now and then, after a start and at
- *     the end, of all keys, in their order and backwards
- *   - that holds for a replica that lags, fell, was cut or was emptied, and whatever compaction has
- *     carried: no key comes back, none goes, and a value is what its client wrote
+ * A starting node rebuilds a table from its snapshot and the rest of the log, or from the log
+ * alone. A snapshot is written one block per step while the table changes, and a crash may
+ * interrupt it. Snapshots are on separate disks, so they can be newer than a rolled-back log, and
+ * this check does not affect the logs.
  *
- * A node that starts makes its tables from what was saved of them and the log behind that, or from
- * the log alone. A save goes on by a block a step while the table changes, and a fall leaves of its
- * file what it leaves. The files have disks of their own: so they may be newer than a log whose
- * disk was put back, and what happens to the logs does not depend on who looks.
+ * Any user of a table on a replica must follow these rules:
  *
- * When a table may go on, which is the rule for whoever keeps one on a replica:
+ *      table end < log start          records were missed: rebuild from the log start
+ *      snapshot < log start           the same; a tombstone may have been missed
+ *      snapshot > high watermark      wait for the log to catch up
  *
- *      its end < the log's start     it has missed something for good: it begins anew there
- *      saved below the log's start   the same; a deletion may be among what it missed
- *      saved past the commit end     it waits: all that it passed over has to come first
- *
- * A table that began at a start above 0 lacks what stood before, until compaction's copies come.
+ * A table built from a log start above 0 lacks older keys until compaction re-appends them.
  */
 #include "sim/replica/check_kv.h"
 
@@ -39,21 +37,21 @@
 
 enum {
     CHANGES_FIRST = 4096,
-    BLOCK_SMALL = 2048, /* So that a save takes some steps. */
-    SAVE_ONE_IN = 100,  /* Batches. */
-    WHOLE_ONE_IN = 64,  /* Likewise. */
-    LOAD_OF_FOUR = 3,   /* Starts that look for a saved table. */
+    BLOCK_SMALL = 2048, /* Makes a snapshot take several steps. */
+    SAVE_ONE_IN = 100,  /* Chance of a snapshot. */
+    WHOLE_ONE_IN = 64,  /* Chance of a full comparison. */
+    LOAD_OF_FOUR = 3,   /* Starts out of four that try to load a snapshot. */
 };
 
 /* The newest record of a key. */
 struct newest {
-    int64_t offset; /* Of its last copy. */
+    int64_t offset; /* Of its latest re-append. */
     uint64_t number;
-    uint32_t crc;  /* Of the value that its client wrote. */
-    bool is_there; /* False: there is none, or it is a deletion. */
+    uint32_t crc;  /* Checksum of the original value. */
+    bool is_there; /* False: no record, or a tombstone. */
 };
 
-/* What a record of the history says. */
+/* One committed record. */
 struct change {
     uint8_t key;
     struct newest newest;
@@ -66,26 +64,25 @@ struct history {
     struct newest newest[WORLD_KEYS_MAX];
 };
 
-/* The table of a replica. */
 struct replica_table {
     struct world_replica *replica;
     uint64_t incarnation; /* Of its node. */
     struct sim_disk *disk;
-    struct sim *sim; /* NULL: the node was not looked at since it started. */
+    struct sim *sim; /* NULL: not checked since the node started. */
 
-    struct kv_table *table; /* NULL: it is yet to be made. */
+    struct kv_table *table; /* NULL: not built yet. */
     struct kv_seat *seat;
-    int64_t offset_first; /* It has all from there on, */
-    int64_t offset_end;   /* to here, */
-    int64_t offset_whole; /* if that is not below this: else the log has yet to add something. */
-    bool is_saved;        /* There may be a file to make it from, */
-    int64_t wanted_end;   /* once so much is committed. */
+    int64_t offset_first; /* First offset that the table covers. */
+    int64_t offset_end;   /* End of the applied records. */
+    int64_t offset_whole; /* A loaded table is consistent once offset_end reaches this. */
+    bool is_saved;        /* Try to load a snapshot. */
+    int64_t wanted_end;   /* High watermark needed to load it. */
 
-    size_t change_next; /* The first of the history that `newest` does not have. */
+    size_t change_next; /* First change not yet applied to `newest`. */
     struct newest newest[WORLD_KEYS_MAX];
 
     struct kv_saver saver;
-    struct kv_seat *saver_seat; /* NULL: nothing is being saved. */
+    struct kv_seat *saver_seat; /* NULL: no snapshot in progress. */
 };
 
 struct world_tables {
@@ -94,7 +91,7 @@ struct world_tables {
     struct replica_table tables[WORLD_NODES_MAX][WORLD_LOGS_MAX];
 };
 
-/* -- The plain fold -- */
+/* -- The model -- */
 
 static void history_add(struct history *history, const struct change *change)
 {
@@ -125,7 +122,7 @@ void tables_note(struct world *world,
         uint64_t number = (uint64_t)view.timestamp;
         const struct newest *before = &history->newest[change.key];
         ASSERT(change.key < WORLD_KEYS_MAX);
-        if (before->number == number) { /* A copy: what it says is what the client said. */
+        if (before->number == number) { /* Re-appended by compaction: keep the original value. */
             *newest = *before;
         } else if (!record_is_null(view.value)) {
             newest->is_there = true;
@@ -139,7 +136,7 @@ void tables_note(struct world *world,
 
 /* -- Comparing -- */
 
-/* Return whether @entry, or NULL, is what the plain fold has of @key. */
+/* Return whether @entry, which may be NULL, matches the model for @key. */
 static bool is_alike(const struct replica_table *table, uint32_t key, const struct kv_entry *entry)
 {
     const struct newest *newest = &table->newest[key];
@@ -160,16 +157,16 @@ static void key_compare(struct world *world, struct replica_table *table, uint32
         const struct newest *newest = &table->newest[key];
         bool has_version = entry && kv_entry_version(entry) == newest->offset;
         world_violate(world,
-                      "node %d log %u: at %" PRId64 " its table has key %u of %" PRId64
-                      "%s, its clients wrote %s at %" PRId64,
+                      "node %d log %u: at %" PRId64 " the table has key %u from offset %" PRId64
+                      "%s, but clients wrote %s at %" PRId64,
                       replica->node + 1, replica->log, table->offset_end, key,
                       entry ? kv_entry_version(entry) : -1,
-                      has_version ? " with another value" : "",
+                      has_version ? " with a different value" : "",
                       newest->is_there ? "one" : "a deletion", newest->offset);
     }
 }
 
-/* Step through all keys in their order, or backwards: none is left out, and none comes twice. */
+/* Scan all keys forward or backward, and check that each appears exactly once. */
 static void order_compare(struct world *world, struct replica_table *table, bool is_back)
 {
     const struct kv_table *keys = table->table;
@@ -188,7 +185,7 @@ static void order_compare(struct world *world, struct replica_table *table, bool
         entry = is_next ? kv_table_step(keys, table->seat, &cursor, is_back) : entry;
     }
     if (entry) {
-        world_violate(world, "node %d log %u: a scan of its table does not end",
+        world_violate(world, "node %d log %u: a table scan returned extra keys",
                       table->replica->node + 1, table->replica->log);
     }
 }
@@ -206,7 +203,7 @@ static void table_compare(struct world *world, struct replica_table *table)
 
 /* -- Following the log -- */
 
-/* Let the plain fold come to where the table is, and hold the keys of that part against it. */
+/* Advance the model to the table's offset, and compare the keys that changed. */
 static void changes_compare(struct world *world, struct replica_table *table)
 {
     const struct history *history = &world->tables->histories[table->replica->log];
@@ -237,7 +234,7 @@ static bool feed(void *ctx, const struct batch_header *header, struct bytes batc
     if (err != PYR_OK || table->offset_end != batch_offset_end(header)) {
         world_violate(world, "node %d log %u: its table at %" PRId64 ": %s",
                       table->replica->node + 1, table->replica->log, table->offset_end,
-                      err == PYR_OK ? "is not where its batch ends" : error.message);
+                      err == PYR_OK ? "offset differs from the end of the batch" : error.message);
         return false;
     }
     changes_compare(world, table);
@@ -274,14 +271,14 @@ static void save_step(struct world *world, struct replica_table *table)
         save_end(table);
     }
     if (err != PYR_OK) {
-        world_violate(world, "node %d log %u: its table is not saved: %s", table->replica->node + 1,
+        world_violate(world, "node %d log %u: cannot save the table: %s", table->replica->node + 1,
                       table->replica->log, error.message);
     }
 }
 
-/* -- The life of a table -- */
+/* -- Table lifecycle -- */
 
-/* Let go of the table, saving nothing. */
+/* Free the table without saving it. */
 static void table_drop(struct replica_table *table)
 {
     if (table->saver_seat) {
@@ -291,7 +288,7 @@ static void table_drop(struct replica_table *table)
     table->table = NULL;
 }
 
-/* The node of @table fell and is back: only what was saved is left. */
+/* Simulate a node restart: only the table's snapshot file survives. */
 static void table_fall(struct world *world, struct replica_table *table)
 {
     uint64_t seed = prng_next(&world->tables->prng);
@@ -323,7 +320,7 @@ static void table_create(struct world *world, struct replica_table *table, uint6
     world_count(world, WORLD_COUNT_tables);
 }
 
-/* Make the table from the file of @loader, unless the log goes on somewhere else. */
+/* Load the table from @loader, unless the snapshot is outside the log's committed range. */
 static void table_load(struct world *world, struct replica_table *table, struct kv_loader *loader)
 {
     const struct partition *partition = table->replica->partition;
@@ -339,8 +336,8 @@ static void table_load(struct world *world, struct replica_table *table, struct 
     }
     table_create(world, table, loader->head.seed);
     if (kv_loader_fill(loader, table->table, &error) != PYR_OK) {
-        world_violate(world, "node %d log %u: its saved table: %s", table->replica->node + 1,
-                      table->replica->log, error.message);
+        world_violate(world, "node %d log %u: cannot load the table snapshot: %s",
+                      table->replica->node + 1, table->replica->log, error.message);
     }
     table->offset_first = place->offset_start;
     table->offset_end = place->offset;
@@ -366,7 +363,8 @@ static void table_make(struct world *world, struct replica_table *table)
 void tables_look(struct world *world, struct world_replica *replica)
 {
     const struct world_node *node = &world->nodes[replica->node];
-    if (!world->tables || world->is_over || node->is_damaged) { /* Damage is found by others. */
+    /* Other checks detect corruption. */
+    if (!world->tables || world->is_over || node->is_damaged) {
         return;
     }
     struct replica_table *table = &world->tables->tables[replica->node][replica->log];
@@ -407,8 +405,8 @@ void tables_compare(struct world *world, const struct world_replica *replica)
     if (is_there) {
         table_compare(world, table);
     } else if (!world->nodes[replica->node].is_damaged) {
-        world_violate(world, "node %d log %u: its table is not there in the end", replica->node + 1,
-                      replica->log);
+        world_violate(world, "node %d log %u: the table is missing or behind at the end of the run",
+                      replica->node + 1, replica->log);
     }
 }
 

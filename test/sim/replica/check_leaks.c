@@ -1,40 +1,38 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_rest - what a node may hold on to when nothing comes to it any more: nothing.
+ * Checks that an idle node has released its resources.
  *
- * Every queue has drained, every append is in a segment, cache and journal are no larger than they
- * may be, and there is an owner for every piece of memory. What leaks until a node ends, and is
- * freed then, is found by the last alone: all there may be is a few pieces for each log, segment
- * and chunk of the cache.
+ * All queues must be empty, every append must be in a segment, and the cache and WAL must be within
+ * their limits. Live allocations are limited to a few per log, segment and cache chunk, which also
+ * catches leaks that would be freed at shutdown.
  */
 #include "io/testing.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 #include "sim/replica/internal.h"
 
-/* Pieces of memory. A cluster at rest has 21 to 23 in a node, and exactly the others. */
+/* Allocation limits. An idle node has 21 to 23 of its own; the other figures are exact. */
 enum { PIECES_NODE = 32, PIECES_LOG = 15, PIECES_SEGMENT = 4, PIECES_CHUNK = 2 };
 
-/* Return what @member still has, or NULL. */
+/* Return a description of the unfinished work of @member, or NULL. */
 static const char *member_missing(const struct member *member)
 {
     const struct fold *fold = &member->fold;
     if (member_waits(member) || member->held) {
-        return "effects that wait for room";
+        return "effects waiting for space";
     }
     if (member->reads > 0 || member->feeds_busy > 0) {
-        return "batches on their way to a follower";
+        return "batches in flight to a follower";
     }
     if (member->asking || member->has_reserved) {
-        return "somebody who waits";
+        return "a waiting request or reservation";
     }
     if (!fold->is_known || fold->producers.undo_count > 0 || fold->conditions.undo_count > 0) {
-        return "a fold that is not settled";
+        return "state that is unknown or uncommitted";
     }
     return NULL;
 }
 
-/* Return whether the shard of @node has more memory than its logs account for. */
 static bool has_leaked(const struct world *world, const struct world_node *node)
 {
     const struct shard *shard = node->shard;
@@ -63,7 +61,7 @@ const char *rest_missing(const struct world *world, const struct world_node *nod
     const struct shard *shard = node->shard;
     struct wal_usage usage;
     if (node->state != NODE_UP) {
-        return "fallen"; /* Over a write that was to fail since before: it comes back. */
+        return "crashed"; /* A write fault armed earlier has fired; it will restart. */
     }
     wal_usage(shard->wal, &usage);
     const char *missing = NULL;
@@ -74,22 +72,22 @@ const char *rest_missing(const struct world *world, const struct world_node *nod
         return missing;
     }
     if (shard->pending_count > 0) {
-        return "appends that the journal owes";
+        return "appends not yet written to the WAL";
     }
     if (shard->cache.bytes_unwritten > 0 || shard->dirty_first) {
-        return "appends that are in no segment";
+        return "appends not yet written to a segment";
     }
     if (shard->cache.bytes_max > shard->options.cache_bytes_max) {
-        return "a cache that may be larger than was asked for";
+        return "a cache limit above the configured size";
     }
     if (shard->cache.bytes > shard->cache.bytes_max) {
-        return "a cache that is larger than it may be";
+        return "a cache above its limit";
     }
     if (usage.files_used > 1 && 2 * usage.files_used > usage.files_max) {
-        return "a journal that is more than half full";
+        return "a WAL that is more than half full";
     }
     if (is_working(shard)) {
-        return "work under way";
+        return "background work in progress";
     }
-    return has_leaked(world, node) ? "memory that nothing accounts for" : NULL;
+    return has_leaked(world, node) ? "leaked memory" : NULL;
 }

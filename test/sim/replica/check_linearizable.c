@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_reads - linearizable reads: under a lease, behind a barrier, of a quorum.
+ * Checks linearizable reads: lease, barrier and quorum reads.
  *
- * A read notes how far the log was acknowledged when it began. Whenever its node says that it may
- * read, what that node has committed reaches at least as far. A read that gets nowhere is given up
- * after some timeouts; one whose node falls is over.
+ * A read records the acknowledged end offset when it starts. When the node allows the read, its
+ * high watermark must be at least that offset. A read is abandoned after a few election timeouts,
+ * or when its node crashes.
  */
 #include "sim/replica/internal.h"
 
@@ -14,13 +14,15 @@ static void read_judge(struct world *world, const struct world_read *read, const
 {
     const struct world_replica *replica = &world->nodes[read->node].replicas[read->log];
     if (replica->partition->offset_committed < read->wanted_end) {
-        world_violate(world, "node %d log %u: %s may read up to %lld, %lld was acknowledged before",
-                      read->node + 1, read->log, what,
-                      (long long)replica->partition->offset_committed, (long long)read->wanted_end);
+        world_violate(
+            world,
+            "node %d log %u: %s sees only up to %lld, but %lld was acknowledged before it started",
+            read->node + 1, read->log, what, (long long)replica->partition->offset_committed,
+            (long long)read->wanted_end);
     }
 }
 
-/* Look how far @read is; return whether it is over. */
+/* Poll @read, and return whether it has finished. */
 static bool read_look(struct world *world, struct world_read *read)
 {
     struct world_replica *replica = &world->nodes[read->node].replicas[read->log];
@@ -28,7 +30,7 @@ static bool read_look(struct world *world, struct world_read *read)
     if (read->kind == READ_BARRIER) {
         if (member_barrier_holds(replica->member, read->since_ns)) {
             world_count(world, WORLD_COUNT_barrier_reads);
-            read_judge(world, read, "behind a barrier it");
+            read_judge(world, read, "a barrier read");
             return true;
         }
         return is_late;
@@ -40,7 +42,7 @@ static bool read_look(struct world *world, struct world_read *read)
         if (haste->excused == read->excused && read->held_end > read->wanted_end) {
             read->wanted_end = read->held_end;
         }
-        read_judge(world, read, "by a quorum it");
+        read_judge(world, read, "a quorum read");
     }
     if (is_done || is_late) {
         member_read_end(replica->member, &read->inner);
@@ -57,7 +59,7 @@ void reads_at_once(struct world *world, struct world_node *node)
                                         .wanted_end = world->logs[log].acknowledged_end};
         judge_lease_read(world, replica);
         if (member_barrier_holds(replica->member, sim_now_ns(node->sim))) {
-            read_judge(world, &read, "behind a barrier at once it");
+            read_judge(world, &read, "an immediate barrier read");
         }
     }
 }

@@ -1,21 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_judge - what must be true of the logs, looked at after every step of a node.
+ * The log invariants, checked after every step of a node:
  *
- *   - an offset that is committed anywhere is committed with the same batch everywhere, and the
- *     committed batches follow each other without a hole
- *   - nobody writes two different batches at one offset under one epoch
- *   - what a leader calls committed, and what a client is told, is durable on W nodes
- *   - nobody is told to cut what is committed
- *   - who may read to a point has everything that was acknowledged
- *   - what was appended under a condition stands where it held, and what was refused where not
+ *   - All replicas commit the same batch at an offset, and committed batches have no gaps.
+ *   - No two different batches are written at the same offset in the same epoch.
+ *   - A batch that a leader commits or acknowledges is durable on W nodes.
+ *   - No replica is asked to truncate committed records.
+ *   - A linearizable read sees everything that was acknowledged.
+ *   - A conditional batch is appended if and only if its condition holds.
  *
- * What nodes may not forget is check_durability.c, what the batches say of producers check_state.c,
- * and what they say of keys check_kv.c.
+ * See also check_durability.c (crashes), check_state.c (producers) and check_kv.c (keys).
  *
- * The history of a log is the list of its committed batches, each noted by the first replica that
- * called it committed. Batches are told apart by epoch, offset and checksum, which covers all but
- * these two.
+ * The history of a log is the list of its committed batches, each recorded when the first replica
+ * commits it. A batch is identified by its epoch, offset and checksum; the checksum covers
+ * everything else.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -89,8 +87,8 @@ void judge_written(struct world *world, uint32_t index, const struct batch_heade
     struct world_batch *known = &log->written[written_slot(log, &batch)];
     if (known->offset_end > 0) {
         if (!is_same(known, &batch)) {
-            world_violate(world, "log %u: two batches of epoch %d at offset %" PRId64, index,
-                          batch.epoch, batch.offset);
+            world_violate(world, "log %u: two different batches of epoch %d at offset %" PRId64,
+                          index, batch.epoch, batch.offset);
         }
         return;
     }
@@ -127,21 +125,21 @@ static struct world_batch *history_find(struct world_log *log, int64_t offset)
     return offset < log->committed_end ? &log->committed[log->places[offset]] : NULL;
 }
 
-/* Return the committed batch that holds @offset, which is below the end. */
+/* Return the committed batch that holds @offset, which must exist. */
 static const struct world_batch *history_at(const struct world_log *log, int64_t offset)
 {
     ASSERT(offset >= 0 && offset < log->committed_end);
     return &log->committed[log->places[offset]];
 }
 
-/* A walk over one replica. */
+/* The state of a scan of one replica. */
 struct judging {
     struct world *world;
     struct world_replica *replica;
     int64_t offset_next;
-    bool is_committed; /* What is walked is, so it becomes history. */
-    bool is_verified;  /* Checksums too. */
-    struct fold *fold; /* Not NULL: folded anew. */
+    bool is_committed; /* Add committed batches to the history. */
+    bool is_verified;  /* Verify checksums. */
+    struct fold *fold; /* If not NULL, rebuild the state here. */
 };
 
 static bool visit(void *ctx, const struct batch_header *header, struct bytes data)
@@ -153,15 +151,16 @@ static bool visit(void *ctx, const struct batch_header *header, struct bytes dat
     struct world_batch batch = batch_of(header);
     struct pyr_error error = {0};
     const struct world_batch *known = history_find(log, batch.offset);
-    if (!known || !is_same(known, &batch)) { /* What is history was written, and noted. */
+    if (!known || !is_same(known, &batch)) { /* Batches in the history are already recorded. */
         judge_written(world, replica->log, header);
     }
     if (batch.offset != judging->offset_next) {
-        world_violate(world, "node %d log %u: a batch at %" PRId64 " where %" PRId64 " comes next",
+        world_violate(world,
+                      "node %d log %u: found a batch at %" PRId64 " where %" PRId64 " was expected",
                       replica->node + 1, replica->log, batch.offset, judging->offset_next);
         return false;
     }
-    /* Who reads a segment has looked at the batch's checksum by then. */
+    /* Segment reads have already verified the checksum. */
     int64_t cached_first = cache_first(&replica->partition->cached);
     bool is_cached = cached_first >= 0 && batch.offset >= cached_first;
     if (judging->is_verified && is_cached && batch_verify(data, header, &error) != PYR_OK) {
@@ -176,10 +175,11 @@ static bool visit(void *ctx, const struct batch_header *header, struct bytes dat
         return true;
     }
     if (known && !is_same(known, &batch)) {
-        world_violate(world,
-                      "node %d log %u: at %" PRId64 " it has a batch of epoch %d committed, "
-                      "others one of %d",
-                      replica->node + 1, replica->log, batch.offset, batch.epoch, known->epoch);
+        world_violate(
+            world,
+            "node %d log %u: at %" PRId64
+            " it committed a batch of epoch %d, but other replicas committed one of epoch %d",
+            replica->node + 1, replica->log, batch.offset, batch.epoch, known->epoch);
         return false;
     }
     if (!known) {
@@ -192,9 +192,9 @@ static bool visit(void *ctx, const struct batch_header *header, struct bytes dat
     return true;
 }
 
-/* -- What is committed -- */
+/* -- Committed batches -- */
 
-/* What @replica calls committed anew becomes history, or is held against it. */
+/* Add the newly committed batches of @replica to the history, or compare them with it. */
 static void look_committed(struct world *world, struct world_replica *replica)
 {
     struct world_log *log = &world->logs[replica->log];
@@ -216,13 +216,13 @@ static void look_committed(struct world *world, struct world_replica *replica)
     int32_t epoch = history_at(log, end - 1)->epoch;
     struct world_holders holders = judge_holders(world, replica->log, epoch, end);
     if (members_missing(world, replica->log, end, &holders) > 0) {
-        world_violate(world, "node %d log %u: committed to %" PRId64 " with fewer than W copies",
+        world_violate(world, "node %d log %u: committed to %" PRId64 " on fewer than W replicas",
                       replica->node + 1, replica->log, end);
     }
 }
 
-/* Nobody loses its begin before a committed batch says so. Who was emptied has what is committed up
- * to there, in a way, and goes on behind it. */
+/* The log start offset may advance only as far as a committed batch allows. A replica that was
+ * reset counts as committed up to its new start. */
 static void look_start(struct world *world, struct world_replica *replica)
 {
     const struct world_log *log = &world->logs[replica->log];
@@ -231,7 +231,7 @@ static void look_start(struct world *world, struct world_replica *replica)
     world->result->counts[WORLD_COUNT_log_starts] += start > replica->start;
     world->result->counts[WORLD_COUNT_log_resets] += restarts - replica->restarts;
     if (restarts > replica->restarts) {
-        HISTORY(world, replica->node, replica->log, "begins anew at %" PRId64, start);
+        HISTORY(world, replica->node, replica->log, "resets its log to %" PRId64, start);
     }
     uint64_t told = member_counts(replica->member)->blind_told;
     world->result->counts[WORLD_COUNT_configs_repaired] += told - replica->told;
@@ -240,14 +240,15 @@ static void look_start(struct world *world, struct world_replica *replica)
     replica->start = start;
     if (start > log->fold.start) {
         world_violate(world,
-                      "node %d log %u: begins at %" PRId64 ", committed is a start at %" PRId64,
+                      "node %d log %u: log start offset is %" PRId64
+                      ", but the committed start is %" PRId64,
                       replica->node + 1, replica->log, start, log->fold.start);
     }
 }
 
-/* -- The look -- */
+/* -- The check after each step -- */
 
-/* A member that takes no part any more has a reason, which is its disk's. */
+/* A replica may fail only because of a disk fault. */
 static void look_health(struct world *world, const struct world_replica *replica)
 {
     struct pyr_error error;
@@ -259,21 +260,22 @@ static void look_health(struct world *world, const struct world_replica *replica
     }
 }
 
-/* The clock that a log goes by is the newest of its stamps, also after a cut. */
+/* The log's clock must equal its newest clock record, even after a truncation. */
 static void look_clock(struct world *world, const struct world_replica *replica)
 {
     const struct fold *fold = member_fold(replica->member);
     int64_t stamp_ms = fold->producers.clock.stamp_ms;
     if (fold->is_known && replica->partition->clock_ms != (stamp_ms < 0 ? 0 : stamp_ms)) {
         world_violate(world,
-                      "node %d log %u: goes by the time %" PRId64 ", its newest stamp is %" PRId64,
+                      "node %d log %u: the log clock is %" PRId64
+                      ", but its newest clock record is %" PRId64,
                       replica->node + 1, replica->log, replica->partition->clock_ms, stamp_ms);
     }
 }
 
 void judge_look(struct world *world, struct world_replica *replica)
 {
-    static const char *const roles[] = {"follows", "stands", "leads", "stands still"};
+    static const char *const roles[] = {"follows", "campaigns", "leads", "stops"};
     const struct replica *core = member_replica(replica->member);
     struct quorum_position position = epochs_position(&core->epochs);
     bool was_cut = position.end < replica->position.end ||
@@ -281,13 +283,13 @@ void judge_look(struct world *world, struct world_replica *replica)
     replica->position = position;
     if (was_cut) {
         world_count(world, WORLD_COUNT_truncations);
-        HISTORY(world, replica->node, replica->log, "is cut");
+        HISTORY(world, replica->node, replica->log, "truncates");
     }
     if (core->config_end != replica->config_end) {
         replica->config_end = core->config_end;
-        HISTORY(world, replica->node, replica->log, "goes by %s of %d, W %d",
-                core->set.half_count > 1 ? "a change" : "members", core->set.member_count,
-                core->set.halves[core->set.half_count - 1].write_quorum);
+        HISTORY(world, replica->node, replica->log, "uses %s of %d, W %d",
+                core->set.half_count > 1 ? "a joint configuration" : "members",
+                core->set.member_count, core->set.halves[core->set.half_count - 1].write_quorum);
     }
     if (core->role != replica->role || core->promise != replica->promise) {
         HISTORY(world, replica->node, replica->log, "%s", roles[core->role]);
@@ -318,7 +320,8 @@ void judge_look(struct world *world, struct world_replica *replica)
 
 /* -- Clients -- */
 
-/* Hold what @proposal asked for against the log before @place, where it stands, or its refusal. */
+/* Check the outcome of @proposal against its condition and the log state before @place, where the
+ * batch or its refusal record is. */
 static void judge_condition(struct world *world,
                             uint32_t index,
                             const struct world_proposal *proposal,
@@ -335,24 +338,24 @@ static void judge_condition(struct world *world,
     if (proposal->offer.is_judged && is_refused == (is_fresh && is_expected)) {
         world_violate(world,
                       "log %u: offset %" PRId64 ", token %" PRId64 ", expected end %" PRId64
-                      ": is %s, the token was %" PRId64 ", the users' end %" PRId64,
+                      ": was %s, but the token was %" PRId64 " and the data ended at %" PRId64,
                       index, place->offset, request->token, request->expected_end,
                       is_refused ? "refused" : "appended", ends->token, ends->users_end);
     }
 }
 
-/* Note that the token of log @index is what @proposal wanted, or higher. */
+/* Check that the token of log @index is at least the one that @proposal requested. */
 static void judge_token(struct world *world, uint32_t index, const struct world_proposal *proposal)
 {
     int64_t token = world->logs[index].fold.ends.token;
     bool is_higher = proposal->answer.verdict == MEMBER_REFUSED;
     if (token < proposal->offer.send.request.token + is_higher) {
-        world_violate(world, "log %u: token %" PRId64 " is said to be there, %" PRId64 " is", index,
-                      proposal->offer.send.request.token, token);
+        world_violate(world, "log %u: token %" PRId64 " was acknowledged, but the log has %" PRId64,
+                      index, proposal->offer.send.request.token, token);
     }
 }
 
-/* Count @known, which was acknowledged for the first time. */
+/* Record the first acknowledgement of @known. */
 static void acknowledged_note(struct world *world, uint32_t index, struct world_batch *known)
 {
     struct world_log *log = &world->logs[index];
@@ -381,18 +384,19 @@ void judge_acknowledge(struct world *world,
         return;
     }
     if (is_refused && place->offset < 0) {
-        return; /* Nothing stands for it: it was no producer's. */
+        return; /* Only idempotent producers get a refusal record. */
     }
     struct world_batch *known = history_find(log, place->offset);
-    bool is_gone = place->offset_end <= log->fold.start; /* And so may its epoch be, and copies. */
+    /* Its epoch and replicas may be gone too. */
+    bool is_gone = place->offset_end <= log->fold.start;
     bool is_there = known && known->offset == place->offset &&
                     known->offset_end == place->offset_end &&
                     (known->epoch == place->epoch || (is_gone && place->epoch == EPOCH_NONE)) &&
                     (is_refused || known->crc == proposal->crc);
     if (!is_there) {
         world_violate(world,
-                      "node %d log %u: acknowledges %" PRId64 ", which is not what is "
-                      "committed there",
+                      "node %d log %u: acknowledges %" PRId64
+                      ", but a different batch is committed there",
                       replica->node + 1, replica->log, place->offset);
         return;
     }
@@ -400,8 +404,9 @@ void judge_acknowledge(struct world *world,
         judge_holders(world, replica->log, place->epoch, place->offset_end);
     int32_t missing = members_missing(world, replica->log, place->offset_end, &holders);
     if (missing > 0 && !is_gone) {
-        world_violate(world, "node %d log %u: acknowledges %" PRId64 " with %d copies too few",
-                      replica->node + 1, replica->log, place->offset, missing);
+        world_violate(
+            world, "node %d log %u: acknowledges %" PRId64 " on too few replicas (%d short of W)",
+            replica->node + 1, replica->log, place->offset, missing);
         return;
     }
     judge_condition(world, replica->log, proposal, known);
@@ -453,7 +458,7 @@ void judge_walk(struct world *world, struct world_replica *replica, bool is_fina
                               .offset_next = first ? first->offset : start,
                               .is_committed = true,
                               .is_verified = is_final,
-                              .fold = start == 0 ? &fold : NULL}; /* What is left is not all. */
+                              .fold = start == 0 ? &fold : NULL}; /* Needs the log from offset 0. */
     world_count(world, WORLD_COUNT_log_scans);
     fold_init(&fold, sim_io(world->nodes[replica->node].sim));
     fold_begin(&fold, partition->offset_start, partition->offset_committed);
@@ -461,18 +466,19 @@ void judge_walk(struct world *world, struct world_replica *replica, bool is_fina
         read_walk(world, replica, partition->offset_start, partition->offset_end, visit, &judging);
     if (is_good && judging.fold && judging.offset_next == partition->offset_end &&
         known->is_known && !fold_equal(known, &fold)) {
-        world_violate(world, "node %d log %u: knows other producers than a fold of its log gives",
+        world_violate(world, "node %d log %u: producer state differs from a replay of the log",
                       replica->node + 1, replica->log);
     }
     fold_forget(&fold);
     if (is_good && judging.offset_next < partition->offset_committed) {
         world_violate(
-            world, "node %d log %u: its batches end at %" PRId64 ", below its commit end %" PRId64,
+            world,
+            "node %d log %u: its batches end at %" PRId64 ", below its high watermark %" PRId64,
             replica->node + 1, replica->log, judging.offset_next, partition->offset_committed);
     }
 }
 
-/* -- Life -- */
+/* -- Setup and teardown -- */
 
 void judge_init(struct world *world)
 {

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_haste - what was acknowledged from memory, and who may lose it.
+ * Checks when writes that were acknowledged before fsync may be lost.
  *
- *      a leader acknowledges up to 900      noted, with the nodes whose logs have it
- *      a node starts without it             that one is struck off; none is left: it may be lost
- *      somebody opens a later epoch         has it, or that is a violation (RPL-12)
+ * Each relaxed acknowledgement is recorded with the set of nodes that hold it. A node that restarts
+ * without it is removed from the set. While the set is not empty, the leader of every later epoch
+ * must have the write (RPL-12).
  *
- * A disk that has forgotten what it called durable excuses anything. An operator's order strikes
- * off the nodes that it names; the operator here gives it only where a voter will never answer, so
- * that every other wait has to end by itself.
+ * A disk that lost durable data excuses any loss. A forced reconfiguration removes the nodes that
+ * it names. The simulated operator forces one only for a voter that will never respond, so every
+ * other wait must end by itself.
  */
 #include <inttypes.h>
 
@@ -21,7 +21,7 @@ static bool holds(const struct world_replica *replica, struct quorum_position pl
 {
     const struct replica *core = member_replica(replica->member);
     if (place.end < core->floor.end) {
-        return true; /* It is committed, or something else is: check_logs.c knows. */
+        return true; /* Below the log start; check_logs.c covers it. */
     }
     return place.end <= core->epochs.offset_end &&
            epochs_before(&core->epochs, place.end) == place.epoch;
@@ -37,7 +37,7 @@ int64_t haste_end(const struct world_haste *haste)
     return end;
 }
 
-/* Let anything of @haste be lost. */
+/* Allow every recorded acknowledgement to be lost. */
 static void excuse(struct world_haste *haste)
 {
     for (uint32_t index = 0; index < HASTE_ROWS; index++) {
@@ -46,7 +46,7 @@ static void excuse(struct world_haste *haste)
     haste->excused++;
 }
 
-/* Note what @replica has acknowledged and not committed, if that is news. */
+/* Record the acknowledged but uncommitted position of @replica, if it is new. */
 static void held_note(struct world *world, struct world_replica *replica)
 {
     struct world_haste *haste = &world->logs[replica->log].haste;
@@ -71,7 +71,7 @@ static void held_note(struct world *world, struct world_replica *replica)
     ASSERT((row->holders >> replica->node & 1) != 0);
 }
 
-/* Strike the nodes of @nodes, a bit each, off all that they hold in @haste. */
+/* Remove the nodes in the bitmask @nodes from all holder sets. */
 static void holders_strike(struct world_haste *haste, uint32_t nodes)
 {
     for (uint32_t index = 0; index < HASTE_ROWS; index++) {
@@ -81,14 +81,14 @@ static void holders_strike(struct world_haste *haste, uint32_t nodes)
     }
 }
 
-/* Return whether @member, which is or was a disk of @node, will never answer as things stand. */
+/* Return whether @member, a current or former disk of @node, will never respond. */
 static bool is_gone(const struct world_node *node, const struct quorum_member *member)
 {
     return !quorum_member_equal(&node->self, member) || node->is_rolled_back ||
            (node->state == NODE_DOWN && node->start_ns == NEVER);
 }
 
-/* Return a bit for each voter of @set that is a disk of @node, and gone. */
+/* Return a bitmask of the voters in @set that are lost disks of @node. */
 static uint32_t gone_of(const struct world *world,
                         const struct quorum_set *set,
                         struct node_id node)
@@ -102,9 +102,8 @@ static uint32_t gone_of(const struct world *world,
     return gone;
 }
 
-/* Return a node for whose voter @replica waits, and which will never answer as things stand; 0:
- * none. Nor one without which the others are too few: some come back here, and must not be buried.
- */
+/* Return a node that @replica waits for and that will never respond, or 0. Skip nodes without which
+ * too few voters remain: some of those come back and must not be removed. */
 static struct node_id gone_find(const struct world *world, const struct world_replica *replica)
 {
     const struct replica *core = member_replica(replica->member);
@@ -119,7 +118,7 @@ static struct node_id gone_find(const struct world *world, const struct world_re
     return (struct node_id){0};
 }
 
-/* Tell @replica that the disks of @node are gone, but for one that it runs with. */
+/* Force @replica to give up on the disks of @node, except one that is in use. */
 static bool order_give(const struct world *world,
                        struct world_replica *replica,
                        struct node_id node)
@@ -143,7 +142,8 @@ void haste_judge(struct world *world, struct world_replica *replica)
     }
     replica->calm_ns = world->now_ns;
     if (gone.value > 0 && order_give(world, replica, gone)) {
-        HISTORY(world, replica->node, replica->log, "is told not to wait for node %d", gone.value);
+        HISTORY(world, replica->node, replica->log, "is forced to stop waiting for node %d",
+                gone.value);
         world_count(world, WORLD_COUNT_recovering_forced);
         holders_strike(&world->logs[replica->log].haste, UINT32_C(1) << (gone.value - 1));
     }
@@ -177,8 +177,8 @@ void haste_opening(struct world *world, const struct world_replica *replica)
         const struct world_held *row = &haste->rows[index];
         if (row->holders != 0 && row->place.epoch < epoch && !holds(replica, row->place)) {
             world_violate(world,
-                          "node %d log %u: leads without %" PRId64
-                          ", which was acknowledged, and which not all have lost",
+                          "node %d log %u: became leader without offset %" PRId64
+                          ", which was acknowledged and is still held by a replica",
                           replica->node + 1, replica->log, row->place.end - 1);
         }
     }

@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_fold - what the committed batches of a log say of producers, token and clock.
+ * A simple model of the producer state, fencing token and clock of a log, updated with each
+ * committed batch. It checks that:
  *
- *   - the batches of a producer stand in the log once each, in their order, no epoch behind a
- * higher one
- *   - the log's clock never goes back, and no wall clock that is hours off moves it
- *   - what a replica knows by its own fold, with its undos and snapshots, is the same
- *
- * Each committed batch is folded in when it becomes history, in the plainest way.
+ *   - A producer's batches appear once each, in order, with non-decreasing producer epochs.
+ *   - The log's clock never goes back, and does not follow a wall clock that is hours off.
+ *   - Each replica's own state, maintained with undo records and snapshots, equals the model.
  */
 #include <inttypes.h>
 
@@ -26,15 +24,15 @@ void fold_start(struct world *world, struct world_log *log)
     }
 }
 
-/* Fold in what stands for @batch at @entry. */
+/* Apply @entry, which is @batch or its refusal record, to the model. */
 static void producer_note(struct world *world,
                           uint32_t index,
                           const struct producer_batch *batch,
                           struct world_entry entry)
 {
     if (batch->id < 0 || batch->id >= WORLD_PRODUCERS_MAX) {
-        world_violate(world, "log %u: a batch of producer %" PRId64 ", who is none", index,
-                      batch->id);
+        world_violate(world, "log %u: a batch from producer %" PRId64 ", which does not exist",
+                      index, batch->id);
         return;
     }
     struct world_known *known = &world->logs[index].fold.producers[batch->id];
@@ -42,8 +40,8 @@ static void producer_note(struct world *world,
     int32_t expected = is_anew ? 0 : known->sequence_next;
     if (batch->epoch < known->epoch || entry.sequence != expected) {
         world_violate(world,
-                      "log %u: offset %" PRId64 " is of producer %" PRId64
-                      ", epoch %d, sequence %d, where epoch %d, sequence %d comes next",
+                      "log %u: offset %" PRId64 " is from producer %" PRId64
+                      ", epoch %d, sequence %d, but epoch %d, sequence %d was expected",
                       index, entry.offset, batch->id, batch->epoch, entry.sequence, known->epoch,
                       expected);
         return;
@@ -58,8 +56,8 @@ static void producer_note(struct world *world,
 static void clock_note(struct world *world, uint32_t index, int64_t clock_ms)
 {
     int64_t *before_ms = &world->logs[index].fold.clock_ms;
-    /* The first stamp is what a wall clock says. Then a step is small, or time goes on by the
-     * monotonic clock, which may be fast. */
+    /* The first clock record comes from a wall clock. After that, the clock takes small steps or
+     * follows the monotonic clock, which may run fast. */
     int64_t most_ms = *before_ms + CLOCK_STEP_MS_MAX + 2 * (int64_t)(world->now_ns / NS_PER_MS);
     if (*before_ms > 0 && (clock_ms < *before_ms || clock_ms > most_ms)) {
         world_violate(world, "log %u: its clock steps by %" PRId64 " ms", index,
@@ -68,8 +66,8 @@ static void clock_note(struct world *world, uint32_t index, int64_t clock_ms)
     *before_ms = clock_ms;
 }
 
-/* A record comes to the log once, and again only if it is carried to the end by compaction: then it
- * is still the newest of its key. CMP-2 */
+/* CMP-2: a record may appear again only when compaction re-appends it, and then it must still be
+ * the newest for its key. */
 static void keys_note(struct world *world,
                       uint32_t index,
                       const struct batch_header *header,
@@ -86,8 +84,8 @@ static void keys_note(struct world *world,
         uint8_t bit = (uint8_t)(1U << number % 8);
         if ((*seen & bit) != 0 && newest->number != number) {
             world_violate(world,
-                          "log %u: record %" PRIu64 " comes again at %" PRId64
-                          ", behind a newer one of its key at %" PRId64,
+                          "log %u: record %" PRIu64 " reappears at %" PRId64
+                          ", after a newer record for its key at %" PRId64,
                           index, number, view.offset, newest->offset);
         }
         *seen |= bit;
@@ -95,7 +93,7 @@ static void keys_note(struct world *world,
     }
 }
 
-/* A log of keys loses its begin only where nothing of it counts any more. CMP-3 */
+/* CMP-3: the start offset of a compacted log must not pass a live record. */
 static void keys_start(struct world *world, uint32_t index, int64_t start)
 {
     const struct world_options *options = world->options;
@@ -107,15 +105,15 @@ static void keys_start(struct world *world, uint32_t index, int64_t start)
         const struct world_newest *newest = &fold->newest[key];
         if (newest->offset > 0 && newest->offset < start && !newest->is_deletion) {
             world_violate(world,
-                          "log %u: is to begin at %" PRId64 ", and the newest record of key %u is "
-                          "at %" PRId64,
+                          "log %u: the start offset moves to %" PRId64
+                          ", but the newest record of key %u is at %" PRId64,
                           index, start, key, newest->offset);
         }
     }
 }
 
-/* Where nothing but time takes records away, none goes before it has had all of its time: by the
- * log's clock, on which it came up to CLOCK_STAMP_MS behind the stamp before it. */
+/* With only time-based retention, no record may be deleted early. Ages use the log's clock, and a
+ * record may be up to CLOCK_STAMP_MS newer than the preceding clock record. */
 static void expiry_start(struct world *world, uint32_t index, int64_t start)
 {
     const struct world_options *options = world->options;
@@ -127,11 +125,13 @@ static void expiry_start(struct world *world, uint32_t index, int64_t start)
     const struct world_ends *before = &log->ends[log->places[start]];
     int64_t age_ms = log->fold.clock_ms - before->users_ms - CLOCK_STAMP_MS;
     if (before->users_end <= log->fold.start) {
-        return; /* Only stamps go. */
+        return; /* Only clock records are deleted. */
     }
     world_count(world, WORLD_COUNT_expiries);
     if (age_ms < (int64_t)(options->retention_ns / NS_PER_MS)) {
-        world_violate(world, "log %u: lets offset %" PRId64 " go, which may be %" PRId64 " ms old",
+        world_violate(world,
+                      "log %u: retention deleted offset %" PRId64 ", which may be only %" PRId64
+                      " ms old",
                       index, before->users_end - 1, age_ms);
     }
 }
@@ -175,8 +175,9 @@ void fold_note(struct world *world,
             expiry_start(world, index, start);
         }
         if (start > entry.offset) {
-            world_violate(world, "log %u: at %" PRId64 " its start is said to be %" PRId64, index,
-                          entry.offset, start);
+            world_violate(world,
+                          "log %u: at %" PRId64 " a record sets the start offset to %" PRId64,
+                          index, entry.offset, start);
         }
         keys_start(world, index, start);
         log->fold.start = start > log->fold.start ? start : log->fold.start;
@@ -200,7 +201,6 @@ static bool is_entry(const struct producer_entry *entry, const struct world_entr
            entry->refusal == plain->refusal;
 }
 
-/* Return whether @row says what @known does. */
 static bool is_row(const struct producer_row *row, const struct world_known *known)
 {
     uint32_t count =
@@ -214,7 +214,7 @@ static bool is_row(const struct producer_row *row, const struct world_known *kno
     return is_alike;
 }
 
-/* Return how many rows say what the history does; -1: one does not. */
+/* Return the number of producer rows, or -1 if one differs from the model. */
 static int32_t rows_alike(const struct producers *producers, const struct world_fold *fold)
 {
     int32_t alike = 0;
@@ -248,9 +248,9 @@ void fold_compare(struct world *world, struct world_replica *replica)
                     replica->partition->clock_ms == log->fold.clock_ms &&
                     rows_alike(&fold->producers, &log->fold) == count;
     if (!is_alike) {
-        world_violate(world,
-                      "node %d log %u: knows other producers, token, end or clock than its batches "
-                      "say",
-                      replica->node + 1, replica->log);
+        world_violate(
+            world,
+            "node %d log %u: producer state, token, end offset or clock differs from the model",
+            replica->node + 1, replica->log);
     }
 }

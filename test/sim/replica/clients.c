@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_clients - who proposes batches, remembers what was acknowledged, and reads.
+ * Simulated clients, which propose batches, track acknowledgements, and read.
  *
- * A proposal goes to whoever led last, or, as a stray, to anybody; who refuses is not asked again
- * at once. Each value carries a number of its own, from which its bytes follow, so that a
- * producer's batch is the same each time it is sent (idempotent_clients.c), and no two others are
- * alike.
+ * A proposal goes to the last known leader, or occasionally to a random node. After a rejection,
+ * the client picks another node. Each value's bytes derive from a unique number, so a retried batch
+ * is identical (idempotent_clients.c) and all other batches differ.
  */
 #include "base/endian.h"
 #include "record/builder.h"
@@ -13,7 +12,7 @@
 
 enum { VALUE_BYTES_MIN = 16, VALUE_ROOM = 4096, BURST_ONE_IN = 8, BURST_MAX = 6, MORE_WANTED = 2 };
 
-/* Build the batch of @offer in @room; return its bytes. */
+/* Build the batch for @offer in @room, and return its size. */
 static size_t batch_build(const struct world *world,
                           uint32_t index,
                           const struct world_offer *offer,
@@ -33,7 +32,7 @@ static size_t batch_build(const struct world *world,
         uint32_t keys = world->options->keys;
         uint8_t key = keys > 0 ? (uint8_t)prng_below(&prng, keys) : 0;
         struct record record = {.timestamp = (int64_t)number, .value = {value, count}};
-        if (keys > 0) { /* Each eighth is a deletion. */
+        if (keys > 0) { /* Every eighth record is a tombstone. */
             record.key = (struct bytes){&key, 1};
             record.value = number % 8 == 7 ? (struct bytes){0} : record.value;
         }
@@ -49,7 +48,7 @@ static size_t batch_build(const struct world *world,
     return builder_seal(&builder, &stamp).count;
 }
 
-/* Remember @offer, which @replica has taken and answers by @answer. @built: its batch, or NULL. */
+/* Record that @replica accepted @offer with @answer. @built is the batch header, or NULL. */
 static void note(struct world *world,
                  struct world_replica *replica,
                  const struct world_offer *offer,
@@ -76,7 +75,7 @@ static void note(struct world *world,
     }
 }
 
-/* Append the batch of @bytes in its room, judged or as it is. */
+/* Append the @bytes in the reserved buffer, with or without validation. */
 static enum pyr_err append(struct world_replica *replica,
                            const struct world_offer *offer,
                            size_t bytes,
@@ -132,7 +131,7 @@ static enum pyr_err propose(struct world *world,
     return PYR_OK;
 }
 
-/* Delete what is older than some committed record, if @replica leads. */
+/* Delete the records before a random committed offset, if @replica is the leader. */
 static void delete_before(struct world *world, struct world_replica *replica)
 {
     int64_t committed = replica->partition->offset_committed;
@@ -144,7 +143,7 @@ static void delete_before(struct world *world, struct world_replica *replica)
     }
 }
 
-/* Return whether nothing new is to come in this phase. */
+/* Return whether clients should start no new batches in this phase. */
 static bool has_enough(const struct world *world, const struct world_log *log)
 {
     return world->phase == PHASE_REST ||
@@ -157,8 +156,8 @@ static bool can_hear(const struct world *world, int32_t number)
     return node->state == NODE_UP && node->paused_ns <= world->now_ns;
 }
 
-/* Propose to @replica what producer @who has, up to @proposals. Return why it refuses; PYR_OK, too,
- * if it is slow or cut off, and sometimes *@is_slow with it. */
+/* Send up to @proposals batches of producer @who to @replica, and return the error if it rejects
+ * one. If too many are in flight, return PYR_OK and sometimes set *@is_slow. */
 static enum pyr_err propose_some(struct world *world,
                                  struct world_log *log,
                                  struct world_replica *replica,
@@ -187,7 +186,8 @@ static enum pyr_err propose_some(struct world *world,
     return err;
 }
 
-/* Propose to @number what producer @who has, and go elsewhere the next time if it refuses. */
+/* Send the batches of producer @who to node @number. If it rejects them, pick another node for next
+ * time. */
 static void try_node(struct world *world,
                      uint32_t index,
                      int32_t number,
@@ -249,7 +249,8 @@ void clients_happen(struct world *world)
     if (is_over || world->now_ns < world->lull_ns) {
         return;
     }
-    bool is_stray = world->phase == PHASE_TROUBLE && prng_below(prng, THOUSAND) < options->misrouted;
+    bool is_stray =
+        world->phase == PHASE_TROUBLE && prng_below(prng, THOUSAND) < options->misrouted;
     bool reads = prng_below(prng, THOUSAND) < options->reads;
     int32_t number = is_stray ? (int32_t)prng_below(prng, (uint64_t)options->nodes) : log->guess;
     uint64_t burst = prng_below(prng, BURST_ONE_IN) == 0 ? 1 + prng_below(prng, BURST_MAX) : 1;
@@ -262,7 +263,7 @@ void clients_happen(struct world *world)
     }
 }
 
-/* Take the oldest proposal at @replica, which is answered. */
+/* Remove the oldest proposal at @replica, which has completed. */
 static void take(struct world *world, struct world_replica *replica, bool is_told)
 {
     const struct world_proposal *oldest = &replica->proposals[replica->proposal_first];
@@ -271,13 +272,14 @@ static void take(struct world *world, struct world_replica *replica, bool is_tol
     replica->proposal_count--;
 }
 
-/* The oldest proposal at @replica is acknowledged, and may be lost yet: which only those hear who
- * asked for it. Its producer goes on when it is committed. */
+/* Handle an early acknowledgement of the oldest proposal, which is allowed only with relaxed
+ * acknowledgement or unclean election. The producer still waits for the commit. */
 static void early_note(struct world *world, struct world_replica *replica)
 {
     struct world_proposal *oldest = &replica->proposals[replica->proposal_first];
     if (!world->config.rules.unclean_election && world->options->sync_ns == 0) {
-        world_violate(world, "node %d log %u: acknowledges %lld, which an election may miss",
+        world_violate(world,
+                      "node %d log %u: acknowledged %lld, which an election could still lose",
                       replica->node + 1, replica->log, (long long)oldest->answer.rests_on.offset);
         return;
     }

@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_wire - every letter goes through the codec that real nodes use.
+ * Passes every simulated message through the real wire codec.
  *
- *     letter -> letter_to_wire -> wire_encode -> the copy's memory -> wire_decode -> the copy
- *
- * What the sender holds and the receiver gets have nothing in common but the bytes of a frame, so a
- * field that the wire forgets is missing here too. In every tenth seed some nodes are "old": they
- * stand for a peer without the optional parts of the protocol. Messages to and from them lose
- * their optional fields, and snapshot and repair messages are dropped.
+ * Sender and receiver share only the encoded frame, so a field that the codec omits is missing here
+ * too. In every tenth seed some nodes are "old": they model a peer without the optional parts of
+ * the protocol. Their messages lose the optional fields, and their snapshot and repair messages are
+ * dropped.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -17,14 +15,15 @@
 
 enum { ROOM_FIRST = 1024, HEAD_BYTES_MAX = 256 };
 
-/* Return whether old nodes can do all that @options ask for. What is drawn leaves them room; what
- * somebody has typed may not, and then all nodes are new. */
+/* Return whether old nodes support everything in @options. Drawn options always do; if user
+ * overrides do not, all nodes are new. */
 static bool suits_old_nodes(const struct world_options *options)
 {
     const uint32_t *weights = options->weights;
     bool forgets = weights[WORLD_FAULT_roll_back] > 0 || weights[WORLD_FAULT_bit_flip] > 0 ||
                    weights[WORLD_FAULT_empty_disk] > 0 || weights[WORLD_FAULT_lost_write] > 0 ||
-                   weights[WORLD_FAULT_misdirected_write] > 0 || weights[WORLD_FAULT_disjoint_corruption] > 0;
+                   weights[WORLD_FAULT_misdirected_write] > 0 ||
+                   weights[WORLD_FAULT_disjoint_corruption] > 0;
     bool loses_begin = options->retention_bytes > 0 || options->retention_ns > 0 ||
                        options->deletes > 0 || options->keys > 0;
     return !forgets && !loses_begin && options->sync_ns == 0;
@@ -59,12 +58,12 @@ static void clear_optional_fields(struct wire_message *message)
     }
 }
 
-/* Write @message to the memory of @copy, which grows for it. Return the frame. */
+/* Encode @message into the buffer of @copy, growing it if needed, and return the frame. */
 static struct bytes frame_put(const struct wire_message *message, struct world_letter *copy)
 {
-    size_t room = HEAD_BYTES_MAX + message->payload.count;
-    if (copy->room < room) {
-        copy->room = room < ROOM_FIRST ? ROOM_FIRST : room;
+    size_t needed = HEAD_BYTES_MAX + message->payload.count;
+    if (copy->room < needed) {
+        copy->room = needed < ROOM_FIRST ? ROOM_FIRST : needed;
         copy->data = realloc(copy->data, copy->room);
         ASSERT(copy->data);
     }
@@ -78,8 +77,8 @@ static struct bytes frame_put(const struct wire_message *message, struct world_l
     return (struct bytes){copy->data, bytes + message->payload.count};
 }
 
-/* Return the heartbeat @letter as a message. The list of one led log changes with its epoch, which
- * is therefore its version. */
+/* Convert the heartbeat @letter to a wire message. It lists one log, so the epoch serves as the
+ * list version. */
 static struct wire_message beat_of(const struct world_letter *letter, struct wire_led *led)
 {
     if (letter->kind == LETTER_CONFIRM) {

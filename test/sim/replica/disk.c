@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_disk - opening and leaving what a node has on its disk.
+ * Opens and closes the storage of a simulated node.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -50,8 +50,8 @@ static enum pyr_err open_logs(const struct world_options *options,
     return err;
 }
 
-/* A node may come back with less memory than it had, and all of them may: what waits for its quorum
- * has to be taken all the same. */
+/* Every second start uses the minimum cache. A node must accept the uncommitted tail even if it, or
+ * every node, restarts with less memory. */
 static uint64_t cache_bytes(const struct world_options *options, const struct world_node *node)
 {
     return node->incarnation % 2 == 0 ? CACHE_BYTES_MIN : options->cache_bytes;
@@ -130,7 +130,7 @@ struct sim_disk *world_disk_create(const struct world_options *options)
     node->sim = sim_create(&(struct sim_options){.disk = node->disk, .seed = DISK_SEED});
     bool is_open = world_disk_open(options, node, &error);
     if (!is_open) {
-        (void)fprintf(stderr, "world: %s\n", error.message);
+        (void)fprintf(stderr, "replica_sim: %s\n", error.message);
     }
     ASSERT(is_open);
     for (int turns = 0; turns < FIRST_TURNS; turns++) {

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_helix - every copy of a log is damaged at once, each in another place.
+ * Corrupts every replica of a log at once, each at different offsets.
  *
- *      node 1   |==x=|====|====|====|====|==...      between two bars: a stretch that is mended as
- *      node 2   |====|====|====|=x==|====|==...      one (segment/repair.h), often of the same file
+ *      node 1   |==x=|====|====|====|====|==...      bars separate repair ranges
+ *      node 2   |====|====|====|=x==|====|==...      (segment/repair.h)
  *      node 3   |====|x===|====|====|====|==...
  *
- * No disk is whole then, and no record is lost. So nobody can be copied from as a whole, or be
- * given up: each has to lend while it borrows. Half of the times all lose power as well, and meet
- * the damage where they read who their members are.
+ * No replica is intact, yet no record is lost. No replica can be copied whole or discarded, so each
+ * must serve repairs while it is being repaired. Half of the time all nodes also lose power, and
+ * hit the corruption while loading their configuration.
  *
- * The bound: no offset lies in damaged stretches of two nodes, all voters have it in a synced
- * segment, and nothing else goes wrong until each can read all that was acknowledged.
+ * The fault is limited so that recovery is possible: corrupted ranges do not overlap, all voters
+ * have them in synced segments, and no other fault starts until every replica is repaired.
  */
 #include <inttypes.h>
 
@@ -23,10 +23,10 @@
 
 enum { DRAWS_MAX = 8 };
 
-/* What is damaged of one log. */
+/* The corruption of one log. */
 struct helix {
-    struct world_range common; /* What all its voters have in synced segments. */
-    struct world_range *taken; /* By node. */
+    struct world_range common; /* The range that all voters have in synced segments. */
+    struct world_range *taken; /* Corrupted range per node. */
     int32_t count;
 };
 
@@ -54,7 +54,7 @@ static bool is_free(const struct helix *helix, struct world_range range)
     return is_free;
 }
 
-/* Flip a bit of the stretch around @offset at @replica, if that is within the bound. */
+/* Flip a bit in the repair range around @offset on @replica, if the limits allow it. */
 static bool stretch_damage(struct world *world,
                            struct world_replica *replica,
                            struct helix *helix,
@@ -85,7 +85,7 @@ static bool stretch_damage(struct world *world,
     helix->count++;
     helix->taken[node->number] = (struct world_range){place.before.offset, place.behind.offset};
     node->is_damaged = true;
-    node->is_rolled_back = world->rollback.is_power_cut; /* A start may put a segment aside. */
+    node->is_rolled_back = world->rollback.is_power_cut; /* Recovery may quarantine a segment. */
     HISTORY(world, node->number, replica->log,
             "%s at %" PRId64 ": a bit flips, in offsets %" PRId64 " to %" PRId64, path, position,
             place.before.offset, place.behind.offset - 1);
@@ -129,7 +129,7 @@ bool helix_is_mended(struct world *world, struct world_replica *replica)
                     range->first < segment_log_end(partition->segments).offset &&
                     segment_log_view_kept(partition->segments, range->first, &view, NULL) == PYR_OK;
     if (!is_there) {
-        return true; /* Its file is gone: with the log's begin, or to be fetched again. */
+        return true; /* Its segment was deleted, or will be fetched again. */
     }
     const struct segment_read want = {.offset = range->first,
                                       .offset_end = range->end,

@@ -1,16 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_members - logs whose members change: what is wanted, who asks for it, who is lost.
+ * Membership changes and disk replacement.
  *
- * Somebody like the controller of a real cluster wants each log to have certain members, and tells
- * so to whoever leads it, again and again. Faults change what is wanted: other nodes, another W; or
- * a node loses its disk and comes back with an empty one and another storage, which is to take the
- * place of the lost one. In the end all nodes are to be members again.
+ * A simulated controller keeps a target configuration for each log and repeatedly asks the leader
+ * to move to it. Faults change the target to other nodes or another W, or replace a node's disk
+ * with an empty one that has a new storage ID. At the end, the target is all nodes again.
  *
- * The judge counts copies by the newest configuration that is committed. Settled configurations
- * make that right: what was committed below a change is on W of the new ones, too. A disk that was
- * lost counts with what it had: losing it is no fault of the log's. But there must be only one such
- * in a configuration, since that is what W and E of at least 2 survive.
+ * The checker counts replicas using the newest committed configuration. That is valid because a
+ * completed change leaves all earlier commits on W of the new voters. A lost disk still counts with
+ * the data that it had. A configuration may contain only one lost disk, which is what write and
+ * election quorums of at least 2 tolerate.
  */
 #include <string.h>
 
@@ -19,7 +18,7 @@
 
 enum { LOOKS_PER_TIMEOUT = 6, VOTERS_MIN_LOSING = 3 };
 
-/* -- What the history says -- */
+/* -- Committed configurations -- */
 
 void members_note(struct world *world,
                   uint32_t index,
@@ -56,22 +55,21 @@ int32_t members_missing(const struct world *world,
                         int64_t offset_end,
                         const struct world_holders *holders)
 {
-    /* What a change leads to decides alone once it is in the leader's log, before it is committed.
-     */
+    /* The new configuration takes effect once it is in the leader's log, before it is committed. */
     const struct membership_row *row = &world->logs[index].config;
     bool is_behind = row->is_joint && offset_end > row->offset_end;
     const struct quorum_config *config = is_behind ? &row->next : &row->config;
     return config->rules.write_quorum - copies_of(world, config, holders);
 }
 
-/* -- What is wanted -- */
+/* -- Target configurations -- */
 
 static void want(struct world *world, uint32_t index, const struct quorum_config *wanted)
 {
     struct world_log *log = &world->logs[index];
     log->wanted = *wanted;
     log->is_settled = false;
-    HISTORY(world, NOBODY, index, "is to have %d members, W %d", wanted->rules.voter_count,
+    HISTORY(world, NOBODY, index, "target is %d voters, W %d", wanted->rules.voter_count,
             wanted->rules.write_quorum);
 }
 
@@ -126,9 +124,9 @@ void members_strike(struct world *world, uint32_t index, int32_t node)
     want(world, index, &wanted);
 }
 
-/* -- Disks that are lost -- */
+/* -- Lost disks -- */
 
-/* Return whether all voters of @config have their disks. */
+/* Return whether no voter of @config has lost its disk. */
 static bool is_whole(const struct world *world, const struct quorum_config *config)
 {
     int32_t alive = 0;
@@ -140,8 +138,8 @@ static bool is_whole(const struct world *world, const struct quorum_config *conf
     return alive == config->rules.voter_count;
 }
 
-/* Return whether some node goes by members of log @index that are not committed. Who leads next may
- * need a quorum of those, too. */
+/* Return whether any node uses an uncommitted configuration of log @index. The next leader may need
+ * a quorum of that one too. */
 static bool is_changing(const struct world *world, uint32_t index)
 {
     const struct membership_row *row = &world->logs[index].config;
@@ -176,7 +174,7 @@ bool members_may_lose(const struct world *world)
     return may_lose;
 }
 
-/* Want @node in the place of @before, which it was, wherever that is wanted in log @index. */
+/* Replace @before with @node in the target configuration of log @index. */
 static void want_instead(struct world *world,
                          uint32_t index,
                          const struct quorum_member *before,
@@ -210,10 +208,10 @@ void members_lose(struct world *world, struct world_node *node)
     node->disk = world_disk_create(world->options);
     node->is_damaged = false;
     node->was_damaged = false;
-    HISTORY(world, node->number, WORLD_LOGS_MAX, "has lost its disk, and has an empty one");
+    HISTORY(world, node->number, WORLD_LOGS_MAX, "gets an empty replacement disk");
 }
 
-/* -- Who asks for it -- */
+/* -- The simulated controller -- */
 
 static void leader_ask(struct world *world, struct world_node *node, uint32_t index)
 {
@@ -231,11 +229,11 @@ static void leader_ask(struct world *world, struct world_node *node, uint32_t in
     enum pyr_err err = member_change(replica->member, &log->wanted, -1, &error);
     if (err == PYR_OK && !log->is_settled) {
         log->is_settled = true;
-        HISTORY(world, node->number, index, "has the members that are wanted");
+        HISTORY(world, node->number, index, "reaches the target configuration");
     } else if (err != PYR_OK && err != PYR_ERR_BUSY && err != PYR_ERR_NOT_LEADER &&
                err != PYR_ERR_DISK_FULL && member_health(replica->member, NULL) == PYR_OK) {
-        world_violate(world, "node %d log %u: does not change its members: %s", node->number + 1,
-                      index, error.message);
+        world_violate(world, "node %d log %u: reconfiguration failed: %s", node->number + 1, index,
+                      error.message);
     }
     node_turn(world, node);
 }
@@ -254,9 +252,9 @@ void members_happen(struct world *world)
 void members_begin(struct world *world)
 {
     const uint32_t *weights = world->options->weights;
-    world->has_changes = weights[WORLD_FAULT_reconfigure] > 0 || weights[WORLD_FAULT_lost_disk] > 0 ||
-                         weights[WORLD_FAULT_roll_back] > 0 || weights[WORLD_FAULT_bit_flip] > 0 ||
-                         weights[WORLD_FAULT_empty_disk] > 0 ||
+    world->has_changes = weights[WORLD_FAULT_reconfigure] > 0 ||
+                         weights[WORLD_FAULT_lost_disk] > 0 || weights[WORLD_FAULT_roll_back] > 0 ||
+                         weights[WORLD_FAULT_bit_flip] > 0 || weights[WORLD_FAULT_empty_disk] > 0 ||
                          weights[WORLD_FAULT_lost_write] > 0 ||
                          weights[WORLD_FAULT_misdirected_write] > 0;
     world->next_ns[ACTOR_MEMBERS] = world->has_changes ? world->now_ns : NEVER;

@@ -1,30 +1,28 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_rollback - a node comes back with less on its disk than it had, or with damage.
+ * Restarts a node with a rolled-back or corrupted disk.
  *
- *      WANTED --calm--> AWAY --start--> BACK --others say what it had--> lost, and joins anew
- *         |              ^                |
- *         +--> ERRING ---+                +-- nothing that anybody heard is missing: it goes on
+ *      WANTED --no other faults--> AWAY --start--> BACK --peers saw more--> disk replaced
+ *         |                         ^                |
+ *         +--> bad write -----------+                +-- peers saw nothing more: continues
  *
- * What it has forgotten is known to others or to nobody. The bound is therefore that who heard the
- * newest of it is there when the node asks: nothing else goes wrong from the moment that the disk
- * is put back until the node was told. Then it must not take part, and whoever looks after the
- * cluster gives it an empty disk, under another storage, as for any disk that is lost.
+ * A rollback can be detected only by a peer that saw the lost state. So no other fault starts until
+ * the node has checked with its peers. If it lost state, it must stop participating, and it gets an
+ * empty disk with a new storage ID, like any node that loses its disk.
  *
- * Half of the times all nodes lose power at that moment. Then it may be that nobody knows what the
- * one has forgotten, since it was told a moment ago, and it takes part. Nothing may be lost even
- * so: the bound stays until it has again all that was acknowledged.
+ * Half of the time all nodes lose power at the same moment. Peers may then forget what they saw,
+ * and the node may participate. No data may be lost even so; other faults stay off until the node
+ * again has everything that was acknowledged.
  *
- * Where members change, one in four is put back at a farewell: the leader of the first log is
- * struck off, leads on for a moment, and alone hears what the others' disks have. If it had come to
- * the log after the disk was as it is, that knows nothing of it, and the bound is that nothing is
- * lost.
+ * In runs with membership changes, one rollback in four happens while the first log's leader is
+ * being removed. Only that leader has seen the newest state, and the old disk may not know it as a
+ * member. The requirement is then only that no data is lost.
  *
- * A disk with flipped bits is read whole until other nodes have mended it. If the node does not
- * start with it, and says so, it gets an empty one, too. So with a disk that errs: one write, to
- * whichever file, is lost or goes astray, the node goes on for a while knowing nothing, and falls.
+ * A disk with flipped bits is read in full until peers have repaired it. If the node refuses to
+ * start, it gets an empty disk. The same applies to a bad write: one write is lost or misdirected,
+ * the node runs on unaware, and then it crashes.
  *
- * What was heard is noted here from the letters that arrived, and not asked of the nodes.
+ * The checker derives what peers saw from delivered messages, not from the nodes' own state.
  */
 #include <inttypes.h>
 
@@ -36,14 +34,14 @@ enum {
     CALM_TIMEOUTS = 60,
     TOLD_TIMEOUTS = 60,
     LOOKS_PER_TIMEOUT = 8,
-    LOOKS_AT_FAREWELL = 64, /* A leader that is leaving does so within a quarter of a timeout. */
+    LOOKS_AT_FAREWELL = 64, /* A removed leader steps down within a quarter timeout. */
     FLIPS_MAX = 4,
-    WRITES_MAX = 8,      /* One of the next so many errs, */
-    ERRING_TIMEOUTS = 6, /* and the node falls within so long. */
-    FAREWELLS = 4,       /* One in so many. */
+    WRITES_MAX = 8,      /* The bad write is among this many. */
+    ERRING_TIMEOUTS = 6, /* The node crashes within this time. */
+    FAREWELLS = 4,       /* One in this many rollbacks. */
 };
 
-/* What nobody could give back is asked for again after ten seconds. */
+/* Time allowed for repair. A failed repair is retried after ten seconds. */
 #define MEND_NS (25 * NS_PER_S)
 
 bool rollback_is_on(const struct world *world)
@@ -53,7 +51,7 @@ bool rollback_is_on(const struct world *world)
 
 static void node_trust(struct world_node *node)
 {
-    if (node->is_damaged) { /* What it started with is damaged, too: it is not gone back to. */
+    if (node->is_damaged) { /* The saved disk is corrupted too; do not roll back to it. */
         sim_disk_destroy(node->disk_before);
         node->disk_before = NULL;
         node->was_damaged = true;
@@ -92,9 +90,9 @@ void rollback_heard(struct world *world, const struct world_letter *letter)
     }
 }
 
-/* -- Before -- */
+/* -- Injecting a rollback -- */
 
-/* Keep the disk of @node as it is now. */
+/* Save the current disk of @node as the rollback point. */
 static void disk_keep(struct world_node *node)
 {
     sim_disk_destroy(node->disk_before);
@@ -148,7 +146,7 @@ static bool is_calm(const struct world *world)
     return is_calm;
 }
 
-/* Return whether the leader of @index, another node, has heard the newest of what @node told. */
+/* Return whether another node leads log @index and has seen the newest state that @node sent. */
 static bool is_known(struct world *world, const struct world_node *node, uint32_t index)
 {
     const struct world_heard *heard = &node->replicas[index].heard_most;
@@ -161,8 +159,8 @@ static bool is_known(struct world *world, const struct world_node *node, uint32_
            (world->logs[index].is_settled || (world->rollback.is_struck && index == 0));
 }
 
-/* Return whether it is time for a disk that is put back at a farewell: who leads the first log is
- * leaving it, as it was told here. It has heard alone what the others' disks have. */
+/* Request the removal of the first log's leader, and return whether it is now leading a
+ * configuration that excludes it. */
 static bool is_leaving(struct world *world)
 {
     struct world_rollback *rollback = &world->rollback;
@@ -195,7 +193,7 @@ void rollback_damage(struct world *world, struct world_node *node)
     node->is_damaged = true;
 }
 
-/* Let @node, which is down, have the disk that is wanted. */
+/* Apply the scheduled fault to the disk of @node, which is down. */
 static void disk_change(struct world *world, struct world_node *node)
 {
     if (world->rollback.depth == ROLLBACK_DAMAGED) {
@@ -209,7 +207,7 @@ static void disk_change(struct world *world, struct world_node *node)
     node->disk = is_empty ? world_disk_create(world->options) : sim_disk_copy(node->disk_before);
 }
 
-/* Let @node fall, which may be NOBODY, and all others if the power is cut. */
+/* Crash @node (which may be NOBODY), and all other nodes if power is cut. */
 static void nodes_fall(struct world *world, int32_t node)
 {
     const struct world_rollback *rollback = &world->rollback;
@@ -229,7 +227,7 @@ static void put_back(struct world *world, struct world_node *node)
     struct world_rollback *rollback = &world->rollback;
     nodes_fall(world, node->number);
     disk_change(world, node);
-    sim_disk_set_space(node->disk, UINT64_MAX); /* It may have been full then, and is not now. */
+    sim_disk_set_space(node->disk, UINT64_MAX); /* The saved disk may have been full. */
     node->is_rolled_back = true;
     for (uint32_t index = 0; index < world->options->logs; index++) {
         node->replicas[index].heard_before = node->replicas[index].heard_most.position;
@@ -241,14 +239,14 @@ static void put_back(struct world *world, struct world_node *node)
     if (rollback->is_power_cut) {
         world_count(world, WORLD_COUNT_power_cuts);
     }
-    HISTORY(world, node->number, WORLD_LOGS_MAX, "has its disk of an earlier moment");
+    HISTORY(world, node->number, WORLD_LOGS_MAX, "has its disk rolled back");
 }
 
-/* -- Writes that err -- */
+/* -- Lost and misdirected writes -- */
 
 static void erring_begin(struct world *world, struct world_node *node)
 {
-    /* Most writes are the journal's: the others would hardly be met by chance. */
+    /* Most writes go to the WAL, so other files must be targeted explicitly. */
     static const char *const names[] = {NULL, "/wal/", "/log-", ".log", "checkpoint"};
     struct world_rollback *rollback = &world->rollback;
     struct prng *prng = &world->fault_prng;
@@ -263,7 +261,8 @@ static void erring_begin(struct world *world, struct world_node *node)
     rollback->since_ns = world->now_ns;
     rollback->erring_ns = prng_below(prng, ERRING_TIMEOUTS * world->options->timeout_ns);
     rollback->faults = sim_fault_count(node->sim);
-    HISTORY(world, node->number, WORLD_LOGS_MAX, "its write %" PRIu64 " to %s will err", fault.nth,
+    HISTORY(world, node->number, WORLD_LOGS_MAX,
+            "its write %" PRIu64 " to %s will be lost or misdirected", fault.nth,
             fault.name ? fault.name : "any file");
 }
 
@@ -280,7 +279,7 @@ static void erring_look(struct world *world, struct world_node *node)
     put_back(world, node);
 }
 
-/* -- After -- */
+/* -- Checking the outcome -- */
 
 static bool has_forgotten(const struct world_replica *replica)
 {
@@ -288,8 +287,8 @@ static bool has_forgotten(const struct world_replica *replica)
            (replica->heard_before.epoch == replica->started.epoch && replica->has_other);
 }
 
-/* Return whether only a node has heard the newest of what @replica told that came to the log after
- * its disk was as it is, and has left it since. So it cannot be asked. */
+/* Return whether the only peer that saw the newest state of @replica cannot be asked: the old disk
+ * does not know it, and it is no longer a voter. */
 static bool has_lost_sight(const struct world *world, const struct world_replica *replica)
 {
     return !replica->asks_hearer && !members_is_voter(world, replica->log, replica->hearer);
@@ -303,7 +302,7 @@ static bool pass(void *ctx, const struct batch_header *header, struct bytes batc
     return true;
 }
 
-/* Return whether @replica, which takes part, has all that was acknowledged, and can read it. */
+/* Return whether @replica has, and can read, everything that was acknowledged. */
 static bool is_whole(struct world *world, struct world_replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -312,8 +311,8 @@ static bool is_whole(struct world *world, struct world_replica *replica)
            read_walk(world, replica, partition->offset_start, end, pass, NULL);
 }
 
-/* Return whether @replica knows by now whether it may take part. It must not, if it has forgotten
- * what somebody heard. */
+/* Return whether @replica has finished its rollback check. It must not participate if it lost state
+ * that a peer has seen. */
 static bool is_told(struct world *world, struct world_replica *replica)
 {
     const struct replica *core = member_replica(replica->member);
@@ -331,16 +330,18 @@ static bool is_told(struct world *world, struct world_replica *replica)
     bool is_wrong = takes_part == has_forgotten(replica) && !world->nodes[replica->node].is_damaged;
     if (is_wrong && is_voter) {
         world_violate(world,
-                      "node %d log %u: %s, though it told of epoch %d and offset %" PRId64
-                      " and came back with %d and %" PRId64,
+                      "node %d log %u: %s, although it had sent epoch %d and offset %" PRId64
+                      " and restarted with %d and %" PRId64,
                       replica->node + 1, replica->log,
-                      takes_part ? "takes part" : "does not take part", replica->heard_before.epoch,
-                      replica->heard_before.end, replica->started.epoch, replica->started.end);
+                      takes_part ? "participates" : "does not participate",
+                      replica->heard_before.epoch, replica->heard_before.end,
+                      replica->started.epoch, replica->started.end);
     }
     return true;
 }
 
-/* Return whether bits of the disk of @node are still wrong: nobody mends a log that it has left. */
+/* Return whether the disk of @node is still corrupted. A log that the node has left is never
+ * repaired. */
 static bool stays_damaged(struct world *world, struct world_node *node)
 {
     bool is_whole = true;
@@ -377,7 +378,7 @@ static void back_look(struct world *world, struct world_node *node)
     node->is_damaged = is_damaged;
 }
 
-/* -- All at once -- */
+/* -- Corruption on all nodes -- */
 
 static void mending_begin(struct world *world)
 {
@@ -421,15 +422,15 @@ static void mending_look(struct world *world)
         world->rollback = (struct world_rollback){.node = NOBODY};
     } else if (world->now_ns >
                world->rollback.since_ns + MEND_NS + TOLD_TIMEOUTS * world->options->timeout_ns) {
-        world_violate(world, "copies that are damaged in different places do not mend each other");
+        world_violate(world, "replicas corrupted at different offsets did not repair each other");
     }
 }
 
-/* -- The turn -- */
+/* -- Scheduling -- */
 
 void rollback_refused(struct world *world, struct world_node *node, const struct pyr_error *error)
 {
-    HISTORY(world, node->number, WORLD_LOGS_MAX, "does not start: %.120s", error->message);
+    HISTORY(world, node->number, WORLD_LOGS_MAX, "fails to start: %.120s", error->message);
     world_count(world, WORLD_COUNT_failed_starts);
     world_disk_leave(node);
     node->state = NODE_DOWN;
@@ -440,7 +441,7 @@ void rollback_refused(struct world *world, struct world_node *node, const struct
     }
 }
 
-/* Return whether what is wanted for the disk of @node is within the bound now. */
+/* Return whether the fault scheduled for @node can be injected safely now. */
 static bool may_begin(struct world *world, struct world_node *node)
 {
     bool may_be = is_calm(world) && members_may_lose(world);
@@ -450,7 +451,7 @@ static bool may_begin(struct world *world, struct world_node *node)
     return may_be && (!world->rollback.at_farewell || is_leaving(world));
 }
 
-/* Begin with what has been wanted for @node for @waited timeouts, or give it up. */
+/* Inject the fault scheduled for @node, or cancel it if @waited timeouts is too long. */
 static void wanted_look(struct world *world, struct world_node *node, uint64_t waited)
 {
     enum world_rollback_depth depth = world->rollback.depth;
@@ -491,7 +492,7 @@ void rollback_look(struct world *world)
     uint64_t patience =
         TOLD_TIMEOUTS + (node->is_damaged ? MEND_NS / world->options->timeout_ns : 0);
     if (rollback_is_on(world) && waited > patience) {
-        world_violate(world, "node %d is not told what it has forgotten", node->number + 1);
+        world_violate(world, "node %d did not finish its rollback check in time", node->number + 1);
     }
 }
 

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_faults - what goes wrong, when, and how much of it at once.
+ * Schedules faults.
  *
- * Every so often a fault is drawn by the weights of the options and begins; what lasts ends after a
- * drawn time. Two bounds make up the atlas. Nodes held back (down, paused, cut off) are at most
- * down_max at once, which is drawn: within what still elects and commits, so that there is progress
- * under way, or above it, so that nothing goes for a while. And faults that destroy what a node has
- * acknowledged hit one node at a time, where W and E can do without it, and nothing else goes wrong
- * before it has all of it again (fault_rollback.c); or all nodes, each elsewhere (fault_disjoint_corruption.c).
+ * At random intervals a fault is drawn by weight; faults with a duration end after a random time.
+ * Two limits apply. At most down_max nodes are impaired (down, paused or isolated) at once;
+ * depending on the seed, that may or may not leave a quorum. Faults that destroy acknowledged data
+ * affect one node at a time, only if the quorums tolerate it, and suspend other faults until the
+ * node has recovered (fault_rollback.c). The exception is fault_disjoint_corruption.c, which
+ * affects all nodes at different offsets.
  */
 #include <string.h>
 
@@ -51,7 +51,7 @@ bool faults_may_impair(const struct world *world, int32_t number)
     return held_back <= world->options->down_max;
 }
 
-/* -- Cuts -- */
+/* -- Network partitions -- */
 
 static void link_cut(struct world *world, int32_t from, int32_t to, bool is_begin)
 {
@@ -94,9 +94,8 @@ static void group_cut(struct world *world, const struct world_active *active, bo
     }
 }
 
-/* Cut or heal the ways from the leader of @active to all but one, whose disk is slower than an
- * election: others lead while writes, syncs and checkpoints of what they cut are under way there.
- */
+/* Cut or restore the leader's links to all followers but one, and stall that follower's disk. A new
+ * leader then truncates records whose writes, syncs and checkpoints are still in flight there. */
 static void stall(struct world *world, const struct world_active *active, bool is_begin)
 {
     struct world_node *heard = &world->nodes[active->other];
@@ -109,15 +108,15 @@ static void stall(struct world *world, const struct world_active *active, bool i
     node_latency_set(world, heard);
 }
 
-/* -- What lasts: begin and end -- */
+/* -- Faults with a duration -- */
 
 static void space_set(struct world_node *node, bool is_full)
 {
     sim_disk_set_space(node->disk, is_full ? 0 : UINT64_MAX);
 }
 
-/* Take the disk of node @number out of its machine, and put it into @machine. Nobody there notices:
- * that is how it is for nodes that came after their cluster was formed (node/identity.h). */
+/* Move the disk of node @number to @machine. The node does not notice, like a real node that joined
+ * after bootstrap (node/identity.h). */
 static void disk_move(struct world *world, int32_t number, int32_t machine)
 {
     struct world_node *node = &world->nodes[number];
@@ -179,13 +178,13 @@ static void lasting(struct world *world, const struct world_active *active, bool
 static uint64_t end_draw(struct world *world, enum world_fault fault)
 {
     uint64_t timeout_ns = world->options->timeout_ns;
-    if (fault == WORLD_FAULT_stale_election) { /* About when who is deaf stands. */
+    if (fault == WORLD_FAULT_stale_election) { /* About when the cut-off follower campaigns. */
         return world->now_ns + timeout_ns + prng_below(&world->fault_prng, timeout_ns);
     }
-    if (fault == WORLD_FAULT_swap_disks) { /* Also longer than they wait for answers after a start. */
+    if (fault == WORLD_FAULT_swap_disks) { /* May outlast the wait for peers at startup. */
         return world->now_ns + prng_below(&world->fault_prng, EXCHANGE_TIMEOUTS * timeout_ns);
     }
-    if (fault == WORLD_FAULT_follower_stall) { /* When others lead. */
+    if (fault == WORLD_FAULT_follower_stall) { /* Long enough to elect another leader. */
         return world->now_ns + STALL_TIMEOUTS * timeout_ns;
     }
     return world->now_ns + world_around(&world->fault_prng, world->options->fault_life_ns);
@@ -214,7 +213,7 @@ static bool lasting_begin(struct world *world, enum world_fault fault, int32_t n
     if (fault == WORLD_FAULT_swap_disks && (active.other == node || !are_at_home)) {
         return false;
     }
-    if (fault == WORLD_FAULT_stale_election) { /* Who is deaf must not fall behind. */
+    if (fault == WORLD_FAULT_stale_election) { /* Keep the cut-off follower's log up to date. */
         world->lull_ns = world->now_ns + LULL_TIMEOUTS * world->options->timeout_ns;
     }
     world->actives[world->active_count++] = active;
@@ -222,8 +221,8 @@ static bool lasting_begin(struct world *world, enum world_fault fault, int32_t n
     return true;
 }
 
-/* The second part of a siege: nobody hears the leader, and all but the deaf one fall and are back
- * at once: who voted for its lease has forgotten whom it heard. */
+/* The second half of stale_election: mute the leader, and restart all nodes except the cut-off
+ * follower, so that they forget having granted the leader's lease. */
 static void siege_on(struct world *world, const struct world_active *siege)
 {
     (void)lasting_begin(world, WORLD_FAULT_cut_out, siege->node);
@@ -243,12 +242,13 @@ static void lasting_end(struct world *world, uint32_t index)
     world->actives[index] = world->actives[--world->active_count];
     lasting(world, &active, false);
     HISTORY(world, active.node, WORLD_LOGS_MAX, "ends: %s", world_fault_name(active.fault));
-    if (active.fault == WORLD_FAULT_stale_election && world->phase == PHASE_TROUBLE && !world->is_ending) {
+    if (active.fault == WORLD_FAULT_stale_election && world->phase == PHASE_TROUBLE &&
+        !world->is_ending) {
         siege_on(world, &active);
     }
 }
 
-/* -- What happens once -- */
+/* -- Instantaneous faults -- */
 
 static bool crash(struct world *world, int32_t number, uint64_t life_ns)
 {
@@ -318,7 +318,7 @@ static bool sync_fail(struct world *world, struct world_node *node)
 static bool wall_jump(struct world *world, struct world_node *node, enum world_fault fault)
 {
     int64_t step_ms = prng_between(&world->fault_prng, -JUMP_HOURS_MAX, JUMP_HOURS_MAX) * HOUR_MS;
-    if (fault == WORLD_FAULT_clock_jump_years) { /* Either way, or back to the present. */
+    if (fault == WORLD_FAULT_clock_jump_years) { /* Forward, backward, or back to the present. */
         step_ms = step_ms > node->wall_ms ? TEN_YEARS_MS : -TEN_YEARS_MS;
     }
     node->wall_ms += step_ms;
@@ -346,7 +346,7 @@ static bool hand_over(struct world *world)
     return true;
 }
 
-/* Let a node fall and come back as one that was never there. */
+/* Crash @node and replace its disk, so that it rejoins as a new replica. */
 static bool disk_lose(struct world *world, struct world_node *node)
 {
     if (!members_may_lose(world) || !crash(world, node->number, world->options->fault_life_ns)) {
@@ -415,7 +415,7 @@ static bool begin(struct world *world, enum world_fault fault)
     return false;
 }
 
-/* -- The turn -- */
+/* -- Scheduling -- */
 
 static enum world_fault draw_fault(struct world *world)
 {

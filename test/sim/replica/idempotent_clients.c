@@ -1,19 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_producers - clients that number their records, and send again what they know
- * nothing of.
+ * Idempotent producers, which number their records and retry batches with unknown outcomes.
  *
- *      window   |done|done| sent | to be sent | sent |  next: a new one, or the oldest that is due
- *                          ^ first that is not done: all before it are there
+ * A batch is resent to the current leader if its node crashed, dropped it, or did not respond for a
+ * few timeouts, and occasionally for no reason. It may be in flight on several nodes, but must
+ * appear in the log once. A producer that drops its pending batches continues in a higher epoch. An
+ * old batch may still arrive late, and must not be appended after newer ones.
  *
- * A batch goes again when its node fell, threw it away, or was silent for some timeouts, to whoever
- * leads by then; now and then although nothing is wrong. So one batch may be with several nodes at
- * once, and is to stand in the log once. A producer that forgets what is under way goes on in a
- * higher epoch. An old batch may still come late, like a ghost: it must not get in behind newer
- * ones.
- *
- * They have several batches under way from the first on: it may be turned away by a leader that is
- * not ready yet, and the second come when it is (PRD-6).
+ * Producers pipeline from their very first batch, so a leader that is not ready may reject the
+ * first batch and then receive the second (PRD-6).
  */
 #include "sim/replica/internal.h"
 
@@ -42,9 +37,9 @@ bool producers_are_done(const struct world *world, const struct world_log *log)
     return count == 0;
 }
 
-/* -- What is sent next -- */
+/* -- Choosing the next batch -- */
 
-/* Draw what a new batch of @log asks for. */
+/* Draw the conditions for a new batch of @log. */
 static struct member_request request_draw(struct world *world, const struct world_log *log)
 {
     struct prng *prng = &world->client_prng;
@@ -73,7 +68,7 @@ static struct world_send send_draw(struct world *world, struct world_log *log)
     return send;
 }
 
-/* Forget what is under way, and begin anew. */
+/* Drop the pending batches and start a new producer epoch. */
 static void producer_restart(struct world_producer *producer)
 {
     if (producer->send_count > 0) {
@@ -85,7 +80,7 @@ static void producer_restart(struct world_producer *producer)
     producer->sequence_next = 0;
 }
 
-/* Return which batch of @producer is to be sent now; NULL: none of those under way. */
+/* Return a pending batch of @producer that is due to be sent, or NULL. */
 static struct world_send *send_due(struct world *world, struct world_producer *producer)
 {
     uint64_t patience_ns = RETRY_TIMEOUTS * world->options->timeout_ns;
@@ -176,7 +171,7 @@ bool producers_next(struct world *world,
     return may_begin;
 }
 
-/* -- What became of it -- */
+/* -- Outcomes -- */
 
 /* Return the batch of @offer in the window of its producer, or NULL. */
 static struct world_send *send_find(struct world_log *log, const struct world_offer *offer)
@@ -203,7 +198,7 @@ void producers_sent(struct world *world, struct world_log *log, struct world_off
     }
 }
 
-/* The outcome of @send is known: move the window behind all that is. */
+/* Mark @send as done, and advance the window past all completed batches. */
 static void send_done(struct world *world, struct world_producer *producer, struct world_send *send)
 {
     send->is_done = true;
@@ -217,8 +212,8 @@ static void send_done(struct world *world, struct world_producer *producer, stru
     }
 }
 
-/* Return whether @proposal may be answered as it is. What is under way is remembered, and its
- * producer known in no higher epoch; before the first of them nothing is missing. */
+/* Return whether the verdict for @proposal is legal. A pending batch is never too old or fenced,
+ * and the first pending batch never has a gap. */
 static bool is_allowed(const struct world_proposal *proposal)
 {
     const struct world_offer *offer = &proposal->offer;
@@ -244,7 +239,7 @@ static void count(struct world *world, const struct world_proposal *proposal)
 {
     static const enum world_count counts[] = {
         [MEMBER_REPEATED] = WORLD_COUNT_duplicates, [MEMBER_REFUSED] = WORLD_COUNT_declined,
-        [MEMBER_OLD] = WORLD_COUNT_stale,        [MEMBER_GAP] = WORLD_COUNT_gaps,
+        [MEMBER_OLD] = WORLD_COUNT_stale,           [MEMBER_GAP] = WORLD_COUNT_gaps,
         [MEMBER_FENCED] = WORLD_COUNT_stale,
     };
 
@@ -265,7 +260,8 @@ void producers_told(struct world *world,
     struct world_log *log = &world->logs[replica->log];
     struct world_send *send = send_find(log, offer);
     if (is_told && !is_allowed(proposal)) {
-        world_violate(world, "node %d log %u: producer %d epoch %d sequence %d is answered %d",
+        world_violate(world,
+                      "node %d log %u: producer %d epoch %d sequence %d got the illegal verdict %d",
                       replica->node + 1, replica->log, offer->producer, offer->epoch,
                       offer->send.sequence, answer->verdict);
         return;

@@ -1,22 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_read - walking the batches of a replica, in its cache and in its segments.
+ * Scans the batches of a replica, from its cache and its segments.
  */
 #include "record/batch.h"
 #include "segment/read.h"
 #include "sim/replica/internal.h"
 
-/* A walk under way. */
 struct walk_state {
     struct world *world;
     struct world_replica *replica;
-    int64_t offset; /* The next wanted. */
+    int64_t offset; /* Next offset to read. */
     int64_t offset_end;
     read_visit_fn visit;
     void *ctx;
 };
 
-/* Hand on the batches of @run. */
+/* Pass each batch in @run to the visitor. */
 static bool run_visit(struct walk_state *walk, struct bytes run)
 {
     while (run.count > 0) {
@@ -40,7 +39,6 @@ static bool run_visit(struct walk_state *walk, struct bytes run)
     return true;
 }
 
-/* Go on in a segment. */
 static bool segment_visit(struct walk_state *walk)
 {
     struct world *world = walk->world;
@@ -67,19 +65,20 @@ static bool segment_visit(struct walk_state *walk)
         partition_view_release(partition, &view);
     }
     if (err == PYR_ERR_CORRUPT && world->nodes[walk->replica->node].is_damaged) {
-        partition_damaged(partition, offset); /* As whoever reads says so. */
+        partition_damaged(partition, offset); /* Report it, as a real reader would. */
         return false;
     }
     if (err != PYR_OK || (is_good && walk->offset == offset)) {
         world_violate(world, "node %d log %u: reading at %lld: %s", walk->replica->node + 1,
                       walk->replica->log, (long long)offset,
-                      err == PYR_OK ? "nothing is there" : error.message);
+                      err == PYR_OK ? "no data" : error.message);
         return false;
     }
     return is_good;
 }
 
-/* Go on in a chunk of the cache, whose rest may be of a batch that ends above: then that is all. */
+/* Continue in a cache chunk. If the next batch extends past the end offset, the scan is
+ * complete. */
 static bool chunk_visit(struct walk_state *walk, struct cache_chunk *chunk)
 {
     int64_t before = walk->offset;

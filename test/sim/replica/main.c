@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_main - runs a range of seeds, by hand.
+ * Runs seeds of the replica simulator by hand.
  *
- *     world 7             one seed, with what happened in it
- *     world 7 2000        all of a range, and the sums; the first violations by seed
- *     world 7 -h [-l]     one seed with its history on standard error; -l: and all letters
- *     world 1 99 nodes=5 disk_full=8      with other numbers or weights than those drawn
+ *     replica_sim 7            one seed, with its counters
+ *     replica_sim 7 2000       a range of seeds, with totals and violations
+ *     replica_sim 7 -h [-l]    one seed, with its history on stderr; -l adds all messages
+ *     replica_sim 1 99 nodes=5 disk_full=8      override options or fault weights
  *
- * Each seed runs in a child, so that an assertion that fails names its seed.
+ * A range runs in a child process, so that a failed assertion can be attributed to its seed.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -17,14 +17,14 @@
 
 #include "sim/replica/sim.h"
 
-/* What the command line says. */
+/* The parsed command line. */
 struct wish {
     uint64_t seed_first;
     uint64_t seed_end; /* 0: one seed. */
     bool has_history;
     bool has_messages;
     int change_count;
-    char **changes; /* name=value, of numbers and of weights. */
+    char **changes; /* Overrides, as name=value. */
 };
 
 struct sums {
@@ -71,7 +71,7 @@ static bool change(struct world_options *options, const char *name, size_t count
     return false;
 }
 
-/* Draw the options of @seed and change what @wish changes. */
+/* Draw the options of @seed and apply the overrides. */
 static void draw(const struct wish *wish, uint64_t seed, struct world_options *options)
 {
     world_options_draw(seed, options);
@@ -83,7 +83,7 @@ static void draw(const struct wish *wish, uint64_t seed, struct world_options *o
         bool is_known =
             equal && change(options, text, (size_t)(equal - text), strtoull(equal + 1, NULL, 10));
         if (!is_known) {
-            (void)fprintf(stderr, "world: '%s' is no number and no fault\n", text);
+            (void)fprintf(stderr, "replica_sim: '%s' is not a known option or fault\n", text);
             exit(2);
         }
     }
@@ -92,12 +92,12 @@ static void draw(const struct wish *wish, uint64_t seed, struct world_options *o
 static void print_result(const struct world_result *result, uint64_t seeds)
 {
     for (int count = 0; count < WORLD_COUNT_END; count++) {
-        (void)printf("  %-20s %12" PRIu64 " %10.1f a seed\n",
+        (void)printf("  %-20s %12" PRIu64 " %10.1f per seed\n",
                      world_count_name((enum world_count)count), result->counts[count],
                      (double)result->counts[count] / (double)seeds);
     }
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
-        (void)printf("  fault %-14s %12" PRIu64 " %10.2f a seed\n",
+        (void)printf("  fault %-14s %12" PRIu64 " %10.2f per seed\n",
                      world_fault_name((enum world_fault)fault), result->faults[fault],
                      (double)result->faults[fault] / (double)seeds);
     }
@@ -136,7 +136,7 @@ _Noreturn static void child_main(const struct wish *wish, uint64_t seed, int out
     _exit(0);
 }
 
-/* Take in results until the child has no more. */
+/* Read results until the child closes the pipe. */
 static void results_take(int in, uint64_t *seed, struct sums *sums)
 {
     struct world_result result;
@@ -152,8 +152,7 @@ static void results_take(int in, uint64_t *seed, struct sums *sums)
     }
 }
 
-/* Run seeds from *@seed to below @seed_end in a child, which writes its results; return when it is
- * done or dead. */
+/* Run the seeds from *@seed on in a child process, until it finishes or dies. */
 static void run_child(const struct wish *wish, uint64_t *seed, struct sums *sums)
 {
     int ends[2];
@@ -184,7 +183,7 @@ static int run_one(const struct wish *wish)
     (void)fflush(stdout);
     world_run(&options, &result);
     print_result(&result, 1);
-    (void)printf("virtual %.3f s, trouble %.3f s, healed in %.3f s, hash %016" PRIx64 "\n%s %s\n",
+    (void)printf("virtual %.3f s, faults %.3f s, converged in %.3f s, hash %016" PRIx64 "\n%s %s\n",
                  (double)result.virtual_ns / 1e9, (double)result.trouble_ns / 1e9,
                  (double)result.heal_ns / 1e9, result.hash,
                  result.verdict == WORLD_GOOD ? "good" : "VIOLATION:", result.violation);
@@ -194,7 +193,7 @@ static int run_one(const struct wish *wish)
 int main(int count, char **arguments)
 {
     if (count < 2) {
-        (void)fprintf(stderr, "world: which seed?\n");
+        (void)fprintf(stderr, "usage: replica_sim SEED [LAST_SEED] [-h] [-l] [NAME=VALUE...]\n");
         return 2;
     }
     struct wish wish = {.seed_first = strtoull(arguments[1], NULL, 10)};
@@ -217,8 +216,8 @@ int main(int count, char **arguments)
         run_child(&wish, &seed, &sums);
     }
     print_result(&sums.sum, sums.seeds);
-    (void)printf("%" PRIu64 " seeds, %" PRIu64 " count, %" PRIu64 " bad, %.1f virtual s, healed in "
-                 "%.3f s at most\n",
+    (void)printf("%" PRIu64 " seeds, %" PRIu64 " counted, %" PRIu64
+                 " bad, %.1f virtual s, converged in at most %.3f s\n",
                  sums.seeds, sums.counted, sums.bad, (double)sums.sum.virtual_ns / 1e9,
                  (double)sums.heal_ns_max / 1e9);
     return sums.bad == 0 ? 0 : 1;

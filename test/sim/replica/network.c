@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_network - letters on their way: a heap of arrivals, and links that misbehave.
+ * The simulated network: a heap of pending deliveries, with fault injection.
  *
- * A link keeps the order of its letters, as a connection does, but for those that are drawn to be
- * late. Who is down or recovers hears nothing; to who is paused they come when it goes on. A letter
- * is copied once, however often it arrives.
+ * A link delivers in order, like a connection, except for messages chosen to be delayed. Messages
+ * to a node that is down or recovering are dropped; those to a paused node wait until it resumes.
+ * Duplicates share one copy of the message.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -60,10 +60,10 @@ static struct world_arrival arrival_pop(struct world *world)
     return first;
 }
 
-/* -- Letters -- */
+/* -- Sending -- */
 
-/* Return a slot with a copy of @letter, as it comes out of a frame, or NULL if too many are under
- * way. */
+/* Return a slot with @letter after a codec round trip, or NULL if too many messages are in
+ * flight. */
 static struct world_letter *letter_copy(struct world *world, const struct world_letter *letter)
 {
     struct world_network *network = &world->network;
@@ -95,7 +95,6 @@ static void letter_release(struct world_network *network, struct world_letter *l
     }
 }
 
-/* Flip a bit of the batches of @letter. */
 static void letter_spoil(struct world *world, struct world_letter *letter)
 {
     struct prng *prng = &world->network.prng;
@@ -117,8 +116,7 @@ static void post(struct world *world, struct world_letter *letter, uint64_t time
                                                .letter = (uint32_t)(letter - network->letters)});
 }
 
-/* Return when a letter sent now on the link arrives, and keep the link's order unless it is late.
- */
+/* Return the arrival time of a message sent now, preserving link order unless it is delayed. */
 static uint64_t arrival_ns(struct world *world, int32_t from, int32_t to)
 {
     const struct world_options *options = world->options;
@@ -139,8 +137,8 @@ static uint64_t arrival_ns(struct world *world, int32_t from, int32_t to)
     return *last_ns;
 }
 
-/* Return whether @letter asks its receiver to succeed, in one of those epochs, every second, in
- * which all these letters come when the sender has given it up. */
+/* Return whether @letter is a leadership transfer to be delayed until its sender has given up. This
+ * applies in every second epoch. */
 static bool is_late_hand_over(const struct world_letter *letter)
 {
     const struct replica_message *message = &letter->inner.message;
@@ -148,7 +146,7 @@ static bool is_late_hand_over(const struct world_letter *letter)
            (epoch_round(message->epoch) + letter->from + letter->to) % 2 == 0;
 }
 
-/* Return whether @letter is the first with what its sender wrote in its own epoch. */
+/* Return whether @letter carries the first batch of its sender's epoch. */
 static bool is_opening(const struct world_letter *letter)
 {
     const struct replica_message *message = &letter->inner.message;
@@ -186,7 +184,7 @@ void network_send(struct world *world, const struct world_letter *letter)
     if (is_troubled && prng_below(&network->prng, THOUSAND) < options->corrupt) {
         letter_spoil(world, copy);
     }
-    history_letter(world, copy, copy->is_spoiled ? "sent and spoiled" : "sent");
+    history_letter(world, copy, copy->is_spoiled ? "sent corrupted" : "sent");
     uint64_t time_ns = arrival_ns(world, letter->from, letter->to);
     if (is_troubled && is_late_hand_over(letter)) {
         time_ns += options->timeout_ns + prng_below(&network->prng, 2 * options->timeout_ns);
@@ -199,14 +197,14 @@ void network_send(struct world *world, const struct world_letter *letter)
     }
 }
 
-/* -- Arriving -- */
+/* -- Delivery -- */
 
 bool network_asks(const struct world *world, int32_t node)
 {
     return (world->options->seed / 4 + (uint64_t)node) % 2 == 0;
 }
 
-/* Keep in @newest what @letter says of its epoch at @time_ns, if it is news. */
+/* Store the heartbeat @letter and @time_ns in @newest, if they are newer. */
 static void beat_note(struct world_beat *newest,
                       const struct world_letter *letter,
                       uint64_t time_ns)
@@ -217,8 +215,8 @@ static void beat_note(struct world_beat *newest,
     }
 }
 
-/* Return whether the beat @letter is to be confirmed. A member that asks is told only what it does
- * not know. */
+/* Handle the heartbeat @letter, and return whether to confirm it. A replica that polls for liveness
+ * is notified only of new information. */
 static bool beat_take(struct world *world,
                       struct world_replica *replica,
                       const struct world_letter *letter)
@@ -272,7 +270,8 @@ static void letter_take(struct world *world,
         } else if (err == PYR_ERR_BUSY) {
             world_count(world, WORLD_COUNT_messages_refused);
         } else if (!letter->is_spoiled && !node->is_rolled_back) {
-            world_violate(world, "node %d refuses a letter: %s", node->number + 1, error.message);
+            world_violate(world, "node %d rejected a valid message: %s", node->number + 1,
+                          error.message);
         }
     } else {
         live_take(world, node, letter);
@@ -302,13 +301,14 @@ void network_happen(struct world *world)
     if (node->state == NODE_UP && !is_cut) {
         letter_take(world, node, letter);
     } else {
-        world_count(world, is_cut ? WORLD_COUNT_messages_blocked : WORLD_COUNT_messages_undelivered);
-        history_letter(world, letter, "meets nobody");
+        world_count(world,
+                    is_cut ? WORLD_COUNT_messages_blocked : WORLD_COUNT_messages_undelivered);
+        history_letter(world, letter, "undelivered");
     }
     letter_release(network, letter);
 }
 
-/* -- Life -- */
+/* -- Setup and teardown -- */
 
 void network_forget(struct world *world, int32_t node)
 {

@@ -1,15 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_node - the life of a node: start, turn, fall.
+ * Starts, runs and crashes a simulated node.
  *
- *      DOWN --start_ns--> OPENING --its own clock is reached--> UP --crash--> DOWN
+ *      DOWN --start_ns--> OPENING --recovery time has passed--> UP --crash--> DOWN
  *
- * A node recovers at once, as the calls that do it block; its clock runs ahead meanwhile, and until
- * the world's time has caught up nobody hears of it. What a crash in the middle of that leaves is
- * taken from a recording.
+ * Recovery uses blocking calls, so it runs in one step and advances the node's clock. The node
+ * stays unreachable until global time catches up. A crash during recovery is simulated with an
+ * image from a recording.
  *
- * Two times: the world's, which all that is planned goes by, and the node's own, which everything
- * inside it sees. They go at slightly different rates.
+ * Events are scheduled in global time, but code on the node sees its local clock, which drifts:
  *
  *      local = local_ns + (world - world_ns) * (1 + drift)
  */
@@ -32,7 +31,7 @@ static uint64_t local_of(const struct world_node *node, uint64_t world_ns)
     return node->local_ns + passed * (uint64_t)((int64_t)MILLION + node->drift_ppm) / MILLION;
 }
 
-/* Return the first world time at which the node's clock shows at least @local_ns. */
+/* Return the first global time at which the node's clock reads at least @local_ns. */
 static uint64_t world_of(const struct world_node *node, uint64_t local_ns)
 {
     if (local_ns == NEVER || local_ns <= node->local_ns) {
@@ -76,9 +75,9 @@ static void letter_send(void *ctx,
     struct world *world = replica->world;
     struct world_node *node = &world->nodes[replica->node];
     int32_t receiver =
-        world->nodes[to->node.value - 1].machine; /* An exchange is its own inverse. */
+        world->nodes[to->node.value - 1].machine; /* A disk swap is its own inverse. */
     if (node->state != NODE_UP || receiver == node->number) {
-        return; /* It is being left, or writes to the disk that its machine should have. */
+        return; /* The node is closing, or is sending to its own swapped disk. */
     }
     struct world_letter letter = {.kind = LETTER_MESSAGE,
                                   .from = replica->node,
@@ -153,7 +152,7 @@ static void sim_begin(struct world *world, struct world_node *node)
                                  (int64_t)(world->now_ns / NS_PER_MS));
 }
 
-/* Let the node fall in the middle of its recovery, which was recorded from event @first on. */
+/* Crash the node at a random point of its recovery, which was recorded from event @first on. */
 static bool falls_opening(struct world *world, struct world_node *node, size_t first)
 {
     size_t count = sim_record_count(node->disk);
@@ -172,7 +171,7 @@ static bool falls_opening(struct world *world, struct world_node *node, size_t f
         world->now_ns + world_around(&world->node_prng, world->options->fault_life_ns / 4);
     world_count(world, WORLD_COUNT_crashes_in_recovery);
     world_count(world, WORLD_COUNT_crashes);
-    HISTORY(world, node->number, WORLD_LOGS_MAX, "falls while it recovers");
+    HISTORY(world, node->number, WORLD_LOGS_MAX, "crashes during recovery");
     return true;
 }
 
@@ -200,7 +199,7 @@ static void node_start(struct world *world, struct world_node *node)
     if (is_open && is_recorded && falls_opening(world, node, recorded_first)) {
         return;
     }
-    if (!is_open && node->full_disk > 0) { /* A clear stop. */
+    if (!is_open && node->full_disk > 0) { /* An expected startup failure. */
         world_disk_leave(node);
         node->state = NODE_DOWN;
         node->start_ns = world->now_ns + world->options->fault_life_ns + 1;
@@ -213,7 +212,7 @@ static void node_start(struct world *world, struct world_node *node)
         return;
     }
     if (!is_open) {
-        world_violate(world, "node %d does not start: %s", node->number + 1, error.message);
+        world_violate(world, "node %d failed to start: %s", node->number + 1, error.message);
         return;
     }
     node->ready_ns = world_of(node, sim_now_ns(node->sim));
@@ -252,12 +251,12 @@ void node_init(struct world *world, int32_t number, struct sim_disk *disk)
     node_plan(world, node);
 }
 
-/* -- Fall -- */
+/* -- Crash -- */
 
 void node_crash(struct world *world, struct world_node *node, uint64_t start_ns)
 {
     ASSERT(node->state != NODE_DOWN);
-    HISTORY(world, node->number, WORLD_LOGS_MAX, "falls");
+    HISTORY(world, node->number, WORLD_LOGS_MAX, "crashes");
     if (node->state == NODE_UP) {
         world->result->counts[WORLD_COUNT_checkpoints] += node->shard->checkpoints;
         reads_forget(world, node);
@@ -297,9 +296,9 @@ void node_deinit(struct world *world, struct world_node *node)
     sim_disk_destroy(node->disk_before);
 }
 
-/* -- Turn -- */
+/* -- Event loop -- */
 
-/* Send @beat to all others. */
+/* Send @beat to all other nodes. */
 static void beat_send(struct world *world, struct world_letter *beat)
 {
     for (int32_t other = 0; other < world->options->nodes; other++) {
@@ -348,7 +347,7 @@ void node_plan(struct world *world, struct world_node *node)
     *next_ns = node->paused_ns > *next_ns ? node->paused_ns : *next_ns;
 }
 
-/* Return whether the node has to fall: its journal failed, or it was to fall now. */
+/* Return whether the node must crash now, because its WAL failed or a scheduled crash is due. */
 static bool falls_now(struct world *world, struct world_node *node)
 {
     struct pyr_error error;
@@ -365,7 +364,7 @@ static bool falls_now(struct world *world, struct world_node *node)
     return false;
 }
 
-/* Let the node fall soon after it opened an epoch, or cut its log, if that is drawn. */
+/* Randomly schedule a crash soon after the node started an epoch or truncated its log. */
 static void crash_arm(struct world *world, struct world_node *node, bool has_opened, bool has_cut)
 {
     const struct world_options *options = world->options;
@@ -373,7 +372,7 @@ static void crash_arm(struct world *world, struct world_node *node, bool has_ope
         (!has_opened && !has_cut)) {
         return;
     }
-    if (has_cut && node->stalls > 0) { /* What replaces the tail is not durable for long. */
+    if (has_cut && node->stalls > 0) { /* The new tail will take long to become durable. */
         node->crash_after = 1 + (uint32_t)prng_below(&world->node_prng, STALL_EVENTS_MAX);
         return;
     }

@@ -1,38 +1,50 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_options - what a seed decides: the cluster, its speeds, and what goes wrong in it.
+ * Draws the options of a run from its seed: cluster size, latencies and faults.
  *
- * Each seed has some kinds of trouble and not others, so that each kind is met alone, in pairs and
- * in crowds. The kinds without which a run proves little, falls and lonely leaders, are always in.
+ * Each seed enables a random subset of the faults, so that each is tested alone and in combination.
+ * Crashes and leader isolation are always enabled.
  */
 #include <inttypes.h>
 
 #include "sim/replica/internal.h"
 
-/* N and W; small ones more often, since they are fast. */
+/* N and W. Small clusters are listed more often because they run faster. */
 static const struct {
     int32_t nodes;
     int32_t write_quorum;
 } clusters[] = {{3, 2}, {3, 2}, {3, 2}, {3, 2}, {3, 2}, {3, 2}, {4, 3}, {4, 3}, {4, 3},
                 {3, 3}, {3, 1}, {5, 3}, {5, 3}, {5, 4}, {4, 2}, {5, 2}, {6, 4}, {7, 4}};
 
-/* How likely a kind is in a seed, in tenths, and how much of it there is at most. */
+/* The probability, in tenths, that a seed enables each fault, and its maximum weight. */
 static const struct {
     uint32_t tenths;
     uint32_t weight_max;
 } kinds[WORLD_FAULT_END] = {
-    [WORLD_FAULT_crash] = {10, 8},       [WORLD_FAULT_crash_leader] = {10, 12},
-    [WORLD_FAULT_crash_later] = {6, 10}, [WORLD_FAULT_crash_promise] = {6, 10},
-    [WORLD_FAULT_crash_new_leader] = {6, 10},  [WORLD_FAULT_quick_restart] = {6, 10},
-    [WORLD_FAULT_stale_election] = {5, 8},        [WORLD_FAULT_follower_stall] = {5, 8},
-    [WORLD_FAULT_cut_leader] = {6, 10},  [WORLD_FAULT_crash_all] = {4, 4},
-    [WORLD_FAULT_isolate] = {5, 8},      [WORLD_FAULT_isolate_leader] = {10, 12},
-    [WORLD_FAULT_cut_in] = {5, 8},       [WORLD_FAULT_cut_out] = {5, 8},
-    [WORLD_FAULT_cut_link] = {5, 12},    [WORLD_FAULT_split] = {5, 8},
-    [WORLD_FAULT_packet_loss] = {4, 6},        [WORLD_FAULT_slow_link] = {4, 8},
-    [WORLD_FAULT_pause] = {5, 10},       [WORLD_FAULT_slow_disk] = {4, 8},
-    [WORLD_FAULT_sync_error] = {4, 6},   [WORLD_FAULT_clock_jump] = {4, 8},
-    [WORLD_FAULT_disk_full] = {3, 6},    [WORLD_FAULT_transfer_leader] = {5, 12},
+    [WORLD_FAULT_crash] = {10, 8},
+    [WORLD_FAULT_crash_leader] = {10, 12},
+    [WORLD_FAULT_crash_later] = {6, 10},
+    [WORLD_FAULT_crash_promise] = {6, 10},
+    [WORLD_FAULT_crash_new_leader] = {6, 10},
+    [WORLD_FAULT_quick_restart] = {6, 10},
+    [WORLD_FAULT_stale_election] = {5, 8},
+    [WORLD_FAULT_follower_stall] = {5, 8},
+    [WORLD_FAULT_cut_leader] = {6, 10},
+    [WORLD_FAULT_crash_all] = {4, 4},
+    [WORLD_FAULT_isolate] = {5, 8},
+    [WORLD_FAULT_isolate_leader] = {10, 12},
+    [WORLD_FAULT_cut_in] = {5, 8},
+    [WORLD_FAULT_cut_out] = {5, 8},
+    [WORLD_FAULT_cut_link] = {5, 12},
+    [WORLD_FAULT_split] = {5, 8},
+    [WORLD_FAULT_packet_loss] = {4, 6},
+    [WORLD_FAULT_slow_link] = {4, 8},
+    [WORLD_FAULT_pause] = {5, 10},
+    [WORLD_FAULT_slow_disk] = {4, 8},
+    [WORLD_FAULT_sync_error] = {4, 6},
+    [WORLD_FAULT_clock_jump] = {4, 8},
+    [WORLD_FAULT_disk_full] = {3, 6},
+    [WORLD_FAULT_transfer_leader] = {5, 12},
 };
 
 static bool is_chosen(struct prng *prng, uint64_t tenths)
@@ -40,8 +52,8 @@ static bool is_chosen(struct prng *prng, uint64_t tenths)
     return prng_below(prng, 10) < tenths;
 }
 
-/* One cluster of three nodes in five acknowledges what one node has, and elects by majorities all
- * the same. Drawn by itself, so that the other seeds stay what they were. */
+/* One in five three-node clusters uses W = 1 with majority elections. A separate generator leaves
+ * the other draws unchanged. */
 static void unclean_draw(struct world_options *options)
 {
     struct prng prng = prng_of(options->seed, 7);
@@ -87,7 +99,7 @@ static void clients_draw(struct prng *prng, struct world_options *options)
 {
     options->acknowledged_wanted = 1050;
     options->faults_wanted = 24;
-    /* With W = 1 what is durable is committed, but where elections may miss it. */
+    /* With W = 1, durable records are committed, so only unclean elections cause truncations. */
     options->truncations_wanted = options->write_quorum > 1 || options->unclean_election > 0;
     options->fault_phase_ns_max = 400 * options->timeout_ns;
     options->think_ns = options->timeout_ns / (15 + prng_below(prng, 15));
@@ -105,8 +117,8 @@ static void clients_draw(struct prng *prng, struct world_options *options)
     options->tokens = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 10);
 }
 
-/* Half of the logs lose their begin while they are written. None do where there are old nodes:
- * those cannot be told to begin anew. */
+/* Half of the seeds advance the log start offset, except with old nodes, which do not support log
+ * resets. */
 static void starts_draw(uint64_t seed, struct world_options *options)
 {
     struct prng prng = prng_of(seed, 1);
@@ -117,7 +129,7 @@ static void starts_draw(uint64_t seed, struct world_options *options)
     }
 }
 
-/* Half of the logs have keys, and are compacted. None are where there are old nodes, as above. */
+/* Half of the seeds use compacted logs, except with old nodes. */
 static void keys_draw(uint64_t seed, struct world_options *options)
 {
     struct prng prng = prng_of(seed, 8);
@@ -151,8 +163,8 @@ static void trouble_draw(struct prng *prng, struct world_options *options)
     options->crash_in_recovery = is_chosen(prng, 5) ? 0 : (uint32_t)prng_below(prng, 300);
 }
 
-/* Who has members that change is drawn by itself, so that the other seeds stay what they were. A
- * disk may be lost where W and E can do without one. */
+/* Membership changes use a separate generator, which leaves the other draws unchanged. Disks are
+ * lost only if the write and election quorums tolerate it. */
 static void members_draw(struct prng *prng, struct world_options *options)
 {
     int32_t election = options->nodes - options->write_quorum + 1;
@@ -160,12 +172,12 @@ static void members_draw(struct prng *prng, struct world_options *options)
     bool has_changes = is_chosen(prng, 3);
     uint32_t losing = 1 + (uint32_t)prng_below(prng, 12);
     uint32_t changing = 1 + (uint32_t)prng_below(prng, 12);
-    uint64_t which = prng_below(prng, 3); /* One, the other, or both. */
+    uint64_t which = prng_below(prng, 3); /* Disk loss, reconfiguration, or both. */
     options->weights[WORLD_FAULT_lost_disk] = has_changes && can_lose && which != 0 ? losing : 0;
     options->weights[WORLD_FAULT_reconfigure] = has_changes && which != 1 ? changing : 0;
 }
 
-/* Likewise who has disks that are put back: a third of the seeds that can lose one. */
+/* Enable rollbacks and corruption in about a third of the seeds that tolerate a lost disk. */
 static void rollbacks_draw(uint64_t seed, struct world_options *options)
 {
     struct prng prng = prng_of(seed, 7);
@@ -180,7 +192,7 @@ static void rollbacks_draw(uint64_t seed, struct world_options *options)
     options->weights[WORLD_FAULT_disjoint_corruption] = is_in ? (uint32_t)prng_below(&prng, 6) : 0;
 }
 
-/* What people do to machines. */
+/* Operator mistakes and disasters. */
 static void mishaps_draw(uint64_t seed, struct world_options *options)
 {
     struct prng prng = prng_of(seed, 10);
@@ -191,7 +203,7 @@ static void mishaps_draw(uint64_t seed, struct world_options *options)
     options->quorum_loss = is_chosen(&prng, 2);
 }
 
-/* Half of the logs that would keep everything let it expire. */
+/* Half of the seeds without other cleanup use time-based retention. */
 static void expiry_draw(uint64_t seed, struct world_options *options)
 {
     struct prng prng = prng_of(seed, 12);
@@ -201,8 +213,7 @@ static void expiry_draw(uint64_t seed, struct world_options *options)
     }
 }
 
-/* One cluster in five acknowledges from memory. None does where there are old nodes: those did not.
- */
+/* One seed in five uses relaxed acknowledgement, except with old nodes, which do not support it. */
 static void policy_draw(uint64_t seed, struct world_options *options)
 {
     struct prng prng = prng_of(seed, 11);

@@ -1,12 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world - one run: what happens next, phases, verdict.
+ * The scheduler and the phases of a run (see sim.h).
  *
- *      TROUBLE --enough acknowledged, enough faults--> CORE --it agrees--> ALL --all agree--> REST
- *                                                                          in some: RUIN <--+
- *
- * The nodes, the network, the clients and the faults each say when they next do something. The
- * earliest does it, and the time is then.
+ * The nodes, the network, the clients and the fault injector each publish the time of their next
+ * event. The scheduler advances the clock to the earliest one and runs it.
  */
 #include "sim/replica/sim.h"
 
@@ -18,12 +15,12 @@
 
 enum { SETTLE_TIMEOUTS = 400, SETTLE_LOOK_EVENTS = 16, MORE_WANTED = 1, AROUND_TENTHS = 20 };
 
-enum { RUIN_TIMEOUTS = 24 }; /* More than anybody waits for others after a start. */
+enum { RUIN_TIMEOUTS = 24 }; /* Longer than any wait for peers at startup. */
 
-/* Longer than the longest time that a node lets an append wait for its segment. */
+/* Exceeds the longest delay before an append is written to a segment. */
 #define REST_NS_MAX (10 * NS_PER_S)
 
-/* -- What all files use -- */
+/* -- Shared helpers -- */
 
 void world_violate(struct world *world, const char *format, ...)
 {
@@ -44,7 +41,7 @@ void world_violate(struct world *world, const char *format, ...)
 
 void world_mix(struct world *world, uint64_t value)
 {
-    /* FNV-1a over words: enough to tell two runs apart. */
+    /* FNV-1a over words is enough to distinguish runs. */
     world->result->hash = (world->result->hash ^ value) * UINT64_C(0x100000001b3);
 }
 
@@ -74,7 +71,7 @@ static bool is_in(const struct world *world, int32_t number)
     return (world->core >> number & 1) != 0;
 }
 
-/* Return whether all of the core have all of @log, committed, and something of this phase. */
+/* Return whether every core node has committed the whole log, including a batch from this phase. */
 static bool is_level(struct world *world, uint32_t index)
 {
     const struct world_log *log = &world->logs[index];
@@ -106,7 +103,7 @@ static void phase_begin(struct world *world, enum world_phase phase)
     }
 }
 
-/* Let the nodes outside the core be down, and those of it up soon. */
+/* End all faults, start the core nodes, and keep the other nodes down. */
 static void core_begin(struct world *world)
 {
     const struct world_options *options = world->options;
@@ -114,7 +111,7 @@ static void core_begin(struct world *world)
     int32_t least = election > options->write_quorum ? election : options->write_quorum;
     uint64_t range = (uint64_t)(options->nodes - least) + 1;
     int32_t wanted = least + (int32_t)prng_below(&world->fault_prng, range);
-    if (world->has_changes) { /* Each log may have other members at the moment. */
+    if (world->has_changes) { /* Each log may have a different replica set now. */
         wanted = options->nodes;
         members_restore(world);
     }
@@ -149,11 +146,11 @@ static void all_begin(struct world *world)
         }
         node_plan(world, node);
     }
-    HISTORY(world, NOBODY, 0, "all nodes may come back");
+    HISTORY(world, NOBODY, 0, "all nodes restart");
     phase_begin(world, PHASE_ALL);
 }
 
-/* All that was acknowledged is in the history by now, and the history nowhere misses. */
+/* Compare every core replica in full with the history and the models. */
 static void walk_core(struct world *world)
 {
     for (int32_t number = 0; number < world->options->nodes && !world->is_over; number++) {
@@ -166,9 +163,8 @@ static void walk_core(struct world *world)
     }
 }
 
-/* Beyond what is promised: all fall, one disk too many for an election is lost, and the others are
- * damaged. Nobody may lead any more (check_durability.c), and what can be read is what was written.
- */
+/* Crash all nodes, lose one disk more than an election tolerates, and corrupt the rest. No replica
+ * may then lead (check_durability.c) or return wrong data. */
 static void ruin_begin(struct world *world)
 {
     int32_t nodes = world->options->nodes;
@@ -189,7 +185,7 @@ static void ruin_begin(struct world *world)
     phase_begin(world, PHASE_RUIN);
 }
 
-/* Clients are silent: in a while nothing is left that anybody holds on to. */
+/* With clients stopped, every node must release its resources in time. */
 static void rest_look(struct world *world)
 {
     const char *missing = NULL;
@@ -197,14 +193,15 @@ static void rest_look(struct world *world)
     for (; number < world->options->nodes && !missing; number++) {
         missing = rest_missing(world, &world->nodes[number]);
     }
-    bool goes_on = world->options->quorum_loss > 0 && world->lost_count + WORLD_NODES_MAX <= LOST_MAX;
+    bool goes_on =
+        world->options->quorum_loss > 0 && world->lost_count + WORLD_NODES_MAX <= LOST_MAX;
     if (!missing && goes_on) {
         ruin_begin(world);
         return;
     }
     world->is_over = !missing;
     if (missing && world->now_ns > world->phase_ns + world->options->buffer_time_ns + REST_NS_MAX) {
-        world_violate(world, "node %d does not come to rest: it has %s", number, missing);
+        world_violate(world, "node %d did not become idle: it has %s", number, missing);
         world->result->verdict = WORLD_STUCK;
     }
 }
@@ -307,7 +304,7 @@ static void world_destroy(struct world *world)
     free(world);
 }
 
-/* Let the next thing happen. */
+/* Run the earliest event. */
 static void world_step(struct world *world)
 {
     int first = 0;
@@ -344,7 +341,7 @@ void world_run(const struct world_options *options, struct world_result *ret_res
     ASSERT(options->nodes >= 1 && options->nodes <= WORLD_NODES_MAX);
     ASSERT(options->logs >= 1 && options->logs <= WORLD_LOGS_MAX);
     ASSERT_STATIC((int)WORLD_IN_FLIGHT_MAX < (int)PROPOSALS_MAX,
-                  "each has its place in a replica's ring");
+                  "every proposal must fit in a replica's ring");
     ASSERT(options->in_flight_max <= WORLD_IN_FLIGHT_MAX);
     *ret_result = (struct world_result){.hash = UINT64_C(0xcbf29ce484222325)};
     struct world *world = world_create(options, ret_result);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Whole clusters under a virtual time: what was promised is kept, and a seed is a run.
+ * Runs the replica simulator on random and regression seeds, and checks that it is deterministic.
  *
- * This covers partition/replica/replica.c among all that is below it.
+ * This covers partition/replica/replica.c and the layers below it.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -12,7 +12,7 @@
 
 enum { SEEDS = 60, SEEDS_TWICE = 5, SEEDS_TABLES = 4, SEEDS_HASTY = 10, TABLE_KEYS = 30 };
 
-/* Run the seed of @options, which must be good. */
+/* Run @options, and fail the test on a violation. */
 static struct world_result run_result(const struct world_options *options)
 {
     struct world_result result;
@@ -23,7 +23,7 @@ static struct world_result run_result(const struct world_options *options)
     return result;
 }
 
-/* As run_result; return whether it counts. */
+/* Like run_result(), but return whether the run is counted. */
 static bool run(const struct world_options *options)
 {
     struct world_result result = run_result(options);
@@ -37,21 +37,21 @@ static bool run_seed(uint64_t seed)
     return run(&options);
 }
 
-/* A seed that fails is repeated, with its history, by `world SEED -h`. */
-TEST(world, keeps_its_promises_in_all_weathers)
+/* To see the history of a failing seed, run `replica_sim SEED -h`. */
+TEST(world, keeps_guarantees_under_random_faults)
 {
     uint64_t seeds = case_scale(SEEDS);
     uint64_t counted = 0;
     for (uint64_t seed = 1; seed <= seeds; seed++) {
         counted += run_seed(seed);
     }
-    (void)printf("# %" PRIu64 " seeds, %" PRIu64 " of which count\n", seeds, counted);
+    (void)printf("# %" PRIu64 " seeds, %" PRIu64 " counted\n", seeds, counted);
     CHECK(counted * 10 >= seeds * 7);
 }
 
-/* A table on each replica says what clients wrote, whatever becomes of the log; some are made of
- * what was saved of them, and some begin anew. KV-10, KV-14 */
-TEST(world, has_tables_that_say_what_clients_wrote)
+/* KV-10, KV-14: each replica's table matches the clients' writes, whether loaded from a snapshot or
+ * rebuilt from the log. */
+TEST(world, tables_match_client_writes)
 {
     uint64_t tables = 0;
     uint64_t loaded = 0;
@@ -67,8 +67,8 @@ TEST(world, has_tables_that_say_what_clients_wrote)
     CHECK(tables > loaded);
 }
 
-/* Disks that err, disks in the wrong machine and ends beyond what is promised do come about. */
-TEST(world, meets_the_worst_of_disks)
+/* Checks that bad writes and quorum loss really occur in these runs. */
+TEST(world, survives_bad_writes_and_quorum_loss)
 {
     uint64_t wrong = 0;
     uint64_t ruins = 0;
@@ -87,8 +87,7 @@ TEST(world, meets_the_worst_of_disks)
     CHECK(ruins > 0);
 }
 
-/* No copy is whole, and all are again. */
-TEST(world, mends_logs_of_which_every_copy_is_damaged)
+TEST(world, repairs_disjoint_corruption)
 {
     uint64_t helices = 0;
     for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
@@ -100,7 +99,7 @@ TEST(world, mends_logs_of_which_every_copy_is_damaged)
     CHECK(helices > 0);
 }
 
-/* Replicas answer before they sync, fall, and lose nothing that one of them still has. RPL-12 */
+/* RPL-12: a write acknowledged before fsync is not lost while any replica still holds it. */
 TEST(world, keeps_what_was_acknowledged_from_memory)
 {
     uint64_t early = 0;
@@ -119,12 +118,12 @@ TEST(world, keeps_what_was_acknowledged_from_memory)
     CHECK(suspects > 0);
 }
 
-/* Seeds in which nobody led any more, once. */
-TEST(world, lets_no_suspect_wait_in_vain)
+/* Regression seeds in which no leader could be elected. */
+TEST(world, recovering_replicas_do_not_block_elections)
 {
     static const uint64_t seeds[] = {
-        4417, /* A learner that had been made a voter took no order. */
-        4687, /* A leader that had left had others wait for the end of its log. */
+        4417, /* A promoted learner ignored a forced reconfiguration. */
+        4687, /* Replicas waited for the log end of a removed leader. */
     };
 
     for (size_t index = 0; index < sizeof seeds / sizeof seeds[0]; index++) {
@@ -136,7 +135,7 @@ TEST(world, lets_no_suspect_wait_in_vain)
     }
 }
 
-/* Wall clocks jump by years, and no record goes before its time. */
+/* No record expires early, even when wall clocks jump by years. */
 TEST(world, lets_records_expire_by_the_logs_clock)
 {
     uint64_t expiries = 0;
@@ -153,7 +152,7 @@ TEST(world, lets_records_expire_by_the_logs_clock)
     CHECK(expiries > 0);
 }
 
-/* Draw @seed as it was before anything was acknowledged from memory, or expired. */
+/* Draw @seed without relaxed acknowledgement or time-based retention. */
 static struct world_options options_synced(uint64_t seed)
 {
     struct world_options options;
@@ -163,7 +162,7 @@ static struct world_options options_synced(uint64_t seed)
     return options;
 }
 
-/* Likewise, and before writes erred and disks were exchanged. */
+/* Like options_synced(), and also without the faults from lost_write on. */
 static struct world_options options_of_old(uint64_t seed)
 {
     struct world_options options = options_synced(seed);
@@ -173,20 +172,20 @@ static struct world_options options_of_old(uint64_t seed)
     return options;
 }
 
-/* Seeds that were bad once, and why. */
-TEST(world, keeps_what_was_mended)
+/* Seeds that once failed, with the cause. */
+TEST(world, passes_early_regression_seeds)
 {
     static const struct {
         uint64_t seed;
-        bool keeps_disks; /* None forgets anything, and members stay. */
+        bool keeps_disks; /* No disk faults or membership changes. */
         const char *reason;
     } rows[] = {
-        {16771, false, "the cache gave up a written chunk in front of which stood an empty one"},
+        {16771, false, "the cache evicted a written chunk that followed an empty one"},
         {21834, false, "the same"},
-        {23068, false, "the judge forgot what a disk had taken after it was put back"},
+        {23068, false, "the checker ignored writes to a disk after its rollback"},
         {33579, false,
-         "two waited for a log with which nobody would lead, then elected the older disk"},
-        {70457, true, "the judge believed in a cut that a failed replica had not made"},
+         "two replicas waited for a log that no leader would have, then elected the older disk"},
+        {70457, true, "the checker assumed a truncation that a failed replica had not applied"},
     };
 
     for (size_t row = 0; row < sizeof rows / sizeof rows[0]; row++) {
@@ -200,12 +199,12 @@ TEST(world, keeps_what_was_mended)
     }
 }
 
-/* Likewise, with all the faults that they are drawn with. */
-TEST(world, keeps_what_was_mended_of_disks)
+/* Regression seeds that need all disk faults. */
+TEST(world, passes_disk_regression_seeds)
 {
     static const uint64_t seeds[] = {
-        3847, /* A start put a copy of damage over the block that was mended. */
-        9234, /* A disk in the wrong machine took itself for struck off, and led. */
+        3847, /* Recovery overwrote a repaired block with corrupt data. */
+        9234, /* A swapped disk considered itself removed, and led. */
     };
 
     for (size_t index = 0; index < sizeof seeds / sizeof seeds[0]; index++) {
@@ -214,16 +213,16 @@ TEST(world, keeps_what_was_mended_of_disks)
     }
 }
 
-/* Likewise, as they are drawn today. */
-TEST(world, keeps_what_was_mended_lately)
+/* Regression seeds that use the current draw unchanged. */
+TEST(world, passes_recent_regression_seeds)
 {
     static const uint64_t seeds[] = {
-        26803,  /* The judge found no copy of a batch that was 64 epochs old. */
-        95255,  /* The judge took a cut of one log for that of another. */
-        105377, /* A spare of the journal with one bad header was passed over: no next start. */
-        133624, /* The same, and what was durable was gone without a word. */
-        161446, /* A disk from when its node was the only voter, beside learners, took part. */
-        171669, /* The judge believed that a failed replica had emptied its log. */
+        26803,  /* The checker found no replica of a batch 64 epochs old. */
+        95255,  /* The checker attributed a truncation to the wrong log. */
+        105377, /* A preallocated WAL file with one bad header broke the next start. */
+        133624, /* The same, with silent loss of durable data. */
+        161446, /* A disk from when its node was the only voter participated. */
+        171669, /* The checker assumed that a failed replica had reset its log. */
         172625, /* As 161446, without learners. */
     };
 
@@ -234,17 +233,17 @@ TEST(world, keeps_what_was_mended_lately)
     }
 }
 
-/* Seeds that were violated once, with more of the trouble that did it. */
-TEST(world, keeps_its_promises_where_it_did_not)
+/* Regression seeds, with a higher weight for the fault that broke them. */
+TEST(world, passes_rollback_regression_seeds)
 {
     static const struct {
         uint64_t seed;
         uint32_t roll_back;
         uint32_t lost_disk;
     } rows[] = {
-        {7, 30, 0},   /* A power cut, and two elect who have less than the third. */
-        {29, 30, 0},  /* A quorum read believes a replica that has lost its end. */
-        {186, 20, 5}, /* An older disk asks only the members that it knows. */
+        {7, 30, 0},   /* After a power cut, two stale replicas formed a quorum. */
+        {29, 30, 0},  /* A quorum read trusted a replica that had lost its tail. */
+        {186, 20, 5}, /* A rolled-back disk asked only the members that it knew. */
     };
 
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
@@ -255,8 +254,8 @@ TEST(world, keeps_its_promises_where_it_did_not)
     }
 }
 
-/* Seed 20 draws old nodes, which cannot say what they have heard of a disk. */
-TEST(world, does_without_old_nodes_where_disks_are_to_forget)
+/* Seed 20 draws old nodes, which do not support the rollback check. */
+TEST(world, disables_old_nodes_with_rollbacks)
 {
     struct world_options options;
     world_options_draw(20, &options);
@@ -265,7 +264,7 @@ TEST(world, does_without_old_nodes_where_disks_are_to_forget)
     (void)run(&options);
 }
 
-/* Without this, no violation could be looked at twice. */
+/* Determinism is what makes violations reproducible. */
 TEST(world, repeats_a_seed_event_for_event)
 {
     for (uint64_t seed = 1; seed <= SEEDS_TWICE; seed++) {

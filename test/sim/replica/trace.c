@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cluster/world_history - what happened, for people: a line for each change, a column per replica.
+ * Prints the history of a run: one line per state change, one column per replica.
  *
  *     [   412.093] node 2 log 0: leads 5.2              | 1 F 4.1 40/38 | 2 L 5.2 41/38 | 3 down
  *
- * A column says role, promise, end and commit end. Nothing is drawn or moved for it, so that a run
- * with its history is the same run.
+ * A column shows the role, promised epoch, log end offset and high watermark. Tracing draws no
+ * random numbers and changes no state, so it does not affect the run.
  */
 #include <inttypes.h>
 #include <stdarg.h>
@@ -31,7 +31,7 @@ static void put_column(struct text *text, const struct world *world, int32_t num
     const struct world_replica *replica = &node->replicas[log];
     text_format(text, "| %d ", number + 1);
     if (node->state != NODE_UP || !replica->member) {
-        text_put(text, node->state == NODE_OPENING ? "opening " : "down ");
+        text_put(text, node->state == NODE_OPENING ? "starting " : "down ");
         return;
     }
     const struct replica *core = member_replica(replica->member);
@@ -77,9 +77,9 @@ void history_line(struct world *world, int32_t node, uint32_t log, const char *f
 static void put_message(struct text *text, const struct replica_message *message)
 {
     static const char *const names[REPLICA_MESSAGE_KINDS] = {
-        "none",   "prevote",       "prevote answer", "vote", "vote answer",
-        "append", "append answer", "hand over",      "tail", "tail answer"};
-    static const char *const outcomes[] = {"refused", "alike", "fork", "unknown"};
+        "none",   "prevote",         "prevote response",    "vote",        "vote response",
+        "append", "append response", "transfer leadership", "get log end", "get log end response"};
+    static const char *const outcomes[] = {"refused", "match", "diverged", "unknown"};
     text_format(text, "%s epoch ", names[message->kind]);
     put_epoch(text, message->epoch);
     text_put(text, " promise ");
@@ -90,9 +90,9 @@ static void put_message(struct text *text, const struct replica_message *message
     } else if (message->kind == REPLICA_PREVOTE_ANSWER || message->kind == REPLICA_VOTE_ANSWER) {
         text_put(text, message->as.ballot.is_granted ? " granted" : " refused");
     } else if (message->kind == REPLICA_APPEND) {
-        text_put(text, " behind ");
+        text_put(text, " after ");
         quorum_position_put_text(text, message->as.batches.before);
-        text_format(text, " to %" PRId64 " of ", message->as.batches.offset_end);
+        text_format(text, " to %" PRId64 " epoch ", message->as.batches.offset_end);
         put_epoch(text, message->as.batches.epoch);
         text_format(text, " committed %" PRId64, message->as.batches.committed);
     } else if (message->kind == REPLICA_APPEND_ANSWER) {
@@ -115,7 +115,7 @@ void history_letter(struct world *world, const struct world_letter *letter, cons
     if (letter->kind == LETTER_MESSAGE) {
         put_message(&text, &letter->inner.message);
     } else {
-        text_put(&text, letter->kind == LETTER_LIVE ? "live epoch " : "confirm epoch ");
+        text_put(&text, letter->kind == LETTER_LIVE ? "heartbeat epoch " : "confirm epoch ");
         put_epoch(&text, letter->epoch);
         text_format(&text, " committed %" PRId64, letter->committed);
     }

@@ -104,7 +104,7 @@ static void marks_try(struct prng *prng, struct sim_tally *tally)
 }
 
 /* SMP-2: seeds may finish in any order; each is counted once and never assigned again. */
-TEST(sim_tally, grows_ranges_together_in_any_order)
+TEST(sim_tally, merges_ranges_in_any_order)
 {
     struct prng prng = prng_of(3, 0);
     for (int round = 0; round < ROUNDS; round++) {
@@ -178,7 +178,7 @@ TEST(sim_keep, reads_back_what_was_written)
 }
 
 /* SMP-3: a truncated file could hide violations. */
-TEST(sim_keep, refuses_every_beginning_of_a_file)
+TEST(sim_keep, rejects_every_truncated_file)
 {
     CHECK_INT(chdir(case_folder()), 0);
     struct sim_tally tally;

@@ -108,7 +108,7 @@ static struct world_options reread(char *text)
 
 /* -- Expanding -- */
 
-TEST(sim_set, leaves_to_the_seed_what_is_not_typed)
+TEST(sim_set, draws_unset_options_from_the_seed)
 {
     for (uint64_t seed = 1; seed < 100; seed++) {
         struct world_options drawn;
@@ -121,7 +121,7 @@ TEST(sim_set, leaves_to_the_seed_what_is_not_typed)
 }
 
 /* Otherwise an override would conflict with drawn values in some seeds of a sweep. */
-TEST(sim_set, lets_the_drawn_give_way_to_the_typed)
+TEST(sim_set, adjusts_drawn_values_to_overrides)
 {
     for (uint64_t seed = 1; seed < 100; seed++) {
         struct world_options world = expand(WORDS("--seed=1", "--nodes=3"), seed);
@@ -186,7 +186,7 @@ TEST(sim_set, prints_a_command_that_expands_to_the_same)
     sim_command_destroy(command);
 }
 
-TEST(sim_set, refuses_quorums_that_do_not_meet)
+TEST(sim_set, rejects_quorums_that_do_not_overlap)
 {
     struct sim_options options;
     struct world_options world;
@@ -231,7 +231,7 @@ static void check_bounds(const struct args_command *command, const struct world_
 }
 
 /* Otherwise a printed command could be rejected when it is run. */
-TEST(sim_options, has_bounds_that_every_seed_keeps)
+TEST(sim_options, drawn_values_are_within_bounds)
 {
     struct args_command *command = sim_command_create();
     for (uint64_t seed = 0; seed < DRAWS; seed++) {

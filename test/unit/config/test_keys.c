@@ -41,7 +41,7 @@ static const struct expected_key expected_keys[] = {
     {"network.advertised_address", AT(node.advertised_address), "\"\"", "", "a:1", 3, NULL, NULL},
     {"network.http_address", AT(node.http_address), "\"\"", "", "a:1", 3, NULL, NULL},
     {"network.allow_insecure", AT(node.allow_insecure), FLAG("false", "true", 1)},
-    {"network.carrier", AT(node.carrier), "\"auto\"", "nng", "socket", 2, "", "tcp"},
+    {"network.carrier", AT(node.network_backend), "\"auto\"", "nng", "socket", 2, "", "tcp"},
     {"limits.network_bytes", AT(node.network_bytes_max), "\"256MiB\"", "96MiB", "1TiB",
      INT64_C(1) << 40, "100663295", "9223372036854775808"},
     {"limits.connections", AT(node.connections_max), "1024", "1", "16384", 16384, "0", "16385"},
