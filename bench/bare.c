@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * bench/bare - the server's process and its one loop.
- */
 #include "bare.h"
 
 #include <arpa/inet.h>
@@ -24,11 +21,10 @@
 
 enum { CALLERS_MAX = 128, REQUEST_ROOM = 4 * KIB, ANSWER_ROOM = 512 };
 
-/* A connection. */
 struct caller {
     int fd;
-    size_t heard;         /* Bytes of `request`. */
-    uint64_t correlation; /* Of the append that waits. */
+    size_t heard;         /* Bytes received into `request`. */
+    uint64_t correlation; /* Correlation id of the pending append. */
     uint8_t request[REQUEST_ROOM];
 };
 
@@ -36,9 +32,9 @@ struct server {
     int listener;
     int epoll;
     struct device device;
-    struct caller *waiting[CALLERS_MAX]; /* For the next write. */
+    struct caller *waiting[CALLERS_MAX]; /* Connections waiting for the next write. */
     uint32_t waiting_count;
-    size_t bytes; /* Of their requests. */
+    size_t bytes; /* Total size of their requests. */
     uint32_t caller_count;
     struct caller callers[CALLERS_MAX];
 };
@@ -57,20 +53,20 @@ static void accept_one(struct server *server)
     int fd = accept4(server->listener, NULL, NULL, SOCK_CLOEXEC);
     if (fd < 0 || server->caller_count == CALLERS_MAX ||
         setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) != 0) {
-        bench_fail("the bare server takes no more connections");
+        bench_fail("the minimal server cannot accept another connection");
     }
     struct caller *caller = &server->callers[server->caller_count++];
     caller->fd = fd;
     watch(server, fd, caller);
 }
 
-/* Take what @caller sends: an append waits for the write, a greeting needs no answer. */
+/* Read from @caller. Appends are queued for the next write; a hello gets no response. */
 static void hear(struct server *server, struct caller *caller)
 {
     ssize_t count =
         recv(caller->fd, caller->request + caller->heard, REQUEST_ROOM - caller->heard, 0);
     if (count <= 0) {
-        (void)close(caller->fd); /* Which also ends its being watched. */
+        (void)close(caller->fd); /* This also removes it from epoll. */
         return;
     }
     caller->heard += (size_t)count;
@@ -105,11 +101,10 @@ static void answer(const struct caller *caller)
         .correlation = caller->correlation,
         .as.produce_answer = {.copies_memory = 1, .copies_durable = 1}};
     bench_must(wire_encode(&message, (struct bytes_mut){frame, sizeof frame}, &bytes, &error),
-               &error, "an answer");
-    (void)send(caller->fd, frame, bytes, MSG_NOSIGNAL); /* Or it is gone. */
+               &error, "encode response");
+    (void)send(caller->fd, frame, bytes, MSG_NOSIGNAL); /* The client may have disconnected. */
 }
 
-/* Wait for requests, and take all that are there. */
 static void gather(struct server *server)
 {
     struct epoll_event events[CALLERS_MAX];
@@ -159,7 +154,7 @@ void bare_start(struct bare *bare, const struct bench_options *options)
     (void)snprintf(bare->address, sizeof bare->address, "127.0.0.1:%u", ntohs(at.sin_port));
     bare->process = fork();
     if (bare->process == 0) {
-        (void)prctl(PR_SET_PDEATHSIG, SIGKILL); /* It does not outlive who measures it. */
+        (void)prctl(PR_SET_PDEATHSIG, SIGKILL); /* Exit with the parent. */
         serve(&server);
     }
     if (bare->process < 0) {

@@ -1,14 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bare - a server that does nothing but what no node can spare: it reads requests, makes
- * those that have come durable with one write, and answers them.
+ * A minimal server that gives an upper bound for a node's throughput on this machine.
  *
- *      epoll -> recv, of each that asks -> one durable write -> send, to each that asked
- *
- * It speaks so much of the protocol that the clients of bench_node take it for a node, runs in a
- * process of its own like one, and stores what is of no use: no order, no offsets, no copies, no
- * checks. So it says what the network, the device and the clients themselves allow here. Each
- * connection has one request under way.
+ * It runs in its own process, reads all pending requests, makes them durable with one write, and
+ * responds. It implements just enough of the protocol for bench_node's clients, with no ordering,
+ * offsets, replication or validation. Each connection has one request in flight.
  *
  * Threads: one owner.
  */
@@ -24,11 +20,11 @@ struct bare {
     char address[32]; /* "127.0.0.1:<port>". */
 };
 
-/** Start the server, whose file lies in the folder of @options. Ends the program if it cannot.
- * Undone by bare_stop. */
+/** Start the server, with its file in the directory of @options, or exit. Stop it with
+ * bare_stop(). */
 void bare_start(struct bare *bare, const struct bench_options *options);
 
-/** End the server of @bare, and remove its file. */
+/** Stop the server and remove its file. */
 void bare_stop(const struct bare *bare, const struct bench_options *options);
 
 #endif /* BENCH_BARE_H */

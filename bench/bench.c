@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * bench/bench - the command line of a measuring program, and its helpers.
- */
 #include "bench.h"
 
 #include <errno.h>
@@ -33,7 +30,7 @@ enum { LINE_BYTES_MAX = 2048, OPEN_FOLDERS = 16, EXIT_USAGE = 2 };
 #define WARM_NAME        "warm"
 #define WARM_PIECE_BYTES ((size_t)1 << 20)
 
-/* The value of "--@name=VALUE", or NULL if @argument is another. */
+/* Return VALUE if @argument is "@name=VALUE", otherwise NULL. */
 static const char *option_value(const char *argument, const char *name)
 {
     size_t count = strlen(name);
@@ -78,7 +75,7 @@ static int run_cases(const struct bench_options *options,
     return 0;
 }
 
-/* Read one argument into @options or @wanted; return false if it is none of ours. */
+/* Parse one argument into @options or @wanted; return false if it is unknown. */
 static bool read_argument(const char *argument, struct bench_options *options, const char **wanted)
 {
     const char *value = option_value(argument, "--case");
@@ -159,7 +156,7 @@ uint64_t bench_now_ns(void)
     return (uint64_t)now.tv_sec * UINT64_C(1000000000) + (uint64_t)now.tv_nsec;
 }
 
-/* Tell the profiler that bench/run attached, if there is one. */
+/* Send @command to the profiler that bench/run attached, if any. */
 static void tell_profiler(const char *command)
 {
     const char *path = getenv(PROFILER_VARIABLE);
@@ -201,7 +198,7 @@ uint8_t *bench_memory(size_t bytes_count)
         bench_fail("no memory for %zu bytes", bytes_count);
     }
     if (is_large) {
-        (void)madvise(memory, whole, MADV_HUGEPAGE); /* A wish. */
+        (void)madvise(memory, whole, MADV_HUGEPAGE); /* Best effort. */
     }
     struct prng prng = prng_of(1, bytes_count);
     prng_fill(&prng, (struct bytes_mut){.data = memory, .count = bytes_count});
@@ -214,7 +211,7 @@ struct histogram *bench_histogram(void)
     if (!histogram) {
         bench_fail("no memory for a histogram");
     }
-    histogram_clear(histogram); /* Touches the pages, which calloc may have left to the kernel. */
+    histogram_clear(histogram); /* Faults in the pages, which calloc may not have touched. */
     return histogram;
 }
 
@@ -247,11 +244,11 @@ void bench_warm_memory(const struct bench_options *options, size_t bytes_count)
     if (memory == MAP_FAILED) {
         bench_fail("no memory for %zu bytes", bytes_count);
     }
-    /* Large pages come from other free memory than small ones, and break up into those. */
+    /* Use huge pages, which come from a separate free list and are later split into small pages. */
     (void)madvise(memory, bytes_count, MADV_HUGEPAGE);
     memset(memory, 1, bytes_count);
     warm_page_cache(options, memory, bytes_count);
-    (void)munmap(memory, bytes_count); /* Last, so that it is taken first. */
+    (void)munmap(memory, bytes_count); /* Freed last, so that it is reused first. */
 }
 
 void bench_use(uint64_t value)

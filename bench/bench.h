@@ -1,19 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench - what the measuring programs share: cases, clock, memory, and the line of JSON.
+ * Shared support for the benchmark programs: cases, timing, memory and JSON output.
  *
- * Part of the path:  bench/run -> a program of cases -> one line of JSON a figure -> bench/run
+ * Each program has a few named cases and prints one line of JSON per result. bench/run starts it
+ * once per repetition, takes medians, and adds the row, target and machine. A case alternates with
+ * its reference measurement in the same run, so that noise affects both.
  *
- * A program answers one question by a few named cases. bench/run starts it once for each
- * repetition, takes medians, and adds row, aim and machine. What a case compares itself with is
- * measured in the same run, in turns with the thing measured, so that a change of the machine's
- * mood meets both.
+ * To keep results valid, benchmarks pre-fault memory (bench_warm_memory), write to preallocated
+ * files (device.h), and keep the compiler from removing the work (bench_use).
  *
- * What would make any figure a lie, and what is done against it here: memory touched for the first
- * time (bench_warm_memory), a file that grows while it is written (device.h), a clock that is read
- * by a system call (it is not), an optimiser that drops the work (bench_use).
- *
- * Threads: the functions that print and allocate belong to the main thread.
+ * Threads: only the main thread may print or allocate.
  */
 #ifndef BENCH_BENCH_H
 #define BENCH_BENCH_H
@@ -25,21 +21,21 @@
 
 #include "base/histogram.h"
 
-/* How a program was called. */
+/* Command-line options. */
 struct bench_options {
-    const char *folder; /* Exists; for the case's files, on the device to be measured. */
-    double seconds;     /* How long a case measures. */
+    const char *folder; /* Existing directory on the device to measure. */
+    double seconds;     /* Measurement time per case. */
 };
 
-/* One figure, as it is printed. */
+/* One result. */
 struct bench_figure {
-    const char *name; /* The case's, or what of it this is. */
+    const char *name; /* Name of the case, or of this result within it. */
     double value;
     const char *unit; /* "records/s", "bytes/s", "us". */
-    const char *sync; /* The policy: "always", "batch", "os"; NULL if nothing is stored. */
+    const char *sync; /* Sync policy: "always", "batch" or "os"; NULL if nothing is stored. */
     const struct histogram *latency; /* In nanoseconds, or NULL. */
-    const char *against;             /* What was measured beside it, or NULL. */
-    double against_value;            /* In the same unit. */
+    const char *against;             /* Name of the reference measurement, or NULL. */
+    double against_value;            /* Reference value, in the same unit. */
 };
 
 /* One case of a program. */
@@ -49,9 +45,9 @@ struct bench_case {
 };
 
 /**
- * Run the cases that the command line names, all without one, and return the exit status.
+ * Run the case named on the command line, or all cases, and return the exit status.
  *
- * Options: --case=NAME, --folder=PATH, --seconds=N, --list.
+ * Options: --case=NAME, --dir=PATH, --seconds=N, --list.
  */
 int bench_main(int argument_count,
                char **arguments,
@@ -61,53 +57,52 @@ int bench_main(int argument_count,
 /** Print @figure to stdout, one line of JSON. */
 void bench_print(const struct bench_figure *figure);
 
-/** Return the nanoseconds of a clock that only goes forward. Any thread. */
+/** Return the monotonic time in nanoseconds. Any thread. */
 uint64_t bench_now_ns(void);
 
 /**
- * Begin what is measured, and return the nanoseconds of now. Main thread.
+ * Start a measured interval and return the current time in nanoseconds. Main thread.
  *
- * A profiler attached by bench/run looks from here to bench_end() only, and so does not see the
- * warming up. Calls do not nest; there may be several pairs.
+ * A profiler attached by bench/run samples only until bench_end(), which excludes the warm-up.
+ * Intervals can repeat but not nest.
  */
 uint64_t bench_begin(void);
 
-/** End what is measured, and return the nanoseconds since @begin_ns. Main thread. */
+/** End a measured interval and return the nanoseconds since @begin_ns. Main thread. */
 uint64_t bench_end(uint64_t begin_ns);
 
-/** Return the rate of @count things in @ns nanoseconds, a second. */
+/** Return the rate per second of @count events in @ns nanoseconds. */
 double bench_rate(uint64_t count, uint64_t ns);
 
-/** Return @bytes_count bytes, page-aligned, in large pages from half of one on (what a device moves
- * most easily), touched and filled with noise. Gives: free(). Ends the
- * program if there are none. */
+/** Allocate @bytes_count page-aligned bytes filled with random data, or exit. Sizes of half a huge
+ * page or more use huge pages. The caller must free() the result. */
 uint8_t *bench_memory(size_t bytes_count);
 
-/** Return an empty histogram. Gives: free(). */
+/** Return an empty histogram, which the caller must free(). */
 struct histogram *bench_histogram(void);
 
 /**
- * Touch @bytes_count bytes of the program's memory and as many of page cache, and give them back.
+ * Touch and release @bytes_count bytes of process memory, and as many of page cache.
  *
- * A virtual machine takes free pages back from its guest: the first touch of each then costs
- * microseconds. Pages that were in use a moment ago are handed out first and cost nothing. It does
- * not last (a second or two), so call this right before measuring.
+ * A hypervisor reclaims free guest pages, after which the first touch costs microseconds. Recently
+ * used pages are reused first and avoid this cost. The effect lasts only a second or two, so call
+ * this right before measuring.
  */
 void bench_warm_memory(const struct bench_options *options, size_t bytes_count);
 
 /** Keep the compiler from dropping the computation of @value. Any thread. */
 void bench_use(uint64_t value);
 
-/** Write "<folder>/<name>" to @path. */
+/** Write "<dir>/<name>" to @path. */
 void bench_path(const struct bench_options *options, const char *name, char *path, size_t bytes);
 
-/** Remove the folder or file "<folder>/<name>" and what is in it, if it is there. */
+/** Remove "<dir>/<name>" recursively, if it exists. */
 void bench_remove(const struct bench_options *options, const char *name);
 
-/** End the program with "<what>: <message of @error>" if @err is an error. */
+/** Exit with "<what>: <message of @error>" if @err is an error. */
 void bench_must(enum pyr_err err, const struct pyr_error *error, const char *what);
 
-/** End the program with a formatted message. */
+/** Print a formatted message and exit with a failure status. */
 _Noreturn void bench_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 #endif /* BENCH_BENCH_H */

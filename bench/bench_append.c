@@ -1,16 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_append - how many records a second does the embedded log take, and how long does an
- * append last, under each policy?
+ * Measures the embedded log's append throughput and latency under each sync policy.
  *
- * Method: records of 100 bytes. One appender under `always` takes turns with the raw device, 64
- * writes each (a few milliseconds, so that neither goes idle); the others run by themselves, and
- * bench/run runs RocksDB in turns with them. Latency is from the call to what the policy promises.
- * "Outstanding" means started and not yet known durable, by one thread.
+ * Records are 100 bytes. A single appender under `always` alternates with raw device writes, 64 at
+ * a time, so that both see the same device conditions. bench/run alternates the other cases with
+ * RocksDB. Latency runs from the call until the policy's guarantee holds. An outstanding append has
+ * been started but is not yet known to be durable.
  *
- * What would make it a lie: a policy weaker than the name (it is in the line), a device slower than
- * a minute ago (measured in turns), appends that are still in memory when the clock stops (under
- * `batch` and `os` they are, as promised: the next run starts on a fresh store).
+ * Under `batch` and `os`, some appends are still in memory when timing stops, as those policies
+ * allow; each run uses a new store.
  */
 #include <stdlib.h>
 
@@ -29,7 +27,7 @@ static uint64_t limit_ns(const struct bench_options *options)
     return (uint64_t)(options->seconds * 1e9);
 }
 
-/* -- One appender beside the raw device -- */
+/* -- One appender compared with the raw device -- */
 
 static uint64_t append_timed(struct embedded *embedded)
 {
@@ -51,7 +49,7 @@ static void always_one(const char *name, const struct bench_options *options)
 
     uint64_t start_ns = bench_begin();
     for (int turn = 0; bench_now_ns() - start_ns < limit_ns(options); turn++) {
-        if (turn == 1) { /* The first turns only warm up. */
+        if (turn == 1) { /* Discard the warm-up round. */
             histogram_clear(ours);
             histogram_clear(raw);
         }
@@ -149,15 +147,14 @@ static void os_at_once(const char *name, const struct bench_options *options)
     run_team(name, options, &wanted, 1);
 }
 
-/* -- Appends outstanding -- */
+/* -- Pipelined appends -- */
 
-/* An append that was started. */
 struct started {
     uint64_t start_ns;
     int64_t offset_end;
 };
 
-/* The appends of one thread that are not yet known durable, oldest first, in a circle. */
+/* Ring buffer of one thread's outstanding appends, oldest first. */
 struct window {
     struct started appends[OUTSTANDING];
     size_t appends_max;

@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_device - what does a durable write cost here, with nothing above the device?
+ * Measures the cost of a durable write on the raw device, the reference for all durable appends.
  *
- * Method: writes of four sizes, durable when they return, into a file written before (device.h),
- * with one and with two outstanding (the second through io_uring). All other rows about durable
- * appends are read against these. bench/run compares the first with the one kept for this machine
- * in bench/baseline/, and says so when the machine is not itself.
+ * It writes four sizes to a preallocated file (device.h), with one write outstanding, or two
+ * through io_uring. bench/run warns if the first result deviates from this machine's entry in
+ * bench/baseline/.
  *
- * What would make it a lie: a file on a memory file system (refused, it has no O_DIRECT), a file
- * that grows, a device whose cache claims to be safe.
+ * File systems without O_DIRECT are rejected. Results are too good on a device whose volatile cache
+ * ignores flushes.
  */
 #include <liburing.h>
 #include <stdlib.h>
@@ -46,12 +45,12 @@ static void one_outstanding(const char *name, const struct bench_options *option
     device_close(&device, options);
 }
 
-/* Hand one write of @bytes to the ring; its completion carries when it began. */
+/* Submit one write of @bytes, with its start time as the user data. */
 static void submit(struct io_uring *ring, struct device *device, size_t bytes)
 {
     struct io_uring_sqe *entry = io_uring_get_sqe(ring);
     if (!entry) {
-        bench_fail("the io_uring has no room for a write");
+        bench_fail("the io_uring submission queue is full");
     }
     io_uring_prep_write(entry, device->fd, device->buffer, (unsigned)bytes,
                         device_advance(device, bytes));
@@ -63,7 +62,7 @@ static void submit(struct io_uring *ring, struct device *device, size_t bytes)
     }
 }
 
-/* Wait for one write, and return its nanoseconds. */
+/* Wait for one write and return its latency in nanoseconds. */
 static uint64_t reap(struct io_uring *ring, size_t bytes)
 {
     struct io_uring_cqe *completion = NULL;

@@ -1,16 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_fetch - how fast does a program read a topic of a real node, and how long does one
- * record take?
+ * Measures read throughput and single-record latency against a running node.
  *
- * Method: the client of src/client, as `pyralog consume` uses it, fills the log by batches of 1000
- * records, and then reads it again and again. Each batch is held against its checksum. Single reads
- * are of a log whose records were appended one by one, since a batch is what a node sends. What one
- * read can reach at best is measured beside it: the round trip of a request that needs nothing of
- * the node. bench/nodes.py starts the node and names it, as for bench_node.
- *
- * What would make it a lie: records that are counted and not looked at (the last byte of each value
- * is), a log that fits one answer (it has a million records).
+ * The client library fills a log with a million records in batches of 1000, then reads it
+ * repeatedly, verifying each batch's checksum and touching the last byte of each value. Single
+ * reads use a log of one-record batches, since a node sends whole batches, and are compared with a
+ * ping round trip. bench/nodes.py starts the node, as for bench_node.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -40,8 +35,8 @@ struct run {
     struct client *client;
     struct client_topic *topic;
     struct client_partition *partition;
-    int64_t offset_end; /* Behind the last record; the log has a few entries of its own, too. */
-    uint64_t bytes;     /* Of whole batches that were read. */
+    int64_t offset_end; /* Log end offset, which includes a few control records. */
+    uint64_t bytes;     /* Bytes read as whole batches. */
 };
 
 static void run_open(struct run *run)
@@ -102,7 +97,7 @@ static struct client_reader *reader_open(struct run *run)
     return reader;
 }
 
-/* Read all records once, each by itself; return how many there were. */
+/* Read the log once, record by record, and return the count. */
 static uint64_t read_records(struct run *run)
 {
     struct client_reader *reader = reader_open(run);
@@ -122,7 +117,7 @@ static uint64_t read_records(struct run *run)
     return records;
 }
 
-/* Read all batches once, as they are. */
+/* Read the log once, as whole batches. */
 static uint64_t read_batches(struct run *run)
 {
     struct client_reader *reader = reader_open(run);
@@ -145,7 +140,7 @@ static void measure(const char *name,
     struct run run = {0};
     run_open(&run);
     fill(&run, BATCHES, BATCH_RECORDS);
-    (void)read(&run); /* The first time finds everything cold. */
+    (void)read(&run); /* Warm up. */
     run.bytes = 0;
     uint64_t records = 0;
     uint64_t begin_ns = bench_begin();
@@ -174,7 +169,7 @@ static void whole(const char *name, const struct bench_options *options)
     measure(name, options, read_batches);
 }
 
-/* Ask @message of the leader, and return how long the answer took. */
+/* Send @message to the leader and return the response time. */
 static uint64_t ask_ns(struct run *run, struct wire_message *message)
 {
     struct client_call call = {.target = CLIENT_LEADER,
@@ -188,7 +183,7 @@ static uint64_t ask_ns(struct run *run, struct wire_message *message)
     return took_ns;
 }
 
-/* One record after the other, at random places. */
+/* Read one record at a time, at random offsets. */
 static void single(const char *name, const struct bench_options *options)
 {
     struct run run = {0};

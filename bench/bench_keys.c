@@ -1,15 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_keys - what does each option of the store and the log do?
+ * Measures the effect of each store and log option.
  *
- * Method: for each option the one or two figures that somebody looks for who turns it. Each is
- * asked twice in a run (bench/trial.h), of fresh stores that differ in this option and nothing
- * else; what both have beyond the defaults (smaller segments, so that there is something to roll
- * in a second) is in the table below. A case is called "<option> = <value>: <what is measured>", so
- * that bench/run --page can make the table of docs/guides/tuning.md of it.
+ * Each case runs on two new stores that differ only in that option (bench/trial.h). Cases are named
+ * "<option> = <value>: <measurement>", from which bench/run --page builds the table in
+ * docs/guides/tuning.md.
  *
- * What would make it a lie: half a second a figure. This says which way an option works and about
- * how far; what the log can do at best is for the other programs.
+ * Each measurement takes about half a second, so it shows the direction and rough size of an
+ * effect, not peak performance.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -25,17 +23,17 @@ enum { BATCH_RECORDS = 100, KEYED_RECORDS = 1000 };
 
 typedef void (*setting)(struct trial *trial);
 
-/* One figure of one option. */
+/* One measurement of one option. */
 struct key_case {
     const char *name;
     const char *against; /* The option's other value. */
     const char *unit;
     trial_question question;
-    setting both;    /* What both sides have. */
-    setting changed; /* What one side has besides. */
+    setting both;    /* Settings for both stores. */
+    setting changed; /* The setting under test, applied to one store. */
 };
 
-/* -- What both sides may have -- */
+/* -- Common settings -- */
 
 static void always(struct trial *trial)
 {
@@ -58,7 +56,6 @@ static void always_uncached(struct trial *trial)
     trial->wanted.store.cache_enabled = false;
 }
 
-/* Whole batches, and their disk writes left to the kernel. */
 static void os_batches(struct trial *trial)
 {
     os(trial);
@@ -71,21 +68,19 @@ static void always_batches(struct trial *trial)
     trial->wanted.record_count = KEYED_RECORDS;
 }
 
-/* Batches of lines of text. */
 static void os_text(struct trial *trial)
 {
     os_batches(trial);
     trial->is_text = true;
 }
 
-/* A journal of small files. */
 static void small_journal(struct trial *trial)
 {
     always_batches(trial);
     trial->wanted.store.wal_file_bytes = 8 * MIB_BYTES;
 }
 
-/* Segments and journal files so small that a second sees many, handed on soon. */
+/* Small segments and WAL files and a short buffer time, so that many roll each second. */
 static void small_segments(struct trial *trial)
 {
     os_batches(trial);
@@ -101,7 +96,7 @@ static void small_keyed_segments(struct trial *trial)
     trial->has_keys = true;
 }
 
-/* Appends that go on to their segments soon. */
+/* Flush appends to segments after 10 ms. */
 static void os_soon(struct trial *trial)
 {
     os(trial);
@@ -114,7 +109,7 @@ static void os_batches_scrubbed(struct trial *trial)
     trial->wanted.store.scrub_interval_ms = 0;
 }
 
-/* -- What one side has -- */
+/* -- Settings under test -- */
 
 static void backend_posix(struct trial *trial)
 {
@@ -216,7 +211,7 @@ static void retention_little(struct trial *trial)
     trial->wanted.log.retention_bytes = 16 * MIB_BYTES;
 }
 
-/* -- The table -- */
+/* -- Cases -- */
 
 static const struct key_case KEYS[] = {
     {"backend = posix: append", "auto", "us", trial_append_us, always, backend_posix},

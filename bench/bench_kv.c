@@ -1,15 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_kv - how many keys a second does a table take, find and go through?
+ * Measures put, get and scan throughput of an embedded table, using the workloads of contender.h.
  *
- * Method: as bench/contender.h has it, with an embedded table; the store's log
- * is written all the while. The table is closed and opened again before it is read, so that what is
- * read is what was saved of it, and its log. For scans and all else the table is ordered; "get" and
- * "put" are of one that is not.
+ * Every put is written to the log. The table is reopened before reads, so its contents come from
+ * its snapshot and log. It is unordered for "get" and "put", and ordered for all other cases.
  *
- * What would make it a lie: besides what contender.h names, memory that is touched for the first
- * time by the puts. An empty table is opened with it made ready (memory_warm_bytes), as a program
- * that wants to write fast can do; the rivals have no such option.
+ * An empty table is opened with pre-faulted memory (memory_warm_bytes); the stores that it is
+ * compared with have no such option.
  */
 #include <pyralog/kv.h>
 #include <stdlib.h>
@@ -22,7 +19,7 @@
 #define TABLE_BYTES(k)   ((k)*400 + ((uint64_t)64 << 20))
 #define LOG_BYTES_A_KEY  200
 #define WARM_BYTES_A_KEY 180
-#define SETTLE_NS        500000000 /* A new store makes the reserve of its journal first. */
+#define SETTLE_NS        500000000 /* Time for a new store to create its reserve WAL files. */
 
 struct ours {
     struct pyr_store *store;
@@ -132,7 +129,7 @@ static uint64_t ours_get_batch(void *reader, const uint8_t (*keys)[CONTENDER_KEY
         wanted[index] = (struct pyr_kv_key){keys[index], CONTENDER_KEY_BYTES};
     }
     if (pyr_kv_get_many(reader, wanted, CONTENDER_BATCH, entries) != CONTENDER_BATCH) {
-        bench_fail("a key that was put is not there");
+        bench_fail("a stored key was not found");
     }
     uint64_t sum = 0;
     for (size_t index = 0; index < CONTENDER_BATCH; index++) {

@@ -1,17 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_large - how fast do batches of 1 MiB become durable, and what is the limit?
+ * Measures durable throughput with 1 MiB batches, and compares it with the hardware limit.
  *
- * Method: 64 records of nearly 16 KiB a batch, under `always`. In each turn: 256 batches of ours,
- * the time until the last of them also stands in its segment included, since somebody who appends
- * without pause pays for that; then, with nothing of ours under way, as many raw writes of 1 MiB to
- * the device and as many passes of the memory-copy budget (budget.h). The lower of the two is what
- * the figure is held against; its name says which it was. One case has two batches outstanding; one
- * appends 32 batches and then rests until all stand in segments, which is not counted: what
- * somebody meets who appends large batches now and then.
- *
- * What would make it a lie: fresh memory (warmed), a limit measured while our own background work
- * goes on, work put off beyond the end of the measurement, a budget that does more than a log must.
+ * Each batch has 64 records of nearly 16 KiB, under `always`. A round appends 256 batches and
+ * includes the time to write them to segments. Then, with the store idle, it times as many raw 1
+ * MiB writes and passes of the memory-copy budget (budget.h); the slower of these is the reference.
+ * One case keeps two batches outstanding. The burst case appends 32 batches and excludes the
+ * segment writes.
  */
 #include <stdlib.h>
 #include <time.h>
@@ -23,18 +18,19 @@
 
 enum { TURN_BATCHES = 256, BURST_BATCHES = 32, BATCH_RECORDS = 64 };
 
-/* Segments that stood still for so long have everything. */
+/* Segment writes are considered finished after this long without growth. */
 #define QUIET_NS UINT64_C(20000000)
 #define LOOK_NS  1000000
 
-#define BATCH_BYTES       ((size_t)1 << 20)
-#define RECORD_BYTES      (BATCH_BYTES / BATCH_RECORDS - 32) /* Leaves room for its header. */
+#define BATCH_BYTES ((size_t)1 << 20)
+/* Leaves space for the record header. */
+#define RECORD_BYTES      (BATCH_BYTES / BATCH_RECORDS - 32)
 #define WARM_MEMORY_BYTES ((size_t)1 << 30)
 
-/* What a case measures in turns. */
+/* State and totals of one case. */
 struct stage {
     int turn_batches;
-    bool counts_segments; /* The time until all stands in segments is ours too. */
+    bool counts_segments; /* Whether the time includes the segment writes. */
     struct embedded embedded;
     struct device device;
     struct budget budget;
@@ -69,7 +65,7 @@ static void stage_close(struct stage *stage,
     embedded_close(&stage->embedded, options, wanted);
 }
 
-/* Wait until all appends stand in segments. Return when the last one did. */
+/* Wait until all appends are in segments, and return the time of the last write. */
 static uint64_t wait_for_segments(struct stage *stage)
 {
     uint64_t bytes_before = UINT64_MAX;
@@ -86,7 +82,6 @@ static uint64_t wait_for_segments(struct stage *stage)
     return changed_ns;
 }
 
-/* Append a turn of batches one by one. */
 static void turn_blocking(struct stage *stage)
 {
     uint64_t now_ns = bench_now_ns();
@@ -98,7 +93,7 @@ static void turn_blocking(struct stage *stage)
     }
 }
 
-/* Append a turn of batches, each begun before the one before it is durable. */
+/* Append one round of batches, starting each before the previous one is durable. */
 static void turn_overlapped(struct stage *stage)
 {
     int64_t offset_before = -1;
@@ -137,7 +132,7 @@ static void turn_limits(struct stage *stage)
     stage->batches += (uint64_t)stage->turn_batches;
 }
 
-/* Time a turn of ours, and let everything come to rest. */
+/* Time one round of appends, then wait for the store to become idle. */
 static void turn_ours(struct stage *stage, void (*turn)(struct stage *stage))
 {
     uint64_t start_ns = bench_now_ns();

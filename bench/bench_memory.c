@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_memory - how fast do bytes move here, and what does that leave for large appends?
+ * Measures memory bandwidth, which limits large appends.
  *
- * Method: copies within the last cache and beyond it, checksums and hashes, reading and overwriting
- * of the page cache, and the memory-copy budget of a 1 MiB batch (budget.h), all on memory touched
- * before.
- *
- * What would make it a lie: first touches of memory (warmed), copies that the compiler drops, a
- * page cache that is being written back meanwhile (a little of it is, as under the log).
+ * The cases cover copies within and beyond the last-level cache, checksums, page cache reads and
+ * overwrites, and the memory-copy budget (budget.h), all on pre-faulted memory. Some writeback runs
+ * during the page cache cases, as it would under a log.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -24,10 +21,10 @@
 #define PIECE_BYTES (1024 * KIB_BYTES)
 #define FILE_PIECES ((size_t)256)
 
-/* What is done again and again: @round counts up, @ctx is the case's own. */
+/* One iteration of a case; @round counts up from 0. */
 typedef void (*step)(void *ctx, uint64_t round);
 
-/* Run @one for the time given, and print the rate at which its @bytes went through. */
+/* Run @one repeatedly and print its throughput, given @bytes per call. */
 static void measure(const char *name,
                     const struct bench_options *options,
                     step one,

@@ -1,24 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_node - how many records a second does a node take from its clients, and how long does
- * one of them wait?
+ * Measures a node's throughput and latency as seen by its clients.
  *
- * Method: connections to the leader of one log, each with some batches under way; whoever gets an
- * answer sends the next batch. One thread serves them all, so that the clients take as little of
- * the machine as they can: node and clients share it. What one producer alone can reach at best is
- * measured before: a durable write of the device and a round trip to the node, one after the other.
- * Batches are held against the device alone, which has to take each twice for each node: journal
- * and segment. bench/nodes.py starts the node or the cluster, and names it in the environment:
+ * Connections to one log's leader each keep some batches in flight, and send another after each
+ * response. One thread drives them all, to leave the CPU to the node. A single producer is compared
+ * with one durable write plus one round trip. Batches are compared with the device's bandwidth,
+ * given that each node writes them twice (WAL and segment). The first second is not counted, and
+ * each response's durable replica count is checked.
  *
- *      PYRALOG_NODE=127.0.0.1:9192    the leader
- *      PYRALOG_LOG=<32 hex digits>    the log id
- *      PYRALOG_SYNC=always            the topic's policy, as it is printed
- *      PYRALOG_ACKS=all               or leader: an append is acknowledged once that has it in
- *                                     memory
- *      PYRALOG_COPIES=3               how many nodes write the log to this device
+ * bench/nodes.py starts the nodes and sets these variables:
  *
- * What would make it a lie: acknowledgements that rest on less than they say (the answers' copies
- * on stable storage are checked), a first second in which files are made (it is not counted).
+ *   PYRALOG_NODE=127.0.0.1:9192    the leader
+ *   PYRALOG_LOG=<32 hex digits>    the log id
+ *   PYRALOG_SYNC=always            the topic's sync policy, for the output
+ *   PYRALOG_ACKS=all               or `leader`, to acknowledge from the leader's memory
+ *   PYRALOG_COPIES=3               the number of replicas on this device
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -50,7 +46,7 @@ enum {
     ACKS_LEADER = 1,
     ACKS_ALL = 2,
     LEVEL_LEADER = 1,
-    READ_RECORDS = 20000, /* The newest ones are asked for. */
+    READ_RECORDS = 20000, /* Reads choose among this many newest records. */
     LARGE_WRITES = 100,
     TIMEOUT_MS = 30000,
     HEX = 16,
@@ -62,28 +58,27 @@ enum {
 #define NS_A_MS     UINT64_C(1000000)
 #define NS_A_SECOND UINT64_C(1000000000)
 #define WARM_NS     NS_A_SECOND
-#define BURST_NS    (100 * NS_A_MS) /* At 5 million records/s a fifth of the cache. */
+#define BURST_NS    (100 * NS_A_MS) /* Fills a fifth of the cache at 5 million records/s. */
 
-/* What a case does. */
+/* The workload of a case. */
 struct load {
     uint32_t clients;
-    uint32_t records; /* A batch. */
-    uint32_t window;  /* Batches under way on each connection. */
-    uint64_t
-        pace_ns;   /* From one batch of a connection to its next; 0: as soon as one is answered. */
-    bool is_early; /* Take the leader's word, before anything is synced. */
-    bool is_burst; /* A moment only, after a rest. */
-    bool is_reading; /* Ask for one of the records that the load before has appended. */
+    uint32_t records; /* Records per batch. */
+    uint32_t window;  /* Batches in flight per connection. */
+    uint64_t pace_ns; /* Interval between a connection's batches; 0 sends after each response. */
+    bool is_early;    /* Use acks=leader, which does not wait for fsync. */
+    bool is_burst;    /* Run for BURST_NS only. */
+    bool is_reading;  /* Read records that the previous workload appended. */
 };
 
-/* One connection. The correlation of a request is its place in sent_ns. */
+/* One connection. A request's correlation id is its index in sent_ns. */
 struct client {
     int fd;
-    size_t heard; /* Bytes of `answers`. */
+    size_t heard; /* Bytes in the receive buffer. */
     uint64_t sent_ns[WINDOW_MAX];
-    uint64_t due_ns; /* With a pace: when the next batch is, */
-    bool is_idle;    /* and whether it may be sent then. */
-    size_t said;     /* Bytes of `requests`. */
+    uint64_t due_ns; /* When rate-limited: the scheduled time of the next batch. */
+    bool is_idle;    /* No request is in flight. */
+    size_t said;     /* Bytes in the send buffer. */
     uint8_t answers[ANSWER_ROOM];
     uint8_t requests[BATCH_ROOM + KIB];
 };
@@ -91,14 +86,14 @@ struct client {
 struct run {
     struct log_id log;
     struct bytes batch;
-    bool is_synced; /* Acknowledgements must rest on stable storage. */
+    bool is_synced; /* Acknowledgements must report a durable replica. */
     uint64_t pace_ns;
     struct histogram *latency;
     uint64_t counted_from_ns;
-    uint64_t answered; /* Since then. */
+    uint64_t answered; /* Responses since counted_from_ns. */
     uint64_t pongs;
     bool is_reading;
-    int64_t offset_last; /* That an append was given. */
+    int64_t offset_last; /* Offset of the last acknowledged append. */
     struct prng prng;
     struct client clients[CLIENTS_MAX];
 };
@@ -116,7 +111,7 @@ static struct log_id log_of(const char *digits)
 {
     struct log_id log = {0};
     if (strlen(digits) != 2 * sizeof log.value) {
-        bench_fail("PYRALOG_LOG: '%s' is no log id", digits);
+        bench_fail("PYRALOG_LOG: '%s' is not a valid log id", digits);
     }
     for (size_t at = 0; at < sizeof log.value; at++) {
         const char pair[] = {digits[2 * at], digits[2 * at + 1], '\0'};
@@ -146,7 +141,7 @@ static int connect_to(const char *address)
     return fd;
 }
 
-/* Write @message, whose payload is at most BATCH_ROOM, behind what @client has not sent yet. */
+/* Add @message, whose payload is at most BATCH_ROOM bytes, to the send buffer of @client. */
 static void say(struct client *client, const struct wire_message *message)
 {
     struct pyr_error error;
@@ -175,8 +170,8 @@ static void send_all(struct client *client)
     client->said = 0;
 }
 
-/* Make the next request of @client. An append leaves at once; reads leave together, as their
- * answers came. */
+/* Issue the next request. Appends are sent immediately; reads are sent together after the pending
+ * responses are handled. */
 static void ask(struct run *run, struct client *client, uint64_t place)
 {
     struct wire_message message = {.version = WIRE_VERSION_LEAST, .correlation = place};
@@ -203,12 +198,12 @@ static void ask(struct run *run, struct client *client, uint64_t place)
     send_all(client);
 }
 
-/* Return whether @message answers an append or a read, which it has to do as it was asked. */
+/* Return whether @message is a produce or fetch response. Exit if it reports a failure. */
 static bool is_answer(struct run *run, const struct wire_message *message)
 {
     const struct wire_produce_answer *answer = &message->as.produce_answer;
     if (message->kind == WIRE_FETCH_ANSWER && message->payload.count == 0) {
-        bench_fail("read: nothing came, error %d", (int)message->as.fetch_answer.error);
+        bench_fail("fetch returned no data, error %d", (int)message->as.fetch_answer.error);
     }
     if (message->kind != WIRE_PRODUCE_ANSWER) {
         return message->kind == WIRE_FETCH_ANSWER;
@@ -222,7 +217,7 @@ static bool is_answer(struct run *run, const struct wire_message *message)
     return true;
 }
 
-/* Take the answer in @frame: count it, and ask again. */
+/* Count the response in @frame and issue the next request. */
 static void take(struct run *run, struct client *client, struct bytes frame)
 {
     struct wire_room room = {0};
@@ -231,7 +226,7 @@ static void take(struct run *run, struct client *client, struct bytes frame)
     bench_must(wire_decode(frame, &room, &message, &error), &error, "decode");
     run->pongs += message.kind == WIRE_PONG;
     if (!is_answer(run, &message)) {
-        return; /* To the hello, or a ping. */
+        return; /* A response to the hello or to a ping. */
     }
     ASSERT(message.correlation < WINDOW_MAX);
     client->is_idle = true;
@@ -245,7 +240,7 @@ static void take(struct run *run, struct client *client, struct bytes frame)
     }
 }
 
-/* Take all whole answers that have come. */
+/* Receive and handle all complete responses. */
 static void hear(struct run *run, struct client *client)
 {
     ssize_t count =
@@ -262,7 +257,7 @@ static void hear(struct run *run, struct client *client)
         if (bytes > client->heard - at) {
             break;
         }
-        if (rest > 0) { /* Else it is a sign of life. */
+        if (rest > 0) { /* An empty frame is a keepalive. */
             take(run, client, (struct bytes){client->answers + at, bytes});
         }
         at += bytes;
@@ -272,7 +267,7 @@ static void hear(struct run *run, struct client *client)
     send_all(client);
 }
 
-/* A batch of @records records, in memory that stays. */
+/* Build a batch of @records records in static memory. */
 static struct bytes batch_of(uint32_t records)
 {
     static uint8_t memory[BATCH_ROOM];
@@ -292,8 +287,8 @@ static struct bytes batch_of(uint32_t records)
     return (struct bytes){batch.data, batch.count};
 }
 
-/* Send what is due, and return for how long nothing else is. Latency counts from when it was due.
- */
+/* Send the batches that are due, and return the time until the next one. Latency is measured from
+ * the scheduled time. */
 static uint64_t clients_pace(struct run *run, uint32_t count)
 {
     uint64_t now_ns = bench_now_ns();
@@ -311,7 +306,6 @@ static uint64_t clients_pace(struct run *run, uint32_t count)
     return next_ns > now_ns ? next_ns - now_ns : 0;
 }
 
-/* Wait for answers, and take them. */
 static void clients_hear(struct run *run, int epoll, uint32_t count)
 {
     struct epoll_event events[CLIENTS_MAX];
@@ -320,7 +314,7 @@ static void clients_hear(struct run *run, int epoll, uint32_t count)
                                   .tv_nsec = (long)(wait_ns % NS_A_SECOND)};
     int ready = epoll_pwait2(epoll, events, CLIENTS_MAX, &wait, NULL);
     if (ready <= 0 && run->pace_ns == 0) {
-        bench_fail("no answer within %d ms", TIMEOUT_MS);
+        bench_fail("no response within %d ms", TIMEOUT_MS);
     }
     for (int index = 0; index < ready; index++) {
         hear(run, events[index].data.ptr);
@@ -342,7 +336,6 @@ static void clients_serve(struct run *run, const struct load *load, uint64_t end
     (void)close(epoll);
 }
 
-/* Open connection number @index of @run. */
 static void client_open(struct run *run, uint32_t index)
 {
     run->clients[index].fd = connect_to(setting("PYRALOG_NODE"));
@@ -353,8 +346,8 @@ static void client_open(struct run *run, uint32_t index)
     send_all(&run->clients[index]);
 }
 
-/* Let @load run, and return how many records a second were acknowledged. What each batch took is
- * added to @latency. */
+/* Run @load and return the acknowledged records per second. Record each batch's latency in
+ * @latency. */
 static double load_run(const struct bench_options *options,
                        struct load load,
                        struct histogram *latency)
@@ -409,7 +402,7 @@ static void measure(const char *name,
 
 /* -- Cases -- */
 
-/* Return the median time of a round trip to the node that needs nothing of it. */
+/* Return the median ping round-trip time. */
 static uint64_t ping_ns(void)
 {
     static struct run run;
@@ -432,7 +425,7 @@ static uint64_t ping_ns(void)
     return median_ns;
 }
 
-/* Return the time that @percent of the device's durable writes do not exceed. */
+/* Return the given percentile of the device's durable write latency. */
 static uint64_t write_ns(const struct bench_options *options, double percent)
 {
     struct device device;
@@ -447,8 +440,7 @@ static uint64_t write_ns(const struct bench_options *options, double percent)
     return found_ns;
 }
 
-/* Return how many records a second the device could take in its largest writes, if each node wrote
- * them @times. */
+/* Return the device's maximum records per second if each node writes every record @times times. */
 static double device_rate(const struct bench_options *options, int times)
 {
     struct device device;
@@ -488,8 +480,7 @@ static void many(const char *name, const struct bench_options *options)
     measure(name, options, (struct load){.clients = CLIENTS_MAX, .records = 1, .window = 1}, 0);
 }
 
-/* The same clients at a server that does nothing but what cannot be spared: what they, the network
- * and the device allow. */
+/* Run the same clients against the minimal server (bare.h), for an upper bound. */
 static void many_bare(const char *name, const struct bench_options *options)
 {
     struct bare bare;
@@ -497,7 +488,7 @@ static void many_bare(const char *name, const struct bench_options *options)
     if (setenv("PYRALOG_NODE", bare.address, 1) != 0 ||
         setenv("PYRALOG_LOG", "00000000000000000000000000000000", 1) != 0 ||
         setenv("PYRALOG_SYNC", "always", 1) != 0 || setenv("PYRALOG_ACKS", "all", 1) != 0) {
-        bench_fail("name the bare server: %s", strerror(errno));
+        bench_fail("setenv: %s", strerror(errno));
     }
     many(name, options);
     bare_stop(&bare, options);
@@ -509,7 +500,7 @@ static void batches(const char *name, const struct bench_options *options)
             device_rate(options, 2));
 }
 
-/* A rate that is given, by as many connections as there are batches in eight milliseconds. */
+/* Send 100,000 records/s: eight connections, each with one batch every 8 ms. */
 static void paced_batches(const char *name, const struct bench_options *options)
 {
     const struct load load = {.clients = 8, .records = 100, .window = 1, .pace_ns = 8 * NS_A_MS};
@@ -522,7 +513,7 @@ static void large_batches(const char *name, const struct bench_options *options)
             device_rate(options, 2));
 }
 
-/* Within the cache, segments can wait. */
+/* A burst fits in the cache, so only the WAL write counts. */
 static void burst(const char *name, const struct bench_options *options)
 {
     const struct load load = {.clients = 1, .records = 1000, .window = WINDOW, .is_burst = true};
@@ -551,7 +542,7 @@ static void many_reads(const char *name, const struct bench_options *options)
     reads(name, options, (struct load){.clients = CLIENTS_MAX, .window = 1});
 }
 
-/* What sync costs at half of what the node can take: the same load, answered before and after. */
+/* Measure the cost of fsync at half the maximum load, by comparing acks=all with acks=leader. */
 static void half(const char *name, const struct bench_options *options)
 {
     struct load load = {.clients = CLIENTS_MAX, .records = 1, .window = 1};

@@ -1,17 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_partitions - do 1,000 partitions cost more than one?
+ * Compares appends to 1,000 partitions with appends to one.
  *
- * Method: 64 appenders, records of 100 bytes, under `always`. One store has 1,000 logs, and each
- * append goes to the next of them; the other has one. The stores take turns of a few hundred
- * milliseconds. Once as fast as they can (records a second), once both at the same total rate
- * (median latency, reckoned from when the append was due).
+ * 64 threads append 100-byte records round-robin under `always`. The two stores alternate every few
+ * hundred milliseconds. One case measures maximum throughput; the other measures median latency at
+ * a fixed rate, from each append's scheduled time.
  *
- * Each log has been appended to in a life before, so that its segment is there: the first write of
- * a log makes four files, which a thousand logs do once, and not in their daily work.
- *
- * What would make it a lie: appends that do not reach all partitions (they go round), a total rate
- * that one of them cannot hold (the latency then shows it).
+ * Every log is written once and reopened beforehand, which excludes the one-time cost of creating
+ * its segment files.
  */
 #include <stdatomic.h>
 #include <stdio.h>
@@ -39,7 +35,6 @@ struct side {
     uint64_t spent_ns;
 };
 
-/* Begin a life of the store at @path. */
 static void life_begin(struct side *side, const char *path)
 {
     struct embedded_options wanted = embedded_defaults(PYR_SYNC_ALWAYS);
@@ -116,11 +111,11 @@ static void side_turn(struct side *side, double seconds, uint64_t rate)
     side->spent_ns += team_run(&team, side->latency);
 }
 
-/* Let both sides take turns at @rate appends a second, 0 for as many as they can. */
+/* Alternate between the stores at @rate appends per second; 0 is unlimited. */
 static void run_turns(struct side *many, struct side *one, double seconds, uint64_t rate)
 {
     double turn_seconds = seconds / (2 * TURNS);
-    side_turn(many, turn_seconds / 2, rate); /* Warms up. */
+    side_turn(many, turn_seconds / 2, rate); /* Warm up. */
     side_turn(one, turn_seconds / 2, rate);
     histogram_clear(many->latency);
     histogram_clear(one->latency);

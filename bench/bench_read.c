@@ -1,17 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_read - how fast is the log read, every byte checked?
+ * Measures read throughput of the embedded log, including checksum verification.
  *
- * Method: a log of records of 100 bytes, appended in batches of 1000, is closed and opened again,
- * so that reads come from its segments and not from the cache of what was just appended. Then one
- * reader goes through it from the start again and again: by records, looking at each, or by whole
- * batches. Random reads seek to a random offset and take one record, of a log of such batches and
- * of one whose batches are one record each, with a mapping and without. The page cache is warm, as
- * it is for a log that fits into memory. At the tail, each record is read right after it was
- * appended, out of the cache: the reader alone is timed.
- *
- * What would make it a lie: records that are not looked at (a byte of each is), checksums switched
- * off (they cannot be), a log so small that it stays in the processor's cache (it is 256 MiB).
+ * A 256 MiB log of 100-byte records in batches of 1000 is reopened, so that reads come from
+ * segments in a warm page cache rather than from the write cache. Sequential cases read by record,
+ * touching each value, or by whole batch. Random cases seek and read one record, from large or
+ * one-record batches, with and without mmap. The tail case reads each record from the write cache
+ * right after its append, and times only the read.
  */
 #include <stdlib.h>
 
@@ -25,7 +20,7 @@ enum { BATCH_RECORDS = 1000, BATCHES = 2500, SMALL_BATCHES = 1500000, RANDOM_SEE
 #define RECORDS_TOTAL   ((int64_t)BATCH_RECORDS * BATCHES)
 #define TAIL_WARM_BYTES ((size_t)256 << 20)
 
-/* Fill the log with @batches of @batch_records, and open it again. */
+/* Append @batches batches, then reopen the store. */
 static void open_filled(struct embedded *embedded,
                         const struct bench_options *options,
                         struct embedded_options *wanted,
@@ -100,7 +95,7 @@ static void sequential_bytes(const char *name, const struct bench_options *optio
     run_passes(name, options, embedded_pass_bytes, "bytes/s");
 }
 
-/* Read single records of @batches of @batch_records at random places. */
+/* Read single records at random offsets from @batches batches of @batch_records records. */
 static void random_reads(const char *name,
                          const struct bench_options *options,
                          int batches,
@@ -111,7 +106,8 @@ static void random_reads(const char *name,
     struct embedded_options wanted = embedded_defaults(PYR_SYNC_OS);
     wanted.record_count = batch_records;
     wanted.log.use_mmap = use_mmap;
-    wanted.log.hand_over_at_once = true; /* Or single records gather in batches of many. */
+    /* Otherwise single records are merged into larger batches. */
+    wanted.log.hand_over_at_once = true;
     open_filled(&embedded, options, &wanted, batches);
     (void)embedded_pass_bytes(&embedded);
     struct pyr_reader *reader = embedded_reader(&embedded, PYR_READ_FIRST);
@@ -165,7 +161,7 @@ static void random_batches_mapped(const char *name, const struct bench_options *
     random_reads(name, options, SMALL_BATCHES, 1, true);
 }
 
-/* Follow a log record by record, out of the cache. */
+/* Tail a log record by record, from the write cache. */
 static void tail_records(const char *name, const struct bench_options *options)
 {
     struct embedded embedded;

@@ -1,23 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_recovery - how long does opening take after a crash?
+ * Measures the time to open a store after a crash.
  *
- * Method: a child process appends 512 MiB that stay in the journal and the cache (its limits are
- * set so that nothing is checkpointed), and kills itself. Opening the store then reads all of it,
- * checks it and makes it readable. From memory: the store's files were read just before. From the
- * device: their pages were dropped from the page cache. What counts are the bytes of the records
- * that came back; what was read besides, such as spare files behind the journal's end, is not.
+ * A child process appends 512 MiB without a checkpoint and kills itself. The store is then opened
+ * with its files either in the page cache or evicted from it. Throughput counts only the recovered
+ * records' bytes. The benchmark checks that all records were replayed and that the last one is
+ * readable.
  *
- * Beside it, in the same run: as many bytes of the same journal through one straight thread that
- * reads a piece, takes its CRC32C and copies it to fresh memory. No recovery that reads, verifies
- * and places can do less, though one with two threads can overlap it; so the ratio says what our
- * own work costs, on any machine.
+ * The reference is one thread that reads, checksums and copies the same amount of the WAL to new
+ * memory. That is the minimum work for recovery, although several threads can overlap it.
  *
- * The cases of many logs say what a log costs at opening: each has one record, in the journal only.
- *
- * What would make it a lie: a clean stop (the child is killed), a checkpoint that leaves little to
- * do (the report says how many records the journal gave, and one too few ends the program), records
- * that are not readable (the last one is read), a measure that grows with useless reading.
+ * The cases with 1000 logs, each with one record in the WAL, measure the cost per log.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -37,7 +30,7 @@
 #include "bench.h"
 #include "embedded.h"
 
-/* As many batches as make 512 MiB of records, rounded up. */
+/* Enough batches for 512 MiB of records. */
 enum {
     BATCH_RECORDS = 1000,
     BATCH_BYTES = BATCH_RECORDS * EMBEDDED_RECORD_BYTES,
@@ -70,7 +63,7 @@ static struct embedded_options crash_options(void)
     return wanted;
 }
 
-/* In the child: append, then die as by a power cut of the program. */
+/* In the child: append, then crash. */
 static _Noreturn void append_and_die(const struct bench_options *options)
 {
     struct embedded_options wanted = crash_options();
@@ -83,7 +76,7 @@ static _Noreturn void append_and_die(const struct bench_options *options)
     abort();
 }
 
-/* In the child: append to many logs, and die likewise. */
+/* In the child: append to many logs, then crash. */
 static _Noreturn void make_logs_and_die(const struct bench_options *options)
 {
     struct embedded_options wanted = crash_options();
@@ -118,7 +111,7 @@ static void crash(const struct bench_options *options,
     int status = 0;
     if (waitpid(child, &status, 0) != child || !WIFSIGNALED(status) ||
         WTERMSIG(status) != SIGKILL) {
-        bench_fail("the child that was to be killed ended by itself");
+        bench_fail("the child process exited before it was killed");
     }
 }
 
@@ -154,7 +147,7 @@ static int drop_file(const char *path, const struct stat *info, int kind, struct
     return 0;
 }
 
-/* End the program unless the last record of @store can be read. */
+/* Exit unless the last record of @store can be read. */
 static void check_readable(struct pyr_store *store, const struct embedded_options *wanted)
 {
     struct pyr_error error;
@@ -172,10 +165,10 @@ static void check_readable(struct pyr_store *store, const struct embedded_option
     pyr_log_close(log);
 }
 
-/* -- The limit -- */
+/* -- Reference measurement -- */
 
-/* Read, verify and copy the journal file at @path to @to, at most @count_max bytes; return how many
- * there were. */
+/* Read, checksum and copy up to @count_max bytes of the WAL file at @path to @to. Return the byte
+ * count. */
 static size_t straight_file(const char *path,
                             int flags,
                             uint8_t *piece,
@@ -203,7 +196,7 @@ static size_t straight_file(const char *path,
     return done;
 }
 
-/* Return how many seconds one thread takes for the journal of the store at @folder. */
+/* Return the seconds that one thread takes to read, checksum and copy the store's WAL. */
 static double straight(const char *folder, int flags)
 {
     size_t room_bytes = align_up((size_t)RECOVERED_BYTES, LARGE_PAGE_BYTES);
@@ -213,7 +206,7 @@ static double straight(const char *folder, int flags)
     if (!room) {
         bench_fail("no memory for %zu bytes", room_bytes);
     }
-    (void)madvise(room, room_bytes, MADV_HUGEPAGE); /* As the cache's chunks. */
+    (void)madvise(room, room_bytes, MADV_HUGEPAGE); /* The write cache also uses huge pages. */
     size_t done = 0;
     for (unsigned slot = 0; done < (size_t)RECOVERED_BYTES; slot++) {
         char path[PATH_BYTES_MAX];
@@ -231,7 +224,7 @@ static double straight(const char *folder, int flags)
 
 /* -- Recovering -- */
 
-/* How the page cache is prepared, and how the straight thread opens its files. */
+/* How to prepare the page cache, and the open flags for the reference measurement. */
 struct source {
     __nftw_func_t prepare;
     int flags;
@@ -242,7 +235,7 @@ struct seconds {
     double straight;
 };
 
-/* Crash, prepare the page cache, and open; before that, measure the limit. */
+/* Crash, prepare the page cache, then time the reference and the recovery. */
 static struct seconds recover(const struct bench_options *options, const struct source *source)
 {
     crash(options, append_and_die);

@@ -1,16 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_replica - what does the decision core of replication cost, an append at a time?
+ * Measures the CPU cost of the consensus state machine per append.
  *
- * Method: three replicas in one thread, W = 2, with nothing between them: what one sends is handed
- * to the other in place, what is journalled is durable at once. One commit is one append by the
- * leader, sent to both followers, taken, durable on all three, acknowledged by both, committed:
- * eight steps of a replica. No batches, no journal, no network: this is the part of an append that
- * is ours and nobody else's.
- *
- * What would make it a lie: an append that is not committed by itself (checked at the end: as many
- * commits as appends), a message that is not made (every one goes through the core's own effects),
- * an event that no node tells like this (partition/replica/replica.c and feed.c tell these).
+ * Three replicas with W = 2 run in one thread, with no batches, WAL or network: messages are
+ * delivered directly and writes are durable immediately. Each append is replicated, acknowledged
+ * and committed on its own, which takes eight state machine steps. The events mirror those that
+ * partition/replica/replica.c and replicator.c generate.
  */
 #include <string.h>
 
@@ -23,22 +18,21 @@ enum { REPLICAS = 3, EPOCH_ROWS = 4, ROUND_STEPS = 1000, WAITS_MAX = 256 };
 
 #define TIMEOUT_NS UINT64_C(1000000000)
 
-/* Something that will happen to a replica. */
+/* A queued event for a replica. */
 struct waiting {
     struct replica *replica;
     struct replica_event event;
     struct replica_message message;
 };
 
-/* The three of them. */
 struct trio {
     struct quorum_config config;
     struct epoch_row rows[REPLICAS][EPOCH_ROWS];
     struct replica_progress progress[REPLICAS][REPLICAS];
     struct replica_effect effects[REPLICA_EFFECTS_MAX];
     struct replica replicas[REPLICAS];
-    struct waiting waits[WAITS_MAX]; /* What will happen, in this order, */
-    struct waiting *wait_end;        /* up to here. */
+    struct waiting waits[WAITS_MAX]; /* Event queue. */
+    struct waiting *wait_end;        /* End of the queue. */
     uint64_t now_ns;
 };
 
@@ -67,7 +61,7 @@ static void trio_begin(struct trio *trio)
     }
 }
 
-/* What the kind of event does not use stays as it was: nobody reads it. */
+/* Queue an event. Fields that its kind does not use are left stale. */
 static struct waiting *wait_push(struct trio *trio,
                                  struct replica *replica,
                                  enum replica_event_kind kind)
@@ -87,7 +81,7 @@ static void durable_push(struct trio *trio, struct replica *replica)
     waiting->event.epoch = replica->promise;
 }
 
-/* One more record in the leader's log, and in its journal at once. */
+/* Queue a leader append that is immediately durable. */
 static void append_push(struct trio *trio, struct replica *replica)
 {
     struct waiting *waiting = wait_push(trio, replica, REPLICA_EVENT_APPENDED);
@@ -152,7 +146,7 @@ static void carry_out(struct trio *trio,
     }
 }
 
-/* Let happen what follows, until nothing does. */
+/* Process events until the queue is empty. */
 static void settle(struct trio *trio)
 {
     for (const struct waiting *waiting = trio->waits; waiting < trio->wait_end; waiting++) {
@@ -176,7 +170,7 @@ static int32_t leader_of(const struct trio *trio)
     return QUORUM_NO_MEMBER;
 }
 
-/* Let time pass until one of them leads. */
+/* Advance time until a leader is elected. */
 static int32_t elect(struct trio *trio)
 {
     for (int look = 0; look < 100 && leader_of(trio) == QUORUM_NO_MEMBER; look++) {
@@ -195,7 +189,7 @@ static void append_to_commit(const char *name, const struct bench_options *optio
     trio_begin(&trio);
     int32_t leader = elect(&trio);
     if (leader == QUORUM_NO_MEMBER) {
-        bench_fail("nobody was elected");
+        bench_fail("no leader was elected");
     }
     struct replica *replica = &trio.replicas[leader];
     uint64_t limit_ns = (uint64_t)(options->seconds * 1e9);

@@ -1,18 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_rotation - does an appender notice that segments roll?
+ * Measures the effect of segment rolling on append latency.
  *
- * Method: two stores take turns, 64 appends of one batch each. They differ in one thing: the
- * segments of one roll every few hundred appends, the other's not at all. Appends go on from the
- * cache to the segments within 20 ms, so that rolling happens while somebody appends. The first
- * figure is how much worse the worst append of the rolling store is, the second the rolling
- * store's 99.9th percentile, beside that of a bare write of the same bytes that takes its turn with
- * the stores: durable and around the page cache under `always`, a plain pwrite under `os`. What the
- * machine does to anybody who writes (a device that pauses, a processor that is taken away) is in
- * that one too. All meet the same moods of the machine, but a single bad moment meets one of them:
- * that is why the median of several runs is what counts.
+ * Two stores alternate, 64 batches at a time. One rolls a segment every few hundred appends and the
+ * other never does. Appends reach the segments within 20 ms, so rolls overlap with appends. The run
+ * fails if there were too few rolls.
  *
- * What would make it a lie: no rotation within the time (counted; too few end the program).
+ * The first result is the difference in maximum latency. The second is the rolling store's p99.9,
+ * compared with a raw write of the same size (direct and durable under `always`, a plain pwrite
+ * under `os`). A single stall affects only one side, so use the median of several runs.
  */
 #include <stdlib.h>
 
@@ -36,7 +32,7 @@ enum {
 #define NS_A_MS           1e6
 #define WARM_MEMORY_BYTES ((size_t)512 << 20)
 
-/* What is asked under one policy. */
+/* Result names and reference write for one sync policy. */
 struct question {
     enum pyr_sync sync;
     const char *name_worst;
@@ -45,7 +41,7 @@ struct question {
     uint64_t (*write)(struct device *device, size_t bytes_count);
 };
 
-/* What takes turns with the stores. */
+/* The raw-write reference. */
 struct bare {
     struct device device;
     uint64_t (*write)(struct device *device, size_t bytes_count);
@@ -86,7 +82,7 @@ static void side_turn(struct side *side)
     }
 }
 
-/* Write as many bytes as a batch has, in the plainest way that keeps the same promise. */
+/* Time raw writes of a batch's size, with the same durability. */
 static void bare_turn(struct bare *bare)
 {
     for (int write = 0; write < TURN_APPENDS; write++) {

@@ -1,15 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_scrub - does an appender notice that the background scrub reads?
+ * Measures the effect of the background scrubber on median and p99.9 append latency.
  *
- * Method: one store with 256 MiB in its log is opened again and again, in turns with a scrub that
- * goes on all the time and with none, and takes appends for a fraction of a second each time. Two
- * stores side by side would not do: the scrub of the one reads while the other appends, and the
- * device is what they share. Latencies of all turns of a side are taken together. Figures are the
- * median append and the 99.9th percentile, each against the same without scrub.
- *
- * What would make it a lie: a scrub that read nothing, or far less than its pace (counted; that
- * ends the program), or that found it in the page cache (it reads past that).
+ * One store with a 256 MiB log is reopened repeatedly, with the scrubber alternately on and off.
+ * Two concurrent stores would not work, because they would share the device. The run fails if the
+ * scrubber reads at less than half its configured rate.
  */
 #include <stdlib.h>
 
@@ -18,7 +13,7 @@
 #include "embedded.h"
 
 enum {
-    TURNS = 8,             /* Of each side. */
+    TURNS = 8,             /* Rounds per side. */
     WARM_UP_APPENDS = 200, /* After each opening. */
     FILL_RECORDS = 64,
 };
@@ -34,7 +29,7 @@ struct side {
     struct embedded_options wanted;
     struct histogram *latency;
     uint64_t scrubbed_bytes;
-    uint64_t open_ns; /* How long it was open in all. */
+    uint64_t open_ns; /* Total time that the store was open. */
 };
 
 static struct side side_make(enum pyr_sync sync, uint64_t scrub_bytes_per_s)
@@ -43,11 +38,11 @@ static struct side side_make(enum pyr_sync sync, uint64_t scrub_bytes_per_s)
     side.wanted.name = "scrub";
     side.wanted.log.segment_max_size = SEGMENT_BYTES;
     side.wanted.store.scrub_bytes_per_s = scrub_bytes_per_s;
-    side.wanted.store.scrub_interval_ms = 0; /* Pass after pass, from the start on. */
+    side.wanted.store.scrub_interval_ms = 0; /* Scrub continuously. */
     return side;
 }
 
-/* Append until there is something to read, and have it written to segments. */
+/* Append FILL_BYTES for the scrubber to read. */
 static void fill(struct embedded *embedded)
 {
     uint8_t *value = bench_memory(FILL_RECORD_BYTES);
@@ -63,7 +58,7 @@ static void fill(struct embedded *embedded)
     free(value);
 }
 
-/* Open the store as @side has it, and append for @limit_ns. */
+/* Open the store with the options of @side, and append for @limit_ns. */
 static void side_turn(struct side *side, const struct bench_options *options, uint64_t limit_ns)
 {
     struct embedded embedded;
@@ -116,7 +111,7 @@ static void run(const char *name,
     struct embedded embedded;
     embedded_open(&embedded, options, &without.wanted);
     fill(&embedded);
-    embedded_leave(&embedded); /* All of it is in synced segments: that is what a scrub reads. */
+    embedded_leave(&embedded); /* Closing syncs the data to segments, which the scrubber reads. */
     uint64_t limit_ns = (uint64_t)(options->seconds * 1e9 / (2 * TURNS));
     for (int turn = 0; turn < TURNS; turn++) {
         side_turn(&scrubbed, options, limit_ns);
@@ -124,8 +119,8 @@ static void run(const char *name,
     }
     double rate = bench_rate(scrubbed.scrubbed_bytes, scrubbed.open_ns);
     if (2 * rate < (double)pace || without.scrubbed_bytes > 0) {
-        bench_fail("the scrub read %.0f bytes a second of %.0f, and %.0f where it was off", rate,
-                   (double)pace, (double)without.scrubbed_bytes);
+        bench_fail("the scrubber read %.0f bytes/s (expected %.0f), and %.0f bytes while disabled",
+                   rate, (double)pace, (double)without.scrubbed_bytes);
     }
     print(name, &scrubbed, &without, 50);
     print(name_p999, &scrubbed, &without, 99.9);

@@ -1,17 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_transport - what does a frame cost on its way to another process, beside plain TCP?
+ * Compares the transport's latency and throughput with plain TCP.
  *
- * Method: a second process answers, over the loopback, by the transport and by a plain socket with
- * a thread that blocks in read(). The two are measured in turns of some milliseconds. A round trip
- * begins when the first byte is handed over and ends when the answer is there as a whole: for the
- * transport in its callback, which sends the next, as a node does. Throughput is bytes from here to
- * there, until the last is known to have arrived. Clients' frames go by plain sockets; what nng
- * takes, which carries those between nodes, is a case of its own.
- *
- * What would make it a lie: Nagle's algorithm on one side (off on both), a plain socket that moves
- * fewer bytes (it sends the same frames), two processes on one core (the medians of bench/run would
- * show it in both).
+ * A second process responds over loopback, both through the transport and through a blocking
+ * socket. The two alternate every few milliseconds, with the same frames and with Nagle's algorithm
+ * off. A round trip ends when the whole response has arrived; the transport sends the next frame
+ * from its callback, as a node does. Throughput is one-way, until the last frame is acknowledged.
+ * The socket backend is used except in the nng case.
  */
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -30,29 +25,28 @@
 #include "io/io.h"
 #include "transport/transport.h"
 
-/* What the other process does with a frame, by the byte behind its length: send it back, forget it,
- * or say by a small one that it came. */
+/* The byte after a frame's length makes the server echo it, discard it, or acknowledge it. */
 enum { ECHO = 1, SINK = 2, ACK = 3 };
 
 #define ACK_BYTES 64
 
-/* How long it is one side's turn. */
+/* Duration of each side's round. */
 #define TURN_NS UINT64_C(20000000)
 
 #define FRAMES_MAX 20000
 
-/* What is on its way at the most: so many times so many bytes. */
+/* At most FLIGHTS windows of FLIGHT_BYTES are in flight. */
 #define FLIGHTS      2
 #define FLIGHT_BYTES ((uint32_t)(8 * MIB))
 
 #define TURN_BYTES ((uint32_t)(64 * MIB))
 
-/* Frames that a node sends in a row, where they may be written together. */
+/* Frames sent between flushes when writes are coalesced. */
 #define ROW 64
 
-/* -- The other process -- */
+/* -- Server process -- */
 
-/* One transport for each carrier, nng first. */
+/* One transport per backend, nng first. */
 #define CARRIERS 2
 static struct transport *fars[CARRIERS];
 static struct transport_buffer *far_ack;
@@ -65,12 +59,12 @@ static void far_on_frame(void *ctx,
     if (frame->data[4] != SINK) {
         struct transport_buffer *answer = frame->data[4] == ACK ? far_ack : frame;
         enum pyr_err err = transport_answer(*far, from->connection, TRANSPORT_BULK, answer);
-        (void)err; /* The other side may be gone. */
+        (void)err; /* The client may have disconnected. */
     }
     transport_buffer_release(frame);
 }
 
-/* Read or write all of @bytes; false at the end. */
+/* Read exactly @bytes; return false on end of file or error. */
 static bool socket_read(int fd, uint8_t *data, size_t bytes)
 {
     while (bytes > 0) {
@@ -97,8 +91,8 @@ static bool socket_write(int fd, const uint8_t *data, size_t bytes)
     return true;
 }
 
-/* Serve the plain connection @fd to its end. Frames are expected to be as long as the one before,
- * so that each is one read. */
+/* Serve the plain connection @fd until it closes. Assume that each frame is as long as the previous
+ * one, so that it takes one read. */
 static void far_plain_serve(int fd, uint8_t *frame)
 {
     size_t known = 4;
@@ -118,7 +112,6 @@ static void far_plain_serve(int fd, uint8_t *frame)
     }
 }
 
-/* Serve one plain connection after the other. */
 static void *far_plain(void *arg)
 {
     int listener = *(int *)arg;
@@ -128,7 +121,7 @@ static void *far_plain(void *arg)
         int on = 1;
         int fd = accept(listener, NULL, NULL);
         if (fd < 0) {
-            bench_fail("the plain socket takes no connection");
+            bench_fail("accept failed on the plain socket");
         }
         (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
         far_plain_serve(fd, frame);
@@ -144,7 +137,7 @@ static uint16_t plain_listen(int *ret_fd)
     *ret_fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (bind(*ret_fd, (struct sockaddr *)&at, sizeof at) != 0 || listen(*ret_fd, 8) != 0 ||
         getsockname(*ret_fd, (struct sockaddr *)&at, &at_bytes) != 0) {
-        bench_fail("no socket to listen at");
+        bench_fail("cannot listen on the plain socket");
     }
     return ntohs(at.sin_port);
 }
@@ -167,7 +160,7 @@ static struct transport *make(void (*on_frame)(void *,
     return transport;
 }
 
-/* Be the other process until @until_fd is closed; tell both ports by @port_fd. */
+/* Write the listening addresses to @port_fd, then serve until @until_fd is closed. */
 static _Noreturn void far_run(int port_fd, int until_fd)
 {
     int listener = -1;
@@ -184,7 +177,7 @@ static _Noreturn void far_run(int port_fd, int until_fd)
     memset(far_ack->data, ACK, ACK_BYTES);
     put_le32(far_ack->data, ACK_BYTES - 4);
     if (pthread_create(&thread, NULL, far_plain, &listener) != 0) {
-        bench_fail("no thread");
+        bench_fail("cannot create a thread");
     }
     int count = snprintf(text, sizeof text, "%u %s %s\n", port,
                          transport_address(fars[0], TRANSPORT_CLIENT),
@@ -196,17 +189,17 @@ static _Noreturn void far_run(int port_fd, int until_fd)
     _exit(0);
 }
 
-/* -- This process -- */
+/* -- Client process -- */
 
 struct near {
-    int plain; /* The socket. */
+    int plain; /* The plain TCP socket. */
     struct transport *transport;
     struct connection_id id;
-    struct transport_buffer *frame; /* What is sent, by both. */
-    bool gathers;                   /* The transport may write frames together. */
+    struct transport_buffer *frame; /* The frame that both methods send. */
+    bool gathers;                   /* The transport may coalesce writes. */
     sem_t is_done;
 
-    /* Of the callback, while it goes to and fro. */
+    /* Used by the callback during round trips. */
     uint64_t sent_ns;
     uint64_t until_ns;
     struct histogram *latency;
@@ -218,7 +211,7 @@ static void near_send(struct near *near, struct transport_buffer *frame)
                            ? transport_answer_soon(near->transport, near->id, TRANSPORT_BULK, frame)
                            : transport_answer(near->transport, near->id, TRANSPORT_BULK, frame);
     if (err != PYR_OK) {
-        bench_fail("the connection is gone, or full");
+        bench_fail("the connection is closed or its send queue is full");
     }
 }
 
@@ -245,16 +238,16 @@ static void near_on_frame(void *ctx,
     near_send(near, near->frame);
 }
 
-/* The other process: what it told, and the pipe whose end ends it. */
+/* The listening addresses that the server process reported. */
 static char far_ports[300];
 
-/* Start the other process, before this one has threads. */
+/* Fork the server process. Call this before creating threads. */
 static void far_begin(void)
 {
     int ports[2];
     int until[2];
     if (pipe(ports) != 0 || pipe(until) != 0) {
-        bench_fail("no pipe");
+        bench_fail("cannot create a pipe");
     }
     if (fork() == 0) {
         (void)close(until[1]);
@@ -270,7 +263,7 @@ static void far_begin(void)
     (void)close(ports[0]);
 }
 
-/* Connect to the other process both ways, by @carrier, to send frames of @bytes. */
+/* Connect to the server by plain TCP and by the transport, to send frames of @bytes. */
 static struct near *near_begin(enum transport_carrier carrier, size_t bytes)
 {
     struct pyr_error error;
@@ -289,7 +282,7 @@ static struct near *near_begin(enum transport_carrier carrier, size_t bytes)
     to.sin_port = htons((uint16_t)strtoul(far_ports, NULL, 10));
     near->plain = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (connect(near->plain, (struct sockaddr *)&to, sizeof to) != 0) {
-        bench_fail("no connection");
+        bench_fail("cannot connect to the server process");
     }
     (void)setsockopt(near->plain, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     (void)sem_init(&near->is_done, 0, 0);
@@ -302,7 +295,7 @@ static struct near *near_begin(enum transport_carrier carrier, size_t bytes)
     return near;
 }
 
-/* End the connections, so that the next case finds the other process idle. */
+/* Close the connections, so that the server is idle for the next case. */
 static void near_end(struct near *near)
 {
     (void)close(near->plain);
@@ -313,7 +306,7 @@ static void near_end(struct near *near)
 
 /* -- The cases -- */
 
-/* Send the frame to and fro by the plain socket for a turn. */
+/* Time round trips on the plain socket for one round. */
 static void plain_trips(struct near *near, uint8_t *back, struct histogram *latency)
 {
     uint32_t bytes = near->frame->count;
@@ -330,7 +323,6 @@ static void plain_trips(struct near *near, uint8_t *back, struct histogram *late
     }
 }
 
-/* Send frames of @bytes to and fro. */
 static void round_trip(const char *name,
                        const struct bench_options *options,
                        enum transport_carrier carrier,
@@ -385,8 +377,8 @@ static uint64_t plain_turn(struct near *near, uint32_t count)
     return bench_now_ns() - start_ns;
 }
 
-/* Send @count frames by the transport, every so many of them one whose arrival is told, and wait
- * for the last. */
+/* Send @count frames through the transport, requesting periodic acknowledgements, and wait for the
+ * last. */
 static uint64_t near_turn(struct near *near, uint32_t count, struct transport_buffer *marked)
 {
     uint64_t start_ns = bench_now_ns();
@@ -411,7 +403,7 @@ static uint64_t near_turn(struct near *near, uint32_t count, struct transport_bu
     return bench_now_ns() - start_ns;
 }
 
-/* Send frames of @bytes there, each by itself or in rows. */
+/* Measure one-way throughput with frames of @bytes, sent singly or coalesced. */
 static void throughput(const char *name,
                        const struct bench_options *options,
                        size_t bytes,

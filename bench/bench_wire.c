@@ -1,12 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/bench_wire - what does a message cost, as a struct into bytes and out of them again?
+ * Measures the cost of encoding and decoding a message, in one thread without a network.
  *
- * Method: the messages of the hot path with a payload of 1 KiB, which is not touched, and a beat
- * with 1,000 logs; encoded into one buffer, decoded from it, and so on. One thread, no network.
- *
- * What would make it a lie: everything is in the processor's nearest cache, where in a node a
- * frame has just come from the network and is not.
+ * The cases are the hot-path messages with a 1 KiB payload, which is not read, and a heartbeat for
+ * 1,000 logs. The data stays in the CPU cache, so the results are better than a node would see.
  */
 #include "base/limits.h"
 #include "bench.h"
@@ -14,7 +11,6 @@
 
 enum { ROUND_MESSAGES = 100, LOGS = 1000, FRAME_ROOM = 1 << 16 };
 
-/* Say @message again and again, and hear it. */
 static void there_and_back(const char *name,
                            const struct bench_options *options,
                            struct wire_message *message)

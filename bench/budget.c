@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * bench/budget - the passes over a batch.
- */
 #include "budget.h"
 
 #include <stdlib.h>
@@ -9,8 +6,8 @@
 
 #include "base/checksum.h"
 
-/* 64 MiB of batches: more than the last cache of the machine at hand. The buffers of the journal
- * and of direct writes are few and stay warm, as in the log. */
+/* 64 MiB of batches exceeds the last-level cache. The WAL and segment buffers are small and stay
+ * cached, as in the real log. */
 enum { BATCHES = 64, JOURNAL_BATCHES = 4 };
 
 void budget_open(struct budget *budget)

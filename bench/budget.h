@@ -1,16 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/budget - the memory traffic that storing large batches cannot do without.
+ * The memory-copy budget: the minimum memory traffic needed to store large batches.
  *
- * A batch of 1 MiB that is journalled and then stored in a segment is at least
- *
- *   copied into the write cache       one pass of reading, one of writing (records into a batch)
- *   checksummed                       one of reading
- *   copied into the journal's buffer  one of reading, one of writing (direct I/O takes it there)
- *   copied into a segment's buffer    one of reading, one of writing (likewise)
- *
- * Doing just that, on one thread, with nothing stored and no log around it, is the memory-copy
- * budget. The page cache has no part in it: large batches go past it (segment/write_buffer).
+ * A 1 MiB batch is copied into the write cache, checksummed, copied into the WAL's buffer, and
+ * copied into a segment's buffer. The budget is the rate at which one thread does only these steps.
+ * Large batches bypass the page cache (segment/write_buffer).
  *
  * Threads: one owner.
  */
@@ -19,22 +13,22 @@
 
 #include "bench.h"
 
-/* The batch that the budget is reckoned for. */
+/* Batch size of the measurement. */
 #define BUDGET_BATCH_BYTES ((size_t)1 << 20)
 
-/* What a budget is measured with. */
+/* Buffers for the measurement. */
 struct budget {
-    uint8_t *batches; /* The caller's data: a region larger than the last cache. */
-    uint8_t *cache;   /* Where they are put together: as large. */
-    uint8_t *journal; /* Stands for the journal's buffers. */
-    uint8_t *segment; /* Stands for the buffer of direct writes. */
-    uint64_t next;    /* Which batch comes next. */
+    uint8_t *batches; /* Source data, larger than the last-level cache. */
+    uint8_t *cache;   /* Models the write cache; same size. */
+    uint8_t *journal; /* Models the WAL's buffers. */
+    uint8_t *segment; /* Models the segment's direct-write buffer. */
+    uint64_t next;    /* Index of the next batch. */
 };
 
-/** Make the buffers, and touch them. Gives: budget_close. */
+/** Allocate and pre-fault the buffers. Free them with budget_close(). */
 void budget_open(struct budget *budget);
 
-/** Pass one batch, once through each stage. */
+/** Move one batch through all stages. */
 void budget_pass(struct budget *budget);
 
 /** Free the buffers. */
