@@ -58,8 +58,6 @@ int err_exit_status(enum pyr_err err)
 
 enum pyr_err err_set(struct pyr_error *reterr, enum pyr_err err, const char *format, ...)
 {
-    ASSERT(format);
-
     if (reterr) {
         va_list arguments;
         va_start(arguments, format);
@@ -72,8 +70,6 @@ enum pyr_err err_set(struct pyr_error *reterr, enum pyr_err err, const char *for
 
 void err_wrap(struct pyr_error *reterr, const char *format, ...)
 {
-    ASSERT(format);
-
     if (!reterr) {
         return;
     }
@@ -132,7 +128,6 @@ enum pyr_err err_from_errno(int number)
 enum pyr_err err_set_errno(struct pyr_error *reterr, int number, const char *format, ...)
 {
     ASSERT(number > 0);
-    ASSERT(format);
 
     enum pyr_err err = err_from_errno(number);
     if (reterr) {

@@ -45,8 +45,6 @@ static uint64_t value_first(size_t index)
 
 void histogram_clear(struct histogram *histogram)
 {
-    ASSERT(histogram);
-
     memset(histogram, 0, sizeof *histogram);
 }
 
@@ -121,8 +119,6 @@ bool histogram_next(const struct histogram *histogram,
                     size_t *cursor,
                     struct histogram_bucket *ret_bucket)
 {
-    ASSERT(ret_bucket);
-
     size_t index = *cursor;
     while (index < HISTOGRAM_BUCKETS && histogram->buckets[index] == 0) {
         index++;

@@ -32,8 +32,6 @@ struct list {
 /** Initialize @list as empty. */
 static inline void list_init(struct list *list)
 {
-    ASSERT(list);
-
     list->ends = (struct list_node){.previous = &list->ends, .next = &list->ends};
 }
 

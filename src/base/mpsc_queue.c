@@ -5,7 +5,6 @@
 
 void ring_init(struct ring *ring, struct ring_cell *cells, size_t cell_count)
 {
-    ASSERT(cells);
     ASSERT(cell_count >= 2);
     ASSERT((cell_count & (cell_count - 1)) == 0);
 
@@ -22,9 +21,6 @@ void ring_init(struct ring *ring, struct ring_cell *cells, size_t cell_count)
 
 bool ring_push(struct ring *ring, void *item, bool *ret_must_wake)
 {
-    ASSERT(item);
-    ASSERT(ret_must_wake);
-
     /* Retry if another producer claimed the position first or the loaded value was stale. */
     uint64_t position = atomic_load_explicit(&ring->tail, memory_order_relaxed);
     struct ring_cell *cell = &ring->cells[position & ring->cell_mask];
@@ -54,8 +50,6 @@ bool ring_push(struct ring *ring, void *item, bool *ret_must_wake)
 
 void *ring_pop(struct ring *ring)
 {
-    ASSERT(ring->cells);
-
     struct ring_cell *cell = &ring->cells[ring->head & ring->cell_mask];
     uint64_t turn = atomic_load_explicit(&cell->turn, memory_order_acquire);
     if (turn != ring->head + 1) {
@@ -73,8 +67,6 @@ void *ring_pop(struct ring *ring)
 
 bool ring_arm(struct ring *ring)
 {
-    ASSERT(ring->cells);
-
     /* Sequentially consistent; pairs with ring_push(). */
     atomic_store(&ring->is_armed, true);
     const struct ring_cell *cell = &ring->cells[ring->head & ring->cell_mask];

@@ -32,8 +32,6 @@ static const struct unit time_units[] = {
  * number needs more than 63 bits. */
 static const char *read_digits(const char *text, int64_t *ret_value)
 {
-    ASSERT(text);
-
     int64_t value = 0;
     const char *at = text;
     for (; *at >= '0' && *at <= '9'; at++) {
@@ -52,8 +50,6 @@ static const char *read_digits(const char *text, int64_t *ret_value)
 /* Return the factor of the unit named @name, 0 if there is none. */
 static int64_t unit_factor(const struct unit *units, size_t unit_count, const char *name)
 {
-    ASSERT(unit_count > 0);
-
     for (size_t index = 0; index < unit_count; index++) {
         if (strcmp(units[index].name, name) == 0) {
             return units[index].factor;
@@ -87,9 +83,6 @@ enum pyr_err parse_number(const char *text,
                           int64_t *ret_value,
                           struct pyr_error *reterr)
 {
-    ASSERT(text);
-    ASSERT(ret_value);
-
     bool is_negative = text[0] == '-';
     int64_t value = 0;
     const char *end = read_digits(text + (is_negative ? 1 : 0), &value);
@@ -110,9 +103,6 @@ enum pyr_err parse_bytes(const char *text,
                          int64_t *ret_bytes,
                          struct pyr_error *reterr)
 {
-    ASSERT(text);
-    ASSERT(ret_bytes);
-
     int64_t value = 0;
     const char *unit = read_digits(text, &value);
     int64_t factor = 0;
@@ -140,9 +130,6 @@ enum pyr_err parse_duration_ns(const char *text,
                                int64_t *ret_ns,
                                struct pyr_error *reterr)
 {
-    ASSERT(text);
-    ASSERT(ret_ns);
-
     int64_t value = 0;
     const char *unit = read_digits(text, &value);
     int64_t factor = 0;
@@ -170,7 +157,6 @@ enum pyr_err parse_choice(const char *text,
                           size_t *ret_index,
                           struct pyr_error *reterr)
 {
-    ASSERT(text);
     ASSERT(name_count > 0);
 
     char buffer[PYR_ERROR_MESSAGE_MAX];

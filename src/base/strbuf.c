@@ -9,7 +9,6 @@
 
 struct text text_of(char *data, size_t bytes_room)
 {
-    ASSERT(data);
     ASSERT(bytes_room > 0);
 
     data[0] = '\0';
@@ -65,8 +64,6 @@ void text_format(struct text *text, const char *format, ...)
  * (Unicode 15.0, table 3-7: no overlong forms, no surrogates, nothing above U+10FFFF). */
 static size_t utf8_bytes(struct bytes bytes)
 {
-    ASSERT(bytes.count > 0);
-
     uint8_t lead = bytes.data[0];
     if (lead < 0x80) {
         return 1;

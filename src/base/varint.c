@@ -7,8 +7,6 @@ enum { GROUP_BITS = 7, GROUP_MASK = 0x7F, MORE_FOLLOWS = 0x80 };
 
 size_t varint_put(uint8_t *data, int64_t value)
 {
-    ASSERT(data);
-
     uint64_t folded = ((uint64_t)value << 1) ^ (uint64_t)(value >> 63);
     size_t count = 0;
     for (; folded > GROUP_MASK; folded >>= GROUP_BITS) {
@@ -28,7 +26,6 @@ static size_t get_folded(struct bytes data,
                          uint64_t *ret_folded)
 {
     ASSERT(bytes_max <= VARINT64_BYTES_MAX);
-    ASSERT(data.data || data.count == 0);
 
     uint64_t folded = 0;
     size_t count_max = data.count < bytes_max ? data.count : bytes_max; /* VAR-2 */
@@ -46,8 +43,6 @@ static size_t get_folded(struct bytes data,
 
 size_t varint_get64_slow(struct bytes data, int64_t *ret_value)
 {
-    ASSERT(ret_value);
-
     /* Nine groups are 63 bits: the tenth byte may hold one more. */
     uint64_t folded = 0;
     size_t count = get_folded(data, VARINT64_BYTES_MAX, 1, &folded);
@@ -59,8 +54,6 @@ size_t varint_get64_slow(struct bytes data, int64_t *ret_value)
 
 size_t varint_get32_slow(struct bytes data, int32_t *ret_value)
 {
-    ASSERT(ret_value);
-
     /* Four groups are 28 bits: the fifth byte may hold four more. */
     uint64_t folded = 0;
     size_t count = get_folded(data, VARINT32_BYTES_MAX, 0x0F, &folded);

@@ -84,8 +84,6 @@ static bool command_word(const struct args_command *command, int number, char wo
 
 bool commands_has_noun(const char *noun)
 {
-    ASSERT(noun != NULL);
-
     char word[WORD_BYTES];
     for (size_t index = 0; commands_at(index); index++) {
         if (command_word(commands_at(index), 0, word) && strcmp(word, noun) == 0) {
@@ -101,7 +99,6 @@ static enum pyr_err word_unknown(const char *noun, const char *typed, struct pyr
     char words[NAMES_MAX][WORD_BYTES];
     const char *names[NAMES_MAX];
     size_t count = 0;
-    ASSERT(typed != NULL);
     for (size_t index = 0; commands_at(index) && count < NAMES_MAX; index++) {
         char first[WORD_BYTES];
         bool is_same =
@@ -127,8 +124,6 @@ enum pyr_err commands_find(int argc,
                            int *ret_word_count,
                            struct pyr_error *reterr)
 {
-    ASSERT(argc > 0);
-
     for (size_t index = 0; commands_at(index); index++) {
         char word[WORD_BYTES];
         int matched = 0;

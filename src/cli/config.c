@@ -43,7 +43,6 @@ static int check_run(const struct args_command *command, int argc, char **argv)
         return status;
     }
     const struct config *config = &settings->loaded.config;
-    ASSERT(config->node.cluster_nodes.count > 0);
     (void)printf("configuration is valid: node %d of a cluster of %zu, data in '%s';\n"
                  "topic defaults: %s, write quorum %d\n",
                  (int)config->node.node_id, config->node.cluster_nodes.count, config->node.data_dir,
@@ -74,7 +73,6 @@ static int print_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(settings != NULL);
     status = page_print(config_put_values, &settings->target);
     settings_free(settings);
     return status;

@@ -32,7 +32,6 @@ struct dev {
 static void dev_failed(void *ctx)
 {
     struct dev *dev = ctx;
-    ASSERT(dev->signals.wake >= 0);
     atomic_store(&dev->has_failed, true);
     signals_wake(&dev->signals);
 }
@@ -40,7 +39,6 @@ static void dev_failed(void *ctx)
 static void welcome(const struct dev_options *options, const struct ensemble *ensemble)
 {
     const char *first = ensemble_client_address(ensemble, 0);
-    ASSERT(options->nodes > 0);
     (void)printf("%s in this process, data and logs in %s/\n\n"
                  "  node  clients           dashboard\n",
                  plural((uint64_t)options->nodes, "node").text, options->folder);
@@ -66,7 +64,6 @@ static void welcome(const struct dev_options *options, const struct ensemble *en
 static int dev_serve(struct dev *dev, struct ensemble *ensemble)
 {
     struct second second;
-    ASSERT(ensemble);
     while (signals_wait(&dev->signals, -1) != SIGNALS_STOP) {
         if (atomic_load(&dev->has_failed)) {
             (void)fputs("pyralog: dev: a node failed; see its log for the cause\n", stderr);

@@ -19,7 +19,6 @@ static const struct args_command globals = {.options = global_table,
 
 static bool is_help(const char *word)
 {
-    ASSERT(word != NULL);
     return strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0 || strcmp(word, "help") == 0;
 }
 

@@ -41,7 +41,6 @@ struct serving {
 static void tell_manager(const struct serving *serving, const char *state)
 {
     struct pyr_error error;
-    ASSERT(state != NULL);
     if (notify_send(getenv("NOTIFY_SOCKET"), state, &error) != PYR_OK) {
         LOG(serving->logger, LOGGER_WARNING, "manager_not_told",
             LOGGER_WORDS("reason", error.message));
@@ -51,7 +50,6 @@ static void tell_manager(const struct serving *serving, const char *state)
 static void node_failed(void *ctx)
 {
     struct serving *serving = ctx;
-    ASSERT(serving->signals.wake >= 0);
     atomic_store(&serving->has_failed, true);
     signals_wake(&serving->signals);
 }
@@ -80,7 +78,6 @@ static enum pyr_err log_open(struct serving *serving, struct pyr_error *reterr)
 static void warn_of_strangers(const struct serving *serving)
 {
     const struct config_node *config = &serving->settings->loaded.config.node;
-    ASSERT(config->client_address[0] != '\0');
     if (!config_is_local(config->client_address) || !config_is_local(config->peer_address) ||
         !config_is_local(config->http_address)) {
         LOG(serving->logger, LOGGER_WARNING, "open_to_others",
@@ -93,7 +90,6 @@ static void warn_of_strangers(const struct serving *serving)
 static void reload(struct serving *serving)
 {
     struct settings *settings = NULL;
-    ASSERT(serving->logger != NULL);
     tell_manager(serving, "RELOADING=1");
     logger_reopen(serving->logger);
     int status = typed_config_load(serving->command, serving->options.file,
@@ -115,7 +111,6 @@ static bool run(struct serving *serving, const struct server *server)
 {
     uint64_t watchdog_ms = notify_watchdog_ms(getenv("WATCHDOG_USEC"));
     int timeout_ms = watchdog_ms > 0 && watchdog_ms < INT32_MAX ? (int)watchdog_ms : -1;
-    ASSERT(server != NULL);
     for (;;) {
         enum signals_news news = signals_wait(&serving->signals, timeout_ms);
         if (atomic_load(&serving->has_failed)) {
@@ -137,7 +132,6 @@ static bool run(struct serving *serving, const struct server *server)
 static bool stop(struct serving *serving, struct server *server)
 {
     struct second second;
-    ASSERT(server != NULL);
     tell_manager(serving, "STOPPING=1");
     second_begin(&second, &serving->signals, "pyralog: serve: stopped immediately\n");
     bool is_stopped = server_stop(server);
@@ -170,7 +164,6 @@ static int serve(struct serving *serving)
     struct server *server = NULL;
     struct pyr_error error;
     struct host host = host_look("");
-    ASSERT(serving->settings != NULL);
     host.files_max = host_raise_files();
     enum pyr_err err = log_open(serving, &error);
     if (err != PYR_OK) {

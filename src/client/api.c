@@ -21,8 +21,6 @@ void pyr_client_options_init(struct pyr_client_options *options)
 /* Free @client, which may be partly initialized. */
 static void program_free(struct pyr_client *client)
 {
-    ASSERT(client);
-
     client_close(client->client);
     io_destroy(client->io);
     fork_mark_free(client->fork_mark);
@@ -104,8 +102,6 @@ void pyr_client_close(struct pyr_client *client)
 
 enum pyr_err program_check_fork(const struct pyr_client *client, struct pyr_error *reterr)
 {
-    ASSERT(client);
-
     if (!fork_mark_holds(client->fork_mark)) {
         return err_set(reterr, PYR_ERR_FORKED,
                        "this client was opened before a fork, in another process");
@@ -116,7 +112,6 @@ enum pyr_err program_check_fork(const struct pyr_client *client, struct pyr_erro
 enum pyr_err program_check_topic(const char *name, struct pyr_error *reterr)
 {
     size_t bytes = name ? strlen(name) : 0;
-    ASSERT(TOPIC_NAME_BYTES_MAX > 0);
 
     if (bytes == 0 || bytes > TOPIC_NAME_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "topic name must be 1 to %d bytes long, not %zu",
@@ -167,8 +162,6 @@ void program_tell_end(struct pyr_client *client, struct teller *teller)
 
 bool program_is_telling(struct pyr_client *client)
 {
-    ASSERT(client->client);
-
     (void)pthread_mutex_lock(&client->lock);
     const struct teller *teller = client->tellers;
     while (teller && !pthread_equal(teller->thread, pthread_self())) {
@@ -182,7 +175,6 @@ uint64_t program_deadline_ns(const struct pyr_client *client, int64_t timeout_ms
 {
     uint64_t now_ns = io_now_mono_ns(client->io);
     uint64_t left_ms = (IO_TIME_NEVER - now_ns) / NS_PER_MS;
-    ASSERT(client->client);
 
     bool is_endless = timeout_ms < 0 || (uint64_t)timeout_ms >= left_ms;
     return is_endless ? IO_TIME_NEVER : now_ns + ((uint64_t)timeout_ms * NS_PER_MS);

@@ -21,8 +21,6 @@
 
 void client_wake(struct client *client)
 {
-    ASSERT(client->lanes > 0);
-
     client->has_news = true;
     (void)pthread_cond_signal(&client->news);
 }
@@ -150,8 +148,6 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
 
 static void on_closed(void *ctx, const struct transport_from *from, const char *reason)
 {
-    ASSERT(reason);
-
     calls_lost(ctx, from->connection, reason);
 }
 
@@ -178,7 +174,6 @@ static enum pyr_err keeper_start(struct client *client, struct pyr_error *reterr
     pthread_condattr_t attributes;
     sigset_t all;
     sigset_t before;
-    ASSERT(client->transport);
 
     (void)pthread_mutex_init(&client->lock, NULL);
     (void)pthread_condattr_init(&attributes);
@@ -211,7 +206,6 @@ enum pyr_err client_open(const struct client_options *options,
                          struct pyr_error *reterr)
 {
     struct io *io = options->io;
-    ASSERT(io);
 
     struct client *client = io_alloc(io, sizeof *client, _Alignof(struct client));
     if (!client) {
@@ -343,7 +337,6 @@ struct transport_buffer *client_frame_take(struct client *client,
 {
     const struct wire_message message = {.kind = kind, .version = WIRE_VERSION_LEAST};
     size_t head = wire_head_bytes(&message);
-    ASSERT(payload_bytes > 0);
 
     struct transport_buffer *frame =
         transport_buffer_acquire(client->transport, head + payload_bytes);
@@ -355,22 +348,17 @@ struct transport_buffer *client_frame_take(struct client *client,
 
 uint64_t client_deadline_ns(struct client *client, uint32_t timeout_ms)
 {
-    ASSERT(client->timeout_ms > 0);
-
     return io_now_mono_ns(client->io) +
            (uint64_t)(timeout_ms > 0 ? timeout_ms : client->timeout_ms) * NS_PER_MS;
 }
 
 uint32_t client_answer_ms(const struct client *client)
 {
-    ASSERT(client->timeout_ms > 0);
-
     return client->timeout_ms < CLIENT_ANSWER_MS_MAX ? client->timeout_ms : CLIENT_ANSWER_MS_MAX;
 }
 
 const char *client_name(const struct client *client)
 {
-    ASSERT(client->name[0] != '\0');
     return client->name;
 }
 

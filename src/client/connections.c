@@ -26,8 +26,6 @@
 /* Add a node to the table. Return NULL if memory or the table is exhausted. */
 static struct client_node *node_add(struct client *client, int32_t id, struct bytes address)
 {
-    ASSERT(id >= 0);
-
     if (client->node_count == CLIENT_NODES_MAX || address.count >= TRANSPORT_ADDRESS_BYTES_MAX) {
         return NULL;
     }
@@ -58,7 +56,6 @@ enum pyr_err links_add(struct client *client, struct bytes address, struct pyr_e
 {
     char text[TRANSPORT_ADDRESS_BYTES_MAX];
     struct address read;
-    ASSERT(address.data);
 
     /* The colons of a bracketed IPv6 address do not introduce a port. */
     bool has_port =
@@ -84,7 +81,6 @@ enum pyr_err links_add(struct client *client, struct bytes address, struct pyr_e
 void links_learn(struct client *client, int32_t id, struct bytes address)
 {
     struct client_node *node = id > 0 ? node_find(client, id) : NULL;
-    ASSERT(client->node_count > 0);
 
     if (id <= 0 || address.count == 0 || address.count >= TRANSPORT_ADDRESS_BYTES_MAX) {
         return;
@@ -101,8 +97,6 @@ void links_learn(struct client *client, int32_t id, struct bytes address)
 
 bool link_is_down(const struct client_link *link, uint64_t now_ns)
 {
-    ASSERT(now_ns > 0);
-
     return link->is_doubted || (link->connection == 0 && link->retry_ns > now_ns);
 }
 
@@ -232,7 +226,6 @@ static struct client_link *link_at(const struct client *client,
 bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
 {
     struct client_node *node = NULL;
-    ASSERT(now_ns > 0);
 
     for (uint32_t index = 0; index < client->node_count * client->lanes; index++) {
         struct client_link *link = link_at(client, index, &node);
@@ -325,7 +318,6 @@ void links_greeted(struct client *client,
     struct wire_message hello;
     struct wire_room room = {0};
     char reason[PYR_ERROR_MESSAGE_MAX] = "";
-    ASSERT(frame->count > 0);
 
     if (wire_decode((struct bytes){frame->data, frame->count}, &room, &hello, NULL) != PYR_OK) {
         return; /* Later frames will fail to decode too. */

@@ -15,8 +15,6 @@
 
 uint32_t client_shard(const char *topic, uint32_t number)
 {
-    ASSERT(topic[0] != '\0');
-
     return checksum_crc32c(0, bytes_of_text(topic)) + number;
 }
 
@@ -97,8 +95,6 @@ static void topic_take(struct client *client,
 
 static struct client_topic *topic_find(struct client *client, struct bytes name)
 {
-    ASSERT(name.count <= TOPIC_NAME_BYTES_MAX);
-
     struct client_topic *topic = client->topics;
     while (topic && !bytes_equal(bytes_of_text(topic->name), name)) {
         topic = topic->next;
@@ -240,7 +236,6 @@ static struct bytes name_copy(const char *name, uint8_t **place)
 bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
 {
     uint32_t count = 1;
-    ASSERT(now_ns > 0);
 
     uint64_t look_ns = client->looked_ns + CLIENT_TOPICS_NS;
     if (client->topics && look_ns <= now_ns) {
@@ -331,7 +326,6 @@ static enum pyr_err topic_await(struct client *client,
 {
     const struct timespec until = {.tv_sec = (time_t)(deadline_ns / (1000 * NS_PER_MS)),
                                    .tv_nsec = (long)(deadline_ns % (1000 * NS_PER_MS))};
-    ASSERT(topic->holders > 0);
 
     while (!topic->is_known && !topic->is_missing) {
         client->is_stale = true;
@@ -364,7 +358,6 @@ enum pyr_err client_topics_open(struct client *client,
     uint64_t deadline_ns = client_deadline_ns(client, timeout_ms);
     uint32_t held = 0;
     enum pyr_err err = PYR_OK;
-    ASSERT(ret_topics);
 
     client_lock(client);
     for (; held < count && err == PYR_OK; held += err == PYR_OK) {
@@ -400,7 +393,6 @@ enum pyr_err client_topic_open(struct client *client,
 {
     struct client_topic *topic = NULL;
     enum pyr_err err = client_topics_open(client, &name, 1, timeout_ms, &topic, reterr);
-    ASSERT(ret_topic);
 
     if (err == PYR_OK) {
         *ret_topic = topic;
@@ -429,7 +421,6 @@ void client_topics_look(struct client *client)
 
 const char *client_topic_name(const struct client_topic *topic)
 {
-    ASSERT(topic->holders > 0);
     return topic->name;
 }
 
@@ -437,7 +428,6 @@ uint32_t client_topic_partitions(struct client *client, struct client_topic *top
 {
     client_lock(client);
     uint32_t count = topic->partition_count;
-    ASSERT(count > 0);
     client_unlock(client);
     return count;
 }

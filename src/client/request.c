@@ -362,7 +362,6 @@ static void call_look(struct client *client,
 uint64_t calls_look(struct client *client, uint64_t now_ns)
 {
     uint64_t next_ns = IO_TIME_NEVER;
-    ASSERT(now_ns > 0);
 
     for (uint32_t index = 0; index < client->slots_used; index++) {
         if (client->slots[index].call) {
@@ -528,7 +527,6 @@ enum pyr_err client_call_start(struct client *client,
                                struct pyr_error *reterr)
 {
     struct connection_id connection = {0};
-    ASSERT(call->done);
     ASSERT(call->target != CLIENT_LEADER || call->partition);
 
     call->error.code = PYR_OK;

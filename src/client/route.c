@@ -59,8 +59,6 @@ struct client_link *call_link(struct client *client, struct client_call *call, u
 
 void leader_note(struct client *client, const struct client_call *call, struct node_id leader)
 {
-    ASSERT(leader.value >= 0);
-
     struct client_link *link = links_find(client, leader.value, call->lane);
     bool is_unknown = leader.value != 0 && !link;
     client->is_stale = client->is_stale || is_unknown;

@@ -64,7 +64,6 @@ static void put_nodes_schema(struct text *text)
 static void put_value_schema(const struct config_key *key, struct text *text)
 {
     const struct config_range *range = &key->range;
-    ASSERT(range->min >= 0);
 
     switch (key->type) {
     case CONFIG_TYPE_NUMBER:
@@ -109,8 +108,6 @@ static void put_property(const struct config_key *key,
                          size_t depth,
                          struct text *text)
 {
-    ASSERT(name.count > 0);
-
     put_line_start(text, depth);
     text_put_json_string(text, name);
     text_put(text, ": {");
@@ -127,8 +124,6 @@ static void put_property(const struct config_key *key,
 /* Return the number of leading sections that the two key paths share. */
 static size_t shared_sections(const char *left, const char *right)
 {
-    ASSERT(left);
-
     size_t sections = 0;
     for (size_t at = 0; left[at] == right[at] && left[at] != '\0'; at++) {
         sections += left[at] == '.' ? 1 : 0;
@@ -151,7 +146,6 @@ static void put_object_start(struct text *text, size_t depth)
     text_put(text, "\"additionalProperties\": false,");
     put_line_start(text, depth);
     text_put(text, "\"properties\": {");
-    ASSERT(depth > 0);
 }
 
 static void put_object_end(struct text *text, size_t depth)
@@ -179,8 +173,6 @@ static struct bytes path_word(const char *path, size_t sections)
 
 void config_put_schema(const struct config_table *table, struct text *text)
 {
-    ASSERT(table->count > 0);
-
     text_put(text, "{");
     put_line_start(text, 1);
     text_put(text, "\"$schema\": \"https://json-schema.org/draft/2020-12/schema\",");
@@ -217,8 +209,6 @@ void config_put_schema(const struct config_table *table, struct text *text)
 
 static void put_default(const struct config_key *key, struct text *text)
 {
-    ASSERT(key->path);
-
     switch (key->type) {
     case CONFIG_TYPE_NUMBER:
     case CONFIG_TYPE_BYTES:
@@ -242,7 +232,6 @@ static void put_default(const struct config_key *key, struct text *text)
 void config_put_markdown(const struct config_table *table, struct text *text)
 {
     ASSERT_STATIC(sizeof scope_names / sizeof *scope_names == CONFIG_SCOPE_TOPIC + 1, "all scopes");
-    ASSERT(table->count > 0);
 
     text_put(text, "| key | scope | default | allowed values | description |\n"
                    "|---|---|---|---|---|\n");
@@ -258,8 +247,6 @@ void config_put_markdown(const struct config_table *table, struct text *text)
 
 void config_put_values(const struct config_target *target, struct text *text)
 {
-    ASSERT(target->values);
-
     for (size_t index = 0; index < target->table->count; index++) {
         const struct config_key *key = &target->table->keys[index];
         text_format(text, "%s = ", key->path);

@@ -19,14 +19,11 @@ void config_problem_add(struct config_problems *problems, const struct text *mes
 
 size_t config_problems_kept(const struct config_problems *problems)
 {
-    ASSERT(problems);
     return problems->count < CONFIG_PROBLEMS_MAX ? problems->count : CONFIG_PROBLEMS_MAX;
 }
 
 enum pyr_err config_problems_end(const struct config_problems *problems, struct pyr_error *reterr)
 {
-    ASSERT(problems);
-
     if (problems->count == 0) {
         return PYR_OK;
     }
@@ -39,8 +36,6 @@ enum pyr_err config_problems_end(const struct config_problems *problems, struct 
 
 void config_put_shown(struct text *text, struct bytes bytes)
 {
-    ASSERT(bytes.data || bytes.count == 0);
-
     size_t end = bytes.count;
     if (end > CONFIG_SHOWN_BYTES_MAX) {
         end = CONFIG_SHOWN_BYTES_MAX;

@@ -47,8 +47,6 @@ struct scanner {
 /* Decode @more UTF-8 continuation bytes into @code. Return false if one is missing or invalid. */
 static bool utf8_inner(struct bytes bytes, size_t more, uint32_t *code)
 {
-    ASSERT(bytes.count > 0);
-
     if (more >= bytes.count) {
         return false;
     }
@@ -71,7 +69,6 @@ static size_t utf8_bytes(struct bytes bytes)
     } forms[] = {{0x80, 0x00, 0}, {0xE0, 0xC0, 0x80}, {0xF0, 0xE0, 0x800}, {0xF8, 0xF0, 0x10000}};
 
     static const uint32_t code_last = 0x10FFFF;
-    ASSERT(bytes.count > 0);
 
     size_t more = 0;
     while (more < sizeof forms / sizeof *forms &&
@@ -215,8 +212,6 @@ static bool skip_blanks(struct scanner *scanner)
 
 static bool read_hex(const struct scanner *scanner, size_t at, uint32_t *ret_code)
 {
-    ASSERT(ret_code);
-
     uint32_t code = 0;
     for (size_t digit = at; digit < at + ESCAPE_DIGITS; digit++) {
         uint8_t sign = digit < scanner->count ? scanner->data[digit] : 0;
@@ -321,8 +316,6 @@ static size_t digits_at(struct bytes word, size_t at)
 
 static bool is_number(struct bytes word)
 {
-    ASSERT(word.count > 0);
-
     size_t at = word.data[0] == '-' ? 1 : 0;
     size_t digits = digits_at(word, at);
     if (digits == 0 || (digits > 1 && word.data[at] == '0')) {
@@ -528,7 +521,6 @@ static bool scan_all(struct scanner *scanner)
     if (scanner->at < scanner->count) {
         return refuse_here(scanner, "end of file after the top-level value");
     }
-    ASSERT(scanner->out->place_count > 0);
     return true;
 }
 

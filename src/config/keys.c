@@ -30,8 +30,6 @@ static const struct config_table table_of_all = {.keys = rows, .count = CONFIG_K
 
 static struct bytes last_word(struct bytes path)
 {
-    ASSERT(path.data);
-
     size_t at = path.count;
     while (at > 0 && path.data[at - 1] != '.') {
         at--;
@@ -54,8 +52,6 @@ const struct config_table *config_table(void)
 
 struct config_target config_begin(struct config_loaded *loaded)
 {
-    ASSERT(loaded);
-
     struct config_target target = {
         .table = &table_of_all,
         .values = &loaded->config,
@@ -69,8 +65,6 @@ struct config_target config_begin(struct config_loaded *loaded)
 
 void config_defaults(struct config_target *target)
 {
-    ASSERT(target->values);
-
     for (size_t index = 0; index < target->table->count; index++) {
         config_value_default(&target->table->keys[index], target->values);
         target->origins[index] = (struct config_origin){.source = CONFIG_SOURCE_DEFAULT};
@@ -79,8 +73,6 @@ void config_defaults(struct config_target *target)
 
 bool config_find(const struct config_table *table, struct bytes path, size_t *ret_index)
 {
-    ASSERT(ret_index);
-
     for (size_t index = 0; index < table->count; index++) {
         if (bytes_equal(bytes_of_text(table->keys[index].path), path)) {
             *ret_index = index;
@@ -126,7 +118,6 @@ size_t config_distance(struct bytes left, struct bytes right)
 {
     left.count = least_of(left.count, CONFIG_PATH_BYTES_MAX);
     right.count = least_of(right.count, CONFIG_PATH_BYTES_MAX);
-    ASSERT(left.data || left.count == 0);
 
     /* Levenshtein distance, computed one row at a time. */
     size_t row[CONFIG_PATH_BYTES_MAX + 1];
@@ -153,8 +144,6 @@ struct candidate {
 /* Update @best if @key or one of its enclosing sections is closer to @path. */
 static void closest_of(struct bytes key, struct bytes path, struct candidate *best)
 {
-    ASSERT(key.count > 0);
-
     for (size_t end = 1; end <= key.count; end++) {
         struct bytes name = {.data = key.data, .count = end};
         bool is_name = end == key.count || key.data[end] == '.';
@@ -167,8 +156,6 @@ static void closest_of(struct bytes key, struct bytes path, struct candidate *be
 
 bool config_nearest(const struct config_table *table, struct bytes path, struct bytes *ret_path)
 {
-    ASSERT(table->count > 0);
-
     struct candidate best = {.distance = SIZE_MAX};
     for (size_t index = 0; index < table->count; index++) {
         closest_of(bytes_of_text(table->keys[index].path), path, &best);

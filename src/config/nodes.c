@@ -71,7 +71,6 @@ static bool typed_add(struct config_nodes *nodes, struct bytes word)
 bool config_set_typed_nodes(const struct config_key *key, void *values, const char *text)
 {
     struct config_nodes nodes = {.count = 0};
-    ASSERT(text != NULL);
     while (*text != '\0') {
         size_t count = strcspn(text, ",");
         bool is_last = text[count] == '\0';

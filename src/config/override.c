@@ -12,8 +12,6 @@ enum { DISTANCE_MAX = 3 };
 /* Append @path in uppercase, with '_' for '.'. */
 static void put_capitals(struct bytes path, struct text *text)
 {
-    ASSERT(path.data);
-
     for (size_t at = 0; at < path.count; at++) {
         uint8_t sign = path.data[at];
         bool is_small = sign >= 'a' && sign <= 'z';
@@ -25,8 +23,6 @@ static void put_capitals(struct bytes path, struct text *text)
 
 void config_put_variable(const struct config_key *key, struct text *text)
 {
-    ASSERT(key->path);
-
     text_put(text, PREFIX);
     put_capitals(bytes_of_text(key->path), text);
 }
@@ -122,8 +118,6 @@ void config_environment(struct config_target *target,
                         const char *const *environment,
                         struct config_problems *problems)
 {
-    ASSERT(environment);
-
     for (; *environment; environment++) {
         bool is_ours = strncmp(*environment, PREFIX, sizeof PREFIX - 1) == 0;
         if (is_ours && strchr(*environment, '=')) {
@@ -138,8 +132,6 @@ void config_override(struct config_target *target,
                      const char *assignment,
                      struct config_problems *problems)
 {
-    ASSERT(assignment);
-
     char room[CONFIG_PROBLEM_BYTES_MAX];
     struct text where = text_of(room, sizeof room);
     const char *equals = strchr(assignment, '=');

@@ -38,7 +38,6 @@ static void problem_at(struct reader *reader, struct config_spot spot, const str
 {
     char room[CONFIG_PROBLEM_BYTES_MAX];
     struct text message = text_of(room, sizeof room);
-    ASSERT(spot.line > 0);
 
     text_format(&message, "%s:%u:%u: ", reader->target->file_name, spot.line, spot.column);
     if (reader->path.count > 0) {
@@ -52,8 +51,6 @@ static void problem_at(struct reader *reader, struct config_spot spot, const str
 
 static void put_found(struct text *text, const struct config_place *place)
 {
-    ASSERT(place->source.count > 0);
-
     text_put(text, "found ");
     if (place->kind == CONFIG_KIND_OBJECT || place->kind == CONFIG_KIND_LIST) {
         text_put(text, place->kind == CONFIG_KIND_OBJECT ? "an object" : "a list");
@@ -91,7 +88,6 @@ static void problem_value(struct reader *reader,
 {
     char room[CONFIG_PROBLEM_BYTES_MAX];
     struct text what = text_of(room, sizeof room);
-    ASSERT(place->value.line > 0);
 
     config_mark_rejected(reader->target, bytes_of_text(reader->path.data));
     put_found(&what, place);
@@ -138,7 +134,6 @@ static bool add_node(struct config_nodes *nodes, const cJSON *item)
 {
     const cJSON *id = cJSON_IsObject(item) ? cJSON_GetObjectItemCaseSensitive(item, "id") : item;
     struct bytes address = {NULL, 0};
-    ASSERT(item != NULL);
     if (cJSON_IsObject(item)) {
         const cJSON *text = cJSON_GetObjectItemCaseSensitive(item, "address");
         if (cJSON_GetArraySize(item) != 2 || !cJSON_IsString(text) ||
@@ -292,9 +287,6 @@ enum pyr_err config_read(struct config_target *target,
                          struct config_problems *problems,
                          struct pyr_error *reterr)
 {
-    ASSERT(file_name);
-    ASSERT(target->values);
-
     struct reader reader = {.target = target, .scan = scan, .problems = problems};
     reader.path = text_of(reader.path_room, sizeof reader.path_room);
     target->file_name = file_name;

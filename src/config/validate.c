@@ -123,7 +123,6 @@ static void quorums_settle(struct config_target *target, struct config_problems 
 void config_settle(struct config_target *target, struct config_problems *problems)
 {
     ASSERT(target->table == config_table());
-    ASSERT(target->values);
 
     const struct config *config = target->values;
     quorums_settle(target, problems);

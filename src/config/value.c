@@ -15,13 +15,11 @@ static const struct parse_range any_amount = {.min = 0, .max = INT64_MAX};
 
 static void *field_of(const struct config_key *key, void *values)
 {
-    ASSERT(values);
     return (char *)values + key->offset;
 }
 
 static const void *field_in(const struct config_key *key, const void *values)
 {
-    ASSERT(values);
     return (const char *)values + key->offset;
 }
 
@@ -56,8 +54,6 @@ static void text_keep(char *room, const char *text)
 
 bool config_next_choice(struct bytes *rest, struct bytes *ret_word)
 {
-    ASSERT(ret_word);
-
     if (rest->count == 0) {
         return false;
     }
@@ -167,8 +163,6 @@ bool config_set_flag(const struct config_key *key, void *values, bool flag)
 
 bool config_set_string(const struct config_key *key, void *values, const char *text)
 {
-    ASSERT(text);
-
     int64_t number = 0;
     switch (key->type) {
     case CONFIG_TYPE_BYTES:
@@ -207,8 +201,6 @@ bool config_set_texts(const struct config_key *key, void *values, const struct c
 
 bool config_set_typed(const struct config_key *key, void *values, const char *text)
 {
-    ASSERT(text);
-
     if (key->type == CONFIG_TYPE_FLAG) {
         bool is_true = strcmp(text, "true") == 0;
         bool is_false = strcmp(text, "false") == 0;
@@ -233,7 +225,6 @@ bool config_set_typed(const struct config_key *key, void *values, const char *te
 static void put_bytes(int64_t number, struct text *text)
 {
     static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB"};
-    ASSERT(number >= 0);
 
     size_t unit = 0;
     while (number > 0 && number % KIB == 0 && unit + 1 < sizeof units / sizeof *units) {
@@ -250,8 +241,6 @@ static void put_time(int64_t number, struct text *text)
         const char *name;
         int64_t factor; /* Multiple of the previous unit. */
     } units[] = {{"ms", 1}, {"s", 1000}, {"m", 60}, {"h", 60}};
-
-    ASSERT(number >= 0);
 
     size_t unit = 0;
     while (number > 0 && unit + 1 < sizeof units / sizeof *units &&
@@ -374,8 +363,6 @@ static void put_choices(const struct config_key *key, struct text *text)
 
 void config_put_allowed(const struct config_key *key, struct text *text)
 {
-    ASSERT(key->path);
-
     switch (key->type) {
     case CONFIG_TYPE_NUMBER:
         put_range(key, "a whole number", text);
@@ -411,8 +398,6 @@ void config_put_allowed(const struct config_key *key, struct text *text)
 
 void config_put_typed(const struct config_key *key, struct text *text)
 {
-    ASSERT(key->path);
-
     if (key->type == CONFIG_TYPE_NODES) {
         text_format(text,
                     "up to %d nodes with commas between, such as 1,2,3 or "

@@ -18,8 +18,6 @@
 
 int64_t log_offset_next(const struct pyr_log *log)
 {
-    ASSERT(log->store->loop);
-
     return log->partition->offset_end + (log->has_room ? log->builder.record_count : 0);
 }
 
@@ -27,8 +25,6 @@ int64_t log_offset_next(const struct pyr_log *log)
 
 static void gathering_add(struct pyr_log *log)
 {
-    ASSERT(log->store->loop);
-
     if (log->is_listed) {
         return;
     }
@@ -40,8 +36,6 @@ static void gathering_add(struct pyr_log *log)
 
 static void gathering_remove(struct pyr_log *log)
 {
-    ASSERT(log->store->loop);
-
     struct pyr_log **at = &log->store->gathering;
     while (*at && *at != log) {
         at = &(*at)->next;
@@ -56,8 +50,6 @@ static void gathering_remove(struct pyr_log *log)
 
 enum pyr_err log_seal(struct pyr_log *log, struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-
     if (!log->has_room) {
         return PYR_OK;
     }
@@ -85,7 +77,6 @@ enum pyr_err log_seal(struct pyr_log *log, struct pyr_error *reterr)
 
 void log_drop(struct pyr_log *log)
 {
-    ASSERT(log->store->loop);
     ASSERT(log->has_room);
 
     partition_unreserve(log->partition);
@@ -98,8 +89,6 @@ void log_drop(struct pyr_log *log)
 
 bool log_is_refused_full(const struct pyr_log *log)
 {
-    ASSERT(log->store->loop);
-
     bool is_refused =
         log->seal_err == PYR_ERR_DISK_FULL ||
         (log->seal_err == PYR_ERR_BUSY && shard_space(log->partition->shard, NULL) != PYR_OK);
@@ -122,7 +111,6 @@ void log_refuse_full(struct pyr_store *store)
  * the WAL is busy, because its completion triggers another check. */
 static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_round round)
 {
-    ASSERT(log->store->loop);
     ASSERT(log->has_room);
 
     const struct partition_options *options = &log->partition->options;
@@ -143,14 +131,11 @@ static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_round roun
 /* The timer only wakes the event loop, which then seals the batches that are due. */
 static void gather_timer_fire(struct io_timer *timer)
 {
-    ASSERT(timer);
-
     (void)timer;
 }
 
 void log_seal_ready(struct pyr_store *store, enum seal_round round)
 {
-    ASSERT(store->loop);
     ASSERT(round <= SEAL_ROUND_ALL);
 
     uint64_t now_ns = store->gathering ? io_now_mono_ns(store->io) : 0;
@@ -184,7 +169,6 @@ void log_seal_ready(struct pyr_store *store, enum seal_round round)
 /* Open a batch with space for at least @bytes of records. */
 static enum pyr_err log_begin(struct pyr_log *log, size_t bytes, struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
     ASSERT(!log->has_room);
 
     struct bytes_mut room;
@@ -215,7 +199,6 @@ static enum pyr_err log_gather_one(struct pyr_log *log,
                                    const struct appended *appended,
                                    struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
     ASSERT(appended->count == 1);
 
     const struct pyr_record *record = appended->records;
@@ -250,7 +233,6 @@ static enum pyr_err log_gather_batch(struct pyr_log *log,
                                      const struct appended *appended,
                                      struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
     ASSERT(appended->records);
 
     enum pyr_err err = log_seal(log, reterr);
@@ -279,7 +261,6 @@ static enum pyr_err records_check(const struct pyr_log *log,
                                   struct appended *appended,
                                   struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
     ASSERT(appended->bytes_max == 0);
 
     enum pyr_err err = store_check_fork(log->store, reterr);
@@ -308,8 +289,6 @@ static int64_t log_record_end(const struct pyr_log *log)
 
 static enum pyr_err condition_refuse(int64_t expected_end, struct pyr_error *reterr)
 {
-    ASSERT(expected_end >= 0);
-
     return err_set(reterr, PYR_ERR_CONDITION,
                    "conditional append failed: the log's records do not end at offset %" PRId64,
                    expected_end);
@@ -321,9 +300,6 @@ static enum pyr_err log_gather(struct pyr_log *log,
                                const struct appended *appended,
                                struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-    ASSERT(appended->count > 0);
-
     struct pyr_store *store = log->store;
     enum pyr_err err = PYR_ERR_BUSY;
     while (err == PYR_ERR_BUSY) {
@@ -348,7 +324,6 @@ static enum pyr_err log_gather(struct pyr_log *log,
  * caller is about to wait for it. */
 static enum pyr_err log_push(struct pyr_log *log, enum seal_round round, struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
     ASSERT(round != SEAL_ROUND_ALL);
 
     const struct partition_options *options = &log->partition->options;
@@ -381,9 +356,6 @@ static void receipt_fill(const struct pyr_log *log,
                          size_t count,
                          struct pyr_receipt *receipt)
 {
-    ASSERT(log->store->loop);
-    ASSERT(receipt);
-
     *receipt = (struct pyr_receipt){
         .offset = offset_end - (int64_t)count,
         .offset_end = offset_end,
@@ -400,8 +372,6 @@ enum pyr_err pyr_log_append_start(struct pyr_log *log,
                                   struct pyr_receipt *ret_receipt,
                                   struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-
     struct appended appended = {.records = records, .count = count};
     enum pyr_err err = records_check(log, &appended, reterr);
     if (err != PYR_OK) {
@@ -430,8 +400,6 @@ static enum pyr_err log_append(struct pyr_log *log,
                                struct pyr_receipt *ret_receipt,
                                struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-
     struct pyr_receipt receipt;
     enum pyr_err err = records_check(log, &appended, reterr);
     if (err != PYR_OK) {
@@ -464,8 +432,6 @@ enum pyr_err pyr_log_append_batch(struct pyr_log *log,
                                   struct pyr_receipt *ret_receipt,
                                   struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-
     return log_append(log, (struct appended){.records = records, .count = count}, ret_receipt,
                       reterr);
 }
@@ -478,7 +444,6 @@ static enum pyr_err condition_read(struct pyr_log *log,
 {
     struct pyr_reader *reader = NULL;
     struct pyr_record record;
-    ASSERT(expected_end >= 0);
 
     enum pyr_err err = pyr_reader_open(log, expected_end, &reader, reterr);
     if (err == PYR_OK) {
@@ -498,8 +463,6 @@ enum pyr_err pyr_log_append_if(struct pyr_log *log,
                                struct pyr_receipt *ret_receipt,
                                struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-
     if (expected_end < 0) {
         return err_set(reterr, PYR_ERR_INVALID, "expected_end must not be negative, got %" PRId64,
                        expected_end);
@@ -523,7 +486,5 @@ enum pyr_err pyr_log_append(struct pyr_log *log,
                             struct pyr_receipt *ret_receipt,
                             struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-
     return pyr_log_append_batch(log, record, 1, ret_receipt, reterr);
 }

@@ -11,7 +11,6 @@
 enum pyr_err packer_init(struct packer *packer, struct io *io, struct pyr_error *reterr)
 {
     ASSERT(packer->scratch.count == 0 || packer->scratch.data);
-    ASSERT(io);
 
     *packer = (struct packer){.io = io};
     packer->workspace.count = compress_pack_workspace_bytes();
@@ -40,7 +39,6 @@ void packer_deinit(struct packer *packer)
 static size_t pack_try(struct packer *packer, const struct builder *builder)
 {
     ASSERT(packer->scratch.count == 0 || packer->scratch.data);
-    ASSERT(builder);
 
     struct bytes records = builder_records(builder);
     if (!packer->io || !adaptive_should_try(&packer->adaptive, records.count)) {

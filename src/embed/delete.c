@@ -5,14 +5,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/assert.h"
 #include "embed/log.h"
 #include "partition/cleanup/trash.h"
 
 enum pyr_err pyr_log_delete_before(struct pyr_log *log, int64_t offset, struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-
     struct pyr_store *store = log->store;
     enum pyr_err err = store_check_fork(store, reterr);
     if (err != PYR_OK) {
@@ -46,8 +43,6 @@ enum pyr_err log_name_put(const char *topic,
                           char *ret_name,
                           struct pyr_error *reterr)
 {
-    ASSERT(ret_name);
-
     char name[LOG_NAME_BYTES_MAX];
     int written = snprintf(name, sizeof name, "%s-%" PRIu32, topic ? topic : "", partition);
     if (!topic || written < 0 || (size_t)written >= sizeof name) {
@@ -63,8 +58,6 @@ enum pyr_err pyr_store_delete_log(struct pyr_store *store,
                                   uint32_t partition,
                                   struct pyr_error *reterr)
 {
-    ASSERT(store->loop);
-
     char name[LOG_NAME_BYTES_MAX];
     enum pyr_err err = store_check_fork(store, reterr);
     if (err == PYR_OK) {
@@ -98,8 +91,6 @@ enum pyr_err pyr_store_restore_log(struct pyr_store *store,
                                    const char *log_id,
                                    struct pyr_error *reterr)
 {
-    ASSERT(store->loop);
-
     char name[LOG_NAME_BYTES_MAX];
     struct log_id id;
     enum pyr_err err = store_check_fork(store, reterr);

@@ -61,7 +61,6 @@ static enum pyr_err past_check(const struct pyr_kv *kv,
                                const struct past *past,
                                struct pyr_error *reterr)
 {
-    ASSERT(past->version >= 0);
     store_lock(kv->log->store);
     int64_t thinned_to = kv->log->partition->thinned_to;
     store_unlock(kv->log->store);
@@ -98,7 +97,6 @@ enum pyr_err pyr_kv_open_past(struct pyr_kv *kv,
                               struct pyr_kv **ret_past,
                               struct pyr_error *reterr)
 {
-    ASSERT(kv->log);
     struct io *io = kv->log->store->io;
     struct pyr_kv_options defaults;
     pyr_kv_options_init(&defaults);

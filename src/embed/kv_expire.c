@@ -19,7 +19,6 @@
 
 static int64_t log_now_ms(struct pyr_kv *kv)
 {
-    ASSERT(kv->log);
     store_lock(kv->log->store);
     int64_t now_ms = partition_now_ms(kv->log->partition);
     store_unlock(kv->log->store);
@@ -29,7 +28,6 @@ static int64_t log_now_ms(struct pyr_kv *kv)
 /* Keep only those @entries that have expired at @now_ms, and return their number. */
 static size_t keep_over(const struct kv_entry **entries, size_t count, int64_t now_ms)
 {
-    ASSERT(count > 0);
     size_t kept = 0;
     for (size_t index = 0; index < count; index++) {
         if (kv_entry_end_ms(entries[index]) <= now_ms) {

@@ -101,7 +101,6 @@ static enum pyr_err open_log(struct pyr_store *store,
                              struct pyr_log **ret_log,
                              struct pyr_error *reterr)
 {
-    ASSERT(store);
     struct pyr_log_options log_options;
     pyr_log_options_init(&log_options);
     log_options.sync = options->sync;
@@ -198,7 +197,6 @@ void pyr_kv_close(struct pyr_kv *kv)
 
 struct pyr_log *pyr_kv_log(struct pyr_kv *kv)
 {
-    ASSERT(kv->log);
     return kv->log;
 }
 

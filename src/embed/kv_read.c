@@ -112,7 +112,6 @@ size_t pyr_kv_get_many(struct pyr_kv_reader *reader,
 /* End an index scan, because it is pinned to a version that the reader is about to leave. */
 static void end_scan_by_index(struct pyr_kv_reader *reader)
 {
-    ASSERT(reader->kv);
     if (reader->by) {
         kv_scan_end(reader);
     }
@@ -120,7 +119,6 @@ static void end_scan_by_index(struct pyr_kv_reader *reader)
 
 int64_t pyr_kv_pin(struct pyr_kv_reader *reader)
 {
-    ASSERT(reader->kv);
     end_scan_by_index(reader);
     reader->is_pinned = true;
     kv_lock(reader->kv);
@@ -132,7 +130,6 @@ int64_t pyr_kv_pin(struct pyr_kv_reader *reader)
 
 void pyr_kv_unpin(struct pyr_kv_reader *reader)
 {
-    ASSERT(reader->kv);
     end_scan_by_index(reader);
     reader->is_pinned = false;
     kv_lock(reader->kv);
@@ -143,7 +140,6 @@ void pyr_kv_unpin(struct pyr_kv_reader *reader)
 
 void pyr_kv_rest(struct pyr_kv_reader *reader)
 {
-    ASSERT(reader->kv);
     kv_scan_end(reader);
     kv_table_rest(reader->scan_seat);
     kv_table_rest(reader->seat);

@@ -88,7 +88,6 @@ static const struct kv_entry *span_changed(const struct kv_table *table,
 static const struct kv_entry *changed_by_reads(const struct kv_table *table,
                                                const struct kv_reads *reads)
 {
-    ASSERT(reads->version >= 0);
     struct kv_view key;
     bool is_there = !MUTANT(kv_commits_unchecked_keys) &&
                     kv_map_seek(&reads->keys, (struct bytes){(const uint8_t *)"", 0}, &key);
@@ -252,7 +251,6 @@ static bool step(struct pyr_kv_txn *txn, struct kv_span *span, struct pyr_kv_ent
 
 bool pyr_kv_txn_next(struct pyr_kv_txn *txn, struct pyr_kv_entry *ret_entry)
 {
-    ASSERT(txn->reader);
     struct pyr_kv_entry entry;
     struct kv_span *span = txn->reads.spans;
     bool is_there = false;

@@ -156,7 +156,6 @@ struct pyr_kv_key pyr_kv_place(const struct pyr_kv_reader *reader)
 
 void kv_scan_end(struct pyr_kv_reader *reader)
 {
-    ASSERT(reader->kv);
     reader->is_scanning = false;
     if (!reader->by) {
         return;
@@ -261,7 +260,6 @@ enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
                          const struct pyr_kv_range *range,
                          struct pyr_error *reterr)
 {
-    ASSERT(reader->kv);
     reader->range = range ? *range : (struct pyr_kv_range){.is_backward = false};
     const struct kv_second *second = NULL;
     enum pyr_err err = PYR_OK;

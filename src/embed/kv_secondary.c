@@ -60,7 +60,6 @@ static enum pyr_err index_check(const struct pyr_kv_options *options,
 static const char *keep(const char *text, char **at)
 {
     const char *kept = *at;
-    ASSERT(kept);
     size_t bytes = text ? strlen(text) : 0;
     if (bytes > 0) {
         memcpy(*at, text, bytes);

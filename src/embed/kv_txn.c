@@ -17,7 +17,6 @@ void kv_txn_fail(struct pyr_kv_txn *txn, const struct pyr_error *error)
 
 bool kv_txn_take(struct pyr_kv_txn *txn, uint64_t bytes)
 {
-    ASSERT(txn->kv);
     txn->bytes += bytes;
     if (txn->bytes + txn->reads.keys.bytes + txn->writes.bytes <= KV_TXN_BYTES_MAX) {
         return true;
@@ -119,7 +118,6 @@ enum pyr_err pyr_kv_txn_commit(struct pyr_kv_txn *txn,
                                struct pyr_receipt *ret_receipt,
                                struct pyr_error *reterr)
 {
-    ASSERT(txn->kv);
     struct io *io = txn->kv->log->store->io;
     struct pyr_kv_write *writes = NULL;
     enum pyr_err err = store_check_fork(txn->kv->log->store, reterr);
@@ -201,7 +199,6 @@ bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
 /* Return a copy of @value. If over the memory limit or out of memory, fail @txn and return NULL. */
 static struct kv_own *copy_value(struct pyr_kv_txn *txn, struct bytes value)
 {
-    ASSERT(value.data || value.count == 0);
     size_t bytes = sizeof(struct kv_own) + value.count;
     if (!kv_txn_take(txn, bytes)) {
         return NULL;

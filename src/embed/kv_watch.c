@@ -44,7 +44,6 @@ enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
                                struct pyr_kv_watch **ret_watch,
                                struct pyr_error *reterr)
 {
-    ASSERT(kv->log);
     const struct pyr_kv_range all = {.is_backward = false};
     const struct pyr_kv_range *wanted = range ? range : &all;
     if (wanted->is_backward || wanted->after.data) {

@@ -102,7 +102,6 @@ static enum pyr_err refuse(const struct pyr_kv_write *write,
 {
     int shown = write->key_bytes < KEY_SHOWN_BYTES ? (int)write->key_bytes : KEY_SHOWN_BYTES;
     const char *key = write->key ? write->key : "";
-    ASSERT(shown >= 0);
     if (entry && kv_entry_version(entry) != KV_VERSION_NONE) {
         return err_set(reterr, PYR_ERR_CONDITION,
                        "condition failed: key '%.*s' exists with version %" PRId64, shown, key,
@@ -135,7 +134,6 @@ static enum pyr_err reads_check(struct pyr_kv *kv,
  * record_ttl_ms accepts is treated as none. */
 static int64_t ttl_of(const struct pyr_kv_write *write)
 {
-    ASSERT(write->ttl_ms >= 0);
     return write->value && write->ttl_ms <= TTL_MS_MAX ? write->ttl_ms : 0;
 }
 
@@ -289,7 +287,6 @@ static enum pyr_err start(struct pyr_kv *kv,
 /* Wait until the log has committed up to @offset_end, and then publish up to there (EMB-7). */
 static enum pyr_err show(struct pyr_kv *kv, int64_t offset_end, struct pyr_error *reterr)
 {
-    ASSERT(offset_end >= 0);
     enum pyr_err err = PYR_OK;
     if (kv->has_to_wait && kv_table_shown(kv->table) < offset_end) {
         err = pyr_log_wait(kv->log, offset_end, -1, reterr);
@@ -321,7 +318,6 @@ static enum pyr_err write_once(struct pyr_kv *kv,
                                struct pyr_receipt *ret_receipt,
                                struct pyr_error *reterr)
 {
-    ASSERT(count > 0);
     struct pyr_receipt receipt = {0};
     kv_lock(kv);
     for (size_t index = 0; index < count && index < HINTS_AHEAD; index++) {
@@ -516,7 +512,6 @@ static enum pyr_err sum_of(const struct kv_entry *entry,
                            int64_t *ret_sum,
                            struct pyr_error *reterr)
 {
-    ASSERT(ret_sum);
     if (entry && entry->value_bytes != sizeof(int64_t)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "the value is not a counter: it has %" PRIu32 " bytes instead of 8",

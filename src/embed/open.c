@@ -98,8 +98,6 @@ static enum pyr_err log_options_check(const struct pyr_store *store,
                                       const struct pyr_log_options *options,
                                       struct pyr_error *reterr)
 {
-    ASSERT(store->loop);
-
     if (options->sync > PYR_SYNC_OS) {
         return err_set(reterr, PYR_ERR_INVALID, "sync: %d is not a valid sync policy for a log",
                        (int)options->sync);
@@ -136,8 +134,6 @@ static enum pyr_err log_options_check(const struct pyr_store *store,
  * needs no wakeup, so the housekeeper defers to it. */
 static bool keeper_must_drive(struct pyr_store *store, uint64_t now_ns)
 {
-    ASSERT(store->loop);
-
     bool is_left_alone = store->turns == store->keeper_turns;
     store->keeper_turns = store->turns;
     if (store->is_driven) {
@@ -150,8 +146,6 @@ static bool keeper_must_drive(struct pyr_store *store, uint64_t now_ns)
 /* Sleep until signaled or until @until_ns. The caller holds the store lock. */
 static void keeper_sleep(struct pyr_store *store, uint64_t until_ns)
 {
-    ASSERT(store->loop);
-
     store->keeper_until_ns = until_ns;
     int error = 0;
     if (until_ns == IO_TIME_NEVER) {
@@ -168,7 +162,6 @@ static void keeper_sleep(struct pyr_store *store, uint64_t until_ns)
 /* Return when the housekeeper should next wake up on its own. */
 static uint64_t keeper_until_ns(struct pyr_store *store, uint64_t now_ns)
 {
-    ASSERT(store->loop);
     ASSERT(!store->is_closing);
 
     uint64_t nap_ns = store->has_started ? SEAL_LINGER_NS : KEEPER_NAP_NS;
@@ -199,8 +192,6 @@ static void *keeper_run(void *ctx)
 
 static enum pyr_err keeper_start(struct pyr_store *store, struct pyr_error *reterr)
 {
-    ASSERT(store->loop);
-
     sigset_t all;
     sigset_t before;
     (void)sigfillset(&all);
@@ -218,8 +209,6 @@ static enum pyr_err keeper_start(struct pyr_store *store, struct pyr_error *rete
 
 static void keeper_stop(struct pyr_store *store)
 {
-    ASSERT(store->loop);
-
     if (!store->has_keeper) {
         return;
     }
@@ -239,8 +228,6 @@ static void keeper_stop(struct pyr_store *store)
 /* The lock is held for less than a microsecond at a time, so spin briefly before sleeping. */
 static int store_lock_init(struct pyr_store *store)
 {
-    ASSERT(store);
-
     pthread_mutexattr_t attributes;
     int error = pthread_mutexattr_init(&attributes);
     if (error == 0) {
@@ -255,8 +242,6 @@ static int store_lock_init(struct pyr_store *store)
 
 static enum pyr_err store_sync_init(struct pyr_store *store, struct pyr_error *reterr)
 {
-    ASSERT(store);
-
     pthread_condattr_t attributes;
     int error = pthread_condattr_init(&attributes);
     if (error == 0) {
@@ -280,9 +265,6 @@ static enum pyr_err store_world_open(struct pyr_store *store,
                                      const struct pyr_store_options *options,
                                      struct pyr_error *reterr)
 {
-    ASSERT(store);
-    ASSERT(options);
-
     const enum io_backend backends[] = {IO_BACKEND_AUTO, IO_BACKEND_POSIX, IO_BACKEND_URING};
     const struct io_options io_options = {.backend = backends[options->backend], .job_threads = 2};
     enum pyr_err err = io_create(&io_options, &store->io, reterr);
@@ -301,8 +283,6 @@ static enum pyr_err store_world_open(struct pyr_store *store,
 /* Free @store, which may be only partly opened. */
 static void store_free(struct pyr_store *store)
 {
-    ASSERT(store);
-
     store_shards_close(store);
     if (store->loop) {
         io_timer_stop(store->loop, &store->gather_timer);
@@ -370,15 +350,11 @@ void pyr_store_close(struct pyr_store *store)
 
 void pyr_store_recovery(struct pyr_store *store, struct pyr_recovery *ret_recovery)
 {
-    ASSERT(store->loop);
-
     *ret_recovery = store->recovery;
 }
 
 const char *pyr_store_describe(struct pyr_store *store)
 {
-    ASSERT(store->loop);
-
     return store->describe;
 }
 
@@ -387,9 +363,6 @@ const char *pyr_store_describe(struct pyr_store *store)
 static struct partition_options partition_options_of(const struct pyr_store *store,
                                                      const struct pyr_log_options *options)
 {
-    ASSERT(store->loop);
-    ASSERT(options);
-
     const enum partition_policy policies[] = {PARTITION_POLICY_ALWAYS, PARTITION_POLICY_BATCH,
                                               PARTITION_POLICY_OS};
 
@@ -416,8 +389,6 @@ enum pyr_err pyr_store_log(struct pyr_store *store,
                            struct pyr_log **ret_log,
                            struct pyr_error *reterr)
 {
-    ASSERT(store->loop);
-
     struct pyr_log_options defaults;
     pyr_log_options_init(&defaults);
     const struct pyr_log_options *given = options ? options : &defaults;
@@ -494,8 +465,6 @@ enum pyr_err pyr_log_open(const char *path,
 /* Sync @log. If the disk is full, retry for a short time in case space is freed. */
 static enum pyr_err log_settle(struct pyr_log *log)
 {
-    ASSERT(log->store->loop);
-
     uint64_t deadline_ns = io_now_mono_ns(log->store->io) + CLOSE_FULL_NS;
     enum pyr_err err = pyr_log_sync(log, NULL);
     while (err == PYR_ERR_DISK_FULL && io_now_mono_ns(log->store->io) < deadline_ns) {
@@ -531,7 +500,5 @@ void pyr_log_close(struct pyr_log *log)
 
 struct pyr_store *pyr_log_store(struct pyr_log *log)
 {
-    ASSERT(log->store->loop);
-
     return log->store;
 }

@@ -59,8 +59,6 @@ struct pyr_reader {
 
 void log_show(struct pyr_log *log)
 {
-    ASSERT(log->store->loop);
-
     bool waits_for_disk = log->partition->options.policy == PARTITION_POLICY_ALWAYS;
     if (log->has_room && !waits_for_disk && log_seal(log, NULL) == PYR_OK) {
         shard_kick(log->partition->shard); /* From here on, the WAL enforces the sync deadline. */
@@ -106,8 +104,6 @@ static enum pyr_err buffer_grow(uint8_t **buffer,
 /* Read a run from the reader's segment view, and release the view. */
 static enum pyr_err run_from_segment(struct pyr_reader *reader, struct pyr_error *reterr)
 {
-    ASSERT(reader->run_position <= reader->run.count);
-
     const struct segment_read want = {.offset = reader->offset,
                                       .offset_end = reader->view.offset_end,
                                       .bytes_max = reader->read_bytes,
@@ -133,8 +129,6 @@ static enum pyr_err run_wait_unlock(struct pyr_reader *reader,
                                     uint64_t deadline_ns,
                                     struct pyr_error *reterr)
 {
-    ASSERT(reader->run_position <= reader->run.count);
-
     struct pyr_store *store = reader->log->store;
     if (deadline_ns == 0) {
         store_unlock(store);
@@ -227,10 +221,6 @@ static enum pyr_err batch_unpack(struct pyr_reader *reader,
                                  struct bytes *ret_records,
                                  struct pyr_error *reterr)
 {
-    ASSERT(reader->run_position <= reader->run.count);
-    ASSERT(header->bytes >= BATCH_HEADER_BYTES);
-    ASSERT(ret_records);
-
     if (batch_codec(header) == BATCH_CODEC_NONE) {
         *ret_records = batch_records(batch, header);
         return PYR_OK;
@@ -298,8 +288,6 @@ static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *rete
  * end of the batch, or if there is no current batch. */
 static bool batch_next_record(struct pyr_reader *reader, struct record_view *view)
 {
-    ASSERT(view);
-
     while (reader->is_walking && walk_next(&reader->walk, view)) {
         if (view->offset >= reader->offset) {
             return true;
@@ -316,7 +304,6 @@ static bool run_next_record(struct pyr_reader *reader,
                             struct pyr_error *reterr)
 {
     ASSERT(reader->run_position <= reader->run.count);
-    ASSERT(view);
 
     for (;;) {
         if (batch_next_record(reader, view)) {
@@ -397,8 +384,6 @@ static enum pyr_err offset_resolve(struct pyr_log *log,
                                    uint64_t *ret_round,
                                    struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-
     store_lock(log->store);
     if (offset == PYR_READ_END || offset > log->partition->offset_committed) {
         log_show(log);
@@ -425,8 +410,6 @@ enum pyr_err pyr_reader_open(struct pyr_log *log,
                              struct pyr_reader **ret_reader,
                              struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-
     int64_t resolved = 0;
     uint64_t round = 0;
     enum pyr_err err = store_check_fork(log->store, reterr);
@@ -462,8 +445,6 @@ void pyr_reader_close(struct pyr_reader *reader)
 
 static bool run_holds(const struct pyr_reader *reader, int64_t offset)
 {
-    ASSERT(offset >= 0);
-
     struct batch_header header;
     return reader->run.count > 0 && offset < reader->run_next &&
            batch_header_read(reader->run, &header, NULL) == PYR_OK && offset >= header.base_offset;

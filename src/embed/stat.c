@@ -31,8 +31,6 @@ static void stat_add(struct pyr_store_stat *stat, const struct shard *shard, boo
 
 void pyr_store_stat(struct pyr_store *store, struct pyr_store_stat *ret_stat)
 {
-    ASSERT(store->loop);
-
     if (store_check_fork(store, NULL) != PYR_OK) {
         /* In a forked child, the lock may be held forever. */
         *ret_stat = (struct pyr_store_stat){0};

@@ -15,24 +15,18 @@
 
 void store_lock(struct pyr_store *store)
 {
-    ASSERT(store->loop);
-
     int error = pthread_mutex_lock(&store->lock);
     ASSERT(error == 0);
 }
 
 void store_unlock(struct pyr_store *store)
 {
-    ASSERT(store->loop);
-
     int error = pthread_mutex_unlock(&store->lock);
     ASSERT(error == 0);
 }
 
 enum pyr_err store_check_fork(const struct pyr_store *store, struct pyr_error *reterr)
 {
-    ASSERT(store);
-
     if (!fork_mark_holds(store->fork_mark)) {
         return err_set(reterr, PYR_ERR_FORKED,
                        "this store was opened before fork() and cannot be used in the child; open "
@@ -67,8 +61,6 @@ bool waiter_is_ready(const struct pyr_store *store, const struct waiter *waiter)
 
 static void waiter_push(struct pyr_store *store, struct waiter *waiter)
 {
-    ASSERT(store->loop);
-    ASSERT(waiter->kind <= WAITER_PROGRESS);
     ASSERT(!waiter->is_listed);
 
     waiter->is_listed = true;
@@ -84,8 +76,6 @@ static void waiter_push(struct pyr_store *store, struct waiter *waiter)
 
 static void waiter_remove(struct pyr_store *store, struct waiter *waiter)
 {
-    ASSERT(store->loop);
-    ASSERT(waiter->kind <= WAITER_PROGRESS);
     ASSERT(waiter->is_listed);
 
     waiter->is_listed = false;
@@ -144,8 +134,6 @@ static struct waiter *waiter_take(struct pyr_store *store,
  * `next`, for the caller to wake after releasing the lock. The others see is_done on their own. */
 static struct waiter *waiters_take_ready(struct pyr_store *store)
 {
-    ASSERT(store->loop);
-
     struct waiter *taken = NULL;
     struct waiter *waiter = store->waiters_first;
     while (waiter) {
@@ -197,8 +185,6 @@ static void waiters_post(struct waiter *taken)
 
 void store_tend(struct pyr_store *store)
 {
-    ASSERT(store->loop);
-
     if (store->is_driven) {
         return;
     }
@@ -232,7 +218,6 @@ void store_tend(struct pyr_store *store)
  * during the wakeups. */
 bool store_drive(struct pyr_store *store, uint64_t deadline_ns)
 {
-    ASSERT(store->loop);
     ASSERT(!store->is_driven); /* EMB-1 */
 
     store->is_driven = true;
@@ -259,8 +244,6 @@ bool store_drive(struct pyr_store *store, uint64_t deadline_ns)
 /* Sleep on the waiter's semaphore. Returns false on timeout. */
 static bool waiter_sleep(struct waiter *waiter, uint64_t deadline_ns)
 {
-    ASSERT(waiter->kind <= WAITER_PROGRESS);
-
     const struct timespec until = {.tv_sec = (time_t)(deadline_ns / 1000000000),
                                    .tv_nsec = (long)(deadline_ns % 1000000000)};
     for (;;) {
@@ -284,9 +267,6 @@ static bool waiter_sleep(struct waiter *waiter, uint64_t deadline_ns)
  * without the lock, and with is_posted set so that no thread posts the semaphore. */
 static bool waiter_doze(const struct pyr_store *store, struct waiter *waiter, uint64_t deadline_ns)
 {
-    ASSERT(store->loop);
-    ASSERT(waiter->kind <= WAITER_PROGRESS);
-
     uint64_t now_ns = io_now_mono_ns(store->io);
     uint64_t end_ns = deadline_ns < now_ns + DOZE_NS ? deadline_ns : now_ns + DOZE_NS;
     for (int turn = 0; turn < DOZE_TURNS && now_ns < end_ns; turn++) {
@@ -301,9 +281,6 @@ static bool waiter_doze(const struct pyr_store *store, struct waiter *waiter, ui
 
 enum pyr_err store_wait_unlock(struct pyr_store *store, struct waiter *waiter, uint64_t deadline_ns)
 {
-    ASSERT(store->loop);
-    ASSERT(waiter->kind <= WAITER_PROGRESS);
-
     int error = sem_init(&waiter->wake, 0, 0);
     ASSERT(error == 0);
     waiter->shard = waiter->log ? waiter->log->partition->shard : waiter->shard;

@@ -54,9 +54,6 @@ static void recovery_fill(struct pyr_store *store,
                           const struct shard_report *report,
                           uint64_t duration_ns)
 {
-    ASSERT(store->loop);
-    ASSERT(report);
-
     store->recovery = (struct pyr_recovery){
         .partitions = report->partitions,
         .segments = report->segments,
@@ -78,7 +75,6 @@ static struct shard_options shard_options_of(struct pyr_store *store,
                                              uint32_t shards)
 {
     ASSERT(shards > 0);
-    ASSERT(options);
 
     uint64_t cache_bytes = options->cache_max_size / shards;
     uint32_t handles = SHARD_SEGMENT_HANDLES_MAX / shards;
@@ -147,10 +143,6 @@ enum pyr_err store_shards_open(struct pyr_store *store,
                                const struct pyr_store_options *options,
                                struct pyr_error *reterr)
 {
-    ASSERT(store->loop);
-    ASSERT(path);
-    ASSERT(options);
-
     const struct folder_options folder_options = {.path = path,
                                                   .must_exist = options->must_exist,
                                                   .shards = options->shards};

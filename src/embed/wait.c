@@ -16,8 +16,6 @@ enum append_wait {
 
 static enum append_wait append_wait_of(const struct pyr_log *log)
 {
-    ASSERT(log->store->loop);
-
     const struct partition_options *options = &log->partition->options;
     if (options->policy == PARTITION_POLICY_ALWAYS || !options->is_cached) {
         return APPEND_WAIT_COMMITTED;
@@ -32,8 +30,6 @@ static enum pyr_err log_wait_unlock(struct pyr_log *log,
                                     uint64_t deadline_ns,
                                     struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-
     struct waiter waiter = {.kind = kind, .log = log, .offset_end = offset_end};
     if (waiter_is_ready(log->store, &waiter)) {
         store_tend(log->store);
@@ -70,8 +66,6 @@ enum pyr_err log_wait_promise_unlock(struct pyr_log *log,
                                      uint64_t deadline_ns,
                                      struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-
     switch (append_wait_of(log)) {
     case APPEND_WAIT_NONE:
         log->has_promised = true;
@@ -89,8 +83,6 @@ enum pyr_err log_wait_promise_unlock(struct pyr_log *log,
 
 uint64_t store_deadline_ns(const struct pyr_store *store, int64_t timeout_ms)
 {
-    ASSERT(store->loop);
-
     if (timeout_ms < 0 || timeout_ms > TIMEOUT_MS_MAX) {
         return IO_TIME_NEVER;
     }
@@ -102,8 +94,6 @@ enum pyr_err pyr_log_wait(struct pyr_log *log,
                           int64_t timeout_ms,
                           struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-
     enum pyr_err err = store_check_fork(log->store, reterr);
     if (err != PYR_OK) {
         return err;
@@ -124,8 +114,6 @@ enum pyr_err pyr_log_wait(struct pyr_log *log,
 
 enum pyr_err pyr_log_sync(struct pyr_log *log, struct pyr_error *reterr)
 {
-    ASSERT(log->store->loop);
-
     enum pyr_err err = store_check_fork(log->store, reterr);
     if (err != PYR_OK) {
         return err;

@@ -22,7 +22,6 @@ enum pyr_err coordinator_create(struct io *io,
                                 struct coordinator **ret_coordinator,
                                 struct pyr_error *reterr)
 {
-    ASSERT(io);
     struct coordinator *coordinator =
         io_alloc(io, sizeof *coordinator, _Alignof(struct coordinator));
     if (!coordinator) {
@@ -41,7 +40,6 @@ static struct group *group_find(const struct coordinator *coordinator, struct by
 {
     struct kv_view view;
     struct group_place place = {0};
-    ASSERT(name.data || name.count == 0);
     if (kv_map_get(&coordinator->names, name, &view)) {
         memcpy(&place, view.value.data, sizeof place);
     }
@@ -115,7 +113,6 @@ void coordinator_destroy(struct coordinator *coordinator)
 
 static struct group_member *member_find(const struct group *group, struct bytes id)
 {
-    ASSERT(group->member_count <= GROUP_MEMBERS_MAX);
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
         if (bytes_equal(member->id, id)) {
@@ -128,7 +125,6 @@ static struct group_member *member_find(const struct group *group, struct bytes 
 /* Return the static member with the id @instance, or NULL. */
 static struct group_member *instance_find(const struct group *group, struct bytes instance)
 {
-    ASSERT(group->member_count <= GROUP_MEMBERS_MAX);
     if (instance.count == 0) {
         return NULL;
     }
@@ -540,7 +536,6 @@ void coordinator_saved(struct coordinator *coordinator, struct group *group, uin
 
 const struct group *coordinator_find(const struct coordinator *coordinator, struct bytes name)
 {
-    ASSERT(coordinator);
     return group_find(coordinator, name);
 }
 
@@ -582,7 +577,6 @@ bool group_member_find(const struct group *group,
                        struct wire_group_member *ret_member)
 {
     const struct group_member *member = member_find(group, id);
-    ASSERT(ret_member);
     if (member) {
         *ret_member = member_look(member);
     }

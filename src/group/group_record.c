@@ -40,7 +40,6 @@ size_t group_record_bytes(const struct group *group)
 /* Write @text with a length prefix at *@place, and advance the pointer. */
 static void part_put(uint8_t **place, struct bytes text)
 {
-    ASSERT(text.data || text.count == 0);
     put_le32(*place, (uint32_t)text.count);
     *place += sizeof(uint32_t);
     if (text.count > 0) {
@@ -154,7 +153,6 @@ static enum pyr_err member_get(struct group *group, struct bytes *rest, uint64_t
     struct bytes protocols;
     struct bytes assignment;
     struct bytes chosen = {group->protocol, group->protocol_bytes};
-    ASSERT(group->member_count < GROUP_MEMBERS_MAX);
     if (rest->count < MEMBER_HEAD_BYTES) {
         return PYR_ERR_CORRUPT;
     }

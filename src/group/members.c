@@ -26,7 +26,6 @@ void wait_end(struct group_wait **wait, enum wire_verdict verdict)
 bool coordinator_has_decided(struct coordinator *coordinator)
 {
     bool has_decided = coordinator->has_decided;
-    ASSERT(coordinator->io);
     coordinator->has_decided = false;
     return has_decided;
 }
@@ -67,7 +66,6 @@ bool protocol_next(struct bytes *rest, struct protocol *ret_protocol)
 
 bool protocol_find(const struct group_member *member, struct bytes name, struct bytes *ret_data)
 {
-    ASSERT(member->said);
     struct bytes rest = member->protocols;
     struct protocol protocol;
     while (protocol_next(&rest, &protocol)) {
@@ -114,7 +112,6 @@ static size_t protocols_bytes(const struct group_joining *joining)
 static struct bytes put_bytes(uint8_t **place, struct bytes data)
 {
     struct bytes copy = {*place, data.count};
-    ASSERT(data.data || data.count == 0);
     if (data.count > 0) {
         memcpy(*place, data.data, data.count);
     }
@@ -124,7 +121,6 @@ static struct bytes put_bytes(uint8_t **place, struct bytes data)
 
 static void protocols_put(const struct group_joining *joining, uint8_t *place)
 {
-    ASSERT(place);
     for (uint32_t index = 0; index < joining->protocol_count; index++) {
         const struct wire_group_protocol *protocol = &joining->protocols[index];
         put_le16(place, (uint16_t)protocol->name.count);
@@ -140,7 +136,6 @@ bool protocols_are(const struct group_member *member, const struct group_joining
 {
     struct bytes rest = member->protocols;
     struct protocol protocol = {0};
-    ASSERT(member->said);
     for (uint32_t index = 0; index < joining->protocol_count; index++) {
         if (!protocol_next(&rest, &protocol) ||
             !bytes_equal(protocol.name, joining->protocols[index].name) ||
@@ -172,14 +167,12 @@ static void count_bytes(struct group_member *member, size_t added, size_t remove
 
 size_t said_bytes(const struct group_member *member)
 {
-    ASSERT(member->group);
     return member->id.count + member->instance.count + member->client.count +
            member->protocols.count;
 }
 
 size_t joining_bytes(const struct group_joining *joining)
 {
-    ASSERT(joining->who.member.count > 0);
     return joining->who.member.count + joining->who.instance.count + joining->client.count +
            protocols_bytes(joining);
 }

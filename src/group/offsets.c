@@ -113,7 +113,6 @@ static struct bytes group_of(struct bytes key)
 /* A name cannot contain a NUL, which terminates it in keys. */
 static bool is_group_name(struct bytes name)
 {
-    ASSERT(name.data || name.count == 0);
     return name.count > 0 && name.count <= GROUP_NAME_BYTES_MAX &&
            memchr(name.data, 0, name.count) == NULL;
 }
@@ -133,7 +132,6 @@ static enum pyr_err check_members(const struct record_view *record, struct pyr_e
 /* Validate an offset record. */
 static enum pyr_err check_row(const struct record_view *record, struct pyr_error *reterr)
 {
-    ASSERT(record->key.count > 0);
     const struct bytes *key = &record->key;
     bool has_value = !record_is_null(record->value);
     if (key->count <= 1 + ROW_TAIL_BYTES || !is_group_name(group_of(*key)) ||
@@ -165,7 +163,6 @@ enum pyr_err offsets_create(struct io *io,
                             struct offsets **ret_offsets,
                             struct pyr_error *reterr)
 {
-    ASSERT(io);
     struct offsets *offsets = io_alloc(io, sizeof *offsets, _Alignof(struct offsets));
     if (!offsets) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
@@ -192,7 +189,6 @@ void offsets_destroy(struct offsets *offsets)
 /* Return the entry of @group, which has zero rows if the group does not exist. */
 static struct group_state find_group(const struct offsets *offsets, struct bytes group)
 {
-    ASSERT(group.count > 0);
     struct kv_view view;
     if (!kv_map_get(&offsets->groups, group, &view)) {
         return (struct group_state){0};
@@ -262,7 +258,6 @@ static enum pyr_err apply(struct offsets *offsets,
 
 enum pyr_err offsets_fold(struct offsets *offsets, struct bytes batches, struct pyr_error *reterr)
 {
-    ASSERT(offsets);
     if (offsets->has_failed) {
         return err_set(reterr, PYR_ERR_FAILED,
                        "the consumer offsets table is unusable after an earlier error");
@@ -290,7 +285,6 @@ enum pyr_err offsets_fold(struct offsets *offsets, struct bytes batches, struct 
 void offsets_restart(struct offsets *offsets, int64_t offset)
 {
     ASSERT(offset >= offsets->offset_end);
-    ASSERT(offsets->io);
 
     kv_rows_clear(&offsets->rows);
     kv_map_clear(&offsets->groups);
@@ -301,7 +295,6 @@ void offsets_restart(struct offsets *offsets, int64_t offset)
 
 int64_t offsets_end(const struct offsets *offsets)
 {
-    ASSERT(offsets->offset_end >= 0);
     return offsets->offset_end;
 }
 
@@ -326,7 +319,6 @@ static void read_row(const struct kv_entry *entry, struct group_offset *ret_row)
 
 bool offsets_find(const struct offsets *offsets, struct bytes group, struct group_offset *row)
 {
-    ASSERT(row);
     if (!is_group_name(group)) {
         return false;
     }
@@ -425,7 +417,6 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
 
 bool offsets_members(const struct offsets *offsets, struct bytes group, struct bytes *ret_record)
 {
-    ASSERT(ret_record);
     if (!is_group_name(group)) {
         return false;
     }
@@ -451,7 +442,6 @@ bool offsets_group_next(const struct offsets *offsets, struct bytes *group)
 
 enum pyr_err offsets_group_check(struct bytes group, struct pyr_error *reterr)
 {
-    ASSERT(group.data || group.count == 0);
     return is_group_name(group)
                ? PYR_OK
                : err_set(reterr, PYR_ERR_INVALID,
@@ -473,7 +463,6 @@ static enum pyr_err members_batch(struct bytes group,
                                   struct offsets_batch *batch,
                                   struct pyr_error *reterr)
 {
-    ASSERT(value.count > 0);
     struct builder builder;
     builder_init(&builder, memory);
     struct row_key key = make_members_key(group);

@@ -74,7 +74,6 @@ static bool late_remove(struct group *group)
 
 static bool is_known_to_all(const struct group *group, struct bytes name)
 {
-    ASSERT(group->member_count > 0);
     LIST_FOREACH (node, &group->members) {
         const struct group_member *member = container_of(node, struct group_member, node);
         struct bytes metadata;
@@ -103,7 +102,6 @@ static uint32_t liked_best(const struct group_member *member,
 {
     struct bytes rest = member->protocols;
     struct protocol protocol;
-    ASSERT(count > 0);
     while (protocol_next(&rest, &protocol)) {
         uint32_t index = name_find(names, count, protocol.name);
         if (index < count) {

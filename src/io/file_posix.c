@@ -106,9 +106,6 @@ static int open_finish(int fd, uint32_t wanted)
 
 int file_posix_open(struct io *io, const char *path, uint32_t flags, struct io_file **ret_file)
 {
-    ASSERT(path);
-    ASSERT(ret_file);
-
     if ((flags & IO_OPEN_DIRECT) != 0 && kernel_of(io)->without_direct) {
         return EINVAL;
     }
@@ -416,7 +413,6 @@ static void lock_sign(struct io *io, int fd)
 {
     char text[LOCK_TEXT_BYTES];
     int count = snprintf(text, sizeof text, "%lld\n", (long long)getpid());
-    ASSERT(count > 0);
 
     if (ftruncate(fd, 0) == 0 && !file_posix_is_above_limit(io, count)) {
         (void)write_once(fd, (struct bytes){.data = (uint8_t *)text, .count = (size_t)count}, 0, 0);

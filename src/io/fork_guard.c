@@ -11,8 +11,6 @@ enum { FORK_MARK_BYTES = 4096 };
 
 enum pyr_err fork_mark_make(const uint8_t **ret_mark, struct pyr_error *reterr)
 {
-    ASSERT(ret_mark);
-
     void *page =
         mmap(NULL, FORK_MARK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (page == MAP_FAILED) {

@@ -26,8 +26,6 @@ void fork_mark_free(const uint8_t *mark);
 /** Return true in the process that created @mark, and false in a forked child. */
 static inline bool fork_mark_holds(const uint8_t *mark)
 {
-    ASSERT(mark);
-
     return *mark == 1;
 }
 

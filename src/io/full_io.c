@@ -108,7 +108,6 @@ static void piece_complete(struct io_op *op)
 
 void io_transfer_start(struct io_loop *loop, struct io_transfer *transfer)
 {
-    ASSERT(loop);
     ASSERT(transfer->complete);
     ASSERT(transfer->kind != IO_OP_SYNC);
 
@@ -164,8 +163,6 @@ int io_read_whole(struct io *io,
                   int64_t position,
                   size_t *ret_count)
 {
-    ASSERT(ret_count);
-
     struct io_transfer transfer = {.kind = IO_OP_READ,
                                    .file = file,
                                    .data = span.data,

@@ -42,9 +42,6 @@ static uint64_t seed_draw(void)
 
 void io_init(struct io *io, const struct io_ops *ops, uint64_t seed)
 {
-    ASSERT(io);
-    ASSERT(ops);
-
     io->ops = ops;
     atomic_init(&io->seed_state, seed != 0 ? seed : seed_draw());
     atomic_init(&io->allocations, 0);
@@ -65,9 +62,6 @@ enum pyr_err io_create(const struct io_options *options,
                        struct io **ret_io,
                        struct pyr_error *reterr)
 {
-    ASSERT(options);
-    ASSERT(ret_io);
-
     if (options->job_threads > IO_JOB_THREADS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "job_threads is %u, but must be at most %d",
                        options->job_threads, IO_JOB_THREADS_MAX);
@@ -88,7 +82,6 @@ void io_destroy(struct io *io)
 
 const char *io_describe(const struct io *io)
 {
-    ASSERT(io);
     ASSERT(io->description[0] != 0);
 
     return io->description;
@@ -98,9 +91,6 @@ const char *io_describe(const struct io *io)
 
 static void *memory_take(struct io *io, size_t count, size_t alignment, bool is_zeroed)
 {
-    ASSERT(io);
-    ASSERT(count > 0);
-    ASSERT(alignment > 0);
     ASSERT((alignment & (alignment - 1)) == 0);
 
     uint64_t number = atomic_fetch_add_explicit(&io->allocations, 1, memory_order_relaxed) + 1;
@@ -139,8 +129,6 @@ void *io_alloc_raw(struct io *io, size_t count, size_t alignment)
 
 void io_free(struct io *io, void *memory)
 {
-    ASSERT(io);
-
     if (memory) {
         uint64_t live = atomic_fetch_sub_explicit(&io->allocations_live, 1, memory_order_relaxed);
         ASSERT(live > 0); /* IO-9 */
@@ -150,51 +138,37 @@ void io_free(struct io *io, void *memory)
 
 void io_testing_fail_allocation(struct io *io, uint64_t nth)
 {
-    ASSERT(io);
-
     uint64_t number = nth == 0 ? 0 : atomic_load(&io->allocations) + nth;
     atomic_store(&io->allocation_fail_at, number);
 }
 
 uint64_t io_testing_allocations(struct io *io)
 {
-    ASSERT(io);
-
     return atomic_load(&io->allocations);
 }
 
 uint64_t io_testing_allocations_live(struct io *io)
 {
-    ASSERT(io);
-
     return atomic_load(&io->allocations_live);
 }
 
 uint64_t io_now_mono_ns(struct io *io)
 {
-    ASSERT(io);
-
     return io->ops->now_mono_ns(io);
 }
 
 uint64_t io_slept_ns(struct io *io)
 {
-    ASSERT(io);
-
     return io->ops->slept_ns(io);
 }
 
 int64_t io_now_wall_ms(struct io *io)
 {
-    ASSERT(io);
-
     return io->ops->now_wall_ms(io);
 }
 
 uint64_t io_random_seed(struct io *io)
 {
-    ASSERT(io);
-
     uint64_t state = atomic_fetch_add(&io->seed_state, SEED_STEP) + SEED_STEP;
     return seed_mix(state);
 }
@@ -203,9 +177,6 @@ uint64_t io_random_seed(struct io *io)
 
 int io_open(struct io *io, const char *path, uint32_t flags, struct io_file **ret_file)
 {
-    ASSERT(io);
-    ASSERT(path);
-    ASSERT(ret_file);
     ASSERT((flags & (IO_OPEN_READ | IO_OPEN_WRITE)) != 0);
     if ((flags & IO_OPEN_CREATE) != 0) {
         ASSERT((flags & IO_OPEN_WRITE) != 0);
@@ -219,8 +190,6 @@ int io_open(struct io *io, const char *path, uint32_t flags, struct io_file **re
 
 void io_close(struct io *io, struct io_file *file)
 {
-    ASSERT(io);
-
     if (file) {
         ASSERT(file->io == io);
         io->ops->close(io, file);
@@ -236,7 +205,6 @@ int io_read_at(struct io *io,
     ASSERT(file->io == io);
     ASSERT(span.data || span.count == 0);
     ASSERT(position >= 0);
-    ASSERT(ret_count);
 
     int error = io->ops->read_at(io, file, span, position, ret_count);
     if (error == 0) {
@@ -254,7 +222,6 @@ int io_read_resident(struct io *io,
     ASSERT(file->io == io);
     ASSERT(span.data || span.count == 0);
     ASSERT(position >= 0);
-    ASSERT(ret_count);
 
     int error = io->ops->read_resident(io, file, span, position, ret_count);
     if (error == 0) {
@@ -273,7 +240,6 @@ int io_write_at(struct io *io,
     ASSERT(file->io == io);
     ASSERT(span.data || span.count == 0);
     ASSERT(position >= 0);
-    ASSERT(ret_count);
 
     int error = io->ops->write_at(io, file, span, position, is_durable, ret_count);
     if (error == 0) {
@@ -292,8 +258,6 @@ int io_sync(struct io *io, struct io_file *file)
 int io_write_back(struct io *io, struct io_file *file, int64_t position, int64_t bytes)
 {
     ASSERT(file->io == io);
-    ASSERT(position >= 0);
-    ASSERT(bytes > 0);
 
     return io->ops->write_back(io, file, position, bytes);
 }
@@ -301,7 +265,6 @@ int io_write_back(struct io *io, struct io_file *file, int64_t position, int64_t
 int io_allocate(struct io *io, struct io_file *file, int64_t bytes)
 {
     ASSERT(file->io == io);
-    ASSERT(bytes >= 0);
 
     return bytes == 0 ? 0 : io->ops->allocate(io, file, bytes);
 }
@@ -309,7 +272,6 @@ int io_allocate(struct io *io, struct io_file *file, int64_t bytes)
 int io_truncate(struct io *io, struct io_file *file, int64_t bytes)
 {
     ASSERT(file->io == io);
-    ASSERT(bytes >= 0);
 
     return io->ops->truncate(io, file, bytes);
 }
@@ -317,7 +279,6 @@ int io_truncate(struct io *io, struct io_file *file, int64_t bytes)
 int io_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes)
 {
     ASSERT(file->io == io);
-    ASSERT(ret_bytes);
 
     return io->ops->bytes(io, file, ret_bytes);
 }
@@ -325,16 +286,12 @@ int io_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes)
 int io_map(struct io *io, struct io_file *file, size_t count, const uint8_t **ret_data)
 {
     ASSERT(file->io == io);
-    ASSERT(count > 0);
-    ASSERT(ret_data);
 
     return io->ops->map(io, file, count, ret_data);
 }
 
 void io_unmap(struct io *io, const uint8_t *data, size_t count)
 {
-    ASSERT(io);
-    ASSERT(data);
     ASSERT(count > 0);
 
     io->ops->unmap(io, data, count);
@@ -342,78 +299,51 @@ void io_unmap(struct io *io, const uint8_t *data, size_t count)
 
 bool io_map_is_resident(struct io *io, struct bytes span)
 {
-    ASSERT(io);
-
     return span.count == 0 || io->ops->map_is_resident(io, span);
 }
 
 int io_rename(struct io *io, const char *from, const char *to)
 {
-    ASSERT(from);
-    ASSERT(to);
-
     return io->ops->rename(io, from, to);
 }
 
 int io_remove(struct io *io, const char *path)
 {
-    ASSERT(path);
-
     return io->ops->remove(io, path);
 }
 
 int io_make_folder(struct io *io, const char *path)
 {
-    ASSERT(path);
-
     return io->ops->make_folder(io, path);
 }
 
 int io_sync_folder(struct io *io, const char *path)
 {
-    ASSERT(path);
-
     return io->ops->sync_folder(io, path);
 }
 
 int io_list(struct io *io, const char *path, struct io_entries *ret_entries)
 {
-    ASSERT(path);
-    ASSERT(ret_entries);
-
     return io->ops->list(io, path, ret_entries);
 }
 
 void io_entries_free(struct io *io, struct io_entries *entries)
 {
-    ASSERT(io);
-    ASSERT(entries);
-
     io_free(io, entries->rows);
     *entries = (struct io_entries){0};
 }
 
 int io_stat(struct io *io, const char *path, struct io_stat *ret_stat)
 {
-    ASSERT(path);
-    ASSERT(ret_stat);
-
     return io->ops->stat(io, path, ret_stat);
 }
 
 int io_space(struct io *io, const char *path, uint64_t *ret_bytes)
 {
-    ASSERT(path);
-    ASSERT(ret_bytes);
-
     return io->ops->space(io, path, ret_bytes);
 }
 
 int io_lock(struct io *io, const char *path, int64_t *ret_holder, struct io_file **ret_file)
 {
-    ASSERT(path);
-    ASSERT(ret_holder);
-    ASSERT(ret_file);
-
     return io->ops->lock(io, path, ret_holder, ret_file);
 }

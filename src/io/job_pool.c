@@ -38,7 +38,6 @@ static void *pool_run(void *ctx)
 
 int pool_start(struct pool *pool, uint32_t thread_count)
 {
-    ASSERT(pool);
     ASSERT(thread_count <= IO_JOB_THREADS_MAX);
 
     *pool = (struct pool){0};
@@ -57,8 +56,6 @@ int pool_start(struct pool *pool, uint32_t thread_count)
 
 void pool_stop(struct pool *pool)
 {
-    ASSERT(pool);
-
     (void)pthread_mutex_lock(&pool->lock);
     ASSERT(!pool->is_stopping);
     pool->is_stopping = true;
@@ -77,7 +74,6 @@ void pool_push(struct pool *pool, struct io_job *job)
 {
     ASSERT(pool->thread_count > 0);
     ASSERT(job->run);
-    ASSERT(job->loop);
 
     job->next = NULL;
     (void)pthread_mutex_lock(&pool->lock);

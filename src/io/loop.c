@@ -12,9 +12,6 @@
 
 void loop_init(struct io_loop *loop, struct io *io)
 {
-    ASSERT(loop);
-    ASSERT(io);
-
     *loop = (struct io_loop){.io = io};
     atomic_init(&loop->timer_next_ns, IO_TIME_NEVER);
 }
@@ -127,9 +124,6 @@ void loop_sleep_end(struct io_loop *loop)
 
 int io_loop_create(struct io *io, const struct io_loop_options *options, struct io_loop **ret_loop)
 {
-    ASSERT(io);
-    ASSERT(ret_loop);
-    ASSERT(options->ops_max > 0);
     ASSERT(options->ops_max <= IO_OPS_MAX);
 
     return io->ops->loop_create(io, options, ret_loop);
@@ -144,15 +138,11 @@ void io_loop_destroy(struct io_loop *loop)
 
 struct io *io_loop_io(struct io_loop *loop)
 {
-    ASSERT(loop);
-
     return loop->io;
 }
 
 void io_submit(struct io_loop *loop, struct io_op *op)
 {
-    ASSERT(loop);
-    ASSERT(op->complete);
     ASSERT(op->file->io == loop->io);
     ASSERT(op->position >= 0);
     if (op->kind == IO_OP_SYNC) {
@@ -171,14 +161,11 @@ void io_submit(struct io_loop *loop, struct io_op *op)
 
 void io_loop_flush(struct io_loop *loop)
 {
-    ASSERT(loop);
-
     loop->io->ops->flush(loop);
 }
 
 void io_loop_wait(struct io_loop *loop, uint64_t deadline_ns)
 {
-    ASSERT(loop);
     bool was_waiting = atomic_exchange(&loop->is_waiting, true);
     ASSERT(!was_waiting);
 
@@ -192,15 +179,12 @@ void io_loop_wait(struct io_loop *loop, uint64_t deadline_ns)
 
 void io_loop_wake(struct io_loop *loop)
 {
-    ASSERT(loop);
-
     atomic_store(&loop->is_woken, true);
     loop_notify(loop);
 }
 
 int io_loop_watch(struct io_loop *loop, int fd)
 {
-    ASSERT(loop);
     ASSERT(!atomic_load(&loop->is_waiting));
 
     return loop->io->ops->watch ? loop->io->ops->watch(loop, fd) : ENOTSUP;
@@ -208,23 +192,17 @@ int io_loop_watch(struct io_loop *loop, int fd)
 
 uint64_t io_loop_timer_ns(const struct io_loop *loop)
 {
-    ASSERT(loop);
-
     return atomic_load(&loop->timer_next_ns);
 }
 
 size_t io_loop_pending(const struct io_loop *loop)
 {
-    ASSERT(loop);
-
     return loop->pending;
 }
 
 void io_job_start(struct io_loop *loop, struct io_job *job)
 {
-    ASSERT(loop);
     ASSERT(job->run);
-    ASSERT(job->done);
 
     job->loop = loop;
     job->next = NULL;
@@ -249,9 +227,6 @@ static void timer_next_set(struct io_loop *loop)
 
 void io_timer_start(struct io_loop *loop, struct io_timer *timer, uint64_t deadline_ns)
 {
-    ASSERT(loop);
-    ASSERT(timer->fire);
-
     if (timer->is_started) {
         timers_remove(&loop->timers, timer);
     }
@@ -263,9 +238,6 @@ void io_timer_start(struct io_loop *loop, struct io_timer *timer, uint64_t deadl
 
 void io_timer_stop(struct io_loop *loop, struct io_timer *timer)
 {
-    ASSERT(loop);
-    ASSERT(timer);
-
     if (timer->is_started) {
         timers_remove(&loop->timers, timer);
         timer_next_set(loop);
@@ -369,7 +341,6 @@ static size_t deliver_mail(struct io_loop *loop)
 
 size_t io_loop_dispatch(struct io_loop *loop)
 {
-    ASSERT(loop);
     ASSERT(!loop->is_dispatching);
 
     loop->is_dispatching = true;

@@ -13,8 +13,6 @@ int io_mailbox_init(struct io_mailbox *mailbox,
                     void (*receive)(struct io_mailbox *mailbox, void *letter),
                     void *ctx)
 {
-    ASSERT(mailbox);
-    ASSERT(receive);
     ASSERT(letters_max > 0);
     ASSERT(letters_max <= IO_MAILBOX_LETTERS_MAX);
 
@@ -41,8 +39,6 @@ int io_mailbox_init(struct io_mailbox *mailbox,
 
 void io_mailbox_deinit(struct io_mailbox *mailbox)
 {
-    ASSERT(mailbox);
-
     if (mailbox->cells) {
         ASSERT(!ring_pop(&mailbox->ring)); /* IO-7 */
         loop_mailbox_remove(mailbox->loop, mailbox);
@@ -53,8 +49,6 @@ void io_mailbox_deinit(struct io_mailbox *mailbox)
 
 bool io_mailbox_post(struct io_mailbox *mailbox, void *letter)
 {
-    ASSERT(mailbox->cells);
-    ASSERT(letter);
     struct io_loop *loop = mailbox->loop;
     bool must_wake = false;
 
@@ -70,8 +64,6 @@ bool io_mailbox_post(struct io_mailbox *mailbox, void *letter)
 
 size_t mailbox_deliver(struct io_mailbox *mailbox)
 {
-    ASSERT(mailbox->cells);
-
     size_t count = 0;
     while (count < mailbox->cell_count) {
         void *letter = ring_pop(&mailbox->ring);

@@ -225,7 +225,6 @@ static void sleep_watching(struct posix_loop *loop, uint64_t until_ns)
     struct pollfd rows[] = {{.fd = loop->wake_fd, .events = POLLIN},
                             {.fd = loop->watched_fd, .events = POLLIN}}; /* poll ignores -1. */
     uint64_t value = 0;
-    ASSERT(loop->wake_fd >= 0);
 
     if (ppoll(rows, 2, until_ns == IO_TIME_NEVER ? NULL : &left, NULL) > 0 && rows[0].revents) {
         (void)!read(loop->wake_fd, &value, sizeof value); /* Readable, according to poll. */

@@ -68,9 +68,6 @@ void kernel_job_start(struct io_loop *loop, struct io_job *job)
 
 int kernel_thread_start(pthread_t *ret_thread, const char *name, void *(*run)(void *ctx), void *ctx)
 {
-    ASSERT(ret_thread);
-    ASSERT(run);
-
     /* A new thread inherits this mask, so it can never receive a signal. */
     sigset_t all;
     sigset_t before;
@@ -125,9 +122,6 @@ enum pyr_err kernel_create(const struct io_options *options,
                            struct io **ret_io,
                            struct pyr_error *reterr)
 {
-    ASSERT(options);
-    ASSERT(ret_io);
-
     char description[IO_DESCRIPTION_BYTES_MAX];
     int refusal = 0;
     const struct io_ops *ops = backend_choose(options->backend, description, &refusal);

@@ -64,7 +64,6 @@ static struct io_timer *meld_siblings(struct io_timer *first)
 
 void timers_add(struct io_timer **root, struct io_timer *timer)
 {
-    ASSERT(root);
     ASSERT(!timer->is_started);
 
     timer->child = NULL;

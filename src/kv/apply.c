@@ -12,7 +12,6 @@ static enum pyr_err fold_one(struct kv_table *table,
                              const struct record_view *record,
                              struct pyr_error *reterr)
 {
-    ASSERT(record->offset >= 0);
     struct kv_change change = {.key = record->key,
                                .value = record->value,
                                .is_deletion = record_is_null(record->value)};
@@ -35,7 +34,6 @@ static enum pyr_err fold_one(struct kv_table *table,
 
 static void settle_below(struct kv_table *table, int64_t offset_end)
 {
-    ASSERT(offset_end >= 0);
     kv_table_show(table, offset_end);
     kv_table_settle(table);
 }
@@ -54,7 +52,6 @@ enum pyr_err kv_table_replay_below(struct kv_table *table,
                                    int64_t *offset_end,
                                    struct pyr_error *reterr)
 {
-    ASSERT(offset_end);
     struct kv_replay replay;
     kv_replay_begin(&replay, table->io, batches, *offset_end);
     enum pyr_err err = PYR_OK;

@@ -32,7 +32,6 @@ enum {
 
 void kv_table_count_use(struct kv_seat *seat, const struct kv_entry *entry)
 {
-    ASSERT(seat);
     /* Only this reader writes the counter. */
     _Atomic uint64_t *count = entry ? &seat->hits : &seat->misses;
     uint64_t before = atomic_load_explicit(count, memory_order_relaxed);
@@ -103,7 +102,6 @@ static void want(struct kv_table *table, uint64_t bytes)
 {
     uint64_t most = table->pool.bytes_max;
     uint64_t least = most / AIM_LEAST_SHARE;
-    ASSERT(table->aim.percent > 0);
     table->pages.bytes_wanted = bytes < least ? least : bytes < most ? bytes : most;
 }
 
@@ -189,7 +187,6 @@ size_t kv_table_find_over(struct kv_table *table, const struct kv_entry **ret_en
 
 void kv_table_warm(struct kv_table *table, uint64_t bytes)
 {
-    ASSERT(table->io);
     if (table->pages.pool) {
         kv_pages_warm(&table->pages, bytes);
     } else {

@@ -18,7 +18,6 @@ ASSERT_STATIC(sizeof(struct kv_page) <= PAGE_HEAD_BYTES,
 
 void kv_pages_init(struct kv_pages *pages, struct kv_pool *pool)
 {
-    ASSERT(pool);
     *pages = (struct kv_pages){.pool = pool,
                                .page_bytes = KV_UNIT_BYTES,
                                .bytes_wanted = pool->bytes_max};
@@ -130,7 +129,6 @@ static struct kv_page *take_page(struct kv_pages *pages, size_t bytes, bool is_u
 
 void kv_pages_warm(struct kv_pages *pages, uint64_t bytes)
 {
-    ASSERT(pages->pool);
     struct kv_page *page = NULL;
     while (pages->spare_bytes < bytes && (page = take_page(pages, pages->page_bytes, false))) {
         kv_pool_touch((uint8_t *)page + PAGE_HEAD_BYTES, page->bytes - PAGE_HEAD_BYTES);

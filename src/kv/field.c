@@ -195,7 +195,6 @@ static bool enter(struct rest *rest, struct bytes name)
 
 static bool find(struct bytes value, struct bytes path, struct rest *ret_rest)
 {
-    ASSERT(path.data);
     struct rest rest = {value.data, value.data + value.count};
     const uint8_t *end = path.data + path.count;
     const uint8_t *at = path.data;
@@ -340,7 +339,6 @@ static size_t number_of(struct rest *rest, uint8_t *out)
 
 static size_t json_field(const struct kv_field *field, struct bytes value, uint8_t *out)
 {
-    ASSERT(field->path.count > 0);
     struct rest rest;
     if (!find(value, field->path, &rest)) {
         return 0;

@@ -144,7 +144,6 @@ struct kv_entry *kv_index_search(const struct kv_index *index, uint64_t hash, st
 
 static struct kv_bucket *make_part(struct kv_pool *pool)
 {
-    ASSERT(pool->io);
     struct kv_bucket *part = kv_pool_take_unit(pool);
     if (part) {
         memset(part, 0, KV_UNIT_BYTES);
@@ -260,9 +259,6 @@ static bool divide(struct kv_index *index, uint64_t hash)
 
 bool kv_index_init(struct kv_index *index, struct kv_pool *pool, struct kv_epochs *epochs)
 {
-    ASSERT(pool);
-    ASSERT(epochs);
-
     *index = (struct kv_index){.pool = pool, .epochs = epochs};
     struct kv_directory *directory = make_directory(pool, 1);
     struct kv_bucket *part = make_part(pool);

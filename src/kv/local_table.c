@@ -14,14 +14,12 @@ static uint64_t row_bytes(const struct kv_entry *entry)
 
 void kv_rows_init(struct kv_rows *rows, struct io *io, uint64_t seed, uint64_t bytes_max)
 {
-    ASSERT(io);
     *rows = (struct kv_rows){
         .options = {.io = io, .seed = seed, .bytes_max = bytes_max, .is_ordered = true}};
 }
 
 void kv_rows_clear(struct kv_rows *rows)
 {
-    ASSERT(rows->options.io);
     kv_table_destroy(rows->table);
     rows->table = NULL;
     rows->bytes = 0;
@@ -60,14 +58,12 @@ enum pyr_err kv_rows_apply(struct kv_rows *rows,
 
 const struct kv_entry *kv_rows_get(const struct kv_rows *rows, struct bytes key)
 {
-    ASSERT(rows->options.io);
     const struct kv_entry *entry = rows->table ? kv_table_newest(rows->table, key) : NULL;
     return entry && !entry->is_deleted ? entry : NULL;
 }
 
 const struct kv_entry *kv_rows_after(const struct kv_rows *rows, struct bytes key)
 {
-    ASSERT(rows->options.io);
     if (!rows->table) {
         return NULL;
     }

@@ -44,7 +44,6 @@ static void *row_of(const struct kv_order_node *node, uint32_t row)
 
 static uint32_t child_of(const struct kv_order_node *node, struct bytes key)
 {
-    ASSERT(node->level > 0);
     uint32_t first = 0;
     uint32_t end = node->count;
     while (end - first > 1) {
@@ -282,7 +281,6 @@ static struct parting *make_parting(struct growth *growth, struct bytes left, st
  * node stays full, so that ascending inserts produce full leaves. */
 static void grow(struct growth *growth, const struct content *content, uint32_t row)
 {
-    ASSERT(content->count > 0);
     growth->second = NULL;
     if (content->count <= ROWS) {
         growth->first = make_node(growth, content, 0, content->count);
@@ -363,7 +361,6 @@ static void install(struct kv_order *order,
 
 bool kv_order_add(struct kv_order *order, struct kv_entry *entry)
 {
-    ASSERT(entry);
     struct path path;
     struct content content;
     struct growth growth = {.order = order};
@@ -399,8 +396,6 @@ bool kv_order_add(struct kv_order *order, struct kv_entry *entry)
 
 bool kv_order_init(struct kv_order *order, struct kv_pool *pool, struct kv_epochs *epochs)
 {
-    ASSERT(pool);
-    ASSERT(epochs);
     *order = (struct kv_order){.pool = pool, .epochs = epochs};
     struct growth growth = {.order = order};
     const struct content content = {.count = 0};
@@ -423,7 +418,6 @@ static struct path point(struct kv_order *order, const struct kv_entry *entry, s
 
 void kv_order_replace(struct kv_order *order, const struct kv_entry *from, struct kv_entry *to)
 {
-    ASSERT(to);
     (void)point(order, from, to);
 }
 

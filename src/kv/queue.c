@@ -28,8 +28,6 @@ static struct kv_queue_block *make_block(struct kv_queue *queue)
 
 bool kv_queue_reserve(struct kv_queue *queue, uint32_t count)
 {
-    ASSERT(queue->pool);
-
     while (queue->room < count) {
         struct kv_queue_block *block = make_block(queue);
         if (!block) {

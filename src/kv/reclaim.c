@@ -9,7 +9,6 @@ enum { OF_PAGES = 1 };
 
 void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pages *pages)
 {
-    ASSERT(pool);
     epochs->pages = pages;
     epochs->retired = (struct kv_queue){.pool = pool};
     atomic_init(&epochs->now, 1);
@@ -53,13 +52,11 @@ uint64_t kv_epochs_wake(const struct kv_epochs *epochs, struct kv_seat *seat)
 
 bool kv_epochs_reserve(struct kv_epochs *epochs, uint32_t count)
 {
-    ASSERT(count > 0);
     return kv_queue_reserve(&epochs->retired, count);
 }
 
 void kv_epochs_retire(struct kv_epochs *epochs, void *place, size_t bytes)
 {
-    ASSERT(place);
     uint64_t now = atomic_load_explicit(&epochs->now, memory_order_relaxed);
     kv_queue_push(&epochs->retired, place, (int64_t)now);
     epochs->retired_bytes += bytes;
@@ -67,13 +64,11 @@ void kv_epochs_retire(struct kv_epochs *epochs, void *place, size_t bytes)
 
 void kv_epochs_retire_paged(struct kv_epochs *epochs, struct kv_entry *entry, size_t bytes)
 {
-    ASSERT(epochs->pages->pool);
     kv_epochs_retire(epochs, (uint8_t *)entry + OF_PAGES, bytes);
 }
 
 static void give(struct kv_epochs *epochs, uint8_t *place)
 {
-    ASSERT(place);
     if ((uintptr_t)place % 2 == OF_PAGES) {
         kv_pages_give(epochs->pages, (void *)(place - OF_PAGES));
     } else {
@@ -94,7 +89,6 @@ static uint64_t epoch_held(const struct kv_epochs *epochs)
 
 void kv_epochs_turn(struct kv_epochs *epochs, bool is_urgent)
 {
-    ASSERT(epochs->retired.pool);
     uint64_t count = epochs->retired.count;
     if (!is_urgent && count < epochs->retired_before + KV_RETIRED_ROUND &&
         epochs->retired_bytes < KV_RETIRED_BYTES) {

@@ -11,7 +11,6 @@ void kv_replay_begin(struct kv_replay *replay,
                      struct bytes batches,
                      int64_t offset_first)
 {
-    ASSERT(io);
     ASSERT(offset_first >= 0);
     *replay = (struct kv_replay){.io = io,
                                  .batches = batches,
@@ -129,7 +128,6 @@ static bool next_in_batch(struct kv_replay *replay, struct record_view *ret_reco
 
 bool kv_replay_next(struct kv_replay *replay, struct record_view *ret_record)
 {
-    ASSERT(replay->io);
     while (replay->error.code == PYR_OK && (replay->is_walking || begin_batch(replay))) {
         if (next_in_batch(replay, ret_record)) {
             return true;
@@ -158,7 +156,6 @@ enum pyr_err kv_map_replay(struct kv_map *map,
                            int64_t *offset_end,
                            struct pyr_error *reterr)
 {
-    ASSERT(offset_end);
     struct kv_replay replay;
     kv_replay_begin(&replay, map->io, batches, *offset_end);
 

@@ -149,7 +149,6 @@ enum pyr_err kv_second_init(struct kv_second *second,
 
 void kv_second_deinit(struct kv_second *second, struct io *io)
 {
-    ASSERT(io);
     kv_table_destroy(second->table);
     io_free(io, second->scratch);
     *second = (struct kv_second){.table = NULL};

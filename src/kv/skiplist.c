@@ -91,8 +91,6 @@ static void set_next(struct kv_map *map, struct kv_node *node, uint32_t level, s
 /* Return the first node whose key is >= @key, or NULL, and store its predecessors in @ret_place. */
 static struct kv_node *find(const struct kv_map *map, struct bytes key, struct kv_place *ret_place)
 {
-    ASSERT(key.data || key.count == 0);
-
     struct kv_node *node = NULL;
     for (uint32_t level = KV_LEVELS_MAX; level-- > 0;) {
         struct kv_node *next = next_of(map, node, level);
@@ -128,13 +126,11 @@ static void unlink_node(struct kv_map *map, const struct kv_place *place, struct
 
 void kv_map_init(struct kv_map *map, struct io *io, uint64_t seed, uint64_t bytes_max)
 {
-    ASSERT(io);
     *map = (struct kv_map){.io = io, .seed = seed, .bytes_max = bytes_max};
 }
 
 void kv_map_clear(struct kv_map *map)
 {
-    ASSERT(map->io);
     struct kv_node *node = map->first[0];
     while (node) {
         struct kv_node *next = node->next[0];
@@ -262,7 +258,6 @@ bool kv_map_after(const struct kv_map *map, struct bytes key, struct kv_view *re
 
 bool kv_map_before(const struct kv_map *map, struct bytes key, struct kv_view *ret_view)
 {
-    ASSERT(map->io);
     struct kv_place place;
     (void)find(map, key, &place); /* Only the predecessor is needed. */
     return show(place.before[0], ret_view);
@@ -270,7 +265,6 @@ bool kv_map_before(const struct kv_map *map, struct bytes key, struct kv_view *r
 
 bool kv_map_last(const struct kv_map *map, struct kv_view *ret_view)
 {
-    ASSERT(map->io);
     const struct kv_node *node = NULL;
     for (uint32_t level = KV_LEVELS_MAX; level-- > 0;) {
         const struct kv_node *next = next_of(map, node, level);
@@ -291,7 +285,6 @@ bool kv_map_next(const struct kv_map *map, struct kv_view *view)
 
 bool kv_has_prefix(struct bytes key, struct bytes prefix)
 {
-    ASSERT(prefix.data || prefix.count == 0);
     return key.count >= prefix.count &&
            (prefix.count == 0 || memcmp(key.data, prefix.data, prefix.count) == 0);
 }

@@ -47,7 +47,6 @@ ASSERT_STATIC(KV_UNIT_BYTES * 32 == IO_LARGE_PAGE_BYTES,
 
 void kv_pool_init(struct kv_pool *pool, struct io *io, uint64_t bytes_max)
 {
-    ASSERT(io);
     *pool = (struct kv_pool){.io = io, .bytes_max = bytes_max};
 }
 
@@ -88,7 +87,6 @@ void kv_pool_deinit(struct kv_pool *pool)
 
 static bool has_room(const struct kv_pool *pool, uint64_t bytes, bool is_urgent)
 {
-    ASSERT(bytes > 0);
     const struct kv_pool *lead = pool->lead ? pool->lead : pool;
     uint64_t bytes_max = lead->bytes_max + (is_urgent ? KV_POOL_URGENT_BYTES : 0);
     return bytes <= bytes_max && lead->bytes + lead->bytes_led <= bytes_max - bytes;
@@ -96,7 +94,6 @@ static bool has_room(const struct kv_pool *pool, uint64_t bytes, bool is_urgent)
 
 bool kv_pool_borrow(struct kv_pool *pool, uint64_t bytes, bool is_urgent)
 {
-    ASSERT(pool->io);
     bool may = has_room(pool, bytes, is_urgent); /* KV-5 */
     if (may) {
         pool->bytes_borrowed += bytes;
@@ -159,7 +156,6 @@ static size_t chunk_bytes(const struct kv_pool *pool)
 
 void kv_pool_touch(uint8_t *memory, size_t bytes)
 {
-    ASSERT(memory);
     for (size_t at = 0; at < bytes; at += PAGE_BYTES) {
         memory[at] = 0;
     }

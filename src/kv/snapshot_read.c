@@ -17,7 +17,6 @@ static const uint8_t magic[4] = {'P', 'T', 'A', 'B'};
 
 enum pyr_err kv_saved_head_get(const uint8_t *data, struct kv_saved_head *ret_head)
 {
-    ASSERT(ret_head);
     if (memcmp(data, magic, sizeof magic) != 0) {
         return PYR_ERR_CORRUPT;
     }
@@ -123,7 +122,6 @@ enum pyr_err kv_loader_open(struct kv_loader *loader,
                             const char *path,
                             struct pyr_error *reterr)
 {
-    ASSERT(io);
     *loader = (struct kv_loader){.io = io};
     int error = io_open(io, path, IO_OPEN_READ, &loader->file);
     if (error != 0) {

@@ -35,7 +35,6 @@ enum pyr_err kv_saver_open(struct kv_saver *saver,
                            const char *path,
                            struct pyr_error *reterr)
 {
-    ASSERT(seat);
     size_t bytes = strlen(path);
     *saver = (struct kv_saver){.io = table->io,
                                .table = table,
@@ -162,7 +161,6 @@ static size_t walk_in_order(struct kv_saver *saver, struct kv_entry **ret_entrie
  * deleted, or has only versions that the log replay will supply (KV-14). */
 static const struct kv_entry *older_than(const struct kv_saver *saver, const struct kv_entry *entry)
 {
-    ASSERT(entry);
     while (entry && kv_entry_version(entry) >= saver->offset && !MUTANT(kv_saves_what_is_new)) {
         entry = kv_entry_before(entry);
     }

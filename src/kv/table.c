@@ -19,8 +19,6 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
                              struct kv_table **ret_table,
                              struct pyr_error *reterr)
 {
-    ASSERT(options->io);
-
     struct kv_table *table = io_alloc(options->io, sizeof *table, _Alignof(struct kv_table));
     if (!table) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a table");
@@ -68,7 +66,6 @@ void kv_table_destroy(struct kv_table *table)
 
 const struct kv_entry *kv_table_newest(const struct kv_table *table, struct bytes key)
 {
-    ASSERT(table->io);
     return kv_index_find(&table->index, kv_hash(table->seed, key), key);
 }
 
@@ -83,7 +80,6 @@ static void *take_place(struct kv_table *table, size_t bytes, bool is_mark)
 
 void kv_table_expect(const struct kv_table *table, struct bytes key)
 {
-    ASSERT(table->io);
     kv_index_prefetch(&table->index, kv_hash(table->seed, key));
 }
 
@@ -202,7 +198,6 @@ static bool add(struct kv_table *table, uint64_t hash, struct kv_entry *entry)
 
 static void take_out(struct kv_table *table, struct kv_entry *entry)
 {
-    ASSERT(table->index.count > 0);
     kv_index_remove(&table->index, kv_hash(table->seed, kv_entry_key(entry)), entry);
     if (table->is_ordered) {
         kv_order_remove(&table->order, entry);
@@ -213,7 +208,6 @@ static void take_out(struct kv_table *table, struct kv_entry *entry)
  * change, if out of memory. */
 static struct kv_entry *stage(struct kv_table *table, const struct kv_change *change)
 {
-    ASSERT(change);
     uint64_t hash = kv_hash(table->seed, change->key);
     struct kv_entry *older = kv_index_find(&table->index, hash, change->key);
     struct kv_entry *entry = reserve(table) ? make_entry(table, change, older) : NULL;
@@ -308,13 +302,11 @@ void kv_table_revoke(struct kv_table *table, struct kv_entry *entry)
 
 int64_t kv_table_shown(const struct kv_table *table)
 {
-    ASSERT(table->io);
     return atomic_load_explicit(&table->shown, memory_order_acquire);
 }
 
 bool kv_table_is_ordered(const struct kv_table *table)
 {
-    ASSERT(table->io);
     return table->is_ordered;
 }
 
@@ -380,7 +372,6 @@ void kv_table_settle(struct kv_table *table)
 
 bool kv_table_has_news(const struct kv_table *table, int64_t version)
 {
-    ASSERT(table->pinned > 0);
     return version >= table->noted_from;
 }
 
@@ -394,7 +385,6 @@ const struct kv_entry *kv_table_news(const struct kv_table *table, struct kv_que
 
 void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
 {
-    ASSERT(table->io);
     *ret_stat = (struct kv_table_stat){
         .keys = table->index.count,
         .bytes = table->pool.bytes + table->pool.bytes_led,
@@ -417,7 +407,6 @@ void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
 
 bool kv_table_is_there(const struct kv_table *table, const struct kv_entry *entry)
 {
-    ASSERT(table->io);
     return entry && !entry->is_deleted &&
            (!entry->has_end || io_now_wall_ms(table->io) < kv_entry_end_ms(entry));
 }
@@ -535,7 +524,6 @@ size_t kv_table_get_many(const struct kv_table *table,
 
 uint64_t kv_table_look(const struct kv_table *table, struct kv_seat *seat)
 {
-    ASSERT(table->io);
     return kv_epochs_look(&table->epochs, seat);
 }
 
@@ -563,7 +551,6 @@ struct kv_seat *kv_table_join(struct kv_table *table)
 
 void kv_table_leave(struct kv_table *table, struct kv_seat *seat)
 {
-    ASSERT(seat);
     if (seat->limit != KV_NOT_PINNED) {
         kv_table_unpin(table, seat);
     }
@@ -572,7 +559,6 @@ void kv_table_leave(struct kv_table *table, struct kv_seat *seat)
 
 int64_t kv_table_pin(struct kv_table *table, struct kv_seat *seat)
 {
-    ASSERT(seat);
     int64_t shown = atomic_load_explicit(&table->shown, memory_order_acquire);
     table->pinned += seat->limit == KV_NOT_PINNED;
     seat->limit = shown;

@@ -31,8 +31,6 @@ const char *acks_title(void)
 
 size_t acks_line(const struct ack *ack, char *line)
 {
-    ASSERT(ack->count > 0);
-
     int bytes = snprintf(line, ACKS_LINE_BYTES_MAX,
                          "%" PRIu32 " %" PRIu32 " %" PRIu64 " %" PRIu64 " %" PRId64 "\n", ack->run,
                          ack->stream, ack->sequence, ack->count, ack->offset);
@@ -66,8 +64,6 @@ static bool number_take(struct bytes *line, uint8_t behind, uint64_t max, uint64
 /* Parse one line, including its newline. */
 static bool line_parse(struct bytes line, struct ack *ret_ack)
 {
-    ASSERT(line.count > 0);
-
     uint64_t numbers[NUMBERS_A_LINE];
     const uint64_t max[NUMBERS_A_LINE] = {UINT32_MAX, UINT32_MAX, INT64_MAX, INT64_MAX, INT64_MAX};
     for (size_t index = 0; index < NUMBERS_A_LINE; index++) {
@@ -109,8 +105,6 @@ static enum pyr_err line_add(struct acks *acks, struct pyr_error *reterr)
 
 enum pyr_err acks_feed(struct acks *acks, struct bytes data, struct pyr_error *reterr)
 {
-    ASSERT(data.data != NULL || data.count == 0);
-
     for (size_t index = 0; index < data.count; index++) {
         if (acks->line_bytes == sizeof acks->line) {
             return err_set(reterr, PYR_ERR_CORRUPT,
@@ -131,8 +125,6 @@ enum pyr_err acks_feed(struct acks *acks, struct bytes data, struct pyr_error *r
 
 enum pyr_err acks_read(struct acks *acks, const char *path, struct pyr_error *reterr)
 {
-    ASSERT(path != NULL);
-
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
         return err_set_errno(reterr, errno, "open '%s'", path);
@@ -246,7 +238,6 @@ static enum pyr_err range_add(struct ack_stream *stream,
         stream->ranges = ranges;
         stream->range_room = room;
     }
-    ASSERT(stream->ranges != NULL);
     ASSERT(stream->range_count < stream->range_room);
     stream->ranges[stream->range_count++] = (struct ack_range){
         .sequence = ack->sequence,
@@ -258,8 +249,6 @@ static enum pyr_err range_add(struct ack_stream *stream,
 
 enum pyr_err acks_add(struct acks *acks, const struct ack *ack, struct pyr_error *reterr)
 {
-    ASSERT(ack->count > 0);
-
     struct ack_stream *stream = stream_of(acks, ack->run, ack->stream);
     if (!stream) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for another stream");

@@ -23,8 +23,6 @@ enum pyr_err kept_take(const char *name,
                        struct kept *ret_kept,
                        struct pyr_error *reterr)
 {
-    ASSERT(text != NULL);
-
     struct kept kept = {.name = name, .text = text, .root = cJSON_Parse(text)};
     const cJSON *program = cJSON_GetObjectItemCaseSensitive(kept.root, "program");
     const cJSON *format = cJSON_GetObjectItemCaseSensitive(kept.root, "format");
@@ -64,7 +62,6 @@ enum pyr_err kept_read(const char *path, struct kept *ret_kept, struct pyr_error
 
 void kept_free(struct kept *kept)
 {
-    ASSERT(kept != NULL);
     cJSON_Delete(kept->root);
     free(kept->text);
     *kept = (struct kept){.name = NULL};
@@ -107,7 +104,6 @@ static double figure_value(const struct kept *kept, const char *role, const stru
     const cJSON *holder =
         figure->kind == FIGURE_TIME ? cJSON_GetObjectItemCaseSensitive(tally, "latency_ns") : tally;
     const cJSON *value = cJSON_GetObjectItemCaseSensitive(holder, figure->field);
-    ASSERT(kept->root != NULL);
     return cJSON_IsNumber(value) && value->valuedouble >= 0 ? value->valuedouble : -1;
 }
 
@@ -148,7 +144,6 @@ static void compare_role(const struct kept *before,
                          const char *role,
                          FILE *out)
 {
-    ASSERT(role != NULL);
     (void)fprintf(out, "%-12s %16s %16s %10s\n", role, "A", "B", "CHANGE");
     for (size_t index = 0; index < COUNT_OF(figures); index++) {
         const struct figure *figure = &figures[index];
@@ -196,15 +191,11 @@ static void differences_put(const cJSON *before, const cJSON *now, FILE *out)
 static const char *text_of_field(const struct kept *kept, const char *name)
 {
     const cJSON *value = cJSON_GetObjectItemCaseSensitive(kept->root, name);
-    ASSERT(kept->root != NULL);
     return cJSON_IsString(value) ? value->valuestring : "unknown";
 }
 
 void kept_compare(const struct kept *before, const struct kept *now, FILE *out)
 {
-    ASSERT(before->root != NULL);
-    ASSERT(now->root != NULL);
-
     (void)fprintf(out, "A: %s, started %s\nB: %s, started %s\n", before->name,
                   text_of_field(before, "started"), now->name, text_of_field(now, "started"));
     differences_put(cJSON_GetObjectItemCaseSensitive(before->root, "options"),
@@ -237,7 +228,6 @@ static bool figure_judge(const struct kept *before,
 {
     double old = figure_value(before, role, figure);
     double new = figure_value(now, role, figure);
-    ASSERT(worse_max >= 0);
     if (!figure->is_judged || old <= 0 || new < 0) {
         return false;
     }

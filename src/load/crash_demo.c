@@ -57,7 +57,6 @@ static int entry_remove(const char *path, const struct stat *stat, int kind, str
     (void)stat;
     (void)kind;
     (void)place;
-    ASSERT(path != NULL);
     return remove(path);
 }
 
@@ -86,7 +85,6 @@ static enum pyr_err folder_make(struct demo *demo, struct pyr_error *reterr)
     }
     (void)snprintf(demo->data, sizeof demo->data, "%s/data", demo->folder);
     demo->options.folder = demo->data;
-    ASSERT(demo->options.folder[0] != '\0');
     return PYR_OK;
 }
 
@@ -103,7 +101,6 @@ _Noreturn static void child_main(struct demo *demo, int ack_fd)
         board_fail(demo->board, &error);
         _exit(1);
     }
-    ASSERT(ack_fd >= 0);
     crew.ack_fd = ack_fd;
     crew_start(&crew);
     crew_join(&crew);
@@ -131,7 +128,6 @@ static enum pyr_err child_start(struct demo *demo, struct pyr_error *reterr)
     if (demo->child < 0) {
         return err_set_errno(reterr, number, "start a process");
     }
-    ASSERT(demo->child > 0);
     return PYR_OK;
 }
 
@@ -150,7 +146,6 @@ static void child_kill(struct demo *demo)
 
 static void step(const struct demo *demo, const char *name, const char *text)
 {
-    ASSERT(name != NULL);
     if (!demo->options.is_json) {
         (void)printf("\n%s  %s\n", name, text);
         (void)fflush(stdout);
@@ -170,7 +165,6 @@ static enum pyr_err step_load(struct demo *demo, struct pyr_error *reterr)
         .deadline_ns = (uint64_t)(demo->options.warmup_ns + demo->options.duration_ns),
         .is_live = !demo->options.is_quiet && show_is_terminal(stderr),
     };
-    ASSERT(demo->child > 0);
     enum watch_end end = watch_run(&watch, &demo->signal, reterr);
     pid_t child = demo->child;
     child_kill(demo);

@@ -20,8 +20,6 @@
 /* Print [percentile, latency] pairs for the latency plot. The points get denser toward the tail. */
 static void print_curve(FILE *out, const struct histogram *latency)
 {
-    ASSERT(latency->buckets != NULL);
-
     double rest = 1;
     for (int step = 0; rest * (double)latency->count >= 1; step++) {
         double percent = 100 * (1 - rest);
@@ -39,8 +37,6 @@ static void print_latency(FILE *out, const struct histogram *latency)
     } rows[] = {
         {"p50", 50}, {"p90", 90}, {"p99", 99}, {"p99.9", 99.9}, {"p99.99", 99.99},
     };
-
-    ASSERT(latency != NULL);
 
     (void)fprintf(out, "\"latency_ns\":{\"count\":%" PRIu64 ",\"min\":%" PRIu64 ",\"mean\":%.0f",
                   latency->count, latency->min, histogram_mean(latency));
@@ -80,7 +76,6 @@ static void print_tally(FILE *out, const char *name, const struct load_tally *ta
 
 static void print_field(FILE *out, const char *name, const char *value)
 {
-    ASSERT(name != NULL);
     (void)fprintf(out, ",\"%s\":", name);
     json_string_to(out, bytes_of_text(value));
 }
@@ -119,7 +114,6 @@ static void print_circumstances(FILE *out, const struct load_report *report)
     const struct load_options *options = report->options;
     const struct load_board *board = report->board;
     (void)uname(&system);
-    ASSERT(board->started_ms >= 0);
 
     print_field(out, "started", show_time(board->started_ms).text);
     (void)fprintf(out, ",\"command\":[");
@@ -142,8 +136,6 @@ static void print_circumstances(FILE *out, const struct load_report *report)
 
 static void print_recovery(FILE *out, const struct pyr_recovery *recovery)
 {
-    ASSERT(recovery != NULL);
-
     (void)fprintf(out,
                   ",\"recovery\":{\"was_clean\":%s,\"duration_us\":%" PRIu64
                   ",\"partitions\":%" PRIu32 ",\"segments\":%" PRIu64 ",\"batches\":%" PRIu64
@@ -159,8 +151,6 @@ static void print_recovery(FILE *out, const struct pyr_recovery *recovery)
 
 static void print_verify(FILE *out, const struct verify_report *verify)
 {
-    ASSERT(verify != NULL);
-
     (void)fprintf(out,
                   ",\"verify\":{\"passed\":%s,\"interrupted\":%s,\"records\":%" PRIu64
                   ",\"bytes\":%" PRIu64 ",\"streams\":%" PRIu64 ",\"acked\":%" PRIu64
@@ -178,7 +168,6 @@ static void print_verify(FILE *out, const struct verify_report *verify)
 void report_json(const struct load_report *report, FILE *out)
 {
     const struct load_result *result = report->result;
-    ASSERT(report->options != NULL);
 
     (void)fprintf(out, "{\"program\":\"pyralog-load\",\"format\":1");
     print_field(out, "version", pyr_version());
@@ -209,7 +198,6 @@ void report_json(const struct load_report *report, FILE *out)
 void report_csv(const struct load_report *report, FILE *out)
 {
     static const char *const names[] = {[LANE_ROLE_WRITER] = "append", [LANE_ROLE_READER] = "read"};
-    ASSERT(report->result != NULL);
 
     (void)fprintf(out, "role,end_s,duration_s,records,bytes,records_per_second,bytes_per_second,"
                        "p50_us,p99_us,max_us\n");

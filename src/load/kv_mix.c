@@ -23,7 +23,6 @@ const struct load_mix load_mixes[] = {
 /* Return the sum of 1/n^THETA for n from 1 to @count. */
 static double zeta_of(uint64_t count)
 {
-    ASSERT(count > 0);
     double sum = 0;
     uint64_t summed = count < SUMMED_MAX ? count : SUMMED_MAX;
     for (uint64_t number = 1; number <= summed; number++) {

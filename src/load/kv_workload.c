@@ -193,7 +193,6 @@ static void *work(void *arg)
 static enum pyr_err run(struct load_field *field, struct worker *workers, struct pyr_error *reterr)
 {
     const struct load_options *options = field->options;
-    ASSERT(workers);
     struct load_draw draw =
         load_draw_of(&load_mixes[options->table - 1], (enum load_skew)options->skew,
                      (uint64_t)options->keys, (uint64_t)options->seed);
@@ -322,8 +321,6 @@ static enum pyr_err open_table(struct load_field *field, struct pyr_error *reter
 
 int load_table(const struct load_options *options)
 {
-    ASSERT(options->folder);
-    ASSERT(options->table > 0);
     struct pyr_error error = {.code = PYR_OK};
     struct load_field field = {.options = options};
     size_t filler_bytes = (size_t)options->record_bytes + 256;

@@ -269,7 +269,6 @@ static bool has_files(const struct load_options *options)
 {
     int64_t sizes = options->segment_bytes | options->wal_file_bytes | options->wal_files |
                     options->shards | options->cache_bytes;
-    ASSERT(sizes >= 0);
     return options->folder || options->is_demo || options->backend != 0 || options->without_cache ||
            options->use_mmap || sizes > 0;
 }
@@ -277,8 +276,6 @@ static bool has_files(const struct load_options *options)
 /* Check that exactly one target is given, and that the other options apply to it. */
 static enum pyr_err place_agree(const struct load_options *options, struct pyr_error *reterr)
 {
-    ASSERT(options->topic != NULL);
-
     if (options->is_demo && options->folder) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--demo uses its own temporary directory; remove --embedded");
@@ -312,7 +309,6 @@ static enum pyr_err place_agree(const struct load_options *options, struct pyr_e
 
 static enum pyr_err table_agree(const struct load_options *options, struct pyr_error *reterr)
 {
-    ASSERT(options->table >= 0);
     if (options->table == 0) {
         return options->preset ? err_set(reterr, PYR_ERR_INVALID, "--preset requires --table")
                                : PYR_OK;
@@ -369,7 +365,6 @@ enum load_report_kind load_report_kind(const char *path)
 {
     static const char *const endings[] = {".html", ".json", ".csv"};
     size_t bytes = strlen(path);
-    ASSERT(path != NULL);
     for (size_t index = 0; index < sizeof endings / sizeof *endings; index++) {
         size_t ending = strlen(endings[index]);
         if (bytes > ending && strcmp(path + bytes - ending, endings[index]) == 0) {
@@ -397,7 +392,6 @@ static enum pyr_err worse_settle(struct load_options *options, struct pyr_error 
         return err_set(reterr, PYR_ERR_INVALID, "--fail-over needs --baseline or --compare");
     }
     options->worse_max = percent;
-    ASSERT(options->worse_max >= 0);
     return PYR_OK;
 }
 
@@ -456,7 +450,6 @@ static void defaults_settle(struct load_options *options)
     if (options->partitions == 0 && !options->cluster) {
         options->partitions = 1;
     }
-    ASSERT(options->batch > 0);
 }
 
 enum pyr_err load_options_settle(struct load_options *options,
@@ -499,7 +492,6 @@ struct pyr_store_options load_store_options(const struct load_options *options)
 {
     struct pyr_store_options store;
     pyr_store_options_init(&store);
-    ASSERT(store.cache_max_size > 0);
 
     store.backend = (enum pyr_backend)options->backend;
     store.must_exist = options->mode == LOAD_MODE_READ || options->must_exist;
@@ -521,7 +513,6 @@ struct pyr_log_options load_log_options(const struct load_options *options)
 {
     struct pyr_log_options log;
     pyr_log_options_init(&log);
-    ASSERT(log.segment_max_size > 0);
 
     log.sync = options->sync;
     log.sync_interval_ms = options->sync_interval_ms;
@@ -536,14 +527,11 @@ struct pyr_log_options load_log_options(const struct load_options *options)
 
 uint32_t load_writer_count(const struct load_options *options)
 {
-    ASSERT(options->threads > 0);
     return options->mode == LOAD_MODE_READ ? 0 : (uint32_t)options->threads;
 }
 
 uint32_t load_reader_count(const struct load_options *options)
 {
-    ASSERT(options->threads > 0);
-
     if (options->mode == LOAD_MODE_READ) {
         return (uint32_t)options->threads;
     }

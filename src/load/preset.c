@@ -113,7 +113,6 @@ static enum pyr_err put(struct preset *preset,
 /* Read all keys of @tree, which is an object of objects. */
 static enum pyr_err put_all(struct preset *preset, const cJSON *tree, struct pyr_error *reterr)
 {
-    ASSERT(preset);
     enum pyr_err err = PYR_OK;
     for (const cJSON *part = tree ? tree->child : NULL; part && err == PYR_OK; part = part->next) {
         const cJSON *item = part->child;
@@ -156,7 +155,6 @@ enum pyr_err load_preset_read(const char *path,
                               struct pyr_kv_options *table,
                               struct pyr_error *reterr)
 {
-    ASSERT(path);
     struct reading *reading = calloc(1, sizeof *reading);
     if (!reading) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to read '%s'", path);

@@ -37,14 +37,11 @@ int watch_signal_take(int signal_fd)
     if (signal_fd < 0 || read(signal_fd, &info, sizeof info) != (ssize_t)sizeof info) {
         return 0;
     }
-    ASSERT(info.ssi_signo > 0);
     return (int)info.ssi_signo;
 }
 
 void watch_signal_die(int number)
 {
-    ASSERT(number > 0);
-
     sigset_t set;
     (void)sigemptyset(&set);
     (void)sigaddset(&set, number);
@@ -110,8 +107,6 @@ static bool pipe_read(const struct load_watch *watch, struct pyr_error *reterr)
 
 static void watch_collect(const struct load_watch *watch)
 {
-    ASSERT(watch->result != NULL);
-
     if (!atomic_load(&watch->board->has_started)) {
         return;
     }
@@ -128,7 +123,6 @@ static bool watch_is_late(const struct load_watch *watch)
     if (watch->deadline_ns == UINT64_MAX || !atomic_load(&watch->board->has_started)) {
         return false;
     }
-    ASSERT(watch->board->start_ns > 0);
     return load_now_ns() >= watch->board->start_ns + watch->deadline_ns;
 }
 
@@ -139,7 +133,6 @@ enum watch_end watch_run(const struct load_watch *watch, int *ret_signal, struct
     struct pyr_error error = {.code = PYR_OK};
     uint64_t collected_ns = 0;
     enum watch_end end = WATCH_END_DONE;
-    ASSERT(watch->fd >= 0);
     for (;;) {
         int ready = poll(fds, 2, TICK_MS);
         int number = ready > 0 ? watch_signal_take(watch->signal_fd) : 0;
@@ -173,7 +166,6 @@ enum watch_end watch_run(const struct load_watch *watch, int *ret_signal, struct
 enum pyr_err watch_drain(const struct load_watch *watch, struct pyr_error *reterr)
 {
     struct pyr_error error = {.code = PYR_OK};
-    ASSERT(watch->fd >= 0);
     while (pipe_read(watch, &error)) {
     }
     if (error.code != PYR_OK && reterr) {

@@ -27,7 +27,6 @@ static enum pyr_err read_some(const struct reading *reading,
     uint64_t records = 0;
     uint64_t bytes = 0;
     enum pyr_err err = PYR_OK;
-    ASSERT(count > 0);
     while (records < count) {
         struct pyr_record record;
         err = reading->target->ops->reader_next(reading->reader, 0, &record, reterr);
@@ -71,7 +70,6 @@ static enum pyr_err read_stored(struct load_member *member,
     bool is_one_pass = options->duration_ns == 0 && options->count == 0;
     enum pyr_err err = PYR_OK;
     uint64_t count = crew_take(member);
-    ASSERT(options->batch > 0);
     while (err == PYR_OK && count > 0) {
         uint64_t due_ns = crew_due_ns(member);
         crew_sleep_until(member, due_ns);

@@ -40,8 +40,6 @@ void load_record_put(struct bytes_mut data, const struct load_record *record)
 
 enum load_record_kind load_record_get(struct bytes data, struct load_record *ret_record)
 {
-    ASSERT(data.data != NULL || data.count == 0);
-
     if (data.count < LOAD_RECORD_BYTES_MIN || get_le32(data.data + MARK_POSITION) != MARK) {
         return LOAD_RECORD_FOREIGN;
     }

@@ -21,7 +21,6 @@ enum {
 static struct show sizes_show(const struct load_options *options)
 {
     struct show show;
-    ASSERT(options->sizes.count > 0);
     (void)snprintf(show.text, sizeof show.text, "%s", options->sizes_text);
     return options->sizes.count == 1 && options->sizes.parts[0].bytes.min == options->record_bytes
                ? show_bytes((uint64_t)options->record_bytes)
@@ -31,7 +30,6 @@ static struct show sizes_show(const struct load_options *options)
 void report_work(const struct load_options *options, const struct target_words *words)
 {
     uint64_t threads = (uint64_t)options->threads;
-    ASSERT(threads > 0);
     if (options->mode == LOAD_MODE_READ) {
         (void)printf("read: %s, %s", plural(threads, "thread").text,
                      options->order == LOAD_ORDER_RANDOM ? "at random offsets" : "sequentially");
@@ -109,7 +107,6 @@ void report_over_time(const struct load_tally *tally, const char *indent)
         return;
     }
     uint64_t step = (count + ROWS_MAX - 1) / ROWS_MAX;
-    ASSERT(step > 0);
     double best = 0;
     for (uint64_t first = 0; first < count; first += step) {
         struct load_sample row =
@@ -136,8 +133,6 @@ void report_over_time(const struct load_tally *tally, const char *indent)
 
 void report_recovery(const struct pyr_recovery *recovery, const char *indent)
 {
-    ASSERT(recovery != NULL);
-
     (void)printf("%s%s; recovery took %s\n", indent,
                  recovery->was_clean ? "the last shutdown was clean"
                                      : "the last shutdown was a crash",
@@ -166,7 +161,6 @@ void report_recovery(const struct pyr_recovery *recovery, const char *indent)
 
 static void verify_count(const char *indent, uint64_t count, const char *what)
 {
-    ASSERT(what != NULL);
     if (count > 0) {
         (void)printf("%s%s %s\n", indent, show_count(count).text, what);
     }
@@ -174,8 +168,6 @@ static void verify_count(const char *indent, uint64_t count, const char *what)
 
 void report_verify(const struct verify_report *verify, const char *indent)
 {
-    ASSERT(verify != NULL);
-
     (void)printf("%s%s records, %s, read back in %s\n", indent, show_count(verify->records).text,
                  show_bytes(verify->bytes).text, show_duration(verify->duration_ns).text);
     if (verify->signal) {
@@ -215,7 +207,6 @@ static void report_interrupted(const struct load_report *report)
 void report_text(const struct load_report *report)
 {
     const struct load_options *options = report->options;
-    ASSERT(options != NULL);
 
     if (report->result) {
         const struct load_result *result = report->result;

@@ -21,7 +21,6 @@ enum { WORSE_BYTES = 512 };
 /* Print the JSON @text with '<' escaped, so that it cannot close the script element. */
 static void page_put_json(const char *text, FILE *out)
 {
-    ASSERT(text != NULL);
     while (*text) {
         size_t plain = strcspn(text, "<");
         (void)fwrite(text, 1, plain, out);
@@ -39,7 +38,6 @@ static void page_put(const struct kept *results, size_t count, FILE *out)
     const char *page = (const char *)load_page;
     const char *mark = memmem(page, load_bytes, ">" PAGE_MARK, strlen(">" PAGE_MARK));
     ASSERT(mark != NULL);
-    ASSERT(count > 0);
 
     mark++;
     (void)fwrite(page, 1, (size_t)(mark - page), out);
@@ -91,7 +89,6 @@ static char *report_to_text(const struct load_report *report)
 static enum pyr_err file_open(const char *path, FILE **ret_file, struct pyr_error *reterr)
 {
     FILE *file = fopen(path, "we");
-    ASSERT(path != NULL);
     if (!file) {
         return err_set_errno(reterr, errno, "--report: create '%s'", path);
     }
@@ -104,7 +101,6 @@ static enum pyr_err file_close(const char *path, FILE *file, struct pyr_error *r
 {
     bool is_written = fflush(file) == 0 && !ferror(file);
     int error = errno;
-    ASSERT(path != NULL);
     if (fclose(file) != 0 && is_written) {
         is_written = false;
         error = errno;
@@ -122,7 +118,6 @@ static enum pyr_err page_write(const char *path,
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(count > 0);
     page_put(results, count, file);
     return file_close(path, file, reterr);
 }
@@ -183,7 +178,6 @@ enum pyr_err results_write(const struct load_report *report, struct pyr_error *r
 {
     const struct args_list *paths = &report->options->reports;
     enum pyr_err err = PYR_OK;
-    ASSERT(report->result != NULL);
     for (size_t index = 0; index < paths->count && err == PYR_OK; index++) {
         err = report_write(report, paths->texts[index], reterr);
     }
@@ -198,7 +192,6 @@ static int compare_judge(const struct load_options *options,
                          const struct kept *now)
 {
     char worse[WORSE_BYTES];
-    ASSERT(options->worse_max >= 0);
     if (!options->fail_over ||
         kept_worse(before, now, options->worse_max, worse, sizeof worse) == 0) {
         return 0;
@@ -216,7 +209,6 @@ enum pyr_err results_judge(const struct load_report *report,
     const struct load_options *options = report->options;
     struct kept before = {.name = NULL};
     struct kept now = {.name = NULL};
-    ASSERT(options->baseline != NULL);
 
     enum pyr_err err = kept_read(options->baseline, &before, reterr);
     char *text = err == PYR_OK ? report_to_text(report) : NULL;

@@ -31,8 +31,6 @@ struct run {
 /* Open the acknowledgement log, and write its header if the file is new. */
 static enum pyr_err ack_file_open(const char *path, int *ret_fd, struct pyr_error *reterr)
 {
-    ASSERT(path != NULL);
-
     int fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     if (fd < 0) {
         return err_set_errno(reterr, errno, "--ack-file: open '%s'", path);
@@ -56,7 +54,6 @@ static enum pyr_err run_members(struct run *run, struct pyr_error *reterr)
     if (pipe2(ends, O_CLOEXEC) != 0) {
         return err_set_errno(reterr, errno, "make a pipe");
     }
-    ASSERT(run->result != NULL);
     run->crew.done_fd = ends[1];
     const struct load_watch watch = {
         .options = &run->options,
@@ -90,7 +87,6 @@ static enum pyr_err run_verify(struct run *run, struct pyr_error *reterr)
     const struct load_options *options = &run->options;
     struct load_target *target = run->crew.target;
     enum pyr_err err = crew_acks(&run->crew, &run->acks, reterr);
-    ASSERT(target != NULL);
     /* Records that were acknowledged from memory may not be readable until they are synced. */
     for (int64_t index = 0; index < options->partitions && err == PYR_OK; index++) {
         err = target->ops->sync(target, (uint32_t)index, reterr);
@@ -203,7 +199,6 @@ int load_verify_against(const struct load_options *options)
     struct pyr_recovery recovery = {.partitions = 0};
     struct verify_report verify;
     struct pyr_error error = {.code = PYR_OK};
-    ASSERT(options->verify_against != NULL);
 
     int signal_fd = watch_signals_block();
     enum pyr_err err = acks_read(&acks, options->verify_against, &error);

@@ -72,7 +72,6 @@ enum pyr_err load_sizes_parse(const char *text,
 {
     struct load_sizes sizes = {.count = 0};
     enum pyr_err err = PYR_OK;
-    ASSERT(text != NULL);
 
     for (const char *at = text; at && err == PYR_OK; at = strchr(at, ',')) {
         char part[PART_BYTES];

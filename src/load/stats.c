@@ -21,7 +21,6 @@ uint64_t load_now_ns(void)
 
 static size_t board_bytes(uint32_t lane_count)
 {
-    ASSERT(lane_count > 0);
     return sizeof(struct load_board) + lane_count * sizeof(struct load_lane);
 }
 
@@ -61,7 +60,6 @@ enum pyr_err board_create(const struct load_options *options,
 {
     uint32_t writers = load_writer_count(options);
     uint32_t lane_count = writers + load_reader_count(options);
-    ASSERT(lane_count > 0);
 
     void *memory = mmap(NULL, board_bytes(lane_count), PROT_READ | PROT_WRITE,
                         MAP_SHARED | MAP_ANONYMOUS, -1, 0);
@@ -252,8 +250,6 @@ void board_collect(struct load_board *board,
                    uint64_t now_ns,
                    uint64_t warm_until_ns)
 {
-    ASSERT(board->lane_count > 0);
-
     for (uint32_t index = 0; index < board->lane_count; index++) {
         struct load_lane *lane = &board->lanes[index];
         lane_collect(lane, &result->tallies[lane->role]);
@@ -273,8 +269,6 @@ void board_collect(struct load_board *board,
 
 void board_collect_end(struct load_board *board, struct load_result *result)
 {
-    ASSERT(board->lane_count > 0);
-
     for (uint32_t index = 0; index < board->lane_count; index++) {
         struct load_lane *lane = &board->lanes[index];
         lane_collect(lane, &result->tallies[lane->role]);
@@ -314,6 +308,5 @@ double tally_seconds(const struct load_tally *tally)
         return 0;
     }
     double seconds = (double)(tally->end_ns - tally->begin_ns) / (double)NS_PER_S;
-    ASSERT(seconds > 0);
     return seconds;
 }

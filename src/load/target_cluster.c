@@ -66,7 +66,6 @@ struct target_reader {
 
 static struct cluster_target *cluster_of(struct load_target *target)
 {
-    ASSERT(target->ops != NULL);
     return (struct cluster_target *)target;
 }
 
@@ -86,7 +85,6 @@ static enum pyr_err batch_make(struct cluster_target *cluster,
 {
     size_t bytes = BATCH_HEADER_BYTES;
     int64_t now_ms = io_now_wall_ms(cluster->reach.io);
-    ASSERT(wanted->count > 0);
     for (size_t index = 0; index < wanted->count; index++) {
         const struct pyr_record *one = &wanted->records[index];
         const struct record record = {.key = {one->key, one->key_bytes},
@@ -277,7 +275,6 @@ static enum pyr_err cluster_reader_seek(struct target_reader *reader,
                   : offset == PYR_READ_END ? bounds.committed
                                            : offset,
         .offset_end = reader->is_following ? 0 : bounds.committed};
-    ASSERT(options.offset >= 0);
     client_reader_close(reader->reader);
     reader->reader = NULL;
     reader->offset_end = bounds.committed;
@@ -341,7 +338,6 @@ static enum pyr_err cluster_reader_next(struct target_reader *reader,
 
 static int64_t cluster_reader_offset(const struct target_reader *reader)
 {
-    ASSERT(reader->offset_end >= 0);
     return reader->reader ? client_reader_offset(reader->reader) : reader->offset_end;
 }
 
@@ -373,7 +369,6 @@ static void lane_end(struct cluster_target *cluster, struct lane *lane)
 static void lane_close(struct cluster_target *cluster, struct lane *lane)
 {
     int64_t partitions = cluster->options->partitions;
-    ASSERT(partitions > 0);
     lane_end(cluster, lane);
     for (int64_t index = 0; lane->producers && index < partitions; index++) {
         client_producer_close(lane->producers[index]);
@@ -420,7 +415,6 @@ static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error 
     cluster->appends_max = options->async_max > 0 ? (uint32_t)options->async_max : 1;
     cluster->lanes = calloc(cluster->lane_count + 1, sizeof *cluster->lanes);
     bool has_memory = cluster->lanes != NULL;
-    ASSERT(cluster->appends_max > 0);
     for (uint32_t index = 0; has_memory && index < cluster->lane_count; index++) {
         struct lane *lane = &cluster->lanes[index];
         lane->producers = calloc((size_t)options->partitions, sizeof(struct client_producer *));
@@ -466,7 +460,6 @@ static void topic_words(struct cluster_target *cluster, const struct wire_topic 
     const struct wire_settings *settings = &topic->settings;
     struct target_words *words = &cluster->target.words;
     const char *copies = settings->write_quorum == 1 ? "has it" : "have it";
-    ASSERT(settings->write_quorum > 0);
 
     (void)snprintf(words->place, sizeof words->place,
                    "topic %s of %s: %" PRIu32 " partition%s, %" PRIu32 " replica%s", options->topic,
@@ -556,7 +549,6 @@ enum pyr_err target_cluster_open(struct load_options *options,
         .reader_close = cluster_reader_close,
     };
     struct cluster_target *cluster = calloc(1, sizeof *cluster);
-    ASSERT(options->cluster != NULL);
     if (!cluster) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a client");
     }

@@ -27,7 +27,6 @@ struct target_reader {
 
 static struct store_target *store_of(struct load_target *target)
 {
-    ASSERT(target->ops != NULL);
     return (struct store_target *)target;
 }
 
@@ -40,7 +39,6 @@ static enum pyr_err store_append(struct load_target *target,
 {
     struct pyr_log *log = store_of(target)->logs[batch->partition];
     struct pyr_receipt receipt;
-    ASSERT(batch->count > 0);
 
     enum pyr_err err =
         batch->is_async ? pyr_log_append_start(log, batch->records, batch->count, &receipt, reterr)
@@ -136,13 +134,11 @@ static enum pyr_err store_reader_seek(struct target_reader *reader,
                                       int64_t offset,
                                       struct pyr_error *reterr)
 {
-    ASSERT(reader->reader != NULL);
     return pyr_reader_seek(reader->reader, offset, reterr);
 }
 
 static int64_t store_reader_offset(const struct target_reader *reader)
 {
-    ASSERT(reader->offset >= 0);
     return reader->offset;
 }
 
@@ -173,7 +169,6 @@ static enum pyr_err logs_open(struct store_target *store, struct pyr_error *rete
     const struct load_options *options = store->options;
     struct pyr_log_options log_options = load_log_options(options);
     enum pyr_err err = PYR_OK;
-    ASSERT(options->partitions > 0);
     for (int64_t index = 0; index < options->partitions && err == PYR_OK; index++) {
         err = pyr_store_log(store->store, options->topic, (uint32_t)index, &log_options,
                             &store->logs[index], reterr);
@@ -187,7 +182,6 @@ static void store_describe(struct store_target *store)
     const struct load_options *options = store->options;
     struct target_words *words = &store->target.words;
     const char *answered = "when it is on stable storage";
-    ASSERT(store->store != NULL);
 
     (void)snprintf(words->place, sizeof words->place, "%s", pyr_store_describe(store->store));
     (void)snprintf(words->sync, sizeof words->sync, "%s",
@@ -224,7 +218,6 @@ enum pyr_err target_store_open(const struct load_options *options,
     };
     struct pyr_store_options store_options = load_store_options(options);
     struct store_target *store = calloc(1, sizeof *store);
-    ASSERT(options->folder != NULL);
     if (!store) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a store");
     }

@@ -17,8 +17,6 @@ static void problem_note(struct verify_report *report,
                          int64_t offset,
                          const char *what)
 {
-    ASSERT(what != NULL);
-
     if (report->first_problem[0] == '\0') {
         (void)snprintf(report->first_problem, sizeof report->first_problem,
                        "log '%s-%u', offset %" PRId64 ": %s", options->topic, partition, offset,
@@ -52,7 +50,6 @@ static void verdict_note(struct verify_report *report,
         (void)snprintf(what, sizeof what, "the record was acknowledged at offset %" PRId64, detail);
         break;
     }
-    ASSERT(what[0] != '\0');
     problem_note(report, options, partition, offset, what);
 }
 
@@ -202,7 +199,6 @@ enum pyr_err verify_logs(const struct load_options *options,
 {
     *ret_report = (struct verify_report){.records = 0};
     uint64_t begin_ns = load_now_ns();
-    ASSERT(options->partitions > 0);
 
     enum pyr_err err = PYR_OK;
     const struct verify_walk walk = {.options = options,

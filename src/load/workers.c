@@ -23,7 +23,6 @@ enum {
 bool crew_is_over(const struct load_member *member)
 {
     const struct load_crew *crew = member->crew;
-    ASSERT(crew->stop_ns > 0);
     return atomic_load_explicit(&crew->board->must_stop, memory_order_relaxed) ||
            (crew->stop_ns != UINT64_MAX && load_now_ns() >= crew->stop_ns);
 }
@@ -31,7 +30,6 @@ bool crew_is_over(const struct load_member *member)
 uint64_t crew_take(struct load_member *member)
 {
     const struct load_options *options = member->crew->options;
-    ASSERT(options->batch > 0);
 
     if (crew_is_over(member)) {
         return 0;
@@ -53,7 +51,6 @@ uint64_t crew_due_ns(const struct load_member *member)
     }
     uint64_t turn = member->round * (uint64_t)options->threads + member->number;
     double pace_ns = (double)options->batch * (double)NS_PER_S / (double)options->rate;
-    ASSERT(pace_ns > 0);
     return crew->board->start_ns + (uint64_t)((double)turn * pace_ns);
 }
 
@@ -94,7 +91,6 @@ static bool member_equip(struct load_member *member)
 {
     const struct load_options *options = member->crew->options;
     size_t batch = (size_t)options->batch;
-    ASSERT(batch > 0);
 
     member->sequences = calloc((size_t)options->partitions, sizeof *member->sequences);
     member->acked = calloc((size_t)options->partitions, sizeof *member->acked);

@@ -94,7 +94,6 @@ static void append_fail(struct load_member *member,
                         uint32_t partition,
                         struct pyr_error *error)
 {
-    ASSERT(appends > 0);
     (void)atomic_fetch_add(&member->crew->board->unanswered, (long long)appends);
     crew_fail(member, "append to", partition, error);
 }
@@ -176,7 +175,6 @@ static bool append_batch(struct load_member *member,
         .bytes = bytes,
     };
     struct pyr_error error;
-    ASSERT(count > 0);
 
     if (target->ops->append(target, &batch, &pending.append, &error) != PYR_OK) {
         append_fail(member, member->pending_end - member->pending_first + 1, partition, &error);
@@ -199,7 +197,6 @@ static bool append_wait(struct load_member *member, uint64_t due_ns)
     if (member->crew->options->rate == 0) {
         return true;
     }
-    ASSERT(due_ns > 0);
     bool is_going = pending_wait_until(member, due_ns);
     crew_sleep_until(member, due_ns);
     return is_going && !crew_is_over(member);

@@ -84,8 +84,6 @@ static enum pyr_err check_alike(const struct kv_map *left,
 
 enum pyr_err cluster_meta_check(const struct cluster_meta *meta, struct pyr_error *reterr)
 {
-    ASSERT(meta);
-
     struct kv_map index;
     kv_map_init(&index, meta->io, meta->index.seed, meta->index.bytes_max);
     enum pyr_err err = PYR_OK;

@@ -28,7 +28,6 @@ static enum pyr_err check_copies(const struct cluster_meta *meta,
                                  struct pyr_error *reterr)
 {
     struct cluster_topic topic = {0};
-    ASSERT(meta);
 
     while (cluster_meta_topic_next(meta, &topic)) {
         if ((uint32_t)topic.rules.voter_count > count) {
@@ -81,7 +80,6 @@ enum pyr_err cluster_node_forget(const struct cluster_desk *desk,
     struct cluster_decision decision;
     struct cluster_fact fact = {.kind = CLUSTER_KIND_NODE};
     enum pyr_err err = PYR_OK;
-    ASSERT(seats);
 
     cluster_decision_begin(&decision, desk->meta, desk->now_ms, desk->memory);
     while (err == PYR_OK && cluster_meta_node_next(desk->meta, &fact.as.node)) {
@@ -120,7 +118,6 @@ static int32_t in_rack(const struct cluster_meta *meta,
                        const struct cluster_node *node)
 {
     int32_t count = 0;
-    ASSERT(partition->replica_count > 0);
 
     for (int32_t index = 0; index < partition->replica_count && node->rack[0] != 0; index++) {
         struct cluster_node other;
@@ -142,7 +139,6 @@ static struct node_id successor_of(const struct drain *drain,
     struct node_id best = {0};
     int32_t best_racks = 0;
     uint32_t best_load = 0;
-    ASSERT(from.value >= 0);
 
     while (cluster_meta_node_next(desk->meta, &node)) {
         bool is_held = false;
@@ -176,7 +172,6 @@ static bool add_move(struct drain *drain,
     struct cluster_fact fact = {.kind = CLUSTER_KIND_PARTITION, .as.partition = *partition};
     struct cluster_topic topic;
     struct node_id to = successor_of(drain, partition, from);
-    ASSERT(partition->replica_count > 0);
 
     if (to.value == 0 || cluster_partition_is_moving(partition) ||
         !cluster_meta_topic(desk->meta, &partition->topic, &topic) ||
@@ -201,7 +196,6 @@ static uint32_t moving_count(const struct cluster_meta *meta)
 {
     uint32_t count = cluster_meta_counts(meta).partitions_moving;
     struct cluster_topic topic = {0};
-    ASSERT(meta);
 
     if (count < DRAINING_MAX) {
         return count;
@@ -220,7 +214,6 @@ static bool has_due(const struct cluster_meta *meta, const bool *is_lost)
 {
     struct cluster_node node = {0};
     bool is_due = false;
-    ASSERT(is_lost);
 
     while (!is_due && cluster_meta_node_next(meta, &node)) {
         is_due = node.is_leaving || is_lost[node.id.value];
@@ -235,7 +228,6 @@ void cluster_drain(const struct cluster_desk *desk,
     struct drain drain = {.desk = desk, .is_lost = is_lost};
     struct cluster_node node = {0};
     uint32_t moving = has_due(desk->meta, is_lost) ? moving_count(desk->meta) : 0;
-    ASSERT(is_lost);
 
     cluster_decision_begin(&drain.decision, desk->meta, desk->now_ms, desk->memory);
     /* One node per batch: two nodes may share a partition. */
@@ -259,7 +251,6 @@ static int32_t place_least(const struct cluster_desk *desk,
                            const struct cluster_partition *partition)
 {
     int32_t place = partition->replica_count - 1;
-    ASSERT(place > 0);
 
     for (int32_t index = 0; desk->is_silent && index < partition->replica_count; index++) {
         place = desk->is_silent[partition->replicas[index].node.value] ? index : place;

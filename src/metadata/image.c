@@ -15,8 +15,6 @@ enum pyr_err cluster_meta_create(struct io *io,
                                  struct cluster_meta **ret_meta,
                                  struct pyr_error *reterr)
 {
-    ASSERT(io);
-
     struct cluster_meta *meta = io_alloc(io, sizeof *meta, _Alignof(struct cluster_meta));
     if (!meta) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory allocating the metadata image");
@@ -246,31 +244,26 @@ void cluster_meta_restart(struct cluster_meta *meta, int64_t offset)
 
 struct io *cluster_meta_io(const struct cluster_meta *meta)
 {
-    ASSERT(meta);
     return meta->io;
 }
 
 int64_t cluster_meta_end(const struct cluster_meta *meta)
 {
-    ASSERT(meta->offset_end >= 0);
     return meta->offset_end;
 }
 
 int64_t cluster_meta_time_ms(const struct cluster_meta *meta)
 {
-    ASSERT(meta->time_ms >= 0);
     return meta->time_ms;
 }
 
 uint64_t cluster_meta_changes_first(const struct cluster_meta *meta)
 {
-    ASSERT(meta);
     return meta->changes_end > CLUSTER_CHANGES_MAX ? meta->changes_end - CLUSTER_CHANGES_MAX : 0;
 }
 
 uint64_t cluster_meta_changes_end(const struct cluster_meta *meta)
 {
-    ASSERT(meta);
     return meta->changes_end;
 }
 

@@ -33,7 +33,6 @@ struct bytes index_key_bytes(const struct index_key *key)
 /* Return how many nodes host @partition: its replicas, plus removed ones that are still needed. */
 static int32_t held_count(const struct cluster_partition *partition)
 {
-    ASSERT(partition->replica_count >= 1);
     return partition->replica_count + (partition->is_settled ? 0 : partition->left_count);
 }
 
@@ -140,7 +139,6 @@ static enum pyr_err put_topic(struct kv_map *index,
                               const struct cluster_topic *topic,
                               struct pyr_error *reterr)
 {
-    ASSERT(topic->since_ms >= 0);
     if (topic->state == CLUSTER_TOPIC_ALIVE) {
         struct index_key key = name_key(topic);
         return kv_map_put(index, index_key_bytes(&key),
@@ -157,7 +155,6 @@ static enum pyr_err put_partition(struct kv_map *index,
                                   const struct cluster_partition *partition,
                                   struct pyr_error *reterr)
 {
-    ASSERT(partition->number >= 0);
     enum pyr_err err = count_group(index, partition, 1, reterr);
     for (int32_t place = 0; place < held_count(partition) && err == PYR_OK; place++) {
         err = put_row(index, held_key(partition, place), reterr);

@@ -31,7 +31,6 @@ enum pyr_err cluster_form(const struct cluster_desk *desk,
                           struct cluster_decision *ret_decision,
                           struct pyr_error *reterr)
 {
-    ASSERT(self);
     static const struct cluster_id none = {{0}};
     size_t count = strnlen(self->name, sizeof self->name);
     if (count == 0 || count > CLUSTER_NAME_BYTES_MAX) {
@@ -57,7 +56,6 @@ enum pyr_err cluster_form(const struct cluster_desk *desk,
  * was already current. */
 static bool replica_renew(struct cluster_partition *partition, const struct cluster_node *node)
 {
-    ASSERT(partition->replica_count > 0);
     ASSERT(storage_id_is_set(&node->storage));
 
     struct cluster_partition before = *partition;
@@ -87,7 +85,6 @@ static enum pyr_err replicas_renew(const struct cluster_desk *desk,
     struct cluster_partition held = {0};
     enum pyr_err err = PYR_OK;
     int32_t count = 0;
-    ASSERT(node->id.value > 0);
 
     cluster_decision_begin(ret_decision, desk->meta, desk->now_ms, desk->memory);
     while (err == PYR_OK && count < RENEWED_MAX &&
@@ -120,7 +117,6 @@ enum pyr_err cluster_node_join(const struct cluster_desk *desk,
                                struct cluster_decision *ret_decision,
                                struct pyr_error *reterr)
 {
-    ASSERT(node);
     if (node->id.value < 1 || node->id.value >= EPOCH_NODES) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "node %" PRId32 ": node id must be between 1 and %d", node->id.value,

@@ -324,7 +324,6 @@ static struct choice choose_group(struct placement *placement, struct prng *prng
  * node. */
 static int32_t least_loaded(const struct placement *placement, struct prng *prng)
 {
-    ASSERT(placement->node_count > 0);
     int32_t first = (int32_t)prng_below(prng, (uint64_t)placement->node_count);
     int32_t best = first;
     for (int32_t step = 1; step < placement->node_count; step++) {

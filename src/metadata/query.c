@@ -33,7 +33,6 @@ static bool find(const struct cluster_meta *meta,
 
 bool cluster_meta_self(const struct cluster_meta *meta, struct cluster_self *ret_self)
 {
-    ASSERT(meta);
     struct cluster_fact fact;
     if (!find(meta, (struct cluster_fact){.kind = CLUSTER_KIND_CLUSTER}, &fact)) {
         return false;
@@ -58,7 +57,6 @@ bool cluster_meta_topic(const struct cluster_meta *meta,
                         const struct topic_id *id,
                         struct cluster_topic *ret_topic)
 {
-    ASSERT(id);
     struct cluster_fact fact = {.kind = CLUSTER_KIND_TOPIC, .as.topic.id = *id};
     if (!find(meta, fact, &fact)) {
         return false;
@@ -82,7 +80,6 @@ bool cluster_meta_topic_named(const struct cluster_meta *meta,
                               const char *name,
                               struct cluster_topic *ret_topic)
 {
-    ASSERT(name);
     size_t count = strnlen(name, TOPIC_NAME_BYTES_MAX + 1);
     if (count > TOPIC_NAME_BYTES_MAX) {
         return false;
@@ -98,7 +95,6 @@ bool cluster_meta_topic_deleted(const struct cluster_meta *meta,
                                 const char *name,
                                 struct cluster_topic *ret_topic)
 {
-    ASSERT(name);
     size_t count = strnlen(name, TOPIC_NAME_BYTES_MAX + 1);
     if (count > TOPIC_NAME_BYTES_MAX) {
         return false;
@@ -131,7 +127,6 @@ bool cluster_meta_partition(const struct cluster_meta *meta,
                             int32_t number,
                             struct cluster_partition *ret_partition)
 {
-    ASSERT(topic);
     struct cluster_fact fact = {.kind = CLUSTER_KIND_PARTITION,
                                 .as.partition = {.topic = *topic, .number = number}};
     if (number < 0 || number >= TOPIC_PARTITIONS_MAX || !find(meta, fact, &fact)) {
@@ -145,7 +140,6 @@ bool cluster_meta_log(const struct cluster_meta *meta,
                       const struct log_id *log,
                       struct cluster_partition *ret_partition)
 {
-    ASSERT(log);
     int32_t number = -1;
     struct topic_id topic = cluster_log_topic(log, &number);
     return cluster_meta_partition(meta, &topic, number, ret_partition);
@@ -155,7 +149,6 @@ bool cluster_meta_request(const struct cluster_meta *meta,
                           const struct request_id *id,
                           struct cluster_request *ret_request)
 {
-    ASSERT(id);
     struct cluster_fact fact = {.kind = CLUSTER_KIND_REQUEST, .as.request.id = *id};
     if (!find(meta, fact, &fact)) {
         return false;

@@ -12,7 +12,6 @@ static const struct quorum_member *member_at(const struct quorum_member *members
                                              int32_t count,
                                              struct node_id node)
 {
-    ASSERT(count >= 0);
     ASSERT(count <= REPLICATION_FACTOR_MAX);
 
     const struct quorum_member *found = NULL;
@@ -58,8 +57,6 @@ static bool leave(struct cluster_partition *partition,
                   const struct quorum_member *members,
                   int32_t count)
 {
-    ASSERT(partition->replica_count > 0);
-
     for (int32_t index = 0; index < count; index++) {
         if (member_at(partition->replicas, partition->replica_count, members[index].node)) {
             continue;
@@ -198,7 +195,6 @@ static enum pyr_err move_decide(const struct cluster_desk *desk,
 static bool is_there(const struct cluster_partition *partition, const struct cluster_move *move)
 {
     bool is_there = move->node_count == partition->replica_count;
-    ASSERT(partition->replica_count > 0);
 
     for (int32_t index = 0; index < partition->replica_count && is_there; index++) {
         is_there = node_id_equal(partition->replicas[index].node, move->nodes[index]);

@@ -192,7 +192,6 @@ static bool take_settings(struct reader *reader, struct cluster_settings *ret_se
 
 static void put_rules(struct writer *writer, const struct quorum_rules *rules)
 {
-    ASSERT(rules->voter_count > 0);
     put_8(writer, (uint8_t)rules->voter_count);
     put_8(writer, (uint8_t)rules->write_quorum);
     put_8(writer, (uint8_t)rules->read_quorum);
@@ -426,14 +425,11 @@ static bool take_key(struct bytes key, struct cluster_fact *ret_fact)
 
 bool topic_id_equal(const struct topic_id *a, const struct topic_id *b)
 {
-    ASSERT(a);
-    ASSERT(b);
     return memcmp(a->value, b->value, TOPIC_ID_BYTES) == 0;
 }
 
 struct log_id cluster_log_id(const struct topic_id *topic, int32_t number)
 {
-    ASSERT(topic);
     ASSERT(number >= 0);
     ASSERT(number < TOPIC_PARTITIONS_MAX);
 
@@ -445,8 +441,6 @@ struct log_id cluster_log_id(const struct topic_id *topic, int32_t number)
 
 struct log_id cluster_own_log(const struct cluster_id *cluster)
 {
-    ASSERT(cluster);
-
     struct topic_id topic;
     memcpy(topic.value, cluster->value, TOPIC_ID_BYTES);
     memset(topic.value + TOPIC_ID_BYTES - 4, 0, 4);

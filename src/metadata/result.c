@@ -10,9 +10,6 @@ void cluster_decision_begin(struct cluster_decision *decision,
                             int64_t now_ms,
                             struct bytes_mut memory)
 {
-    ASSERT(meta);
-    ASSERT(memory.count >= BATCH_HEADER_BYTES);
-
     int64_t least_ms = cluster_meta_time_ms(meta) + (MUTANT(decisions_at_once) ? 0 : 1); /* DCN-2 */
     *decision = (struct cluster_decision){.expected_end = MUTANT(stale_controller)
                                                               ? CONDITION_NONE

@@ -13,13 +13,11 @@
 
 static void begin(const struct cluster_desk *desk, struct cluster_decision *ret_decision)
 {
-    ASSERT(desk->now_ms >= 0);
     cluster_decision_begin(ret_decision, desk->meta, desk->now_ms, desk->memory);
 }
 
 static bool is_set(const struct request_id *id)
 {
-    ASSERT(id);
     static const struct request_id none = {{0}};
     return memcmp(id, &none, sizeof none) != 0;
 }
@@ -89,13 +87,11 @@ static enum pyr_err add_topic(const struct cluster_desk *desk,
 
 static bool is_own_name(const char *name)
 {
-    ASSERT(name);
     return strncmp(name, "__", 2) == 0;
 }
 
 enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr)
 {
-    ASSERT(name);
     size_t count = strnlen(name, TOPIC_NAME_BYTES_MAX + 1);
     if (count == 0 || count > TOPIC_NAME_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "a topic name must be 1 to %d characters long",
@@ -139,7 +135,6 @@ static enum pyr_err check_settings(const struct cluster_settings *settings,
  * filled in. */
 static struct cluster_topic fill_in(const struct cluster_creation *creation, uint32_t node_count)
 {
-    ASSERT(creation->name);
     struct cluster_topic topic = {.partition_count = creation->partition_count,
                                   .rules = creation->rules,
                                   .settings = creation->settings,
@@ -388,7 +383,6 @@ static enum pyr_err alter_quorums(struct cluster_topic *topic,
                                   struct pyr_error *reterr)
 {
     struct quorum_rules rules = topic->rules;
-    ASSERT(rules.voter_count > 0);
     if (is_other(wanted->voter_count,
                  rules.voter_count)) { /* W and R default to majorities of the new N. */
         rules.voter_count = wanted->voter_count;

@@ -46,8 +46,6 @@ static void segment_read(struct feed *feed, const struct partition_view *view, i
 
 void feed_step(struct feed *feed)
 {
-    ASSERT(feed->resident);
-
     struct partition *partition = feed->resident->partition;
     struct pyr_error error;
     bool has_more = !feed->is_reading && feed->retry_ns <= feed->resident->station->now_ns;

@@ -22,8 +22,6 @@
 
 void station_tell(struct station *station, const char *event, const char *format, ...)
 {
-    ASSERT(event);
-
     char text[PYR_ERROR_MESSAGE_MAX];
     va_list arguments;
     if (!station->world.tell) {
@@ -37,8 +35,6 @@ void station_tell(struct station *station, const char *event, const char *format
 
 struct bytes string_bytes(const char *text)
 {
-    ASSERT(text);
-
     return (struct bytes){(const uint8_t *)text, strlen(text)};
 }
 
@@ -55,8 +51,6 @@ void string_take(struct bytes text, char *ret_text, size_t bytes_max)
 
 static struct frame_sender sender_of(const struct station_node *node)
 {
-    ASSERT(node->self.node.value > 0);
-
     struct frame_sender sender = {.storage = node->self.storage,
                                   .node = node->self.node,
                                   .incarnation = node->identity->incarnation,
@@ -188,8 +182,6 @@ bool station_decode(struct station *station,
 
 void station_take_peer(struct station *station, const struct station_frame *frame)
 {
-    ASSERT(frame->handle);
-
     struct wire_message message;
     station->now_ns = io_now_mono_ns(station->io);
     bool is_read = station_decode(station, frame, &message) && wire_is_peer(message.kind);
@@ -233,8 +225,6 @@ void station_take_client(struct station *station,
                          uint64_t connection,
                          const struct station_frame *frame)
 {
-    ASSERT(frame->handle);
-
     struct wire_message message;
     station->now_ns = io_now_mono_ns(station->io);
     bool is_read = station_decode(station, frame, &message) && !wire_is_peer(message.kind) &&

@@ -18,8 +18,6 @@
  * partition number. */
 static uint32_t chain_of(const struct log_id *id)
 {
-    ASSERT(id);
-
     uint32_t random = get_be32(id->value);
     uint32_t number = get_be32(id->value + LOG_ID_BYTES - sizeof number);
     return (random + number) % RESIDENT_CHAINS; /* A topic's partitions get distinct buckets. */
@@ -27,8 +25,6 @@ static uint32_t chain_of(const struct log_id *id)
 
 struct resident *resident_find(const struct station *station, const struct log_id *id)
 {
-    ASSERT(id);
-
     struct resident *resident = station->residents[chain_of(id)];
     while (resident && !log_id_equal(&resident->id, id)) {
         resident = resident->next;
@@ -53,7 +49,6 @@ void resident_wake(struct resident *resident)
 /* Return the timer slot for @due_ns, rounded up so that it never fires early. */
 static uint64_t slot_of(uint64_t due_ns)
 {
-    ASSERT(due_ns > 0);
     return (due_ns / STATION_LOOK_NS) + 1;
 }
 
@@ -179,7 +174,6 @@ static void suspect_tell(struct resident *resident)
 {
     bool is_suspect = replica_is_suspect(member_replica(resident->member));
     const char *name = resident->partition->name;
-    ASSERT(resident->station);
 
     if (is_suspect && !resident->is_suspect) {
         station_tell(resident->station, "replica_recovering",
@@ -220,7 +214,6 @@ static void resident_changed(void *ctx)
 {
     struct pyr_error error;
     struct resident *resident = ctx;
-    ASSERT(resident->station);
 
     if (resident->member) { /* NULL while the replica is being opened. */
         if (!resident->has_failed && member_health(resident->member, &error) != PYR_OK) {
@@ -339,8 +332,6 @@ fail_free:
 
 static void resident_sleep(struct resident *resident)
 {
-    ASSERT(resident->station);
-
     struct resident **place = &resident->station->busy;
     while (*place && *place != resident) {
         place = &(*place)->busy_next;

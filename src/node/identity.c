@@ -86,7 +86,6 @@ static enum pyr_err blank_check(const struct folder *folder, struct pyr_error *r
 {
     char path[PATH_BYTES_MAX];
     struct io_stat stat;
-    ASSERT(folder->lock);
 
     folder_path(folder, OFFICE_LOG_NAME, path);
     if (io_stat(folder->io, path, &stat) == 0) {
@@ -102,8 +101,6 @@ enum pyr_err identity_load(const struct folder *folder,
                            struct identity *ret_identity,
                            struct pyr_error *reterr)
 {
-    ASSERT(folder->lock);
-
     char path[PATH_BYTES_MAX];
     uint8_t data[FILE_BYTES_MAX + 1];
     struct io_file *file = NULL;
@@ -140,8 +137,6 @@ enum pyr_err identity_save(const struct folder *folder,
                            const struct identity *identity,
                            struct pyr_error *reterr)
 {
-    ASSERT(folder->lock);
-
     uint8_t data[FILE_BYTES_MAX];
     struct bytes file = {data, identity_encode(identity, data)};
     return segment_file_replace(folder->io, folder->path, FILE_NAME, file, reterr);
@@ -152,8 +147,6 @@ enum pyr_err identity_start(const struct folder *folder,
                             struct identity *ret_identity,
                             struct pyr_error *reterr)
 {
-    ASSERT(folder->lock);
-
     struct identity identity = {0};
     enum pyr_err err = identity_load(folder, &identity, reterr);
     if (err == PYR_OK) {

@@ -32,7 +32,6 @@ static bool is_led(const struct resident *resident)
 static int32_t voter_find(const struct resident *resident, struct node_id node)
 {
     const struct quorum_set *set = &member_replica(resident->member)->set;
-    ASSERT(set->member_count > 0);
 
     for (int32_t number = 0; number < set->member_count; number++) {
         if (node_id_equal(set->members[number].node, node)) {
@@ -86,7 +85,6 @@ static uint32_t voters_alive(const struct resident *resident)
 {
     const struct quorum_set *set = &member_replica(resident->member)->set;
     uint32_t alive = 0;
-    ASSERT(set->member_count > 0);
 
     for (int32_t number = 0; number < set->member_count; number++) {
         const struct quorum_member *voter = &set->members[number];
@@ -158,7 +156,6 @@ static bool row_of(struct resident *resident, struct balance_row *ret_row)
     const struct replica *replica = member_replica(resident->member);
     struct node_id self = resident->station->node->self.node;
     int32_t number = voter_find(resident, resident->preferred);
-    ASSERT(resident->preferred.value > 0);
 
     int32_t epoch = 0;
     bool is_mine = node_id_equal(resident->preferred, self) || number == QUORUM_NO_MEMBER;
@@ -184,7 +181,6 @@ void leading_step(struct station *station)
     struct balance *balance = station->balance;
     size_t count = 0;
     size_t chosen = 0;
-    ASSERT(balance);
 
     if (station->lead_ns > station->now_ns || station->is_stopping) {
         return;

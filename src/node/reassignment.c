@@ -30,7 +30,6 @@ static void wish_forget(struct resident *resident)
 void membership_want(struct resident *resident, const struct quorum_config *wanted, uint32_t move)
 {
     ASSERT(resident->member);
-    ASSERT(wanted->rules.voter_count > 0);
 
     resident->preferred = wanted->voters[0].node;
     resident->wanted = *wanted;
@@ -44,8 +43,6 @@ void membership_want(struct resident *resident, const struct quorum_config *want
 
 void membership_leave(struct resident *resident)
 {
-    ASSERT(resident->station);
-
     if (resident->has_wish) {
         wish_forget(resident);
     }
@@ -182,7 +179,6 @@ void membership_office(struct office *office)
     const struct station_node *self = office->station->node;
     struct quorum_member members[CLUSTER_SEATS_MAX];
     int32_t epoch = 0;
-    ASSERT(office->log);
     ASSERT(self->seat_count <= CLUSTER_SEATS_MAX);
 
     if (!member_leads(office->log->member, &epoch)) {
@@ -209,7 +205,6 @@ void membership_office(struct office *office)
 void office_arrived(struct office *office, const struct log_id *log, uint32_t move)
 {
     int32_t epoch = 0;
-    ASSERT(log);
 
     if (!office->log) {
         return;

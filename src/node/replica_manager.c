@@ -114,7 +114,6 @@ static enum pyr_err stay_end(struct station *station,
 static bool is_clearing(const struct station *station, const struct log_id *id)
 {
     const struct deleted *deleted = shard_deleted_first(station->shard);
-    ASSERT(id);
 
     while (deleted && !(deleted->is_expired && log_id_equal(&deleted->id, id))) {
         deleted = deleted->next;
@@ -219,8 +218,6 @@ static enum pyr_err note_leave(struct station *station,
 /* Return whether an operation on the same log id or name is queued between @first and @note. */
 static bool note_is_behind(const struct station_note *first, const struct station_note *note)
 {
-    ASSERT(first);
-
     while (first != note) {
         if (log_id_equal(&first->log, &note->log) || strcmp(first->name, note->name) == 0) {
             return true;
@@ -366,8 +363,6 @@ void station_take_note(struct station *station, struct station_note *note)
 
 void station_note_free(struct station *station, struct station_note *note)
 {
-    ASSERT(note);
-
     io_free(station->io, note);
 }
 

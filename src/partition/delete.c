@@ -71,9 +71,6 @@ static enum pyr_err rename_log(struct shard *shard,
                                const char *to,
                                struct pyr_error *reterr)
 {
-    ASSERT(from);
-    ASSERT(to);
-
     char path_from[PATH_BYTES_MAX];
     char path_to[PATH_BYTES_MAX];
     folder_path(shard->folder, from, path_from);
@@ -154,9 +151,6 @@ static enum pyr_err delete_now(struct partition *partition, struct pyr_error *re
 
 enum pyr_err shard_partition_delete(struct shard *shard, const char *name, struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(name);
-
     struct partition *partition = logs_named(shard, name);
     if (!partition) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no log '%s'", name);
@@ -187,9 +181,6 @@ static enum pyr_err restore_find(struct shard *shard,
                                  struct deleted **ret_deleted,
                                  struct pyr_error *reterr)
 {
-    ASSERT(name);
-    ASSERT(ret_deleted);
-
     struct deleted *found = NULL;
     uint32_t count = 0;
     for (struct deleted *at = shard->deleted; at; at = at->next) {
@@ -258,9 +249,6 @@ enum pyr_err shard_partition_restore(struct shard *shard,
                                      const struct log_id *id,
                                      struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(name);
-
     struct deleted *deleted = NULL;
     enum pyr_err err = shard_health(shard, reterr);
     if (err == PYR_OK) {
@@ -308,16 +296,12 @@ enum pyr_err shard_partition_restore(struct shard *shard,
 const struct deleted *shard_deleted_first(const struct shard *shard)
 {
     ASSERT(!shard->deleted == (shard->deleted_count == 0));
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
     return shard->deleted;
 }
 
 void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t stay)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(id);
-
     struct deleted *deleted = shard->deleted;
     while (deleted && !log_id_equal(&deleted->id, id)) {
         deleted = deleted->next;

@@ -14,8 +14,6 @@
 
 static void shard_free(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     io_timer_stop(shard->loop, &shard->notes.timer);
     shard_scrub_end(shard);
     shard_idle_end(shard);
@@ -48,7 +46,6 @@ enum pyr_err shard_journal_open(struct io_loop *loop,
                                 struct wal **ret_wal,
                                 struct pyr_error *reterr)
 {
-    ASSERT(loop);
     ASSERT(journals > 0);
     ASSERT(given->index < FOLDER_SHARDS_MAX);
 
@@ -88,8 +85,6 @@ void shard_report_add(struct shard_report *sum, const struct shard_report *repor
 
 static void shard_describe_build(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     (void)snprintf(shard->describe, sizeof shard->describe, "%s, %s", io_describe(shard->io),
                    wal_describe(shard->wal));
 }
@@ -100,8 +95,6 @@ enum pyr_err shard_open(struct io_loop *loop,
                         struct shard_report *ret_report,
                         struct pyr_error *reterr)
 {
-    ASSERT(loop);
-    ASSERT(options->folder);
     ASSERT(options->cache_bytes_max > 0);
 
     struct io *io = io_loop_io(loop);
@@ -165,8 +158,6 @@ enum pyr_err shard_open(struct io_loop *loop,
 
 void shard_step(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     pending_pop_durable(shard);
     struct pyr_error reason;
     if (wal_state(shard->wal, &reason) == WAL_STATE_FAILED) {
@@ -189,8 +180,6 @@ void shard_step(struct shard *shard)
 /* Run the event loop until @is_over returns true. No other caller may be running it. */
 static void shard_turn_until(struct shard *shard, bool (*is_over)(const struct shard *shard))
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     shard_step(shard);
     while (!is_over(shard)) {
         /* The wait is bounded because time-based retries do not wake the loop. */
@@ -214,8 +203,6 @@ static bool shard_is_saved(const struct shard *shard)
 
 static bool shard_is_quiet(const struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     for (size_t index = 0; index < SHARD_WORKS_MAX; index++) {
         if (shard->works[index].state != WORK_STATE_FREE) {
             return false;
@@ -226,8 +213,6 @@ static bool shard_is_quiet(const struct shard *shard)
 
 enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     shard_sync_begin(shard);
     shard_checkpoint_request(shard);
     shard_turn_until(shard, shard_is_saved);

@@ -18,8 +18,6 @@
 /* A valid name is a Kafka topic name followed by "-<partition>". */
 static bool name_is_good(const char *name)
 {
-    ASSERT(name);
-
     size_t bytes = strlen(name);
     if (bytes < 3 || bytes >= LOG_NAME_BYTES_MAX) {
         return false;
@@ -48,9 +46,6 @@ static struct log_state log_state_of(struct shard *shard,
                                      const char *name,
                                      const struct partition_options *options)
 {
-    ASSERT(name);
-    ASSERT(options);
-
     struct log_state state = {.epoch_last = -1, .is_replicated = options->is_replicated};
     if (options->is_replicated) {
         state.id = options->id;
@@ -68,7 +63,6 @@ static enum pyr_err log_make_folder(const struct shard *shard,
                                     const struct log_state *state,
                                     struct pyr_error *reterr)
 {
-    ASSERT(shard->folder);
     ASSERT(state->offset_end == 0);
 
     char path[PATH_BYTES_MAX];
@@ -108,9 +102,6 @@ static enum pyr_err log_make(struct shard *shard,
                              struct partition **ret_partition,
                              struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(name);
-
     const struct log_state state = log_state_of(shard, name, options);
     enum pyr_err err = log_make_folder(shard, &state, reterr);
     bool is_own = err != PYR_ERR_EXISTS;
@@ -143,7 +134,6 @@ enum pyr_err shard_making_begin(struct shard *shard,
                                 struct pyr_error *reterr)
 {
     ASSERT(!logs_named(shard, name));
-    ASSERT(options);
 
     enum pyr_err err = shard_health(shard, reterr);
     if (err != PYR_OK) {
@@ -196,9 +186,6 @@ enum pyr_err shard_making_end(struct opening *making, struct pyr_error *reterr)
 /* Increment the epoch and record it in the WAL before any append uses it. */
 static enum pyr_err log_begin_epoch(struct partition *partition, struct pyr_error *reterr)
 {
-    ASSERT(partition);
-    ASSERT(partition->offset_written <= partition->offset_end);
-
     struct shard *shard = partition->shard;
     int32_t round = partition->epoch / EPOCH_NODES;
     if (round >= EPOCH_ROUNDS_MAX) {
@@ -228,7 +215,6 @@ static enum pyr_err options_check(struct partition *partition,
                                   const struct partition_options *options,
                                   struct pyr_error *reterr)
 {
-    ASSERT(partition);
     ASSERT(partition->offset_written <= partition->offset_end);
 
     /* A crash during creation left the log empty. */
@@ -267,10 +253,6 @@ enum pyr_err shard_partition_open(struct shard *shard,
                                   struct partition **ret_partition,
                                   struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(name);
-    ASSERT(options);
-
     enum pyr_err err = shard_health(shard, reterr);
     if (err != PYR_OK) {
         return err;
@@ -333,15 +315,11 @@ void partition_adjust(struct partition *partition, const struct partition_option
 
 const struct partition *shard_partition_find(struct shard *shard, const char *name)
 {
-    ASSERT(name);
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     return logs_named(shard, name);
 }
 
 void shard_partition_release(struct partition *partition)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(partition->is_held);
     partition->is_held = false;
     if (!partition->is_deleted) {

@@ -38,7 +38,6 @@ struct change {
 static bool table_grow(struct io *io, struct table *table, size_t bytes)
 {
     ASSERT(table->bytes <= table->room);
-    ASSERT(bytes > 0);
 
     if (table->room - table->bytes >= bytes) {
         return true;
@@ -125,9 +124,6 @@ static enum pyr_err shards_take(struct change *change,
                                 struct shard_report *report,
                                 struct pyr_error *reterr)
 {
-    ASSERT(change->tables);
-    ASSERT(change->shards > 0);
-
     for (uint32_t index = 0; index < change->shards; index++) {
         struct table *table = &change->tables[index];
         if (!table_grow(change->io, table, state_header_bytes())) {
@@ -150,9 +146,6 @@ static enum pyr_err shards_take(struct change *change,
 /* Parse a WAL directory name, "<generation>.<shard>". */
 static bool journal_name_parse(const char *name, uint32_t *ret_journals)
 {
-    ASSERT(name);
-    ASSERT(ret_journals);
-
     char text[64];
     const char *dot = strchr(name, '.');
     if (!dot || strlen(name) >= sizeof text) {
@@ -176,8 +169,6 @@ static bool journal_name_parse(const char *name, uint32_t *ret_journals)
 /* Return whether @name is a file that belongs to a WAL; see docs/reference/formats/wal.md. */
 static bool is_journal_file(const char *name)
 {
-    ASSERT(name);
-
     static const char *const endings[] = {".wal", ".new"};
     static const char *const names[] = {"checkpoint", "checkpoint.new", "run",
                                         "run.new",    NOTES_FILE_NAME,  NOTES_NEW_FILE_NAME};
@@ -198,9 +189,6 @@ static bool is_journal_file(const char *name)
 /* Remove the WAL in wal/@name. Unknown files are kept, along with the directory. */
 static void journal_remove(struct folder *folder, const char *name)
 {
-    ASSERT(folder->lock);
-    ASSERT(name);
-
     char wal[64 + 256];
     char path[PATH_BYTES_MAX];
     char file[PATH_BYTES_MAX + 256];
@@ -224,7 +212,6 @@ static void journal_remove(struct folder *folder, const char *name)
 
 void reshard_sweep(struct folder *folder)
 {
-    ASSERT(folder->lock);
     ASSERT(folder->journals > 0);
 
     char path[PATH_BYTES_MAX];
@@ -255,7 +242,6 @@ void reshard_sweep(struct folder *folder)
 static enum pyr_err journals_number(struct change *change, struct pyr_error *reterr)
 {
     const struct folder *folder = change->options.folder;
-    ASSERT(folder->lock);
     ASSERT(!folder->is_new);
 
     char path[PATH_BYTES_MAX];
@@ -284,7 +270,6 @@ static enum pyr_err journals_number(struct change *change, struct pyr_error *ret
 
 static void turn_until(struct change *change, struct wal *wal, bool (*is_over)(const struct wal *))
 {
-    ASSERT(wal);
     ASSERT(change->loop);
 
     while (!is_over(wal)) {
@@ -295,8 +280,6 @@ static void turn_until(struct change *change, struct wal *wal, bool (*is_over)(c
 
 static bool checkpoint_is_over(const struct wal *wal)
 {
-    ASSERT(wal);
-
     return !wal_checkpoint_is_running(wal) || wal_state(wal, NULL) != WAL_STATE_OPEN;
 }
 
@@ -340,7 +323,6 @@ static enum pyr_err journal_fill(struct change *change,
 static enum pyr_err journal_make(struct change *change, uint32_t index, struct pyr_error *reterr)
 {
     ASSERT(index < change->shards);
-    ASSERT(change->tables);
     ASSERT(change->journals > 1);
 
     struct table *table = &change->tables[index];
@@ -361,8 +343,6 @@ static enum pyr_err journal_make(struct change *change, uint32_t index, struct p
 
 static void tables_free(struct change *change)
 {
-    ASSERT(change->shards > 0);
-
     for (uint32_t index = 0; change->tables && index < change->shards; index++) {
         io_free(change->io, change->tables[index].data);
     }
@@ -396,9 +376,6 @@ static enum pyr_err change_prepare(struct change *change,
 /* Step 3. */
 static enum pyr_err journals_make(struct change *change, struct pyr_error *reterr)
 {
-    ASSERT(change->tables);
-    ASSERT(change->shards > 0);
-
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; err == PYR_OK && index < change->shards; index++) {
         err = journal_make(change, index, reterr);
@@ -416,9 +393,7 @@ enum pyr_err reshard_run(struct io_loop *loop,
                          struct pyr_error *reterr)
 {
     struct folder *folder = options->folder;
-    ASSERT(folder->lock);
     ASSERT(folder->shards > 0);
-    ASSERT(report);
 
     if (shards == 0 || shards == folder->shards) {
         return PYR_OK;

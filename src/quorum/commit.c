@@ -10,8 +10,6 @@ static int64_t reached_by(const struct quorum_half *half,
                           const int64_t *durable_ends,
                           int32_t needed)
 {
-    ASSERT(durable_ends);
-
     /* Add one so that QUORUM_END_UNKNOWN becomes 0, the lowest unsigned value. */
     uint64_t reached[QUORUM_VOTERS_MAX];
     for (int32_t voter = 0; voter < half->voter_count; voter++) {
@@ -24,7 +22,6 @@ static int64_t reached_by(const struct quorum_half *half,
 
 int64_t quorum_durable_end(const struct quorum_set *set, const int64_t *durable_ends)
 {
-    ASSERT(set);
     ASSERT(set->half_count >= 1);
 
     int64_t lowest = INT64_MAX;
@@ -79,7 +76,6 @@ static int64_t durable_above(const struct quorum_set *set,
 {
     const struct quorum_half *half = &set->halves[0];
     ASSERT(half->commit >= 1);
-    ASSERT(durable_ends);
 
     int32_t further = 0;
     int64_t lowest = INT64_MAX; /* Among the voters that are past the commit offset. */

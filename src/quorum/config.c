@@ -11,9 +11,6 @@ static enum pyr_err check_member(const struct quorum_member *member,
                                  const char *role,
                                  struct pyr_error *reterr)
 {
-    ASSERT(member);
-    ASSERT(role);
-
     if (!epoch_node_is_valid(member->node)) {
         return err_set(reterr, PYR_ERR_INVALID, "%s %" PRId32 ": node id must be between 1 and %d",
                        role, member->node.value, EPOCH_NODES - 1);
@@ -33,9 +30,6 @@ static enum pyr_err check_single(const struct quorum_member *member,
                                  bool by_node,
                                  struct pyr_error *reterr)
 {
-    ASSERT(member);
-    ASSERT(others);
-    ASSERT(count >= 0);
     ASSERT(count <= QUORUM_VOTERS_MAX);
 
     for (int32_t index = 0; index < count; index++) {
@@ -74,7 +68,6 @@ static enum pyr_err check_voters(const struct quorum_config *config, struct pyr_
 
 static enum pyr_err check_learners(const struct quorum_config *config, struct pyr_error *reterr)
 {
-    ASSERT(config->learner_count >= 0);
     ASSERT(config->learner_count <= QUORUM_LEARNERS_MAX);
 
     for (int32_t index = 0; index < config->learner_count; index++) {
@@ -97,8 +90,6 @@ static enum pyr_err check_learners(const struct quorum_config *config, struct py
 
 enum pyr_err quorum_config_check(const struct quorum_config *config, struct pyr_error *reterr)
 {
-    ASSERT(config);
-
     enum pyr_err err = quorum_rules_check(&config->rules, reterr);
     if (err != PYR_OK) {
         return err;

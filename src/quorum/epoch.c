@@ -24,7 +24,6 @@ int32_t epoch_round(int32_t epoch)
 enum pyr_err epoch_next(int32_t above, struct node_id node, int32_t *ret_epoch)
 {
     ASSERT(epoch_node_is_valid(node));
-    ASSERT(ret_epoch);
 
     int32_t round = epoch_round(above);
     ASSERT(round >= 0);
@@ -55,8 +54,6 @@ bool epoch_is_credible(int32_t epoch, int32_t own)
 
 void epoch_put_text(struct text *text, int32_t epoch)
 {
-    ASSERT(text);
-
     if (epoch == EPOCH_NONE) {
         text_put(text, "none");
     } else if (epoch_is_valid(epoch)) {

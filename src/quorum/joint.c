@@ -62,9 +62,6 @@ void quorum_set_init(struct quorum_set *set,
                      const struct quorum_config *config,
                      const struct quorum_config *next)
 {
-    ASSERT(set);
-    ASSERT(config);
-
     *set = (struct quorum_set){0};
     add_half(set, config);
     if (next) {
@@ -83,7 +80,6 @@ static bool half_bury(struct quorum_half *half, uint32_t gone)
 {
     uint8_t left[QUORUM_VOTERS_MAX] = {0};
     int32_t count = 0;
-    ASSERT(half->voter_count > 0);
     ASSERT(half->prevote >= half->write_quorum);
 
     for (int32_t voter = 0; voter < half->voter_count; voter++) {
@@ -116,7 +112,6 @@ bool quorum_set_bury(struct quorum_set *set, uint32_t gone)
 
 bool quorum_set_reads_allowed(const struct quorum_set *set)
 {
-    ASSERT(set);
     ASSERT(set->half_count >= 1);
 
     bool is_allowed = true;

@@ -9,7 +9,6 @@ static uint64_t confirmed_by(const struct quorum_half *half,
                              const uint64_t *confirmed_ns,
                              int32_t needed)
 {
-    ASSERT(confirmed_ns);
     ASSERT(half->voter_count >= 1);
     ASSERT(needed + half->election > half->voter_count); /* QUO-5 */
 
@@ -22,7 +21,6 @@ static uint64_t confirmed_by(const struct quorum_half *half,
 
 uint64_t quorum_lease_since_ns(const struct quorum_set *set, const uint64_t *confirmed_ns)
 {
-    ASSERT(set);
     ASSERT(set->half_count >= 1);
 
     uint64_t earliest = UINT64_MAX;
@@ -36,7 +34,6 @@ uint64_t quorum_lease_since_ns(const struct quorum_set *set, const uint64_t *con
 
 uint64_t quorum_reach_since_ns(const struct quorum_set *set, const uint64_t *confirmed_ns)
 {
-    ASSERT(set);
     ASSERT(set->half_count >= 1);
 
     uint64_t earliest = UINT64_MAX;

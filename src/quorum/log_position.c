@@ -29,8 +29,6 @@ bool quorum_read_target(const struct quorum_set *set,
                         const struct quorum_position *answers,
                         struct quorum_position *ret_target)
 {
-    ASSERT(answers);
-    ASSERT(ret_target);
     ASSERT(quorum_set_reads_allowed(set)); /* QUO-4 */
 
     for (int32_t index = 0; index < set->half_count; index++) {
@@ -57,7 +55,6 @@ bool quorum_read_target(const struct quorum_set *set,
 
 void quorum_position_put_text(struct text *text, struct quorum_position position)
 {
-    ASSERT(text);
     ASSERT(position.end >= 0);
 
     epoch_put_text(text, position.epoch);

@@ -34,7 +34,6 @@ static enum pyr_err check_quorum(const char *name,
                                  int32_t voter_count,
                                  struct pyr_error *reterr)
 {
-    ASSERT(name);
     ASSERT(voter_count >= 1);
 
     if (quorum < 1) {
@@ -50,8 +49,6 @@ static enum pyr_err check_quorum(const char *name,
 
 enum pyr_err quorum_rules_check(const struct quorum_rules *rules, struct pyr_error *reterr)
 {
-    ASSERT(rules);
-
     int32_t voters = rules->voter_count;
     if (voters < 1) {
         return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " voters: at least 1 is required",

@@ -19,7 +19,6 @@ bool quorum_answer_put(const struct quorum_set *set,
                        int32_t member,
                        enum quorum_answer answer)
 {
-    ASSERT(answers);
     ASSERT(member >= 0); /* QUO-8: only voters are counted. */
     ASSERT(member < set->member_count);
     ASSERT(answer != QUORUM_ANSWER_NONE);
@@ -51,7 +50,6 @@ struct quorum_tally quorum_tally_of(const struct quorum_set *set,
                                     const enum quorum_answer *answers,
                                     enum quorum_answer positive)
 {
-    ASSERT(answers);
     ASSERT(half >= 0);
     ASSERT(half < set->half_count);
 
@@ -120,7 +118,6 @@ static enum quorum_decision decide(const struct quorum_set *set,
                                    enum quorum_answer positive,
                                    bool is_prevote)
 {
-    ASSERT(set);
     ASSERT(set->half_count >= 1);
 
     enum quorum_decision decision = QUORUM_DECISION_YES;
@@ -136,29 +133,23 @@ static enum quorum_decision decide(const struct quorum_set *set,
 enum quorum_decision quorum_decide_prevote(const struct quorum_set *set,
                                            const enum quorum_answer *answers)
 {
-    ASSERT(answers);
     return decide(set, answers, QUORUM_ANSWER_GRANTED, true);
 }
 
 enum quorum_decision quorum_decide_election(const struct quorum_set *set,
                                             const enum quorum_answer *answers)
 {
-    ASSERT(answers);
     return decide(set, answers, QUORUM_ANSWER_GRANTED, false);
 }
 
 enum quorum_decision quorum_decide_absence(const struct quorum_set *set,
                                            const enum quorum_answer *answers)
 {
-    ASSERT(answers);
     return decide(set, answers, QUORUM_ANSWER_NEVER_HAD_IT, false);
 }
 
 bool quorum_all_answered(const struct quorum_set *set, const enum quorum_answer *answers)
 {
-    ASSERT(set);
-    ASSERT(answers);
-
     int32_t open = 0;
     for (int32_t member = 0; member < set->member_count; member++) {
         open += answers[member] == QUORUM_ANSWER_NONE;
@@ -168,9 +159,6 @@ bool quorum_all_answered(const struct quorum_set *set, const enum quorum_answer 
 
 bool quorum_enough_heard(const struct quorum_set *set, const enum quorum_answer *answers)
 {
-    ASSERT(set);
-    ASSERT(answers);
-
     bool is_enough = true;
     for (int32_t index = 0; index < set->half_count; index++) {
         const struct quorum_half *half = &set->halves[index];

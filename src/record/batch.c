@@ -36,7 +36,6 @@ const char *batch_codec_name(enum batch_codec codec)
  * because the wide copy defeats store forwarding. */
 static void header_decode(const uint8_t *data, struct batch_header *ret_header)
 {
-    ASSERT(data);
     ASSERT(data[BATCH_MAGIC_POSITION] == BATCH_MAGIC);
     ret_header->base_offset = (int64_t)get_be64(data + BATCH_OFFSET_POSITION);
     ret_header->length = (int32_t)get_be32(data + BATCH_LENGTH_POSITION);
@@ -58,7 +57,6 @@ enum pyr_err batch_header_read(struct bytes data,
                                struct pyr_error *reterr)
 {
     ASSERT(data.data || data.count == 0);
-    ASSERT(ret_header);
 
     if (data.count < BATCH_HEADER_BYTES) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
@@ -99,7 +97,6 @@ enum pyr_err batch_header_read(struct bytes data,
 
 static uint32_t crc_compute(const uint8_t *data, size_t bytes)
 {
-    ASSERT(data);
     ASSERT(bytes >= BATCH_HEADER_BYTES);
     ASSERT((int64_t)bytes <= BATCH_BYTES_MAX);
     return checksum_crc32c(0, (struct bytes){.data = data + BATCH_ATTRIBUTES_POSITION,
@@ -140,8 +137,6 @@ enum pyr_err batch_verify(struct bytes data,
                           const struct batch_header *header,
                           struct pyr_error *reterr)
 {
-    ASSERT(header);
-    ASSERT(data.data);
     ASSERT(header->bytes >= BATCH_HEADER_BYTES);
     ASSERT(header->bytes <= data.count);
     /* @header must come from @data. */
@@ -172,8 +167,6 @@ enum pyr_err batch_verify(struct bytes data,
 
 enum pyr_err batch_check_produced(const struct batch_header *header, struct pyr_error *reterr)
 {
-    ASSERT(header);
-    ASSERT(header->bytes >= BATCH_HEADER_BYTES);
     ASSERT((header->attributes & ~BATCH_ATTRIBUTE_KNOWN_MASK) == 0);
 
     if (header->record_count < 1 || header->record_count - 1 != header->last_offset_delta) {
@@ -199,8 +192,6 @@ enum pyr_err batch_check_produced(const struct batch_header *header, struct pyr_
 
 struct bytes batch_records(struct bytes data, const struct batch_header *header)
 {
-    ASSERT(header);
-    ASSERT(data.data);
     ASSERT(header->bytes >= BATCH_HEADER_BYTES);
     ASSERT(header->bytes <= data.count);
     return (struct bytes){.data = data.data + BATCH_HEADER_BYTES,
@@ -209,8 +200,6 @@ struct bytes batch_records(struct bytes data, const struct batch_header *header)
 
 void batch_set_offset_and_epoch(struct bytes_mut data, int64_t base_offset, int32_t epoch)
 {
-    ASSERT(data.data);
-    ASSERT(data.count >= BATCH_HEADER_BYTES);
     ASSERT(data.data[BATCH_MAGIC_POSITION] == BATCH_MAGIC);
     ASSERT(base_offset >= 0);
     ASSERT(epoch >= -1);
@@ -234,7 +223,6 @@ void batch_set_append_time(struct bytes_mut data, int64_t timestamp)
 
 void batch_seal(struct bytes_mut data, const struct batch_header *header)
 {
-    ASSERT(data.data);
     ASSERT(data.count >= BATCH_HEADER_BYTES);
     ASSERT((int64_t)data.count <= BATCH_BYTES_MAX);
     ASSERT(header->record_count >= 0);

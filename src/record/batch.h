@@ -115,21 +115,18 @@ struct batch_header {
  * value. */
 static inline enum batch_codec batch_codec(const struct batch_header *header)
 {
-    ASSERT(header);
     return (enum batch_codec)(header->attributes & BATCH_ATTRIBUTE_CODEC_MASK);
 }
 
 /** Return whether @header is that of a control batch. */
 static inline bool batch_is_control(const struct batch_header *header)
 {
-    ASSERT(header);
     return (header->attributes & BATCH_ATTRIBUTE_CONTROL) != 0;
 }
 
 /** Return whether @header belongs to a transaction. */
 static inline bool batch_is_transactional(const struct batch_header *header)
 {
-    ASSERT(header);
     return (header->attributes & BATCH_ATTRIBUTE_TRANSACTIONAL) != 0;
 }
 
@@ -137,14 +134,12 @@ static inline bool batch_is_transactional(const struct batch_header *header)
  * the producer. */
 static inline bool batch_has_append_time(const struct batch_header *header)
 {
-    ASSERT(header);
     return (header->attributes & BATCH_ATTRIBUTE_APPEND_TIME) != 0;
 }
 
 /** Return the last offset of a verified batch. */
 static inline int64_t batch_offset_last(const struct batch_header *header)
 {
-    ASSERT(header->last_offset_delta >= 0);
     ASSERT(header->base_offset <= INT64_MAX - 1 - header->last_offset_delta); /* REC-1 */
     return header->base_offset + header->last_offset_delta;
 }

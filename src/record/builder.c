@@ -26,7 +26,6 @@ ASSERT_STATIC(BATCH_BYTES_MAX <= INT32_MAX / 2, "a record's length must fit in a
 
 void builder_init(struct builder *builder, struct bytes_mut memory)
 {
-    ASSERT(builder);
     ASSERT(memory.data);
     ASSERT(memory.count >= BATCH_HEADER_BYTES);
 
@@ -45,7 +44,6 @@ void builder_init_from(struct builder *builder,
                        const struct batch_header *header)
 {
     ASSERT(header->last_offset_delta >= 0);
-    ASSERT(header->record_count >= 0);
     ASSERT((header->attributes & ~BATCH_ATTRIBUTE_KNOWN_MASK) == 0);
 
     builder_init(builder, memory);
@@ -88,7 +86,6 @@ static inline uint8_t *put_field(uint8_t *out, struct bytes field)
 
 static inline size_t field_bytes(struct bytes field)
 {
-    ASSERT(field.data || field.count == 0);
     return field.data ? varint_bytes((int64_t)field.count) + field.count : 1;
 }
 
@@ -106,8 +103,6 @@ static size_t headers_bytes(const struct record *record)
 
 static uint8_t *put_headers(uint8_t *out, const struct record *record)
 {
-    ASSERT(out);
-    ASSERT(record->headers);
     for (size_t index = 0; index < record->header_count; index++) {
         out = put_field(out, record->headers[index].key);
         out = put_field(out, record->headers[index].value);
@@ -117,7 +112,6 @@ static uint8_t *put_headers(uint8_t *out, const struct record *record)
 
 static enum pyr_err too_large(const struct builder *builder, size_t bytes, struct pyr_error *reterr)
 {
-    ASSERT(builder->used <= builder->capacity);
     ASSERT(bytes > builder->capacity - builder->used);
     return err_set(reterr, PYR_ERR_TOO_LARGE,
                    "record of %zu bytes does not fit in the %zu bytes left in the batch", bytes,
@@ -146,7 +140,6 @@ enum pyr_err builder_add(struct builder *builder,
                          const struct record *record,
                          struct pyr_error *reterr)
 {
-    ASSERT(builder->data);
     ASSERT(builder->used <= builder->capacity);
     ASSERT(builder->last_offset_delta == builder->record_count - 1); /* No offset gaps. */
     ASSERT(builder->kept_offset_delta < 0); /* A rewritten batch accepts only encoded records. */
@@ -192,7 +185,6 @@ enum pyr_err builder_add_encoded(struct builder *builder,
                                  int64_t timestamp,
                                  struct pyr_error *reterr)
 {
-    ASSERT(builder->data);
     ASSERT(encoded.data);
     ASSERT(encoded.count >= BATCH_RECORD_BYTES_MIN);
     ASSERT(offset_delta > builder->last_offset_delta);
@@ -232,7 +224,6 @@ enum pyr_err builder_add_control(struct builder *builder,
 
 struct bytes builder_records(const struct builder *builder)
 {
-    ASSERT(builder->data);
     ASSERT(builder->used >= BATCH_HEADER_BYTES);
     return (struct bytes){.data = builder->data + BATCH_HEADER_BYTES,
                           .count = builder->used - BATCH_HEADER_BYTES};
@@ -249,7 +240,6 @@ static struct batch_header header_compose(const struct builder *builder,
                                           const struct batch_stamp *stamp,
                                           enum batch_codec codec)
 {
-    ASSERT(stamp->base_offset >= 0);
     ASSERT((builder->attributes & BATCH_ATTRIBUTE_CODEC_MASK) == 0);
     int32_t last_offset_delta = builder->last_offset_delta;
     if (last_offset_delta < builder->kept_offset_delta) {
@@ -280,7 +270,6 @@ struct bytes_mut builder_seal(struct builder *builder, const struct batch_stamp 
 {
     ASSERT(builder->used >= BATCH_HEADER_BYTES);
     ASSERT(builder->used <= builder->capacity);
-    ASSERT(stamp);
 
     struct batch_header header = header_compose(builder, stamp, BATCH_CODEC_NONE);
     struct bytes_mut batch = {.data = builder->data, .count = builder->used};

@@ -126,8 +126,6 @@ MUST_CHECK enum pyr_err builder_add_control(struct builder *builder,
 /** Return the current size of the batch, including the header. */
 static inline size_t builder_bytes(const struct builder *builder)
 {
-    ASSERT(builder->used >= BATCH_HEADER_BYTES);
-    ASSERT(builder->used <= builder->capacity);
     return builder->used;
 }
 

@@ -70,14 +70,12 @@ struct block {
 
 static enum pyr_err corrupt(struct pyr_error *reterr, const char *reason)
 {
-    ASSERT(reason);
     return err_set(reterr, PYR_ERR_CORRUPT, "%s", reason);
 }
 
 /* Return the header checksum byte for the frame descriptor @data. */
 static uint8_t header_check(const uint8_t *data, size_t count)
 {
-    ASSERT(data);
     ASSERT(count >= HEADER_BYTES_MIN - MAGIC_BYTES - 1);
     ASSERT(count <= HEADER_BYTES_MAX - MAGIC_BYTES - 1);
     return (uint8_t)(checksum_xxh32((struct bytes){.data = data, .count = count}) >> 8);

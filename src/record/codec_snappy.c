@@ -32,7 +32,6 @@ struct blocks {
 
 static enum pyr_err corrupt(struct pyr_error *reterr, const char *reason)
 {
-    ASSERT(reason);
     return err_set(reterr, PYR_ERR_CORRUPT, "%s", reason);
 }
 

@@ -18,7 +18,6 @@
 
 static enum pyr_err corrupt(struct pyr_error *reterr, const char *reason)
 {
-    ASSERT(reason);
     return err_set(reterr, PYR_ERR_CORRUPT, "%s", reason);
 }
 
@@ -42,7 +41,6 @@ static size_t zstd_workspace_bytes(void)
 {
     size_t bytes = ZSTD_estimateDCtxSize();
     ASSERT(!ZSTD_isError(bytes));
-    ASSERT(bytes > 0);
     return bytes;
 }
 

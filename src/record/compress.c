@@ -61,7 +61,6 @@ enum pyr_err compress_unpacked_bytes_max(enum batch_codec codec,
                                          struct pyr_error *reterr)
 {
     ASSERT(packed.data || packed.count == 0);
-    ASSERT(ret_bytes);
 
     const struct codec_row *row = row_find(codec);
     if (!row) {
@@ -95,8 +94,6 @@ enum pyr_err compress_unpack(enum batch_codec codec,
                              struct pyr_error *reterr)
 {
     ASSERT(packed.data || packed.count == 0);
-    ASSERT(ret_bytes);
-    ASSERT(out.data);
     ASSERT(out.count > 0);
     ASSERT((uintptr_t)workspace.data % COMPRESS_WORKSPACE_ALIGNMENT == 0);
     ASSERT(workspace.count >= compress_unpack_workspace_bytes(codec));

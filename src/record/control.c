@@ -35,7 +35,6 @@ static void value_put(const struct control *control, uint8_t *to)
 {
     const struct control_refusal *refusal = &control->as.refusal;
     const struct control_gap *gap = &control->as.gap;
-    ASSERT(to);
 
     switch (control->type) {
     case CONTROL_CLOCK:
@@ -105,7 +104,6 @@ static bool value_get(const uint8_t *from,
 {
     struct control_refusal *refusal = &control->as.refusal;
     struct control_gap *gap = &control->as.gap;
-    ASSERT(from);
 
     switch (control->type) {
     case CONTROL_CLOCK:

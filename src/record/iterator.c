@@ -87,7 +87,6 @@ static void cursor_headers(struct cursor *cursor, int32_t count)
 
 void walk_init(struct walk *walk, const struct batch_header *header, struct bytes records)
 {
-    ASSERT(walk);
     ASSERT(records.data);
     ASSERT(header->record_count >= 0);
     ASSERT(header->record_count - 1 <= header->last_offset_delta);
@@ -109,7 +108,6 @@ void walk_init(struct walk *walk, const struct batch_header *header, struct byte
 static bool walk_break(struct walk *walk, const char *reason)
 {
     ASSERT(walk->state == WALK_STATE_GOING);
-    ASSERT(reason);
 
     walk->state = WALK_STATE_BROKEN;
     walk->reason = reason;
@@ -202,7 +200,6 @@ enum pyr_err walk_end(const struct walk *walk, struct pyr_error *reterr)
 bool record_header_next(struct bytes *headers, struct record_header *ret_header)
 {
     ASSERT(headers->data);
-    ASSERT(ret_header);
     if (headers->count == 0) {
         return false;
     }
@@ -222,7 +219,6 @@ bool record_header_find(const struct record_view *view,
                         struct bytes key,
                         struct record_header *ret_header)
 {
-    ASSERT(key.data);
     ASSERT(view->header_count > 0 || view->headers.count == 0);
 
     bool is_found = false;

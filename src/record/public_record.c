@@ -3,8 +3,6 @@
 
 static struct record record_of(const struct pyr_record *record, int64_t now_ms)
 {
-    ASSERT(record);
-
     return (struct record){
         .timestamp = record->timestamp_ms != 0 ? record->timestamp_ms : now_ms,
         .key = {.data = record->key, .count = record->key_bytes},
@@ -15,8 +13,6 @@ static struct record record_of(const struct pyr_record *record, int64_t now_ms)
 /* Return an upper bound of the encoded size of @record. */
 static size_t record_bytes_max(const struct pyr_record *record)
 {
-    ASSERT(record);
-
     struct record plain = record_of(record, 1);
     size_t bytes = builder_record_bytes_max(&plain);
     for (size_t index = 0; index < record->header_count; index++) {
@@ -28,8 +24,6 @@ static size_t record_bytes_max(const struct pyr_record *record)
 
 static bool record_is_odd(const struct pyr_record *record)
 {
-    ASSERT(record);
-
     bool is_odd = (!record->key && record->key_bytes > 0) ||
                   (!record->value && record->value_bytes > 0) ||
                   (!record->headers && record->header_count > 0) || record->timestamp_ms < 0;
@@ -44,8 +38,6 @@ static bool record_is_odd(const struct pyr_record *record)
  * @bytes_max. Each length is checked before it is added, so the sum cannot overflow. */
 static bool record_bytes_add(const struct pyr_record *record, size_t bytes_max, size_t *bytes)
 {
-    ASSERT(record);
-
     bool is_large = record->key_bytes > bytes_max || record->value_bytes > bytes_max;
     size_t headers = 0;
     for (size_t index = 0; !is_large && index < record->header_count; index++) {

@@ -42,7 +42,6 @@ static void ask_all(struct replica *replica, enum replica_message_kind kind)
 static void answers_begin(struct replica *replica)
 {
     ASSERT(replica->role == REPLICA_CANDIDATE);
-    ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
 
     for (int32_t member = 0; member < QUORUM_MEMBERS_MAX; member++) {
         replica->answers[member] = QUORUM_ANSWER_NONE;
@@ -198,7 +197,6 @@ void candidate_answer(struct replica *replica, const struct replica_event *event
 void candidate_durable(struct replica *replica, uint64_t now_ns)
 {
     ASSERT(replica->promise_durable <= replica->promise);
-    ASSERT(replica->set.member_count > 0);
 
     bool is_ready = replica->role == REPLICA_CANDIDATE && !replica->is_prevote &&
                     !replica->has_asked && replica->promise_durable == replica->promise;

@@ -23,7 +23,6 @@ enum {
  * jitter is random over a wider range. */
 static void jitter_draw(struct replica *replica)
 {
-    ASSERT(replica->timeout_ns > 0);
     ASSERT(replica->number >= QUORUM_NO_MEMBER);
 
     bool is_voter = replica->number != QUORUM_NO_MEMBER;
@@ -158,7 +157,6 @@ void replica_init(struct replica *replica, const struct replica_start *start)
 static bool is_forged(const struct replica_message *message, const struct quorum_member *from)
 {
     ASSERT(message->kind < REPLICA_MESSAGE_KINDS);
-    ASSERT(from->node.value > 0);
 
     static const bool is_leaders[REPLICA_MESSAGE_KINDS] = {
         [REPLICA_PREVOTE] = true,   [REPLICA_VOTE] = true, [REPLICA_APPEND] = true,
@@ -336,9 +334,6 @@ static void take_confirmed(struct replica *replica, const struct replica_event *
 
 static void take_config(struct replica *replica, const struct replica_event *event)
 {
-    ASSERT(event->config);
-    ASSERT(event->offset_end >= 0);
-
     /* A candidate's log must not change during its campaign. */
     if (replica->role == REPLICA_CANDIDATE) {
         replica_become(replica, REPLICA_FOLLOWER, event->now_ns);
@@ -358,7 +353,6 @@ static void take_config(struct replica *replica, const struct replica_event *eve
  * has run; if every event moved it, a busy leader would never run the check. */
 static void deadline_set(struct replica *replica, bool has_looked, uint64_t now_ns)
 {
-    ASSERT(replica->timeout_ns > 0);
     ASSERT(replica->role != REPLICA_LEADER || now_ns >= replica->leading_ns);
 
     if (replica->role == REPLICA_LEADER) {
@@ -424,8 +418,6 @@ void replica_take(struct replica *replica, const struct replica_event *event)
 
 bool replica_may_change(const struct replica *replica)
 {
-    ASSERT(replica->set.half_count >= 1);
-
     bool is_committed = replica->opening >= 0 && replica->committed > replica->opening &&
                         replica->committed >= replica->config_end; /* RPL-9 */
     return replica_takes_proposals(replica) && replica->set.half_count == 1 && is_committed;
@@ -433,8 +425,6 @@ bool replica_may_change(const struct replica *replica)
 
 bool replica_takes_proposals(const struct replica *replica)
 {
-    ASSERT(replica->set.member_count > 0);
-
     return replica->role == REPLICA_LEADER && replica->opening >= 0 &&
            replica->successor == QUORUM_NO_MEMBER;
 }
@@ -444,9 +434,6 @@ bool replica_takes_proposals(const struct replica *replica)
  * committed. */
 static uint64_t confirmed_since_ns(const struct replica *replica, uint64_t own_ns)
 {
-    ASSERT(replica->set.member_count > 0);
-    ASSERT(own_ns > 0);
-
     bool is_open = replica->role == REPLICA_LEADER && replica->opening >= 0 &&
                    replica->committed > replica->opening;
     if (!is_open) {

@@ -59,7 +59,6 @@ static inline const struct epoch_row *epochs_last(const struct epoch_table *tabl
  * table. */
 static inline int32_t epochs_before(const struct epoch_table *table, int64_t offset_end)
 {
-    ASSERT(offset_end >= 0);
     const struct epoch_row *last = epochs_last(table);
     bool is_last = last && offset_end > last->offset_start && offset_end <= table->offset_end;
     return is_last ? last->epoch : epochs_before_any(table, offset_end);
@@ -76,7 +75,6 @@ static inline struct quorum_position epochs_position(const struct epoch_table *t
 /** Return whether the table has space for another epoch. */
 static inline bool epochs_has_room(const struct epoch_table *table)
 {
-    ASSERT(table->count <= table->count_max);
     return table->count < table->count_max;
 }
 

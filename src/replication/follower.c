@@ -30,7 +30,6 @@
 
 static bool place_is_there(const struct replica *replica, struct quorum_position before)
 {
-    ASSERT(before.end >= 0);
     ASSERT(before.epoch <= replica->promise);
 
     bool is_there = before.end <= replica->epochs.offset_end &&
@@ -42,7 +41,6 @@ static bool place_is_there(const struct replica *replica, struct quorum_position
  * committed there. Such a leader lacks committed data. */
 static bool is_rival_below(const struct replica *replica, int64_t offset, int32_t epoch)
 {
-    ASSERT(offset >= 0);
     ASSERT(replica->floor.end <= replica->committed);
 
     return offset < replica->floor.end && epoch > replica->floor.epoch;
@@ -72,7 +70,6 @@ static int64_t held_end(const struct replica *replica, const struct replica_batc
 static bool cut(struct replica *replica, int64_t offset)
 {
     ASSERT(offset < replica->epochs.offset_end);
-    ASSERT(offset >= 0);
 
     if (offset < replica->committed) {
         replica_stop(replica, replica->promise, offset);

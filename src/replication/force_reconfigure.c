@@ -29,7 +29,6 @@ static uint32_t buried_of(const struct replica *replica, const struct quorum_set
 {
     uint32_t gone = 0;
     ASSERT(replica->buried_count <= QUORUM_MEMBERS_MAX);
-    ASSERT(set->member_count <= QUORUM_MEMBERS_MAX);
 
     for (int32_t index = 0; index < replica->buried_count; index++) {
         int32_t number = quorum_set_find(set, &replica->buried[index]);
@@ -41,7 +40,6 @@ static uint32_t buried_of(const struct replica *replica, const struct quorum_set
 void bury_again(const struct replica *replica, struct quorum_set *set)
 {
     uint32_t gone = buried_of(replica, set);
-    ASSERT(set->half_count >= 1);
 
     if (gone != 0) {
         (void)quorum_set_bury(set, gone);
@@ -52,8 +50,6 @@ void bury_again(const struct replica *replica, struct quorum_set *set)
 static bool is_among(struct node_id node, const struct node_id *nodes, int32_t count)
 {
     bool is_there = false;
-    ASSERT(count >= 0);
-    ASSERT(node.value > 0);
 
     for (int32_t index = 0; index < count; index++) {
         is_there |= node_id_equal(nodes[index], node);
@@ -65,7 +61,6 @@ static bool is_among(struct node_id node, const struct node_id *nodes, int32_t c
 static int32_t rivals_count(const struct replica *replica)
 {
     ASSERT(replica->rival_count <= QUORUM_VOTERS_MAX);
-    ASSERT(replica->outdone.end >= 0);
 
     bool is_same =
         quorum_position_compare(replica->outdone, epochs_position(&replica->epochs)) == 0;
@@ -95,7 +90,6 @@ void bury_heed(struct replica *replica, int32_t member, struct quorum_position l
  * is none. */
 static struct node_id rival_find(const struct replica *replica, const struct replica_order *order)
 {
-    ASSERT(order->node_count >= 0);
     ASSERT(replica->role != REPLICA_LEADER);
 
     for (int32_t index = 0; index < rivals_count(replica) && !MUTANT(buries_despite_rival);
@@ -115,7 +109,6 @@ static enum pyr_err gone_find(const struct replica *replica,
                               struct pyr_error *reterr)
 {
     uint32_t alive = order->alive;
-    ASSERT(order->node_count >= 0);
     ASSERT(alive >> replica->set.member_count == 0);
 
     alive |= replica->number != QUORUM_NO_MEMBER ? UINT32_C(1) << replica->number : 0;
@@ -164,7 +157,6 @@ enum pyr_err replica_bury(struct replica *replica,
     uint32_t before = buried_of(replica, &set);
     uint32_t gone = 0;
     ASSERT(now_ns >= replica->live_ns);
-    ASSERT(ret_missing);
 
     bool has_leader =
         replica->role == REPLICA_LEADER || (replica->leader != QUORUM_NO_MEMBER &&

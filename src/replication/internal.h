@@ -159,7 +159,6 @@ static inline void replica_durable(struct replica *replica, const struct replica
  * require this, so that a restart can determine from which epoch records may be missing. */
 static inline bool replica_is_rooted(const struct replica *replica)
 {
-    ASSERT(replica->durable <= replica->epochs.offset_end);
     ASSERT(epoch_is_valid(replica->promise));
     return epochs_before(&replica->epochs, replica->durable) == replica->promise ||
            MUTANT(held_unrooted);

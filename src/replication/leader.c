@@ -198,7 +198,6 @@ void leader_changed(struct replica *replica, uint64_t now_ns)
 static bool is_struck_off(const struct replica *replica)
 {
     ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(replica->set.half_count >= 1);
 
     return replica->number == QUORUM_NO_MEMBER && replica->set.half_count == 1 &&
            replica->opening >= 0 && replica->committed > replica->opening &&
@@ -209,7 +208,6 @@ static bool is_struck_off(const struct replica *replica)
 static void leave(struct replica *replica, uint64_t now_ns)
 {
     ASSERT(replica->number == QUORUM_NO_MEMBER);
-    ASSERT(replica->set.member_count > 0);
 
     int32_t best = 0;
     for (int32_t member = 1; member < replica->set.member_count; member++) {

@@ -26,7 +26,6 @@ static void number_all(struct replica *replica,
                        const struct quorum_config *config,
                        const struct quorum_config *next)
 {
-    ASSERT(config);
     ASSERT(!next || quorum_config_check(next, NULL) == PYR_OK);
 
     quorum_set_init(&replica->set, config, next);
@@ -94,7 +93,6 @@ uint32_t peers_voters_of(const struct replica *replica, struct node_id node)
 {
     uint32_t voters = 0;
     ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
-    ASSERT(node.value > 0);
 
     for (int32_t voter = 0; voter < replica->set.member_count; voter++) {
         voters |= (uint32_t)node_id_equal(replica->set.members[voter].node, node) << voter;
@@ -108,7 +106,6 @@ uint32_t peers_voters_of(const struct replica *replica, struct node_id node)
 static bool is_other_disk(const struct replica *replica, const struct quorum_member *from)
 {
     ASSERT(replica->peer_count <= REPLICA_PEERS_MAX);
-    ASSERT(from->node.value > 0);
 
     bool is_known = node_id_equal(from->node, replica->self.from.node);
     for (int32_t peer = 0; peer < replica->peer_count; peer++) {
@@ -144,7 +141,6 @@ static int32_t stranger_take(struct replica *replica, const struct replica_event
 int32_t peers_sender(struct replica *replica, const struct replica_event *event)
 {
     const struct quorum_member *from = &event->from->from;
-    ASSERT(event->message);
 
     int32_t number = quorum_set_find(&replica->set, from);
     if (number == QUORUM_NO_MEMBER) {
@@ -268,9 +264,6 @@ static struct quorum_member who_is(const struct replica *replica, int32_t number
 
 bool peers_vote_alike(const struct replica *replica, const struct quorum_config *config)
 {
-    ASSERT(config);
-    ASSERT(replica->set.half_count >= 1);
-
     struct quorum_set set;
     quorum_set_init(&set, config, NULL);
     bury_again(replica, &set);

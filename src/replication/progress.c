@@ -33,9 +33,6 @@ static void flights_clear(struct replica_progress *progress)
 
 static void probe_from(struct replica_progress *progress, int64_t next, uint64_t now_ns)
 {
-    ASSERT(next >= 0);
-    ASSERT(progress->flight_count <= REPLICA_FLIGHTS_MAX);
-
     flights_clear(progress);
     progress->next = next;
     progress->is_probing = true;
@@ -160,7 +157,6 @@ void progress_lost(struct replica *replica, int32_t peer, uint64_t now_ns)
 void progress_send(struct replica *replica)
 {
     ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(replica->opening >= 0);
 
     for (int32_t member = 0; member < replica->peer_count; member++) {
         if (member != replica->peer) {
@@ -250,7 +246,6 @@ static void answer_alike(struct replica *replica,
 /* Send INSTALL_SNAPSHOT to @member, whose log ends or diverges below the leader's log start. */
 static void head_send(struct replica *replica, int32_t member, uint64_t now_ns)
 {
-    ASSERT(replica->floor.end > 0);
     ASSERT(member != replica->peer);
 
     struct replica_progress *progress = &replica->progress[member];

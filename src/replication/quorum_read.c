@@ -32,7 +32,6 @@ bool reads_asks(const struct quorum_read *read, const struct replica *replica, i
 
 struct replica_message reads_question(const struct quorum_read *read, const struct replica *replica)
 {
-    ASSERT(read->configured <= replica->configured);
     ASSERT(replica->promise_durable <= replica->promise);
 
     return (struct replica_message){.kind = REPLICA_TAIL,
@@ -44,9 +43,6 @@ struct replica_message reads_question(const struct quorum_read *read, const stru
 
 bool reads_is_ours(const struct replica *replica, const struct replica_tail *answer)
 {
-    ASSERT(replica->self.from.node.value > 0);
-    ASSERT(answer);
-
     return answer->run == replica->mark || answer->run == replica->self.run;
 }
 
@@ -56,7 +52,6 @@ void reads_answer(struct quorum_read *read,
                   const struct replica_message *message)
 {
     ASSERT(message->kind == REPLICA_TAIL_ANSWER);
-    ASSERT(read->configured <= replica->configured);
 
     const struct replica_tail *tail = &message->as.tail;
     int32_t member = quorum_set_find(&replica->set, from);

@@ -51,23 +51,18 @@ void suspect_begin(struct replica *replica)
 static uint32_t witnesses_of(const struct replica *replica)
 {
     ASSERT(epoch_is_valid(replica->suspect_epoch));
-    ASSERT(replica->perhaps.end > 0);
 
     return peers_voters_of(replica, epoch_node(replica->suspect_epoch));
 }
 
 bool suspect_wants_more(const struct replica *replica, struct quorum_position log)
 {
-    ASSERT(replica->perhaps.end >= 0);
-    ASSERT(log.end >= 0);
-
     return replica->perhaps.end > 0 && quorum_position_compare(replica->perhaps, log) > 0 &&
            !quorum_set_may_lose(&replica->set) && witnesses_of(replica) != 0;
 }
 
 bool replica_is_suspect(const struct replica *replica)
 {
-    ASSERT(replica->perhaps.end >= 0);
     ASSERT(replica->perhaps.end == 0 || epoch_is_valid(replica->suspect_epoch));
 
     return replica->perhaps.end > 0 &&
@@ -96,7 +91,6 @@ struct quorum_position suspect_reach(const struct replica *replica)
 static uint32_t absent_of(const struct replica *replica)
 {
     ASSERT(replica->suspect_gone >> replica->set.member_count == 0);
-    ASSERT(replica->perhaps.end > 0);
 
     return peers_voters_of(replica, replica->self.from.node) | replica->suspect_gone;
 }
@@ -106,7 +100,6 @@ static uint32_t absent_of(const struct replica *replica)
 static bool asks_all(const struct replica *replica)
 {
     uint32_t witnesses = witnesses_of(replica);
-    ASSERT(replica->perhaps.end > 0);
     ASSERT(witnesses != 0);
 
     return (witnesses & ~absent_of(replica)) == 0;
@@ -127,7 +120,6 @@ static uint32_t needed_of(const struct replica *replica)
 
 uint32_t replica_awaited(const struct replica *replica)
 {
-    ASSERT(replica->perhaps.end >= 0);
     ASSERT(replica->suspect_heard == 0 || replica->suspect_epoch != EPOCH_NONE);
 
     return needed_of(replica) & ~replica->suspect_heard;
@@ -136,7 +128,6 @@ uint32_t replica_awaited(const struct replica *replica)
 uint32_t replica_unheard(const struct replica *replica)
 {
     ASSERT(replica->suspect_alive >> replica->set.member_count == 0);
-    ASSERT(replica->perhaps.end >= 0);
 
     return replica_awaited(replica) & ~replica->suspect_alive;
 }
@@ -144,9 +135,6 @@ uint32_t replica_unheard(const struct replica *replica)
 /* Lower the upper bound on the log's former end to @reach. */
 static void lower(struct replica *replica, struct quorum_position reach)
 {
-    ASSERT(replica->perhaps.end > 0);
-    ASSERT(reach.end >= 0);
-
     if (quorum_position_compare(reach, replica->perhaps) < 0) { /* RPL-12 */
         replica->perhaps = reach;
     }
@@ -165,7 +153,6 @@ static void round_begin(struct replica *replica)
 static void round_look(struct replica *replica)
 {
     ASSERT(asks_all(replica));
-    ASSERT(replica->suspect_furthest.end >= 0);
 
     bool has_one = replica->suspect_heard != 0 && MUTANT(suspect_asks_one);
     if (replica_awaited(replica) == 0 || has_one) {

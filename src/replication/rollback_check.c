@@ -88,7 +88,6 @@ void recall_begin(struct replica *replica, uint64_t now_ns)
 void recall_again(struct replica *replica)
 {
     ASSERT(replica->is_asking);
-    ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
 
     for (int32_t voter = 0; voter < QUORUM_MEMBERS_MAX; voter++) {
         replica->answers[voter] = QUORUM_ANSWER_NONE;
@@ -304,7 +303,6 @@ int32_t recall_batch(const struct replica *replica, struct quorum_position seen)
 static bool has_less(const struct replica *replica, struct quorum_position seen, int32_t batch)
 {
     ASSERT(replica->is_asking);
-    ASSERT(seen.end >= 0);
 
     if (quorum_position_compare(seen, replica->remembered) > 0) {
         return true;

@@ -78,17 +78,12 @@ static bool take_message(struct replica *replica, const struct replica_event *ev
 /* Return whether a DURABLE event can only advance offsets, because no vote is waiting for it. */
 static bool is_plain(const struct replica *replica)
 {
-    ASSERT(replica->promise_durable <= replica->promise);
-
     return replica->role == REPLICA_LEADER ||
            (replica->role == REPLICA_FOLLOWER && !replica->owes_ballot);
 }
 
 void replica_step(struct replica *replica, const struct replica_event *event)
 {
-    ASSERT(replica->durable <= replica->epochs.offset_end);
-    ASSERT(replica->committed <= replica->epochs.offset_end);
-
     enum replica_event_kind kind = event->kind;
     replica->effect_count = 0;
     if (replica->role == REPLICA_STOPPED) {

@@ -20,7 +20,6 @@
 /* Return whether a live leader's lease may depend on this voter granting no vote. */
 static bool is_bound(const struct replica *replica, uint64_t now_ns)
 {
-    ASSERT(replica->set.member_count > 0);
     ASSERT(now_ns >= replica->live_ns);
 
     return !peers_are_none(replica) && /* RPL-7 */

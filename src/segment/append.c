@@ -16,7 +16,6 @@
 
 static bool must_roll(const struct segment_log *log, const struct segment *last, int64_t clock_ms)
 {
-    ASSERT(log->bytes_max > 0);
     ASSERT(log->bytes_max <= SEGMENT_BYTES_MAX);
 
     if (!last || last->state != SEGMENT_STATE_OPEN) {
@@ -99,9 +98,6 @@ enum pyr_err segment_append_plan(struct segment_log *log,
 /* Rename the preallocated file, if any, to @path. */
 static void take_prepared(struct segment_append *job, const char *path)
 {
-    ASSERT(path);
-    ASSERT(job->fresh);
-
     char from[PATH_BYTES_MAX];
     if (job->has_prepared && segment_path_join(from, job->folder, SEGMENT_PREPARED_FILE_NAME) &&
         io_rename(job->io, from, path) == 0) {
@@ -112,7 +108,6 @@ static void take_prepared(struct segment_append *job, const char *path)
 /* Create the files of a new segment, overwriting leftovers of a failed append. */
 static enum pyr_err begin_segment(struct segment_append *job)
 {
-    ASSERT(job->fresh);
     ASSERT(!job->handle);
     ASSERT(job->shape.end.position == 0);
 
@@ -148,7 +143,6 @@ static enum pyr_err begin_segment(struct segment_append *job)
 /* Return whether @batch must go into the next segment. */
 static bool is_past_segment(const struct segment_append *job, const struct segment_batch *batch)
 {
-    ASSERT(job->bytes_max > 0);
     ASSERT(batch->offset_end > batch->offset_base);
 
     if (job->shape.end.position == 0) {
@@ -162,7 +156,6 @@ static bool is_past_segment(const struct segment_append *job, const struct segme
 static bool note_epoch(struct segment_append *job, const struct segment_batch *batch)
 {
     ASSERT(job->epoch_count <= SEGMENT_APPEND_EPOCHS_MAX);
-    ASSERT(batch->bytes > 0);
 
     if (batch->epoch == job->shape.end.epoch) {
         return true;
@@ -216,7 +209,6 @@ static enum pyr_err add_part(struct segment_append *job,
 /* Open the .log for direct I/O, or return NULL if that is not possible. */
 static struct io_file *open_direct(struct segment_append *job)
 {
-    ASSERT(job->folder);
     ASSERT(job->shape.end.position <= SEGMENT_BYTES_MAX);
 
     char path[PATH_BYTES_MAX];
@@ -231,7 +223,6 @@ static struct io_file *open_direct(struct segment_append *job)
 
 static enum pyr_err write_parts(struct segment_append *job)
 {
-    ASSERT(job->handle);
     ASSERT(job->handle->is_writable);
     ASSERT(job->bytes_taken == 0);
 
@@ -264,8 +255,6 @@ static enum pyr_err write_parts(struct segment_append *job)
 
 void segment_append_run(struct segment_append *job)
 {
-    ASSERT(job->io);
-    ASSERT(job->folder);
     ASSERT(job->epoch_count == 0);
 
     struct segment_handle_options options = {
@@ -370,8 +359,6 @@ bool segment_prepare_plan(struct segment_log *log, struct segment_prepare *job)
 
 void segment_prepare_run(struct segment_prepare *job)
 {
-    ASSERT(job->io);
-    ASSERT(job->folder);
     ASSERT(job->bytes <= SEGMENT_ALLOCATE_BYTES_MAX);
 
     char path[PATH_BYTES_MAX];

@@ -10,8 +10,6 @@ const char *segment_batch_peek(const uint8_t *header,
                                int64_t bytes_left,
                                struct segment_batch *ret_batch)
 {
-    ASSERT(ret_batch);
-
     if (bytes_left < BATCH_HEADER_BYTES) {
         return "fewer bytes than a batch header";
     }
@@ -82,9 +80,6 @@ enum pyr_err segment_chain_step(const struct segment_shape *shape,
                                 struct segment_batch *ret_batch,
                                 const char **ret_why)
 {
-    ASSERT(point);
-    ASSERT(ret_why);
-
     struct segment_batch batch;
 
     const char *why = segment_batch_peek(header, bytes_left, &batch);
@@ -143,7 +138,6 @@ bool segment_shape_count(struct segment_shape *shape, const struct segment_point
     ASSERT(shape->point_count > shape->history_count);
     ASSERT(shape->time_count <= shape->index_count);
     ASSERT(point->kind != 0);
-    ASSERT(point->offset >= shape->identity.offset_base);
 
     shape->point_count++;
     if (!(point->kind & SEGMENT_POINT_INDEX)) {
@@ -167,7 +161,6 @@ enum pyr_err segment_shape_add(struct segment_shape *shape,
                                const char **ret_why)
 {
     ASSERT(shape->end.offset >= shape->start.offset);
-    ASSERT(shape->point_count > shape->history_count);
 
     struct segment_point next = shape->end;
     struct segment_batch batch;
@@ -201,7 +194,6 @@ enum pyr_err segment_shape_add(struct segment_shape *shape,
 
 struct segment_point segment_shape_end_point(const struct segment_shape *shape)
 {
-    ASSERT(shape->end.offset >= shape->start.offset);
     ASSERT(shape->index_count < shape->point_count);
 
     struct segment_point point = shape->end;

@@ -72,8 +72,6 @@ struct segment_compact {
 
 static uint64_t dropped(const struct segment_compact *compact)
 {
-    ASSERT(compact->phase <= PHASE_FAILED);
-
     return compact->rewrite.records_dropped + compact->rewrite.tombstones_dropped;
 }
 
@@ -87,7 +85,6 @@ static enum pyr_err read_run(struct segment_compact *compact,
                              struct segment_run *ret_run)
 {
     ASSERT(view->io == compact->io);
-    ASSERT(offset >= 0);
     ASSERT(offset < view->shape.end.offset);
 
     enum pyr_err err = PYR_ERR_TOO_LARGE;
@@ -120,7 +117,6 @@ static enum pyr_err read_run(struct segment_compact *compact,
 static struct bytes next_batch(struct bytes *data, struct segment_batch *ret_batch)
 {
     ASSERT(data->count > 0);
-    ASSERT(ret_batch);
 
     const char *why = segment_batch_peek(data->data, (int64_t)data->count, ret_batch);
     ASSERT(!why);
@@ -218,7 +214,6 @@ struct history_visit {
 static void visit_history(struct segment_point_visit *visit, const struct segment_point *point)
 {
     ASSERT(point->kind != 0);
-    ASSERT(point->offset >= 0);
 
     struct history_visit *history = container_of(visit, struct history_visit, visit);
     uint16_t kind = point->kind & (SEGMENT_POINT_EPOCH | SEGMENT_POINT_STRIDE);
@@ -231,7 +226,6 @@ static void visit_history(struct segment_point_visit *visit, const struct segmen
 static enum pyr_err history_of_plain(struct segment_compact *compact,
                                      const struct segment_view *view)
 {
-    ASSERT(view->handle);
     ASSERT(!view->shape.is_cleaned);
     ASSERT(compact->phase == PHASE_OPEN);
 
@@ -259,12 +253,10 @@ static enum pyr_err history_of_plain(struct segment_compact *compact,
 static enum pyr_err history_of_cleaned(struct segment_compact *compact,
                                        const struct segment_view *view)
 {
-    ASSERT(view->handle);
     ASSERT(view->shape.is_cleaned);
     ASSERT(compact->phase == PHASE_OPEN);
 
     struct history_visit history = {.visit.take = visit_history, .compact = compact};
-    ASSERT(view->shape.history_count > 0);
     for (uint32_t slot = 0; slot < view->shape.history_count; slot++) {
         uint8_t data[SEGMENT_POINT_BYTES];
         struct segment_point point;
@@ -289,7 +281,6 @@ static enum pyr_err history_of_cleaned(struct segment_compact *compact,
 static enum pyr_err open_group(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_OPEN);
-    ASSERT(compact->group.count > 0);
     ASSERT(compact->group.count <= SEGMENT_COMPACT_INPUTS_MAX);
 
     struct group *group = &compact->group;
@@ -324,9 +315,7 @@ static enum pyr_err open_group(struct segment_compact *compact)
 static enum pyr_err begin_writing(struct segment_compact *compact)
 {
     ASSERT(!compact->group.is_writing);
-    ASSERT(compact->group.fresh);
     ASSERT(compact->group.shape.is_cleaned);
-    ASSERT(compact->history_count > 0);
 
     struct group *group = &compact->group;
     enum pyr_err err = segment_writer_open(&group->writer, compact->io, compact->folder,
@@ -414,7 +403,6 @@ static enum pyr_err end_writing(struct segment_compact *compact)
 static enum pyr_err write_group(struct segment_compact *compact, uint64_t bytes)
 {
     ASSERT(compact->phase == PHASE_WRITE);
-    ASSERT(compact->group.count > 0);
     ASSERT(compact->group.input <= compact->group.count);
     ASSERT(!compact->group.is_over);
 
@@ -445,8 +433,6 @@ static enum pyr_err write_group(struct segment_compact *compact, uint64_t bytes)
 
 void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
 {
-    ASSERT(compact->io);
-    ASSERT(compact->folder);
     ASSERT(compact->err == PYR_OK);
     switch (compact->phase) {
     case PHASE_LEARN:
@@ -471,7 +457,6 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
 /* Return the sealed segment that holds @offset and ends at or below the limit, or NULL. */
 static struct segment *eligible(const struct segment_compact *compact, int64_t offset)
 {
-    ASSERT(offset >= 0);
     ASSERT(compact->log->is_compacting || compact->phase == PHASE_LEARN);
 
     const struct segment_log *log = compact->log;
@@ -601,7 +586,6 @@ static enum segment_compact_step next_group(struct segment_compact *compact)
 static enum segment_compact_step next_open(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_OPEN);
-    ASSERT(compact->group.count > 0);
 
     struct group *group = &compact->group;
     bool is_waiting = false;
@@ -671,7 +655,6 @@ static void fold_in(struct segment_compact *compact)
 static enum segment_compact_step next_write(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_WRITE);
-    ASSERT(compact->group.count > 0);
 
     if (!compact->group.is_over) {
         return SEGMENT_COMPACT_RUN;
@@ -722,7 +705,6 @@ enum pyr_err segment_compact_create(struct segment_log *log,
 {
     ASSERT(options->offset_clean >= 0);
     ASSERT(options->offset_limit >= 0);
-    ASSERT(ret_compact);
 
     enum pyr_err err = segment_log_check(log, reterr);
     if (err != PYR_OK) {

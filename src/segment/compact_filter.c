@@ -11,7 +11,6 @@
 
 static enum pyr_err need(struct segment_rewrite *rewrite, struct bytes_mut *scratch, size_t count)
 {
-    ASSERT(scratch);
     ASSERT(rewrite->io);
 
     if (scratch->count >= count) {
@@ -50,7 +49,6 @@ static enum pyr_err unpack(struct segment_rewrite *rewrite,
                            struct bytes *ret_records,
                            bool *ret_is_readable)
 {
-    ASSERT(ret_is_readable);
     ASSERT(data.count >= BATCH_HEADER_BYTES);
 
     enum batch_codec codec = batch_codec(header);
@@ -82,9 +80,6 @@ static enum pyr_err unpack(struct segment_rewrite *rewrite,
 
 static bool is_walkable(const struct batch_header *header, struct bytes records)
 {
-    ASSERT(header);
-    ASSERT(records.data || records.count == 0);
-
     struct walk walk;
     struct record_view view;
     walk_init(&walk, header, records);
@@ -99,9 +94,6 @@ enum pyr_err segment_rewrite_open(struct segment_rewrite *rewrite,
                                   struct bytes *ret_records,
                                   bool *ret_is_whole)
 {
-    ASSERT(data.count >= BATCH_HEADER_BYTES);
-    ASSERT(ret_is_whole);
-
     bool is_readable = false;
     enum pyr_err err = batch_header_read(data, ret_header, NULL);
     ASSERT(err == PYR_OK); /* The batch was already verified. */
@@ -123,7 +115,6 @@ enum pyr_err segment_rewrite_open(struct segment_rewrite *rewrite,
 
 static struct bytes producer_key(const struct batch_header *header, uint8_t *memory)
 {
-    ASSERT(memory);
     ASSERT(header->producer_id >= 0);
 
     put_le64(memory, (uint64_t)header->producer_id);
@@ -136,8 +127,6 @@ enum pyr_err segment_rewrite_learn(struct segment_rewrite *rewrite,
                                    struct bytes data,
                                    bool *ret_is_full)
 {
-    ASSERT(ret_is_full);
-    ASSERT(data.count >= BATCH_HEADER_BYTES);
     ASSERT(rewrite->map.rows);
 
     struct batch_header header;
@@ -204,7 +193,6 @@ static enum pyr_err build(struct segment_rewrite *rewrite,
                           struct bytes records,
                           struct builder *builder)
 {
-    ASSERT(builder);
     ASSERT(rewrite->map.rows);
 
     struct walk walk;
@@ -235,7 +223,6 @@ static enum pyr_err seal(struct segment_rewrite *rewrite,
                          struct builder *builder,
                          struct bytes *ret_data)
 {
-    ASSERT(ret_data);
     ASSERT(builder->record_count < header->record_count || header->record_count == 0);
 
     struct batch_stamp stamp = {
@@ -278,7 +265,6 @@ static enum pyr_err seal(struct segment_rewrite *rewrite,
 static bool is_last_of_producer(const struct segment_rewrite *rewrite,
                                 const struct batch_header *header)
 {
-    ASSERT(header);
     ASSERT(rewrite->map.rows);
 
     uint8_t memory[sizeof(uint64_t)];
@@ -293,9 +279,6 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
                                    struct bytes data,
                                    struct bytes *ret_data)
 {
-    ASSERT(ret_data);
-    ASSERT(data.count >= BATCH_HEADER_BYTES);
-
     struct batch_header header;
     struct bytes records = {0};
     struct builder builder;

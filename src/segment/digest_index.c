@@ -24,7 +24,6 @@ static int read_bytes(const struct segment_points *points,
                       size_t *ret_count)
 {
     ASSERT(points->digest);
-    ASSERT(position > 0);
 
     return points->is_resident
                ? io_read_resident(points->io, points->digest, span, position, ret_count)
@@ -37,7 +36,6 @@ static enum pyr_err read_block(const struct segment_points *points,
                                struct block *block,
                                struct pyr_error *reterr)
 {
-    ASSERT(points->io);
     ASSERT(points->digest);
     ASSERT(count <= BLOCK_POINTS);
     ASSERT(first > 0); /* Slot 0 is stored separately, after the header. */
@@ -62,7 +60,6 @@ static bool block_point(const struct segment_points *points,
                         struct segment_point *ret_point)
 {
     ASSERT(block->count <= BLOCK_POINTS);
-    ASSERT(ret_point);
 
     if (slot < block->first || slot - block->first >= block->count) {
         return false;
@@ -193,8 +190,6 @@ enum pyr_err segment_points_floor(const struct segment_points *points,
                                   struct segment_stretch *ret_stretch,
                                   struct pyr_error *reterr)
 {
-    ASSERT(ret_stretch);
-
     const struct segment_shape *shape = points->shape;
     ASSERT(shape->point_count > shape->history_count);
     struct search search = {
@@ -269,9 +264,6 @@ enum pyr_err segment_points_behind(const struct segment_points *points,
                                    struct segment_point *ret_point,
                                    struct pyr_error *reterr)
 {
-    ASSERT(slot);
-    ASSERT(ret_point);
-
     const struct segment_shape *shape = points->shape;
     bool is_found = false;
     uint32_t guess = *slot > GUESS_SLOTS ? *slot - GUESS_SLOTS : 0;

@@ -38,9 +38,6 @@ enum pyr_err segment_stage_open(struct segment_stage *stage,
 
 void segment_stage_close(struct segment_stage *stage, struct io *io)
 {
-    ASSERT(io);
-    ASSERT(stage);
-
     io_close(io, stage->file);
     stage->file = NULL;
 }
@@ -123,7 +120,6 @@ static bool is_cached(const struct segment_view *view, int64_t position, size_t 
 {
     const uint8_t *map = NULL;
     size_t end = (size_t)position + count;
-    ASSERT(view->handle);
     ASSERT(position >= 0);
 
     if (io_map(view->io, view->handle->log, end, &map) != 0) {
@@ -139,7 +135,6 @@ int segment_view_bytes(const struct segment_view *view,
                        int64_t position,
                        size_t *ret_count)
 {
-    ASSERT(view->handle);
     ASSERT(position <= view->shape.end.position);
 
     if (view->stage && !(view->stage->takes_cached && is_cached(view, position, span.count))) {

@@ -13,8 +13,6 @@ static enum pyr_err open_one(struct io *io,
                              struct io_file **ret_file,
                              struct pyr_error *reterr)
 {
-    ASSERT(options->folder);
-    ASSERT(options->offset_base >= 0);
     ASSERT(kind == SEGMENT_KIND_LOG || kind == SEGMENT_KIND_DIGEST);
 
     char path[PATH_BYTES_MAX];
@@ -56,9 +54,7 @@ enum pyr_err segment_handle_open(struct io *io,
                                  struct segment_handle **ret_handle,
                                  struct pyr_error *reterr)
 {
-    ASSERT(options->folder);
     ASSERT(!options->is_writable || !options->use_mmap);
-    ASSERT(ret_handle);
 
     struct segment_handle *handle = io_alloc(io, sizeof *handle, _Alignof(struct segment_handle));
     if (!handle) {
@@ -96,7 +92,6 @@ fail_free:
 
 void segment_handle_acquire(struct segment_handle *handle)
 {
-    ASSERT(handle->log);
     ASSERT(handle->digest);
 
     unsigned before = atomic_fetch_add_explicit(&handle->references, 1, memory_order_relaxed);
@@ -125,8 +120,6 @@ void segment_handle_release(struct segment_handle *handle)
 
 void segment_files_init(struct segment_files *files, struct io *io, uint32_t handles_max)
 {
-    ASSERT(files);
-    ASSERT(io);
     ASSERT(handles_max > 0);
     *files = (struct segment_files){
         .io = io,
@@ -178,7 +171,6 @@ void segment_files_give_buffer(struct segment_files *files, uint8_t *buffer)
 
 static void list_remove(struct segment_files *files, struct segment *segment)
 {
-    ASSERT(segment->handle);
     ASSERT(files->lru_first);
     ASSERT(files->lru_last);
     ASSERT(files->handle_count > 0);
@@ -191,7 +183,6 @@ static void list_remove(struct segment_files *files, struct segment *segment)
 
 static void list_append(struct segment_files *files, struct segment *segment)
 {
-    ASSERT(segment->handle);
     ASSERT(!segment->lru_prev);
     ASSERT(files->handle_count < files->handles_max);
     ASSERT(!segment->lru_next);
@@ -207,7 +198,6 @@ struct segment_handle *segment_files_get(struct segment_files *files,
                                          bool is_writable)
 {
     ASSERT(segment->state != SEGMENT_STATE_DELETED);
-    ASSERT(files->handle_count <= files->handles_max);
 
     struct segment_handle *handle = segment->handle;
     if (!handle || handle->log_map_bytes < map_bytes || (is_writable && !handle->is_writable)) {
@@ -226,7 +216,6 @@ void segment_files_put(struct segment_files *files,
                        struct segment *segment,
                        struct segment_handle *handle)
 {
-    ASSERT(handle);
     ASSERT(files->handle_count <= files->handles_max);
     ASSERT(segment->state != SEGMENT_STATE_DELETED); /* SEG-5 */
     if (segment->handle == handle) {

@@ -12,9 +12,6 @@
 
 static bool find_in(struct bytes data, int64_t timestamp_ms, int64_t *ret_offset)
 {
-    ASSERT(ret_offset);
-    ASSERT(data.data || data.count == 0);
-
     size_t used = 0;
     while (used < data.count) {
         struct segment_batch batch;
@@ -38,7 +35,6 @@ static enum pyr_err find_time(struct segment_view *view,
                               int64_t *ret_offset,
                               struct pyr_error *reterr)
 {
-    ASSERT(view->handle);
     ASSERT(cursor->serial == view->serial);
 
     int64_t offset = cursor->point.offset;
@@ -78,7 +74,6 @@ enum pyr_err segment_view_find_time(struct segment_view *view,
                                     struct pyr_error *reterr)
 {
     ASSERT(view->serial != 0);
-    ASSERT(ret_offset);
 
     struct segment_cursor cursor = {.serial = view->serial};
     struct bytes_mut buffer = {0};

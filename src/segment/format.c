@@ -54,8 +54,6 @@ bool segment_path(char *path,
                   enum segment_kind kind,
                   enum segment_suffix suffix)
 {
-    ASSERT(path);
-    ASSERT(folder);
     ASSERT(offset_base >= 0);
     ASSERT(kind < SEGMENT_KIND_COUNT);
     ASSERT(suffix < SEGMENT_SUFFIX_COUNT);
@@ -72,10 +70,6 @@ bool segment_path(char *path,
 
 bool segment_path_join(char *path, const char *folder, const char *name)
 {
-    ASSERT(path);
-    ASSERT(folder);
-    ASSERT(name);
-
     char joined[PATH_BYTES_MAX];
     int count = snprintf(joined, sizeof joined, "%s/%s", folder, name);
     ASSERT(count > 0);
@@ -94,7 +88,6 @@ static bool is_digit(char character)
 /* Consume up to @digits_max decimal digits from *@text. Fails on overflow. */
 static bool parse_decimal(struct bytes *text, size_t digits_max, int64_t *ret_value)
 {
-    ASSERT(digits_max > 0);
     ASSERT(digits_max <= SEGMENT_NAME_DIGITS);
 
     int64_t value = 0;
@@ -142,11 +135,6 @@ bool segment_name_parse(const char *name,
                         enum segment_kind *ret_kind,
                         enum segment_suffix *ret_suffix)
 {
-    ASSERT(name);
-    ASSERT(ret_offset_base);
-    ASSERT(ret_kind);
-    ASSERT(ret_suffix);
-
     struct bytes text = bytes_of_text(name);
     int64_t offset_base = 0;
     if (!parse_decimal(&text, SEGMENT_NAME_DIGITS, &offset_base)) {
@@ -181,7 +169,6 @@ uint64_t segment_digest_next(uint64_t digest, const struct segment_step *step)
 
 void segment_digest_header_put(uint8_t *data, const struct segment_digest_header *header)
 {
-    ASSERT(data);
     ASSERT(header->identity.offset_base >= 0);
     ASSERT(header->is_cleaned || header->history_count == 0);
 
@@ -201,9 +188,7 @@ enum pyr_err segment_digest_header_get(const uint8_t *data,
                                        const struct segment_identity *identity,
                                        struct segment_digest_header *ret_header)
 {
-    ASSERT(data);
     ASSERT(identity->offset_base >= 0);
-    ASSERT(ret_header);
 
     uint32_t check = checksum_crc32c(0, (struct bytes){.data = data, .count = HEADER_CHECK_AT});
     if (check != get_le32(data + HEADER_CHECK_AT) || memcmp(data, DIGEST_MAGIC, MAGIC_BYTES) != 0) {
@@ -229,7 +214,6 @@ static uint32_t point_check(const uint8_t *data,
                             const struct segment_identity *identity,
                             uint32_t slot)
 {
-    ASSERT(data);
     ASSERT(identity->offset_base >= 0);
 
     uint8_t seed[SEED_BYTES];
@@ -269,8 +253,6 @@ void segment_point_put(uint8_t *data,
 /* Return whether the entry's fields are in range for a segment at @offset_base. */
 static bool is_point_possible(const struct segment_point *point, int64_t offset_base)
 {
-    ASSERT(offset_base >= 0);
-
     if (point->kind == 0 || point->offset < offset_base || point->epoch < -1 ||
         point->position > SEGMENT_BYTES_MAX || point->timestamp_offset > INT32_MAX) {
         return false;
@@ -286,9 +268,6 @@ bool segment_point_get(const uint8_t *data,
                        uint32_t slot,
                        struct segment_point *ret_point)
 {
-    ASSERT(data);
-    ASSERT(ret_point);
-
     if (get_le32(data + POINT_CHECK_AT) != point_check(data, identity, slot)) {
         return false; /* SEG-1 */
     }
@@ -336,7 +315,6 @@ uint32_t segment_point_slots(int64_t bytes)
 
 void segment_index_entry_put(uint8_t *data, int64_t offset_base, const struct segment_point *point)
 {
-    ASSERT(data);
     ASSERT(offset_base >= 0);
 
     int64_t relative = point->offset + point->batch_delta - offset_base;
@@ -349,7 +327,6 @@ void segment_index_entry_put(uint8_t *data, int64_t offset_base, const struct se
 
 void segment_time_entry_put(uint8_t *data, const struct segment_point *point)
 {
-    ASSERT(data);
     ASSERT(point->timestamp_offset <= INT32_MAX);
     ASSERT(point->timestamp_max != INT64_MIN);
 
@@ -362,9 +339,6 @@ void segment_time_entry_put(uint8_t *data, const struct segment_point *point)
 /* Encode like Kafka's Uuid: URL-safe base64 without padding. */
 static void topic_id_put(char *text, const uint8_t *topic_id)
 {
-    ASSERT(text);
-    ASSERT(topic_id);
-
     for (size_t digit = 0; digit < BASE64_TEXT_BYTES; digit++) {
         size_t bit = digit * 6;
         unsigned high = topic_id[bit / 8];
@@ -375,9 +349,6 @@ static void topic_id_put(char *text, const uint8_t *topic_id)
 
 static bool topic_id_get(struct bytes text, uint8_t *ret_topic_id)
 {
-    ASSERT(ret_topic_id);
-    ASSERT(text.data || text.count == 0);
-
     uint8_t topic_id[LOG_ID_BYTES + 1] = {0};
     if (text.count != BASE64_TEXT_BYTES) {
         return false;
@@ -398,9 +369,6 @@ static bool topic_id_get(struct bytes text, uint8_t *ret_topic_id)
 
 size_t segment_metadata_put(char *text, const struct segment_metadata *metadata)
 {
-    ASSERT(text);
-    ASSERT(metadata);
-
     char topic_text[BASE64_TEXT_BYTES + 1] = {0};
     topic_id_put(topic_text, metadata->topic.value);
     char log_text[HEX_DIGITS + 1];
@@ -419,7 +387,6 @@ size_t segment_metadata_put(char *text, const struct segment_metadata *metadata)
 
 static bool skip_prefix(struct bytes *text, const char *prefix)
 {
-    ASSERT(prefix[0] != '\0');
     ASSERT(text->data || text->count == 0);
 
     struct bytes want = bytes_of_text(prefix);
@@ -433,7 +400,6 @@ static bool skip_prefix(struct bytes *text, const char *prefix)
 /* Pop one line, without its newline, from *@text. Return false if there is no newline. */
 static bool next_line(struct bytes *text, struct bytes *ret_line)
 {
-    ASSERT(ret_line);
     ASSERT(text->data || text->count == 0);
 
     const uint8_t *end = text->count ? memchr(text->data, '\n', text->count) : NULL;
@@ -447,9 +413,6 @@ static bool next_line(struct bytes *text, struct bytes *ret_line)
 
 static bool log_id_get(struct bytes text, struct log_id *ret_log)
 {
-    ASSERT(ret_log);
-    ASSERT(text.data || text.count == 0);
-
     struct log_id log = {{0}};
     if (text.count != HEX_DIGITS) {
         return false;
@@ -469,7 +432,6 @@ static bool log_id_get(struct bytes text, struct log_id *ret_log)
 
 enum pyr_err segment_metadata_get(struct bytes text, struct segment_metadata *ret_metadata)
 {
-    ASSERT(ret_metadata);
     ASSERT(text.data || text.count == 0);
 
     struct segment_metadata metadata = {0};
@@ -512,7 +474,6 @@ size_t segment_epochs_put(char *text,
                           const struct segment_epoch *rows,
                           size_t count)
 {
-    ASSERT(text);
     ASSERT(rows || count == 0);
     ASSERT(count <= SEGMENT_EPOCHS_MAX);
 

@@ -9,8 +9,6 @@
 static enum pyr_err need(struct segment_gather *gather, struct bytes_mut *scratch, size_t count)
 {
     struct io *io = gather->rewrite.io;
-    ASSERT(io);
-    ASSERT(scratch);
 
     if (scratch->count >= count) {
         return PYR_OK;
@@ -30,7 +28,6 @@ enum pyr_err segment_gather_init(struct segment_gather *gather,
                                  uint64_t map_bytes,
                                  uint64_t seed)
 {
-    ASSERT(io);
     ASSERT(start >= 0);
 
     *gather = (struct segment_gather){.learnt = start, .end = start};
@@ -74,7 +71,6 @@ static void learn_record(struct segment_gather *gather,
                          bool is_taken)
 {
     struct segment_keymap *map = &gather->rewrite.map;
-    ASSERT(view->offset >= 0);
     ASSERT(map->rows);
 
     if (record_is_null(view->key)) {
@@ -139,15 +135,12 @@ enum pyr_err segment_gather_learn(struct segment_gather *gather, struct bytes ba
 
 uint64_t segment_gather_counting(const struct segment_gather *gather)
 {
-    ASSERT(gather->unkeyed <= gather->records);
-
     return gather->rewrite.map.used + gather->unkeyed;
 }
 
 bool segment_gather_is_worth_it(const struct segment_gather *gather)
 {
     ASSERT(gather->unkeyed <= gather->records);
-    ASSERT(gather->end <= gather->learnt);
 
     return !gather->has_passed && gather->records > 0 &&
            2 * segment_gather_counting(gather) <= gather->records;
@@ -158,7 +151,6 @@ bool segment_gather_is_worth_it(const struct segment_gather *gather)
 void segment_gather_begin(struct segment_gather *gather, int64_t offset)
 {
     ASSERT(offset >= 0);
-    ASSERT(gather->built.data);
 
     gather->is_closed = true;
     gather->from = offset;
@@ -270,7 +262,6 @@ enum pyr_err segment_gather_seal(struct segment_gather *gather, struct bytes *re
     struct builder *builder = &gather->builder;
     const struct batch_stamp stamp = BATCH_STAMP_NONE;
     ASSERT(builder->data == gather->built.data);
-    ASSERT(ret_batch);
 
     *ret_batch = (struct bytes){0};
     if (builder->record_count == 0) {

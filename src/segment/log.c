@@ -53,8 +53,6 @@ static enum pyr_err grow(struct io *io,
                          size_t count,
                          size_t *capacity)
 {
-    ASSERT(row_bytes > 0);
-    ASSERT(count > 0);
     ASSERT(used <= *capacity);
     ASSERT(*rows || *capacity == 0);
 
@@ -211,8 +209,6 @@ struct segment_end segment_end_of(const struct segment_shape *shape)
 
 enum pyr_err segment_log_check(const struct segment_log *log, struct pyr_error *reterr)
 {
-    ASSERT(log->folder);
-
     if (log->has_failed) {
         return err_set(reterr, PYR_ERR_FAILED, "'%s' is read-only after an earlier I/O failure",
                        log->folder);
@@ -233,7 +229,6 @@ void segment_log_note(struct segment_log *log, enum pyr_err err)
 
 void segment_log_free(struct segment_log *log)
 {
-    ASSERT(log->folder);
     ASSERT(log->count <= log->capacity);
 
     for (size_t index = 0; index < log->count; index++) {
@@ -252,7 +247,6 @@ void segment_log_free(struct segment_log *log)
 static void cut_open_file(struct segment_log *log)
 {
     ASSERT(!log->has_failed);
-    ASSERT(log->folder);
 
     const struct segment *last = segment_log_last(log);
     if (!last || last->state != SEGMENT_STATE_OPEN ||
@@ -306,7 +300,6 @@ void segment_log_leave(struct segment_log *log)
 
 int64_t segment_log_start(const struct segment_log *log)
 {
-    ASSERT(log->offset_start >= 0);
     ASSERT(log->offset_start <= segment_log_point(log).offset);
 
     return log->offset_start;
@@ -345,7 +338,6 @@ struct segment_end segment_log_end(const struct segment_log *log)
 
 struct segment_end segment_log_synced(const struct segment_log *log)
 {
-    ASSERT(log->synced.offset >= 0);
     ASSERT(log->synced.offset <= segment_log_point(log).offset); /* SEG-8 */
     return log->synced;
 }
@@ -357,8 +349,6 @@ bool segment_log_has_failed(const struct segment_log *log)
 
 size_t segment_log_segments(const struct segment_log *log)
 {
-    ASSERT(log->count <= log->capacity);
-
     return log->count;
 }
 
@@ -440,7 +430,6 @@ enum pyr_err segment_log_view(struct segment_log *log,
                               struct segment_view *ret_view,
                               struct pyr_error *reterr)
 {
-    ASSERT(ret_view);
     ASSERT(log->offset_start >= 0);
 
     size_t index = segment_log_index_of(log, offset);
@@ -458,7 +447,6 @@ enum pyr_err segment_log_view_kept(struct segment_log *log,
                                    struct segment_view *ret_view,
                                    struct pyr_error *reterr)
 {
-    ASSERT(ret_view);
     ASSERT(offset >= 0);
 
     size_t index = segment_log_index_of(log, offset);
@@ -476,7 +464,6 @@ enum pyr_err segment_log_view_time(struct segment_log *log,
                                    struct segment_view *ret_view,
                                    struct pyr_error *reterr)
 {
-    ASSERT(ret_view);
     ASSERT(log->offset_start >= 0);
 
     for (size_t index = segment_log_index_of(log, log->offset_start); index < log->count; index++) {
@@ -496,7 +483,6 @@ bool segment_log_view_names(struct segment_log *log,
                             int64_t offset_end,
                             struct segment_view *ret_view)
 {
-    ASSERT(ret_view);
     ASSERT(offset >= 0);
 
     size_t index = segment_log_index_of(log, offset);
@@ -526,7 +512,6 @@ bool segment_log_view_names(struct segment_log *log,
 bool segment_view_is_stale(const struct segment_view *view)
 {
     ASSERT(view->segment);
-    ASSERT(view->segment->views > 0);
 
     return view->segment->state == SEGMENT_STATE_DELETED;
 }

@@ -12,9 +12,6 @@ enum pyr_err segment_keymap_init(struct segment_keymap *map,
                                  uint64_t bytes,
                                  uint64_t seed)
 {
-    ASSERT(map);
-    ASSERT(io);
-
     uint64_t row_count = ROWS_MIN;
     while (row_count * 2 * sizeof(struct segment_keymap_entry) <= bytes) {
         row_count *= 2;

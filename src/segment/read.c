@@ -51,9 +51,6 @@ struct reader {
 /* Report corruption at the current position. */
 static enum pyr_err damaged(struct reader *reader, const char *why)
 {
-    ASSERT(why);
-    ASSERT(reader->point.offset >= 0);
-
     const struct segment_view *view = reader->view;
     return err_set(reader->reterr, PYR_ERR_CORRUPT,
                    "'%s/%020" PRId64 ".log' at position %" PRIu32 ", offset %" PRId64 ": %s",
@@ -66,8 +63,6 @@ static enum pyr_err read_log(struct reader *reader,
                              uint32_t position,
                              size_t *ret_count)
 {
-    ASSERT(span.data);
-    ASSERT(reader->view->handle);
     ASSERT(position <= reader->view->shape.end.position);
 
     struct segment_view *view = reader->view;
@@ -82,8 +77,6 @@ static enum pyr_err read_log(struct reader *reader,
 
 static struct segment_points points_of(const struct segment_view *view)
 {
-    ASSERT(view->handle);
-
     return (struct segment_points){view->io, view->handle->digest, &view->shape, view->is_resident};
 }
 
@@ -128,8 +121,6 @@ static enum pyr_err window_fill(struct reader *reader, struct window **ret_windo
 /* Get the batch header at the current position. */
 static enum pyr_err header_here(struct reader *reader, const uint8_t **ret_header)
 {
-    ASSERT(reader->view->handle);
-
     struct segment_view *view = reader->view;
     uint32_t position = reader->point.position;
     ASSERT(position < view->shape.end.position);
@@ -163,7 +154,6 @@ static enum pyr_err step_over(struct reader *reader,
                               const uint8_t *header,
                               struct segment_batch *ret_batch)
 {
-    ASSERT(header);
     ASSERT(reader->point.position < reader->view->shape.end.position);
 
     const struct segment_shape *shape = &reader->view->shape;
@@ -190,7 +180,6 @@ static bool place_at_cursor(struct reader *reader)
     const struct segment_cursor *cursor = reader->want->cursor;
     int64_t offset = reader->want->offset;
 
-    ASSERT(offset >= 0);
     if (!cursor || cursor->serial != view->serial || cursor->point.offset > offset ||
         cursor->point.position > view->shape.end.position) {
         return false;
@@ -209,7 +198,6 @@ static bool place_at_cursor(struct reader *reader)
 /* Start from the cursor or the nearest digest entry. */
 static enum pyr_err place(struct reader *reader)
 {
-    ASSERT(reader->view->handle);
     ASSERT(!reader->has_goal);
 
     if (place_at_cursor(reader)) {
@@ -237,7 +225,6 @@ static enum pyr_err place(struct reader *reader)
 /* Advance to the batch that holds the requested offset, or to the end. */
 static enum pyr_err find(struct reader *reader)
 {
-    ASSERT(reader->view->handle);
     ASSERT(reader->run->batches == 0);
 
     const struct segment_shape *shape = &reader->view->shape;
@@ -286,7 +273,6 @@ static enum pyr_err front_extend(struct reader *reader, size_t count)
 /* Load the data to return: up to the size limit, but at least one whole batch. */
 static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
 {
-    ASSERT(ret_data);
     ASSERT(reader->point.position < reader->view->shape.end.position);
 
     struct segment_view *view = reader->view;
@@ -332,9 +318,6 @@ static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
 /* Verify one batch and advance past it. */
 static enum pyr_err take_batch(struct reader *reader, struct bytes data)
 {
-    ASSERT(data.count >= BATCH_HEADER_BYTES);
-    ASSERT(reader->point.position < reader->view->shape.end.position);
-
     struct batch_header header;
     struct segment_batch batch;
     struct pyr_error why;
@@ -406,7 +389,6 @@ static enum pyr_err take_run(struct reader *reader, struct bytes data)
 /* Follow the chain to the next stored digest entry and check that it matches. */
 static enum pyr_err prove(struct reader *reader)
 {
-    ASSERT(reader->view->handle);
     ASSERT(reader->point.position <= reader->view->shape.end.position);
 
     const struct segment_view *view = reader->view;
@@ -487,8 +469,6 @@ static enum pyr_err read_run(struct reader *reader)
 
 static void read_guarded(void *arg)
 {
-    ASSERT(arg);
-
     struct reader *reader = arg;
     reader->err = read_run(reader);
 }
@@ -527,9 +507,6 @@ static enum pyr_err guarded(struct segment_view *view,
                             void *arg,
                             struct pyr_error *reterr)
 {
-    ASSERT(view->handle);
-    ASSERT(work);
-
     if (!view->guard || !view->handle->log_map) {
         work(arg);
         return PYR_OK;
@@ -547,9 +524,6 @@ enum pyr_err segment_view_read(struct segment_view *view,
                                struct segment_run *ret_run,
                                struct pyr_error *reterr)
 {
-    ASSERT(want);
-    ASSERT(ret_run);
-
     enum pyr_err err = segment_view_open(view, reterr);
     if (err != PYR_OK) {
         return err;

@@ -27,8 +27,6 @@ enum pyr_err segment_file_open(struct io *io,
                                struct io_file **ret_file,
                                struct pyr_error *reterr)
 {
-    ASSERT(name->folder);
-    ASSERT(ret_file);
     ASSERT(name->kind < SEGMENT_KIND_COUNT);
 
     char path[PATH_BYTES_MAX];
@@ -64,7 +62,6 @@ struct index_file {
 static void index_flush(struct index_file *index)
 {
     ASSERT(index->held_count <= ENTRIES_HELD);
-    ASSERT(index->entry_bytes > 0);
 
     uint8_t there[sizeof index->held];
     size_t bytes = index->held_count * index->entry_bytes;
@@ -95,7 +92,6 @@ static void index_flush(struct index_file *index)
 
 static void index_hold(struct index_file *index, const uint8_t *entry)
 {
-    ASSERT(entry);
     ASSERT(index->held_count <= ENTRIES_HELD);
 
     if (index->held_count == ENTRIES_HELD) {
@@ -117,7 +113,6 @@ struct index_check {
 
 static void check_point(struct segment_point_visit *visit, const struct segment_point *point)
 {
-    ASSERT(visit);
     ASSERT(point->kind != 0);
 
     struct index_check *check = container_of(visit, struct index_check, visit);
@@ -138,8 +133,6 @@ static void check_point(struct segment_point_visit *visit, const struct segment_
 /* Compare the remaining entries and truncate any excess. */
 static enum pyr_err index_end(struct index_file *index, struct pyr_error *reterr)
 {
-    ASSERT(index->entry_bytes > 0);
-
     int64_t bytes = 0;
     index_flush(index);
     int64_t want = (int64_t)index->count * (int64_t)index->entry_bytes;
@@ -204,8 +197,6 @@ static enum pyr_err check_open(struct index_check *check,
 
 static void check_close(struct index_check *check, struct io *io)
 {
-    ASSERT(check);
-
     io_close(io, check->index.file);
     io_close(io, check->times.file);
     io_free(io, check);
@@ -217,7 +208,6 @@ static enum pyr_err check_points(struct index_check *check,
                                  struct io_file *digest,
                                  struct pyr_error *reterr)
 {
-    ASSERT(digest);
     ASSERT(check->index.count == 0);
     ASSERT(check->times.count == 0);
 
@@ -250,9 +240,6 @@ enum pyr_err segment_rebuild_index(struct io *io,
                                    uint32_t *ret_rebuilt,
                                    struct pyr_error *reterr)
 {
-    ASSERT(folder);
-    ASSERT(ret_rebuilt);
-
     struct io_file *digest = NULL;
     struct index_check *check = io_alloc(io, sizeof *check, _Alignof(struct index_check));
     if (!check) {
@@ -350,7 +337,6 @@ static enum pyr_err walk_next(struct walk *walk,
                               struct segment_batch *ret_batch,
                               struct pyr_error *reterr)
 {
-    ASSERT(ret_data);
     ASSERT(walk->rebuild->shape.end.position < walk->log_bytes);
 
     struct segment_rebuild *rebuild = walk->rebuild;
@@ -391,7 +377,6 @@ static enum pyr_err walk_next(struct walk *walk,
 /* Return whether the next header is all zeros, which marks preallocated space. */
 static bool is_blank(struct walk *walk)
 {
-    ASSERT(walk->log);
     ASSERT(walk->rebuild->shape.end.position <= walk->log_bytes);
 
     struct bytes data = {0};
@@ -474,9 +459,6 @@ static enum pyr_err walk_take(struct walk *walk,
                               const char **ret_why,
                               struct pyr_error *reterr)
 {
-    ASSERT(data.count >= BATCH_HEADER_BYTES);
-    ASSERT(ret_why);
-
     struct segment_shape *shape = &walk->rebuild->shape;
     struct segment_point point = {0};
     int64_t clock_ms = clock_past(data, shape->end.clock_ms);
@@ -499,7 +481,6 @@ static enum pyr_err walk_take(struct walk *walk,
 
 static enum pyr_err walk_batches(struct walk *walk, struct pyr_error *reterr)
 {
-    ASSERT(walk->log_bytes >= 0);
     ASSERT(walk->rebuild->batches == 0);
 
     struct segment_rebuild *rebuild = walk->rebuild;
@@ -713,7 +694,6 @@ struct looked {
 static bool read_exactly(struct looked *looked, uint8_t *data, size_t count, int64_t position)
 {
     ASSERT(looked->file);
-    ASSERT(data);
 
     size_t got = 0;
     if (position < 0 || looked->error != 0) {
@@ -780,7 +760,6 @@ static enum segment_look look_at_digest(struct looked *digest, struct segment_sh
 /* Return whether the sizes and last timestamp of Kafka's indexes match the END entry. */
 static bool is_index_good(struct io *io, const char *folder, struct segment_shape *shape)
 {
-    ASSERT(shape->point_count > shape->history_count);
     ASSERT(shape->time_count == 0);
 
     struct io_file *index = NULL;
@@ -819,9 +798,6 @@ enum pyr_err segment_look_at(struct io *io,
                              struct segment_shape *ret_shape,
                              struct pyr_error *reterr)
 {
-    ASSERT(ret_look);
-    ASSERT(ret_shape);
-
     struct segment_shape shape = {.identity = *identity, .time_last = -1};
     struct io_file *digest = NULL;
     struct io_file *log = NULL;

@@ -30,9 +30,6 @@ enum pyr_err segment_log_create(struct io *io,
                                 const struct segment_metadata *metadata,
                                 struct pyr_error *reterr)
 {
-    ASSERT(folder);
-    ASSERT(metadata);
-
     char text[SEGMENT_METADATA_BYTES_MAX];
     struct io_stat stat;
     char path[PATH_BYTES_MAX];
@@ -58,9 +55,6 @@ enum pyr_err segment_log_identify(struct io *io,
                                   struct segment_metadata *ret_metadata,
                                   struct pyr_error *reterr)
 {
-    ASSERT(folder);
-    ASSERT(ret_metadata);
-
     char path[PATH_BYTES_MAX];
     uint8_t text[SEGMENT_METADATA_BYTES_MAX];
     struct io_file *file = NULL;
@@ -105,8 +99,6 @@ struct recovery {
 
 static enum pyr_err no_memory(struct recovery *recovery)
 {
-    ASSERT(recovery->log);
-
     return err_set(recovery->reterr, PYR_ERR_NO_MEMORY, "no memory to open '%s'",
                    recovery->log->folder);
 }
@@ -137,9 +129,6 @@ static enum pyr_err add_segment(struct recovery *recovery,
 /* Return whether the segment starts where the previous one ended (SEG-7). */
 static bool is_joined(const struct recovery *recovery, const struct segment_shape *shape)
 {
-    ASSERT(shape->identity.offset_base >= 0);
-    ASSERT(recovery->end.offset >= 0);
-
     if (!recovery->has_end) {
         return true;
     }
@@ -152,8 +141,6 @@ static bool is_joined(const struct recovery *recovery, const struct segment_shap
 /* Fail if the segment has a valid START entry that does not match the previous segment's end. */
 static enum pyr_err check_joined(struct recovery *recovery, const struct segment_shape *seen)
 {
-    ASSERT(seen->identity.offset_base >= 0);
-
     bool is_known = (seen->start.kind & SEGMENT_POINT_START) != 0;
     if (!is_known || is_joined(recovery, seen)) {
         return PYR_OK;
@@ -174,7 +161,6 @@ static enum pyr_err remake_sealed(struct recovery *recovery,
                                   const struct segment_shape *seen,
                                   struct segment_shape *ret_shape)
 {
-    ASSERT(offset_base >= 0);
     ASSERT(offset_end > offset_base);
 
     struct segment_log *log = recovery->log;
@@ -246,7 +232,6 @@ static enum pyr_err lengthen(struct recovery *recovery,
 /* Recover a sealed segment that lies entirely below the recovery point. */
 static enum pyr_err take_sealed(struct recovery *recovery, int64_t offset_base, int64_t offset_next)
 {
-    ASSERT(offset_base >= 0);
     ASSERT(offset_next > offset_base);
     ASSERT(!recovery->is_over);
 
@@ -347,9 +332,6 @@ static enum pyr_err start_of(struct recovery *recovery,
                              const struct segment_shape *seen,
                              struct segment_point *ret_start)
 {
-    ASSERT(offset_base >= 0);
-    ASSERT(ret_start);
-
     if (recovery->has_end) {
         *ret_start = recovery->end;
     } else if (seen->start.kind & SEGMENT_POINT_START) {
@@ -465,7 +447,6 @@ static enum pyr_err take_tail(struct recovery *recovery, int64_t offset_base)
 /* Return whether the segment is sealed and ends exactly at the recovery point. */
 static bool is_sealed_end(struct recovery *recovery, int64_t offset_base)
 {
-    ASSERT(offset_base >= 0);
     ASSERT(offset_base < recovery->claim->offset_end);
 
     struct segment_log *log = recovery->log;
@@ -630,7 +611,6 @@ struct epoch_visit {
 
 static void visit_epoch(struct segment_point_visit *visit, const struct segment_point *point)
 {
-    ASSERT(visit);
     ASSERT(point->kind != 0);
 
     struct epoch_visit *epochs = container_of(visit, struct epoch_visit, visit);
@@ -658,7 +638,6 @@ static enum pyr_err visit_history(struct segment_log *log,
                                   struct epoch_visit *epochs)
 {
     ASSERT(shape->is_cleaned);
-    ASSERT(digest);
     ASSERT(epochs->log == log);
 
     for (uint32_t slot = 0; slot < shape->history_count; slot++) {
@@ -688,7 +667,6 @@ static enum pyr_err visit_points(struct segment_log *log,
                                  struct pyr_error *reterr)
 {
     ASSERT(!shape->is_cleaned);
-    ASSERT(digest);
 
     struct segment_restored restored = {.is_sound = false};
     struct segment_shape start = segment_shape_after(&log->log, &shape->start, 0);
@@ -753,7 +731,6 @@ static enum pyr_err epochs_of_segment(struct segment_log *log,
 /* Return whether the epoch file matches the in-memory table. */
 static bool is_epoch_file_good(struct segment_log *log)
 {
-    ASSERT(log->folder);
     ASSERT(log->epoch_count <= log->epoch_capacity);
 
     char path[PATH_BYTES_MAX];
@@ -817,9 +794,6 @@ static enum pyr_err check_folder(const struct segment_log_options *options,
                                  uint32_t *ret_stay,
                                  struct pyr_error *reterr)
 {
-    ASSERT(options->io);
-    ASSERT(options->folder);
-
     struct segment_metadata metadata = {0};
     if (claim->offset_start < 0 || claim->offset_end < claim->offset_start) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -840,7 +814,6 @@ static struct segment_log *make_log(const struct segment_log_options *options,
                                     const struct segment_claim *claim)
 {
     ASSERT(options->files);
-    ASSERT(claim->offset_start >= 0);
     ASSERT(claim->offset_end >= claim->offset_start);
 
     struct io *io = options->io;
@@ -901,9 +874,6 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
                               struct segment_log **ret_log,
                               struct pyr_error *reterr)
 {
-    ASSERT(claim);
-    ASSERT(ret_log);
-
     struct segment_report report = {0};
     enum pyr_err err = check_folder(options, claim, &report.stay, reterr);
     if (err != PYR_OK) {

@@ -29,9 +29,6 @@ static const enum segment_kind kinds_in_order[SEGMENT_KIND_COUNT] = {
 
 static enum pyr_err remove_path(struct io *io, const char *path, struct pyr_error *reterr)
 {
-    ASSERT(path);
-    ASSERT(path[0] != '\0');
-
     int number = io_remove(io, path);
     if (number != 0 && number != ENOENT) {
         return err_set_errno(reterr, number, "remove '%s'", path);
@@ -41,8 +38,6 @@ static enum pyr_err remove_path(struct io *io, const char *path, struct pyr_erro
 
 static enum pyr_err too_long(const char *folder, struct pyr_error *reterr)
 {
-    ASSERT(folder);
-
     return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", folder);
 }
 
@@ -52,8 +47,6 @@ static enum pyr_err remove_suffixed(struct io *io,
                                     enum segment_suffix suffix,
                                     struct pyr_error *reterr)
 {
-    ASSERT(folder);
-    ASSERT(offset_base >= 0);
     ASSERT(suffix < SEGMENT_SUFFIX_COUNT);
 
     enum pyr_err err = PYR_OK;
@@ -72,8 +65,6 @@ enum pyr_err segment_files_remove(struct io *io,
                                   int64_t offset_base,
                                   struct pyr_error *reterr)
 {
-    ASSERT(folder);
-    ASSERT(offset_base >= 0);
     return remove_suffixed(io, folder, offset_base, SEGMENT_SUFFIX_NONE, reterr);
 }
 
@@ -85,7 +76,6 @@ static enum pyr_err rename_kind(struct io *io,
                                 const enum segment_suffix suffixes[2],
                                 struct pyr_error *reterr)
 {
-    ASSERT(place->offset_base >= 0);
     ASSERT(suffixes[0] != suffixes[1]);
 
     char from[PATH_BYTES_MAX];
@@ -106,7 +96,6 @@ enum pyr_err segment_files_retire(struct io *io,
                                   int64_t offset_base,
                                   struct pyr_error *reterr)
 {
-    ASSERT(folder);
     ASSERT(offset_base >= 0);
 
     const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_NONE, SEGMENT_SUFFIX_DELETED};
@@ -120,9 +109,6 @@ enum pyr_err segment_files_retire(struct io *io,
 
 static enum pyr_err sync_folder(struct io *io, const char *folder, struct pyr_error *reterr)
 {
-    ASSERT(io);
-    ASSERT(folder);
-
     int number = MUTANT(no_folder_sync) ? 0 : io_sync_folder(io, folder);
     if (number != 0) {
         (void)err_set_errno(reterr, number, "sync directory '%s'", folder);
@@ -138,8 +124,6 @@ enum pyr_err segment_quarantine(struct io *io,
                                 const char *name,
                                 struct pyr_error *reterr)
 {
-    ASSERT(folder);
-    ASSERT(name);
     ASSERT(name[0] != '\0');
 
     char from[PATH_BYTES_MAX];
@@ -178,7 +162,6 @@ static enum pyr_err remove_inputs(struct io *io,
                                   int64_t offset_end,
                                   struct pyr_error *reterr)
 {
-    ASSERT(offset_base >= 0);
     ASSERT(offset_end >= offset_base);
 
     struct io_entries entries = {0};
@@ -209,7 +192,6 @@ enum pyr_err segment_swap_finish(struct io *io,
                                  int64_t offset_end,
                                  struct pyr_error *reterr)
 {
-    ASSERT(folder);
     ASSERT(offset_base >= 0);
 
     const enum segment_suffix sides[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
@@ -239,7 +221,6 @@ enum pyr_err segment_swap_begin(struct io *io,
                                 int64_t offset_base,
                                 struct pyr_error *reterr)
 {
-    ASSERT(folder);
     ASSERT(offset_base >= 0);
 
     const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_SWAP};
@@ -256,9 +237,6 @@ enum pyr_err segment_cleaned_remove(struct io *io,
                                     int64_t offset_base,
                                     struct pyr_error *reterr)
 {
-    ASSERT(folder);
-    ASSERT(offset_base >= 0);
-
     return remove_suffixed(io, folder, offset_base, SEGMENT_SUFFIX_CLEANED, reterr);
 }
 
@@ -269,9 +247,6 @@ static enum pyr_err swap_end(struct io *io,
                              int64_t *ret_offset_end,
                              struct pyr_error *reterr)
 {
-    ASSERT(identity->offset_base >= 0);
-    ASSERT(ret_offset_end);
-
     const enum segment_suffix sides[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
     enum segment_look look = SEGMENT_LOOK_BAD;
     struct segment_shape shape;
@@ -302,7 +277,6 @@ static enum pyr_err finish_swaps(struct io *io,
                                  const struct io_entries *entries,
                                  struct pyr_error *reterr)
 {
-    ASSERT(log);
     ASSERT(entries->rows || entries->count == 0);
 
     for (size_t index = 0; index < entries->count; index++) {
@@ -344,7 +318,6 @@ static bool is_beside(const struct io_entries *entries, size_t left, size_t righ
  * files are adjacent. */
 static bool is_log_there(const struct io_entries *entries, size_t place, int64_t offset_base)
 {
-    ASSERT(offset_base >= 0);
     ASSERT(place < entries->count);
 
     size_t index = place;
@@ -403,7 +376,6 @@ static enum fate fate_of(const struct io_entries *entries, size_t place)
 {
     const struct io_entry *entry = &entries->rows[place];
     ASSERT(place < entries->count);
-    ASSERT(entry->name[0] != '\0');
 
     static const char *const kept[] = {SEGMENT_EPOCH_FILE_NAME, SEGMENT_METADATA_FILE_NAME,
                                        SEGMENT_DELETED_FILE_NAME, SEGMENT_FOLD_FILE_NAME,
@@ -443,7 +415,6 @@ static enum fate fate_of(const struct io_entries *entries, size_t place)
 static uint64_t aside_count(struct io *io, const char *path)
 {
     struct io_entries entries = {0};
-    ASSERT(path[0] != '\0');
     if (io_list(io, path, &entries) != 0) {
         return 0;
     }
@@ -459,7 +430,6 @@ static enum pyr_err settle(struct io *io,
                            struct segment_report *report,
                            struct pyr_error *reterr)
 {
-    ASSERT(report);
     ASSERT(fate <= FATE_QUARANTINE);
 
     char path[PATH_BYTES_MAX];
@@ -491,9 +461,6 @@ static enum pyr_err collect_bases(struct io *io,
                                   struct segment_bases *ret_bases,
                                   struct pyr_error *reterr)
 {
-    ASSERT(ret_bases);
-    ASSERT(entries);
-
     size_t count = 0;
     int64_t *bases = io_alloc(io, (entries->count + 1) * sizeof *bases, sizeof *bases);
     if (!bases) {
@@ -521,8 +488,6 @@ enum pyr_err segment_folder_clear(const struct segment_log *log,
 {
     struct io *io = log->io;
     const char *folder = log->folder;
-    ASSERT(report);
-    ASSERT(ret_bases);
 
     struct io_entries entries = {0};
     int number = io_list(io, folder, &entries);

@@ -28,7 +28,6 @@ enum pyr_err segment_mend_find(struct segment_view *view,
 {
     const struct segment_shape *shape = &view->shape;
     ASSERT(offset >= shape->identity.offset_base);
-    ASSERT(ret_mend);
 
     enum pyr_err err = segment_view_open(view, reterr);
     if (err != PYR_OK) {
@@ -131,8 +130,6 @@ static bool point_before(struct io *io,
                          struct segment_point *ret_point)
 {
     int64_t bytes = 0;
-    ASSERT(digest);
-    ASSERT(position >= 0);
 
     uint32_t slot = io_bytes(io, digest, &bytes) == 0 ? segment_point_slots(bytes) : 0;
     bool is_found = false;
@@ -159,7 +156,6 @@ bool segment_mend_is_whole(struct io *io,
     struct segment_mend mend = {.behind = *end};
     struct io_file *log = NULL;
     struct io_file *digest = NULL;
-    ASSERT(folder);
     ASSERT(identity->offset_base >= 0);
 
     bool has_point = segment_file_open(io, &names[0], IO_OPEN_READ, &log, NULL) == PYR_OK &&

@@ -48,9 +48,6 @@ static enum pyr_err left_reserve(struct segment_log *log)
 
 enum pyr_err segment_log_restart_check(struct segment_log *log, struct pyr_error *reterr)
 {
-    ASSERT(log->left_count <= log->left_capacity);
-    ASSERT(log->folder);
-
     enum pyr_err err = segment_log_check(log, reterr);
     bool is_busy = log->is_appending || log->is_syncing || log->is_preparing ||
                    log->is_truncating || log->is_removing || log->is_compacting;

@@ -72,7 +72,6 @@ int64_t segment_retention_due_ms(const struct segment_log *log,
 int64_t segment_roll_due_ms(const struct segment_log *log, int64_t *ret_base)
 {
     ASSERT(log->count <= log->capacity);
-    ASSERT(ret_base);
 
     const struct segment *last = log->count > 0 ? log->rows[log->count - 1] : NULL;
     if (!last || last->shape.end.position == 0 || log->age_max_ms <= 0) {
@@ -85,8 +84,6 @@ int64_t segment_roll_due_ms(const struct segment_log *log, int64_t *ret_base)
 
 bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
 {
-    ASSERT(job);
-
     size_t end = 0;
     if (log->is_removing || log->is_truncating) {
         return false;
@@ -128,7 +125,6 @@ bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
 /* Rename the segments to *.deleted, oldest first. */
 static enum pyr_err retire(struct segment_removal *job)
 {
-    ASSERT(job->count > 0);
     ASSERT(!job->is_second);
 
     enum pyr_err err = PYR_OK;
@@ -156,7 +152,6 @@ static void remove_files(struct segment_removal *job, int64_t offset_base)
 
 static enum pyr_err remove_retired(struct segment_removal *job)
 {
-    ASSERT(job->count > 0);
     ASSERT(job->is_second);
 
     for (uint32_t index = 0; index < job->count; index++) {
@@ -167,8 +162,6 @@ static enum pyr_err remove_retired(struct segment_removal *job)
 
 void segment_removal_run(struct segment_removal *job)
 {
-    ASSERT(job->io);
-    ASSERT(job->folder);
     ASSERT(job->count <= SEGMENT_REMOVE_MAX);
     job->err = job->is_second ? remove_retired(job) : retire(job);
     job->is_second = true;

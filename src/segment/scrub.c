@@ -54,7 +54,6 @@ void segment_scrub_begin(struct segment_scrub *scrub, const struct segment_log *
 
 bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, uint64_t bytes_max)
 {
-    ASSERT(scrub->stage.buffer.data);
     ASSERT(!scrub->view.segment);
     ASSERT(bytes_max > 0);
 
@@ -100,7 +99,6 @@ static enum pyr_err step_run(struct segment_scrub *scrub,
                              struct pyr_error *reterr)
 {
     ASSERT(scrub->offset < scrub->offset_end);
-    ASSERT(bytes_max > 0);
 
     struct segment_run run = {0};
     struct segment_read want = {

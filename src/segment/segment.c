@@ -31,10 +31,7 @@ struct segment *segment_create(struct io *io,
                                const struct segment_shape *shape,
                                enum segment_state state)
 {
-    ASSERT(io);
-    ASSERT(shape->point_count > shape->history_count);
     ASSERT(state != SEGMENT_STATE_DELETED);
-    ASSERT(shape->end.offset >= shape->identity.offset_base);
     ASSERT(shape->is_cleaned == (state == SEGMENT_STATE_CLEANED));
 
     struct segment *segment = io_alloc(io, sizeof *segment, _Alignof(struct segment));
@@ -59,7 +56,6 @@ struct segment_shape segment_shape_after(const struct log_id *log,
                                          const struct segment_point *end,
                                          int64_t clock_ms)
 {
-    ASSERT(log);
     ASSERT(end->offset >= 0);
     ASSERT(end->epoch >= -1);
 

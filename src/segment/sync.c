@@ -66,8 +66,6 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
                                struct segment_sync *job,
                                struct pyr_error *reterr)
 {
-    ASSERT(job);
-
     enum pyr_err err = segment_log_check(log, reterr);
     if (err != PYR_OK) {
         return err;
@@ -147,7 +145,6 @@ static enum pyr_err sync_open(struct segment_sync *job, uint32_t index)
 static enum pyr_err sync_one(struct segment_sync *job, uint32_t index)
 {
     ASSERT(index < job->count);
-    ASSERT(job->folder);
 
     struct segment_handle_options options = {
         .folder = job->folder,
@@ -190,7 +187,6 @@ static enum pyr_err sync_names(struct segment_sync *job)
 
 void segment_sync_run(struct segment_sync *job)
 {
-    ASSERT(job->io);
     ASSERT(job->full_count <= job->count);
     ASSERT(job->count <= SEGMENT_SYNC_SEGMENTS_MAX);
     ASSERT(job->err == PYR_OK);

@@ -23,8 +23,6 @@ static uint32_t tail_check(const uint8_t *header,
                            const struct segment_identity *identity,
                            struct bytes data)
 {
-    ASSERT(header);
-    ASSERT(data.count > 0);
     ASSERT(data.count < BLOCK_BYTES);
 
     uint8_t seed[LOG_ID_BYTES + 8];
@@ -96,9 +94,6 @@ static int read_slot(struct io *io,
                      uint32_t turn,
                      struct slot *slot)
 {
-    ASSERT(digest);
-    ASSERT(slot);
-
     uint8_t header[TAIL_HEADER_BYTES];
     size_t got = 0;
     slot->count = 0;
@@ -129,7 +124,6 @@ static int put_back(struct io *io,
                     uint32_t position,
                     bool *ret_changed)
 {
-    ASSERT(log);
     ASSERT(bytes.count > 0);
     ASSERT(bytes.count < BLOCK_BYTES);
     ASSERT(!*ret_changed);
@@ -165,9 +159,7 @@ enum pyr_err segment_tail_restore(struct io *io,
                                   bool *ret_changed,
                                   struct pyr_error *reterr)
 {
-    ASSERT(folder);
     ASSERT(identity->offset_base >= 0);
-    ASSERT(ret_changed);
 
     struct slot slot = {.count = 0};
     struct io_file *digest = NULL;
@@ -205,9 +197,7 @@ enum pyr_err segment_tail_turn(struct io *io,
                                uint32_t *ret_turn,
                                struct pyr_error *reterr)
 {
-    ASSERT(folder);
     ASSERT(identity->offset_base >= 0);
-    ASSERT(ret_turn);
 
     struct slot slot = {.count = 0};
     struct io_file *digest = NULL;

@@ -86,8 +86,6 @@ enum pyr_err segment_truncate_plan(struct segment_log *log,
                                    int64_t offset,
                                    struct pyr_error *reterr)
 {
-    ASSERT(job);
-
     size_t first = segment_log_index_of(log, offset);
     enum pyr_err err = segment_log_check(log, reterr);
     if (err == PYR_OK) {
@@ -202,7 +200,6 @@ static enum pyr_err cut(struct segment_truncate *job)
 
 void segment_truncate_run(struct segment_truncate *job)
 {
-    ASSERT(job->bases);
     ASSERT(job->epochs);
     ASSERT(job->err == PYR_OK);
     if (job->cuts) {

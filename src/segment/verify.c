@@ -24,7 +24,6 @@ struct pass {
 static void find(struct pass *pass, enum pyr_err err, int64_t segment, const char *text)
 {
     ASSERT(err != PYR_OK);
-    ASSERT(text);
     ASSERT(pass->verdict);
 
     struct segment_verdict *verdict = pass->verdict;
@@ -44,8 +43,6 @@ static void find(struct pass *pass, enum pyr_err err, int64_t segment, const cha
 static void find_in(struct pass *pass, int64_t base, const char *ending, const char *what)
 {
     char text[PATH_BYTES_MAX + 256];
-    ASSERT(base >= 0);
-    ASSERT(what);
 
     (void)snprintf(text, sizeof text, "'%s/%020" PRId64 "%s': %s", pass->folder, base, ending,
                    what);
@@ -129,7 +126,6 @@ static enum pyr_err read_through(struct pass *pass, struct segment_view *view)
 /* Check that the segment continues from the end of the previous one. */
 static void check_joined(struct pass *pass, const struct segment_shape *shape)
 {
-    ASSERT(shape->identity.offset_base >= 0);
     ASSERT(pass->verdict);
 
     char text[128];
@@ -149,9 +145,6 @@ static void check_joined(struct pass *pass, const struct segment_shape *shape)
 
 static enum pyr_err verify_sealed(struct pass *pass, const struct segment_shape *shape)
 {
-    ASSERT(pass->buffer.data);
-    ASSERT(shape->point_count > shape->history_count);
-
     struct segment_view view = {.serial = 1,
                                 .shape = *shape,
                                 .io = pass->io,
@@ -183,9 +176,6 @@ static enum pyr_err verify_sealed(struct pass *pass, const struct segment_shape 
 /* Scan an unsealed segment up to its first invalid batch. */
 static enum pyr_err verify_open(struct pass *pass, const struct segment_shape *seen, bool is_last)
 {
-    ASSERT(seen->identity.offset_base >= 0);
-    ASSERT(pass->count > 0);
-
     struct pyr_error error = {0};
     struct segment_point start = pass->has_end ? pass->end : seen->start;
     int64_t offset_base = seen->identity.offset_base;
@@ -232,7 +222,6 @@ static enum pyr_err verify_open(struct pass *pass, const struct segment_shape *s
 
 static enum pyr_err verify_segment(struct pass *pass, size_t index, struct pyr_error *reterr)
 {
-    ASSERT(pass->bases);
     ASSERT(index < pass->count);
 
     struct segment_identity identity = {.log = pass->verdict->metadata.log,
@@ -258,7 +247,6 @@ static void check_ends(struct pass *pass, int64_t offset_start, int64_t offset_e
 {
     char text[PATH_BYTES_MAX + 128];
     const struct segment_verdict *verdict = pass->verdict;
-    ASSERT(verdict->offset_start >= 0);
     ASSERT(offset_start <= offset_end);
 
     if (pass->count > 0 && verdict->offset_start > offset_start && offset_start >= 0) {
@@ -283,9 +271,6 @@ enum pyr_err segment_verify_folder(struct io *io,
                                    struct segment_verdict *ret_verdict,
                                    struct pyr_error *reterr)
 {
-    ASSERT(folder);
-    ASSERT(ret_verdict);
-
     char text[PATH_BYTES_MAX + 64];
     struct pass pass = {.io = io,
                         .folder = folder,

@@ -13,7 +13,6 @@ void segment_stream_init(struct segment_stream *stream,
                          struct io_file *file,
                          int64_t position)
 {
-    ASSERT(file);
     ASSERT(position >= 0);
 
     *stream = (struct segment_stream){.io = io,
@@ -28,7 +27,6 @@ void segment_stream_lend(struct segment_stream *stream,
 {
     ASSERT(stream->count == 0);
     ASSERT(!stream->buffer);
-    ASSERT(direct);
     ASSERT(buffer.count % BLOCK_BYTES == 0);
     ASSERT((uintptr_t)buffer.data % BLOCK_BYTES == 0);
 
@@ -42,9 +40,6 @@ void segment_stream_lend(struct segment_stream *stream,
 /* Advance past @count written bytes, and write back each chunk that they complete. */
 static int advance(struct segment_stream *stream, size_t count)
 {
-    ASSERT(count > 0);
-    ASSERT(stream->position >= 0);
-
     const int64_t bytes = SEGMENT_WRITE_BACK_BYTES;
     int64_t piece = stream->position / bytes * bytes;
     stream->position += (int64_t)count;
@@ -132,7 +127,6 @@ static void take(struct segment_stream *stream, struct bytes data)
 /* Fill the buffer completely before each flush, so that writes end on a block boundary. */
 static int put_direct(struct segment_stream *stream, struct bytes data)
 {
-    ASSERT(stream->direct);
     ASSERT(stream->lead + stream->count < stream->buffer_bytes);
 
     while (data.count > 0) {

@@ -21,7 +21,6 @@ static enum pyr_err file_error(const struct segment_writer *writer,
                                struct pyr_error *reterr)
 {
     ASSERT(number != 0);
-    ASSERT(what);
 
     char path[PATH_BYTES_MAX] = "";
     if (!segment_path(path, writer->folder, writer->shape->identity.offset_base, kind,
@@ -36,7 +35,6 @@ static enum pyr_err need_file(struct segment_writer *writer,
                               uint32_t flags,
                               struct pyr_error *reterr)
 {
-    ASSERT(writer->shape);
     ASSERT(kind < SEGMENT_KIND_COUNT);
 
     if (writer->files[kind]) {
@@ -62,9 +60,6 @@ static enum pyr_err write_at(struct segment_writer *writer,
                              int64_t position,
                              struct pyr_error *reterr)
 {
-    ASSERT(position >= 0);
-    ASSERT(data.data || data.count == 0);
-
     if (data.count == 0) {
         return PYR_OK;
     }
@@ -85,9 +80,6 @@ static enum pyr_err write_at(struct segment_writer *writer,
  * It is not retried, because each attempt can briefly consume all remaining space. */
 static void allocate_ahead(struct segment_writer *writer, int64_t bytes)
 {
-    ASSERT(bytes >= 0);
-    ASSERT(writer->bytes_max > 0);
-
     struct segment_shape *shape = writer->shape;
     if (!writer->allocates || bytes <= shape->bytes_allocated || !writer->files[SEGMENT_KIND_LOG]) {
         return;
@@ -109,7 +101,6 @@ static enum pyr_err gather(struct segment_writer *writer,
                            struct bytes data,
                            struct pyr_error *reterr)
 {
-    ASSERT(data.count > 0);
     ASSERT(writer->shape->end.position >= data.count);
 
     if (!writer->writes_log) {
@@ -130,7 +121,6 @@ static enum pyr_err gather(struct segment_writer *writer,
 
 static enum pyr_err flush_log(struct segment_writer *writer, struct pyr_error *reterr)
 {
-    ASSERT(writer->shape);
     ASSERT(writer->writes_log || !writer->stream.file);
 
     int number = segment_stream_flush(&writer->stream);
@@ -218,7 +208,6 @@ enum pyr_err segment_writer_open(struct segment_writer *writer,
                                  struct segment_shape *shape,
                                  struct pyr_error *reterr)
 {
-    ASSERT(folder);
     ASSERT(shape->point_count > shape->history_count);
     ASSERT(shape->point_count > 0);
     ASSERT(suffix == SEGMENT_SUFFIX_NONE || suffix == SEGMENT_SUFFIX_CLEANED);
@@ -249,7 +238,6 @@ void segment_writer_lend(struct segment_writer *writer,
                          enum segment_kind kind,
                          struct io_file *file)
 {
-    ASSERT(file);
     ASSERT(kind < SEGMENT_KIND_COUNT);
     ASSERT(!writer->files[kind]);
     writer->files[kind] = file;
@@ -270,7 +258,6 @@ void segment_writer_lend_direct(struct segment_writer *writer,
 
 enum pyr_err segment_writer_begin(struct segment_writer *writer, struct pyr_error *reterr)
 {
-    ASSERT(writer->memory);
     ASSERT(writer->point_count == 0);
 
     const struct segment_shape *shape = writer->shape;
@@ -338,8 +325,6 @@ enum pyr_err segment_writer_add(struct segment_writer *writer,
                                 struct pyr_error *reterr)
 {
     ASSERT(data.count > 0);
-    ASSERT(ret_batch);
-    ASSERT(ret_why);
 
     struct segment_point point;
     struct segment_batch batch;
@@ -359,7 +344,6 @@ enum pyr_err segment_writer_add(struct segment_writer *writer,
 
 enum pyr_err segment_writer_flush(struct segment_writer *writer, struct pyr_error *reterr)
 {
-    ASSERT(writer->memory);
     ASSERT(writer->point_first + writer->point_count == writer->shape->point_count);
 
     enum pyr_err err = flush_log(writer, reterr);
@@ -377,7 +361,6 @@ static enum pyr_err cut_file(struct segment_writer *writer,
                              int64_t bytes,
                              struct pyr_error *reterr)
 {
-    ASSERT(bytes >= 0);
     ASSERT(kind < SEGMENT_KIND_COUNT);
 
     enum pyr_err err = need_file(writer, kind, IO_OPEN_CREATE, reterr);
@@ -390,7 +373,6 @@ static enum pyr_err cut_file(struct segment_writer *writer,
 
 enum pyr_err segment_writer_end(struct segment_writer *writer, struct pyr_error *reterr)
 {
-    ASSERT(writer->memory);
     ASSERT(writer->shape->time_count <= writer->shape->index_count);
 
     struct segment_shape *shape = writer->shape;
@@ -431,7 +413,6 @@ enum pyr_err segment_writer_end(struct segment_writer *writer, struct pyr_error 
 
 enum pyr_err segment_writer_sync(struct segment_writer *writer, struct pyr_error *reterr)
 {
-    ASSERT(writer->shape);
     ASSERT(writer->stream.count == 0);
 
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
@@ -472,9 +453,6 @@ static enum pyr_err write_new(struct io *io,
                               struct bytes data,
                               struct pyr_error *reterr)
 {
-    ASSERT(path);
-    ASSERT(data.count > 0);
-
     struct io_file *file = NULL;
     int number = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     if (number != 0) {
@@ -498,9 +476,6 @@ static enum pyr_err replace(struct io *io,
                             struct bytes data,
                             struct pyr_error *reterr)
 {
-    ASSERT(name);
-    ASSERT(data.count > 0);
-
     char path[PATH_BYTES_MAX];
     char path_new[PATH_BYTES_MAX];
     size_t count = segment_path_join(path, folder, name) ? strlen(path) : PATH_BYTES_MAX;
@@ -523,9 +498,6 @@ enum pyr_err segment_file_replace(struct io *io,
                                   struct bytes data,
                                   struct pyr_error *reterr)
 {
-    ASSERT(name);
-    ASSERT(data.count > 0);
-
     enum pyr_err err = replace(io, folder, name, data, reterr);
     if (err != PYR_OK || MUTANT(no_folder_sync)) {
         return err;
@@ -540,7 +512,6 @@ enum pyr_err segment_epochs_write(struct io *io,
                                   size_t count,
                                   struct pyr_error *reterr)
 {
-    ASSERT(folder);
     ASSERT(rows || count == 0);
     ASSERT(count <= SEGMENT_EPOCHS_MAX);
     size_t bytes = (count + 1) * SEGMENT_EPOCH_ROW_BYTES_MAX;

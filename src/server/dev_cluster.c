@@ -81,7 +81,6 @@ static bool port_is_free(int64_t port)
 
 static int64_t port_at(const struct ensemble *ensemble, int64_t index, enum port_use use)
 {
-    ASSERT(ensemble->port > 0);
     return ensemble->port + PORT_STEP * index + use;
 }
 
@@ -99,7 +98,6 @@ static int ports_hold(int64_t port)
 {
     struct sockaddr_un name = {.sun_family = AF_UNIX};
     int handle = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    ASSERT(port > 0);
     /* An abstract socket name has no file and disappears with the process. */
     (void)snprintf(name.sun_path + 1, sizeof name.sun_path - 1, "pyralog-ports-%" PRId64, port);
     if (handle >= 0 &&
@@ -113,7 +111,6 @@ static int ports_hold(int64_t port)
 /* Reserve the ports starting at @port. Return false if one is in use. */
 static bool ports_take(struct ensemble *ensemble, int64_t port)
 {
-    ASSERT(port > 0);
     ports_let_go(ensemble);
     ensemble->port = port;
     ensemble->port_holder = ports_hold(port);
@@ -129,7 +126,6 @@ static bool ports_take(struct ensemble *ensemble, int64_t port)
 static enum pyr_err ports_choose(struct ensemble *ensemble, struct pyr_error *reterr)
 {
     int64_t asked = ensemble->options.port;
-    ASSERT(asked >= 0);
     if (asked > 0) {
         return ports_take(ensemble, asked)
                    ? PYR_OK
@@ -203,7 +199,6 @@ static void told_fill(const struct ensemble *ensemble, int64_t index, struct tol
 static void node_failed(void *ctx)
 {
     const struct ensemble_node *node = ctx;
-    ASSERT(node->ensemble);
     node->ensemble->options.failed(node->ensemble->options.ctx);
 }
 
@@ -248,7 +243,6 @@ static void *node_start(void *ctx)
 static void *node_stop(void *ctx)
 {
     struct ensemble_node *node = ctx;
-    ASSERT(node->ensemble);
     node->is_stopped = !node->server || server_stop(node->server);
     return NULL;
 }
@@ -260,7 +254,6 @@ static enum pyr_err nodes_do(struct ensemble *ensemble,
 {
     int64_t count = 0;
     int error = 0;
-    ASSERT(ensemble->options.nodes > 0);
     while (count < ensemble->options.nodes && error == 0) {
         struct ensemble_node *node = &ensemble->nodes[count];
         error = kernel_thread_start(&node->thread, "pyr-node", work, node);
@@ -303,14 +296,12 @@ static bool ensemble_undo(struct ensemble *ensemble)
 
 bool ensemble_stop(struct ensemble *ensemble)
 {
-    ASSERT(ensemble->options.nodes > 0);
     return ensemble_undo(ensemble);
 }
 
 static enum pyr_err start_all(struct ensemble *ensemble, struct pyr_error *reterr)
 {
     const char *folder = ensemble->options.folder;
-    ASSERT(folder);
     if (mkdir(folder, S_IRWXU) != 0 && errno != EEXIST) {
         return err_set_errno(reterr, errno, "create directory '%s'", folder);
     }

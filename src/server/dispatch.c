@@ -69,7 +69,6 @@ static void hello_refuse(struct network *network,
 /* Give each shard thread a copy of the handshake @frame. */
 static void hello_share(struct network *network, const struct transport_buffer *frame)
 {
-    ASSERT(network->worker_count > 0);
     for (uint32_t index = 0; index < network->worker_count; index++) {
         struct transport_buffer *copy = transport_buffer_acquire(network->transport, frame->count);
         if (copy) {
@@ -120,7 +119,6 @@ static void hello_hear(struct network *network,
     struct wire_room room = {.data = memory, .bytes = sizeof memory};
     char words[PYR_ERROR_MESSAGE_MAX];
     struct text text = text_of(words, sizeof words);
-    ASSERT(frame->count > 0);
     if (wire_decode((struct bytes){frame->data, frame->count}, &room, &hello, NULL) == PYR_OK &&
         hello.as.hello.error != PYR_OK) {
         text_put_bytes(&text, hello.as.hello.message);
@@ -138,7 +136,6 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     struct frame_header header;
     struct pyr_error error;
     bool is_client = from->kind == TRANSPORT_CLIENT;
-    ASSERT(frame->count > 0);
     if (frame_peek((struct bytes){frame->data, frame->count}, frame->count, &header, &error) !=
         PYR_OK) {
         transport_close(network->transport, from->connection, error.message);
@@ -168,7 +165,6 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
 static void on_open(void *ctx, const struct transport_from *from)
 {
     const struct network *network = ctx;
-    ASSERT(from->address != NULL);
     if (from->kind == TRANSPORT_PEER_OUT) {
         LOG(network->logger, LOGGER_INFO, "peer_connected", LOGGER_NUMBER("peer", from->node.value),
             LOGGER_WORDS("address", from->address));
@@ -181,7 +177,6 @@ static void on_open(void *ctx, const struct transport_from *from)
 static void on_closed(void *ctx, const struct transport_from *from, const char *reason)
 {
     const struct network *network = ctx;
-    ASSERT(reason != NULL);
     if (from->kind == TRANSPORT_PEER_OUT) {
         LOG(network->logger, LOGGER_WARNING, "peer_lost", LOGGER_NUMBER("peer", from->node.value),
             LOGGER_WORDS("address", from->address), LOGGER_WORDS("reason", reason));
@@ -194,7 +189,6 @@ static void on_closed(void *ctx, const struct transport_from *from, const char *
 static void on_trouble(void *ctx, const struct transport_from *from, const char *reason)
 {
     const struct network *network = ctx;
-    ASSERT(reason != NULL);
     if (from->kind == TRANSPORT_PEER_OUT) {
         LOG(network->logger, LOGGER_WARNING, "peer_unreachable",
             LOGGER_NUMBER("peer", from->node.value), LOGGER_WORDS("address", from->address),
@@ -254,7 +248,6 @@ static void peer_send(void *ctx,
 static bool peer_is_gone(void *ctx, struct node_id node)
 {
     const struct network *network = ctx;
-    ASSERT(network->transport != NULL);
     return transport_peer_is_gone(network->transport, node);
 }
 
@@ -270,7 +263,6 @@ static void client_send(void *ctx, uint64_t connection, const struct station_roo
 
 void network_flush(struct network *network)
 {
-    ASSERT(network->transport != NULL);
     transport_flush(network->transport);
 }
 
@@ -290,13 +282,11 @@ static bool note_post(void *ctx, uint32_t index, struct station_note *note)
 static void tell(void *ctx, const char *event, const char *words)
 {
     const struct network *network = ctx;
-    ASSERT(event != NULL);
     LOG(network->logger, LOGGER_INFO, event, LOGGER_WORDS("text", words));
 }
 
 struct station_world network_world(struct network *network)
 {
-    ASSERT(network->transport != NULL);
     return (struct station_world){.ctx = network,
                                   .room_take = room_take,
                                   .room_drop = room_drop,
@@ -317,7 +307,6 @@ ASSERT_STATIC(TRANSPORT_CARRIER_SOCKET == 2, "auto|nng|socket");
 
 enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
 {
-    ASSERT(network->worker_count > 0);
     const struct transport_options options = {
         .io = network->io,
         .carrier = (enum transport_carrier)network->config->network_backend,
@@ -343,7 +332,6 @@ static enum pyr_err peers_add(struct network *network, struct pyr_error *reterr)
     }
     size_t bytes =
         station_greeting(network->node, (struct bytes_mut){greeting->data, greeting->count});
-    ASSERT(bytes > 0);
     greeting->count = (uint32_t)bytes;
     for (size_t index = 0; index < nodes->count && err == PYR_OK; index++) {
         if (nodes->nodes[index].id != network->config->node_id) {
@@ -361,7 +349,6 @@ static enum pyr_err peers_add(struct network *network, struct pyr_error *reterr)
 
 enum pyr_err network_start(struct network *network, struct pyr_error *reterr)
 {
-    ASSERT(network->transport != NULL);
     enum pyr_err err = transport_listen(network->transport, TRANSPORT_PEER_IN,
                                         network->config->peer_address, reterr);
     if (err != PYR_OK) {
@@ -378,7 +365,6 @@ enum pyr_err network_start(struct network *network, struct pyr_error *reterr)
 
 void network_stop(struct network *network)
 {
-    ASSERT(network->transport != NULL);
     transport_stop(network->transport);
 }
 

@@ -30,7 +30,6 @@ static int hold(const char *host)
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
     struct addrinfo *found = NULL;
     const int on = 1;
-    ASSERT(host != NULL);
     if (getaddrinfo(host, "0", &hints, &found) != 0) {
         errno = EADDRNOTAVAIL;
         return -1;
@@ -71,7 +70,6 @@ enum pyr_err port_hold(const char *address, struct port *ret_port, struct pyr_er
 
 void port_release(struct port *port)
 {
-    ASSERT(port != NULL);
     if (port->held >= 0) {
         (void)close(port->held);
     }

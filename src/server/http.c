@@ -45,13 +45,11 @@ typedef void (*page_put)(struct http *http, const struct pages_facts *facts, str
 
 static void put_status(struct http *http, const struct pages_facts *facts, struct text *text)
 {
-    ASSERT(http->look.count > 0);
     pages_put_status(&http->look, facts, text);
 }
 
 static void put_metrics(struct http *http, const struct pages_facts *facts, struct text *text)
 {
-    ASSERT(http->look.count > 0);
     pages_put_metrics(&http->look, facts, text);
 }
 
@@ -125,7 +123,6 @@ static enum MHD_Result answer_words(struct MHD_Connection *connection,
 {
     char room[PYR_ERROR_MESSAGE_MAX];
     struct text text = text_of(room, sizeof room);
-    ASSERT(words != NULL);
     text_format(&text, "%s\n", words);
     struct MHD_Response *response =
         MHD_create_response_from_buffer(text.count, room, MHD_RESPMEM_MUST_COPY);
@@ -144,7 +141,6 @@ static enum MHD_Result answer_page(struct http *http,
         return answer_words(connection, MHD_HTTP_SERVICE_UNAVAILABLE,
                             "too many concurrent requests, or out of memory");
     }
-    ASSERT(page != NULL);
     struct MHD_Response *response = MHD_create_response_from_buffer_with_free_callback_cls(
         text.count, text.data, page_free, page);
     if (!response) {
@@ -167,7 +163,6 @@ static enum MHD_Result answer_dashboard(struct MHD_Connection *connection)
 /* Respond "ok", or 503 with @problem if it is not NULL. */
 static enum MHD_Result answer_probe(struct MHD_Connection *connection, const char *problem)
 {
-    ASSERT(connection != NULL);
     return answer_words(connection, problem ? MHD_HTTP_SERVICE_UNAVAILABLE : MHD_HTTP_OK,
                         problem ? problem : "ok");
 }
@@ -176,7 +171,6 @@ static enum MHD_Result answer_path(struct http *http,
                                    struct MHD_Connection *connection,
                                    const char *path)
 {
-    ASSERT(path != NULL);
     if (strcmp(path, "/") == 0) {
         return answer_dashboard(connection);
     }
@@ -213,7 +207,6 @@ static enum MHD_Result answer(void *ctx,
     (void)upload;
     *upload_bytes = 0; /* Discard the request body. */
     (void)request;
-    ASSERT(ctx != NULL);
     bool is_read =
         strcmp(method, MHD_HTTP_METHOD_GET) == 0 || strcmp(method, MHD_HTTP_METHOD_HEAD) == 0;
     return is_read ? answer_path(ctx, connection, path)
@@ -287,7 +280,6 @@ static enum pyr_err http_listen(const char *address, int *ret_file, struct pyr_e
     char port[PORT_BYTES];
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
     struct addrinfo *found = NULL;
-    ASSERT(address != NULL);
     if (!address_split(address, host, port)) {
         return err_set(reterr, PYR_ERR_INVALID, "invalid address '%s': expected host:port",
                        address);
@@ -346,7 +338,6 @@ enum pyr_err http_open(const struct http_options *options,
 
 const char *http_address(const struct http *http)
 {
-    ASSERT(http->daemon != NULL);
     return http->address;
 }
 

@@ -20,7 +20,6 @@ static enum pyr_err file_take(struct settings *settings,
                               struct reading *reading,
                               struct pyr_error *reterr)
 {
-    ASSERT(settings->file_name[0] != '\0');
     FILE *file = fopen(settings->file_name, "re");
     if (!file) {
         return err_set_errno(reterr, errno, "open the configuration '%s'", settings->file_name);

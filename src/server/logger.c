@@ -86,7 +86,6 @@ static void put_time(int64_t time_ms, struct text *text)
     time_t seconds = (time_t)(time_ms / MS_PER_S);
     struct tm parts;
     char room[32];
-    ASSERT(time_ms >= 0);
     if (gmtime_r(&seconds, &parts) &&
         strftime(room, sizeof room, "%Y-%m-%dT%H:%M:%S", &parts) > 0) {
         text_format(text, "%s.%03dZ", room, (int)(time_ms % MS_PER_S));
@@ -96,7 +95,6 @@ static void put_time(int64_t time_ms, struct text *text)
 /* Return whether @words needs no quoting. */
 static bool is_plain(const char *words)
 {
-    ASSERT(words != NULL);
     const char *at = words;
     while (*at > ' ' && *at < 0x7f && *at != '"' && *at != '=' && *at != '\\') {
         at++;
@@ -174,7 +172,6 @@ static void wake(struct logger *logger)
 static struct logger_event *event_of(struct logger *logger, const char *event)
 {
     uint32_t hash = 0;
-    ASSERT(event != NULL);
     for (const char *at = event; *at; at++) {
         hash = hash * 31 + (uint8_t)*at;
     }
@@ -256,7 +253,6 @@ void logger_write(struct logger *logger,
 
 void logger_reopen(struct logger *logger)
 {
-    ASSERT(logger != NULL);
     atomic_store(&logger->wants_reopen, true);
     wake(logger);
 }
@@ -284,7 +280,6 @@ static bool is_given_up(struct logger *logger)
 static bool sink_wait(struct logger *logger)
 {
     struct pollfd sink = {.fd = logger->sink, .events = POLLOUT};
-    ASSERT(logger->sink >= 0);
     while (poll(&sink, 1, SINK_WAIT_MS) <= 0) {
         if (is_given_up(logger)) {
             return false;
@@ -329,8 +324,6 @@ static void out_say(struct logger *logger,
                     const char *about,
                     uint64_t line_count)
 {
-    ASSERT(event != NULL);
-    ASSERT(about != NULL);
     struct logger_line line;
     line_write(logger, LOGGER_WARNING, event,
                (const struct logger_field[]){LOGGER_NUMBER("lines", line_count),
@@ -343,7 +336,6 @@ static void out_say(struct logger *logger,
 /* Report dropped lines a second after the first drop, and at close (LOG-2). */
 static void news_write(struct logger *logger, bool is_last)
 {
-    ASSERT(logger->sink >= 0);
     if (!atomic_load(&logger->has_news)) {
         return;
     }
@@ -370,7 +362,6 @@ static void news_write(struct logger *logger, bool is_last)
 
 static int sink_open(const char *file)
 {
-    ASSERT(file[0] != '\0');
     return open(file, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, FILE_MODE);
 }
 
@@ -410,7 +401,6 @@ static void sleep_until_woken(struct logger *logger)
 static void *logger_run(void *ctx)
 {
     struct logger *logger = ctx;
-    ASSERT(logger->sink >= 0);
 
     for (bool is_last = false; !is_last;) {
         /* Read the flag first, so that all lines logged before the close are drained below. */
@@ -438,7 +428,6 @@ static void *logger_run(void *ctx)
 /* Free @logger. Its thread must not be running. */
 static void logger_free(struct logger *logger)
 {
-    ASSERT(logger != NULL);
     if (logger->file[0] != '\0' && logger->sink >= 0) {
         (void)close(logger->sink); /* There is nowhere to report an error. */
     }

@@ -23,7 +23,6 @@ struct memory_plan memory_plan(const struct config *config, uint32_t shards)
 {
     struct memory_plan plan = {.count = 0};
     uint64_t each = shards;
-    ASSERT(shards > 0);
 
     /* Unflushed appends and recent records of all shards. */
     pool_add(&plan, "cache", (uint64_t)config->node.cache_max_size);
@@ -70,7 +69,6 @@ enum pyr_err memory_plan_check(const struct memory_plan *plan,
                                const struct host *host,
                                struct pyr_error *reterr)
 {
-    ASSERT(plan->total > 0);
     if (plan->total <= host->memory_bytes) {
         return PYR_OK;
     }

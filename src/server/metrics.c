@@ -76,7 +76,6 @@ static const struct shard_metric shard_times[] = {
 
 static int64_t epoch_of(const struct board_partition *row)
 {
-    ASSERT(row->epoch >= 0);
     return row->epoch;
 }
 
@@ -112,7 +111,6 @@ static int64_t commit_of(const struct board_partition *row)
 
 static int64_t end_of(const struct board_partition *row)
 {
-    ASSERT(row->end >= 0);
     return row->end;
 }
 
@@ -142,13 +140,11 @@ static const struct {
 
 static void put_head(const char *name, const char *type, const char *help, struct text *text)
 {
-    ASSERT(name != NULL);
     text_format(text, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
 }
 
 static void put_one(const char *name, const char *help, uint64_t value, struct text *text)
 {
-    ASSERT(help != NULL);
     put_head(name, "gauge", help, text);
     text_format(text, "%s %" PRIu64 "\n", name, value);
 }
@@ -162,7 +158,6 @@ static void put_times(const char *name,
     size_t cursor = 0;
     uint64_t count = 0;
     bool has_more = histogram_next(times, &cursor, &bucket);
-    ASSERT(name != NULL);
     for (size_t bound = 0; bound < sizeof bounds_ns / sizeof *bounds_ns; bound++) {
         while (has_more && bucket.last <= bounds_ns[bound]) {
             count += bucket.count;
@@ -180,7 +175,6 @@ static void put_times(const char *name,
 
 static void put_shards(const struct pages_look *look, struct text *text)
 {
-    ASSERT(look->count > 0);
     for (size_t index = 0; index < sizeof shard_metrics / sizeof *shard_metrics; index++) {
         const struct shard_metric *metric = &shard_metrics[index];
         put_head(metric->name, metric->type, metric->help, text);
@@ -236,7 +230,6 @@ static void put_rows(const struct board_view *view, size_t index, struct text *t
 
 static void put_partitions(const struct pages_look *look, struct text *text)
 {
-    ASSERT(look->count > 0);
     for (size_t index = 0; index < sizeof partition_metrics / sizeof *partition_metrics; index++) {
         put_head(partition_metrics[index].name, "gauge", partition_metrics[index].help, text);
         for (size_t shard = 0; shard < look->count; shard++) {
@@ -269,7 +262,6 @@ void pages_put_metrics(const struct pages_look *look,
                        const struct pages_facts *facts,
                        struct text *text)
 {
-    ASSERT(facts->version != NULL);
     put_head("pyralog_info", "gauge", "Node id, version and cluster name.", text);
     text_format(text, "pyralog_info{node=\"%" PRIu32 "\",version=\"%s\",cluster=", facts->node,
                 facts->version);

@@ -58,7 +58,6 @@ static bool number_at(const char *line, uint32_t index, uint64_t *ret_number)
     char room[NUMBER_BYTES];
     struct text word = text_of(room, sizeof room);
     int64_t number = 0;
-    ASSERT(line != NULL);
     text_put_bytes(&word, (struct bytes){(const uint8_t *)line, strcspn(line, " \n")});
     struct parse_range range = {.min = 1, .max = INT64_MAX};
     if (parse_number(room, range, &number, NULL) != PYR_OK) {

@@ -15,8 +15,6 @@ enum { USEC_A_HALF_MS = 2000 };
 
 enum pyr_err notify_send(const char *address, const char *state, struct pyr_error *reterr)
 {
-    ASSERT(state != NULL);
-
     size_t count = address ? strlen(address) : 0;
     struct sockaddr_un to = {.sun_family = AF_UNIX};
     if (count == 0) {

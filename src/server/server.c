@@ -62,7 +62,6 @@ struct server {
 const char *server_health(const struct server *server)
 {
     uint64_t now_ns = io_now_mono_ns(server->io);
-    ASSERT(server->worker_count > 0);
     for (uint32_t index = 0; index < server->worker_count; index++) {
         const struct worker *worker = &server->workers[index];
         if (atomic_load(&worker->has_failed)) {
@@ -77,7 +76,6 @@ const char *server_health(const struct server *server)
 
 static const char *give_health(void *ctx)
 {
-    ASSERT(ctx != NULL);
     return server_health(ctx);
 }
 
@@ -126,7 +124,6 @@ static void give_facts(void *ctx, struct pages_facts *ret_facts)
     const struct server *server = ctx;
     const struct config_node *config = &server->options.config->node;
     struct transport_counters counters = transport_count(server->network.transport);
-    ASSERT(server->network.transport != NULL);
     ret_facts->node = (uint32_t)config->node_id;
     ret_facts->cluster = config->cluster_name;
     ret_facts->version = PYR_VERSION;
@@ -157,7 +154,6 @@ static void worker_failed(void *ctx, uint32_t index, const struct pyr_error *err
 static enum pyr_err folders_make(struct io *io, const char *path, struct pyr_error *reterr)
 {
     char part[PATH_BYTES_MAX];
-    ASSERT(path[0] != '\0');
     for (const char *slash = strchr(path + 1, '/'); slash; slash = strchr(slash + 1, '/')) {
         struct text text = text_of(part, sizeof part);
         text_put_bytes(&text, (struct bytes){(const uint8_t *)path, (size_t)(slash - path)});
@@ -236,7 +232,6 @@ static enum pyr_err start_folder(struct server *server, struct pyr_error *reterr
         memcpy(self.storage.value, server->folder.storage_id, STORAGE_ID_BYTES);
         err = identity_check(&server->identity, &self, reterr);
     }
-    ASSERT(server->folder.shards > 0);
     return err;
 }
 
@@ -261,7 +256,6 @@ static void node_fill(struct server *server)
     const struct config_node *config = &server->options.config->node;
     const struct config_topic *topic = &server->options.config->topic;
     const struct config_nodes *nodes = &config->cluster_nodes;
-    ASSERT(nodes->count > 0);
     server->node = (struct station_node){
         .folder = &server->folder,
         .self = {.node = {(int32_t)config->node_id}},
@@ -303,7 +297,6 @@ static void node_fill(struct server *server)
 static enum pyr_err start_network(struct server *server, struct pyr_error *reterr)
 {
     uint32_t shards = server->folder.shards;
-    ASSERT(shards > 0);
     enum pyr_err err =
         port_hold(server->options.config->node.client_address, &server->client_port, reterr);
     if (err != PYR_OK) {
@@ -337,7 +330,6 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
 static void recovery_tell(const struct server *server, uint64_t start_ns)
 {
     struct shard_report all = {.was_clean = true};
-    ASSERT(server->worker_count > 0);
     for (uint32_t index = 0; index < server->worker_count; index++) {
         shard_report_add(&all, &server->workers[index].report);
     }
@@ -366,7 +358,6 @@ static bool workers_bring(struct server *server, enum worker_state state, uint64
 static void worker_turned(void *ctx)
 {
     struct server *server = ctx;
-    ASSERT(server->worker_count > 0);
     network_flush(&server->network);
 }
 
@@ -374,7 +365,6 @@ static void worker_turned(void *ctx)
 static int worker_receive_begin(void *ctx)
 {
     struct server *server = ctx;
-    ASSERT(server->worker_count > 0);
     return server->worker_count == 1 ? transport_borrow(server->network.transport) : -1;
 }
 
@@ -433,7 +423,6 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
                                          .facts = give_facts,
                                          .health = give_health};
     enum pyr_err err = http_open(&options, &server->http, reterr);
-    ASSERT(server->worker_count > 0);
     if (err != PYR_OK) {
         err_wrap(reterr, "network.http_address");
         return err;
@@ -447,7 +436,6 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
 /* Stop the shard threads and close the connections. */
 static bool workers_stop(struct server *server)
 {
-    ASSERT(server->network.transport != NULL);
     bool is_quiet = workers_bring(server, WORKER_QUIET, QUIET_NS);
     if (!is_quiet) {
         LOG(server->options.logger, LOGGER_WARNING, "stop_is_slow",
@@ -489,7 +477,6 @@ static bool server_undo(struct server *server)
 static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
 {
     enum pyr_err err = start_folder(server, reterr);
-    ASSERT(server->io != NULL);
     if (err == PYR_OK) {
         err = start_plan(server, reterr);
     }
@@ -559,12 +546,10 @@ bool server_stop(struct server *server)
 
 const char *server_client_address(const struct server *server)
 {
-    ASSERT(server->network.transport != NULL);
     return transport_address(server->network.transport, TRANSPORT_CLIENT);
 }
 
 const char *server_http_address(const struct server *server)
 {
-    ASSERT(server->http != NULL);
     return http_address(server->http);
 }

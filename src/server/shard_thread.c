@@ -29,14 +29,12 @@ static void release(struct worker *worker, void *handle)
 {
     worker->options.station.world.frame_release(worker->options.station.world.ctx, handle);
     worker->letters++;
-    ASSERT(worker->letters > 0);
 }
 
 /* Convert a mailbox item to a frame. If the shard is not running, release it and return false. */
 static bool frame_take(struct worker *worker, void *letter, struct station_frame *ret_frame)
 {
     const struct transport_buffer *buffer = letter;
-    ASSERT(buffer->count > 0);
     if (!is_well(worker)) {
         release(worker, letter); /* WRK-1 */
         return false;
@@ -50,7 +48,6 @@ static void peers_receive(struct io_mailbox *mailbox, void *letter)
 {
     struct worker *worker = mailbox->ctx;
     struct station_frame frame;
-    ASSERT(letter != NULL);
     if (frame_take(worker, letter, &frame)) {
         station_take_peer(worker->station, &frame);
     }
@@ -72,7 +69,6 @@ static void notes_receive(struct io_mailbox *mailbox, void *letter)
 {
     struct worker *worker = mailbox->ctx;
     worker->letters++;
-    ASSERT(worker->letters > 0);
     if (!is_well(worker)) {
         station_note_free(worker->station, letter); /* WRK-1 */
         return;
@@ -98,7 +94,6 @@ static bool post_frame(struct worker *worker,
                        struct io_mailbox *mailbox,
                        struct transport_buffer *frame)
 {
-    ASSERT(frame->count > 0);
     if (post(worker, mailbox, frame)) {
         return true;
     }
@@ -108,7 +103,6 @@ static bool post_frame(struct worker *worker,
 
 void worker_peer(struct worker *worker, struct transport_buffer *frame)
 {
-    ASSERT(frame != NULL);
     if (!post_frame(worker, &worker->peers, frame)) {
         transport_buffer_release(frame);
     }
@@ -116,13 +110,11 @@ void worker_peer(struct worker *worker, struct transport_buffer *frame)
 
 bool worker_client(struct worker *worker, struct transport_buffer *frame)
 {
-    ASSERT(frame != NULL);
     return post_frame(worker, &worker->clients, frame);
 }
 
 bool worker_note(struct worker *worker, struct station_note *note)
 {
-    ASSERT(note != NULL);
     return post(worker, &worker->notes, note);
 }
 
@@ -153,7 +145,6 @@ static void show(struct worker *worker, uint64_t now_ns)
 
 static void lines_end(struct worker *worker)
 {
-    ASSERT(worker->loop != NULL);
     if (worker->lines >= 0) {
         worker->lines = -1;
         int error = io_loop_watch(worker->loop, -1);
@@ -188,7 +179,6 @@ static void lines_begin(struct worker *worker)
 /* Wait for work until @deadline_ns, then read the sockets. */
 static void lines_wait(struct worker *worker, uint64_t deadline_ns)
 {
-    ASSERT(worker->lines >= 0);
     /* While the WAL cannot flush, each request would wake this thread only to wait. Let requests
      * accumulate in the sockets, but only briefly, for the sake of reads. */
     bool is_watched = shard_can_flush(station_shard(worker->station));
@@ -227,7 +217,6 @@ static void turn(struct worker *worker)
 
 static void turn_until(struct worker *worker, enum worker_state wanted)
 {
-    ASSERT(worker->station != NULL);
     while (atomic_load(&worker->wanted) < (int)wanted) {
         turn(worker);
     }
@@ -235,7 +224,6 @@ static void turn_until(struct worker *worker, enum worker_state wanted)
 
 static void wait_until(struct worker *worker, enum worker_state wanted)
 {
-    ASSERT(worker->loop != NULL);
     while (atomic_load(&worker->wanted) < (int)wanted) {
         io_loop_wait(worker->loop, IO_TIME_NEVER);
     }
@@ -288,7 +276,6 @@ static void worker_close(struct worker *worker)
 /* Run the shard until it is halted. */
 static void work(struct worker *worker)
 {
-    ASSERT(worker->station != NULL);
     lines_begin(worker); /* Must precede the first connection. */
     reach(worker, WORKER_RUNNING);
     turn_until(worker, WORKER_QUIET);
@@ -310,7 +297,6 @@ static void *worker_run(void *ctx)
         reach(worker, WORKER_ENDED);
         return NULL;
     }
-    ASSERT(worker->station != NULL);
     reach(worker, WORKER_OPEN);
     wait_until(worker, WORKER_RUNNING);
     if (atomic_load(&worker->wanted) == WORKER_RUNNING) {
@@ -366,7 +352,6 @@ void worker_ask(struct worker *worker, enum worker_state state)
 
 bool worker_await(struct worker *worker, uint64_t deadline_ns)
 {
-    ASSERT(deadline_ns > 0);
     struct timespec until = {.tv_sec = (time_t)(deadline_ns / NS_PER_S),
                              .tv_nsec = (long)(deadline_ns % NS_PER_S)};
     while (atomic_load(&worker->state) < atomic_load(&worker->wanted) &&

@@ -38,7 +38,6 @@ enum pyr_err signals_open(struct signals *ret_signals, struct pyr_error *reterr)
 
 void signals_close(struct signals *signals)
 {
-    ASSERT(signals != NULL);
     if (signals->signals >= 0) {
         (void)close(signals->signals);
     }
@@ -52,7 +51,6 @@ enum signals_news signals_wait(struct signals *signals, int timeout_ms)
 {
     struct pollfd files[] = {{.fd = signals->signals, .events = POLLIN},
                              {.fd = signals->wake, .events = POLLIN}};
-    ASSERT(signals->signals >= 0);
     if (poll(files, sizeof files / sizeof *files, timeout_ms) <= 0) {
         return SIGNALS_NOTHING;
     }
@@ -68,7 +66,6 @@ enum signals_news signals_wait(struct signals *signals, int timeout_ms)
 void signals_wake(const struct signals *signals)
 {
     uint64_t one = 1;
-    ASSERT(signals->wake >= 0);
     ssize_t count = write(signals->wake, &one, sizeof one);
     /* EAGAIN: a wakeup is already pending. */
     ASSERT(count == (ssize_t)sizeof one || errno == EAGAIN);

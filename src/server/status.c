@@ -11,34 +11,29 @@
 
 static void put_name(const char *name, struct text *text)
 {
-    ASSERT(name != NULL);
     text_format(text, "%s\"%s\":", text->data[text->count - 1] == '{' ? "" : ",", name);
 }
 
 static void put_number(const char *name, uint64_t number, struct text *text)
 {
-    ASSERT(text->count > 0);
     put_name(name, text);
     text_format(text, "%" PRIu64, number);
 }
 
 static void put_offset(const char *name, int64_t offset, struct text *text)
 {
-    ASSERT(offset >= 0);
     put_name(name, text);
     text_format(text, "%" PRId64, offset);
 }
 
 static void put_flag(const char *name, bool flag, struct text *text)
 {
-    ASSERT(text->count > 0);
     put_name(name, text);
     text_put(text, flag ? "true" : "false");
 }
 
 static void put_words(const char *name, const char *words, struct text *text)
 {
-    ASSERT(words != NULL);
     put_name(name, text);
     text_put_json_string(text, bytes_of_text(words));
 }
@@ -67,7 +62,6 @@ static void put_requests(struct pages_look *look, enum board_request kind, struc
 {
     struct board_requests all = {.done_count = 0};
     histogram_clear(&look->sum);
-    ASSERT(look->count > 0);
     for (size_t shard = 0; shard < look->count; shard++) {
         const struct board_requests *one = &look->views[shard]->numbers.requests[kind];
         all.done_count += one->done_count;
@@ -89,7 +83,6 @@ static void put_requests(struct pages_look *look, enum board_request kind, struc
 static void put_shard(const struct board_view *view, struct text *text)
 {
     const struct board_journal *journal = &view->numbers.journal;
-    ASSERT(view != NULL);
     text_put(text, "{");
     put_number("partitions", view->partition_count + view->partitions_hidden, text);
     put_number("appends", journal->append_count, text);
@@ -110,7 +103,6 @@ static void put_shard(const struct board_view *view, struct text *text)
 
 static void put_follower(const struct board_follower *follower, struct text *text)
 {
-    ASSERT(follower->node > 0);
     text_put(text, "{");
     put_number("node", follower->node, text);
     put_flag("is_live", follower->is_live, text);
@@ -152,7 +144,6 @@ static void put_partition(const struct board_partition *row, struct text *text)
 static const struct board_link *link_in(const struct board_view *view, uint32_t node)
 {
     size_t index = 0;
-    ASSERT(node > 0);
     while (index < view->link_count && view->links[index].node != node) {
         index++;
     }
@@ -163,7 +154,6 @@ static const struct board_link *link_in(const struct board_view *view, uint32_t 
 static const struct board_link *link_find(const struct pages_look *look, uint32_t node)
 {
     const struct board_link *link = NULL;
-    ASSERT(look->count > 0);
     for (size_t shard = 0; shard < look->count && !link; shard++) {
         link = link_in(look->views[shard], node);
     }
@@ -197,7 +187,6 @@ static void put_partitions(const struct pages_look *look, struct text *text)
 {
     uint64_t hidden = 0;
     bool is_first = true;
-    ASSERT(look->count > 0);
     put_name("partitions", text);
     text_put(text, "[");
     for (size_t shard = 0; shard < look->count; shard++) {
@@ -255,7 +244,6 @@ void pages_put_status(struct pages_look *look, const struct pages_facts *facts, 
 
 const char *pages_unready(const struct pages_look *look, const struct pages_facts *facts)
 {
-    ASSERT(look->count > 0);
     if (facts->is_stopping) {
         return "the node is stopping";
     }

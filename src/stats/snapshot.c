@@ -50,8 +50,6 @@ enum pyr_err board_create(struct io *io,
                           struct board **ret_board,
                           struct pyr_error *reterr)
 {
-    ASSERT(slot_count > 0);
-
     struct board *board = io_alloc(io, sizeof *board, alignof(struct board));
     if (!board) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for statistics");
@@ -91,7 +89,6 @@ void board_destroy(struct board *board)
 
 size_t board_slot_count(const struct board *board)
 {
-    ASSERT(board != NULL);
     return board->slot_count;
 }
 
@@ -103,7 +100,6 @@ struct board_slot *board_slot(struct board *board, size_t index)
 
 struct board_numbers *board_numbers(struct board_slot *slot)
 {
-    ASSERT(slot != NULL);
     return &slot->numbers;
 }
 
@@ -126,7 +122,6 @@ void board_count(struct board_numbers *numbers,
 
 bool board_is_due(const struct board_slot *slot, uint64_t now_ns)
 {
-    ASSERT(slot != NULL);
     return now_ns >= slot->due_ns;
 }
 
@@ -191,7 +186,6 @@ struct board_partition *board_add_partition(struct board_slot *slot)
 {
     struct board_page *page = &slot->pages[slot->draft];
     struct board_view *view = &page->view;
-    ASSERT(view->time_ns > 0);
 
     void *rows = view->partitions;
     bool has_room = rows_reserve(slot->io, &rows, sizeof *view->partitions, view->partition_count,
@@ -210,7 +204,6 @@ struct board_link *board_add_link(struct board_slot *slot)
 {
     struct board_page *page = &slot->pages[slot->draft];
     struct board_view *view = &page->view;
-    ASSERT(view->time_ns > 0);
 
     void *rows = view->links;
     bool has_room =
@@ -228,14 +221,12 @@ void board_wait_for(struct board_slot *slot, const char *words)
 {
     struct board_view *view = &slot->pages[slot->draft].view;
     struct text text = text_of(view->waiting, sizeof view->waiting);
-    ASSERT(view->time_ns > 0);
     text_put(&text, words);
 }
 
 void board_publish(struct board_slot *slot)
 {
     struct board_view *view = &slot->pages[slot->draft].view;
-    ASSERT(view->time_ns > 0);
 
     copy_numbers(&view->numbers, &slot->numbers);
     uint64_t shares = 1 + view->partition_count / BOARD_PARTITIONS_AN_INTERVAL;

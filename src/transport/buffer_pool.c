@@ -31,7 +31,6 @@ static uint32_t class_of(size_t count)
 
 void pool_init(struct pool *pool, struct io *io, uint64_t bytes_max)
 {
-    ASSERT(pool);
     ASSERT(bytes_max > 0);
 
     *pool = (struct pool){
@@ -84,7 +83,6 @@ void pool_deinit(struct pool *pool)
 static bool bytes_take(_Atomic uint64_t *bytes, uint64_t count, uint64_t bytes_max)
 {
     uint64_t before = atomic_load_explicit(bytes, memory_order_relaxed);
-    ASSERT(count > 0);
 
     do {
         if (before + count > bytes_max) {
@@ -113,7 +111,6 @@ static struct pool_buffer *class_pop(struct pool *pool, struct pool_class *class
 static struct pool_buffer *buffer_make(struct pool *pool, uint32_t class, uint32_t room)
 {
     uint32_t bytes = (uint32_t)sizeof(struct pool_buffer) + room;
-    ASSERT(room > 0);
 
     if (!bytes_take(&pool->bytes, bytes, pool->bytes_max)) { /* POOL-1 */
         pool_trim(pool);

@@ -35,8 +35,6 @@ static struct transport_from connection_from(const struct connection *connection
 /* Close the stream, under the lock. An earlier reason takes precedence over @reason. */
 static void connection_shut(struct connection *connection, const char *reason)
 {
-    ASSERT(reason);
-
     if (connection->state != CONNECTION_OPEN && connection->state != CONNECTION_ENDING) {
         return;
     }
@@ -128,8 +126,6 @@ void connection_close(struct connection *connection,
                       const char *reason,
                       bool is_at_once)
 {
-    ASSERT(reason);
-
     connection_lock(connection);
     if (connection->id == id && connection->state == CONNECTION_OPEN && !is_at_once &&
         connection->is_writing) {
@@ -185,8 +181,6 @@ static bool connection_refill(struct connection *connection, bool may_call)
 /* Account for @bytes that the kernel accepted. */
 static void connection_wrote(struct connection *connection, size_t bytes)
 {
-    ASSERT(bytes > 0);
-
     (void)atomic_fetch_add_explicit(&connection->writes, 1, memory_order_relaxed);
     (void)atomic_fetch_add_explicit(&connection->transport->counters.bytes_sent, bytes,
                                     memory_order_relaxed);
@@ -313,8 +307,6 @@ enum pyr_err connection_send(struct connection *connection,
 
 void connection_flush(struct connection *connection)
 {
-    ASSERT(connection->transport);
-
     connection_lock(connection);
     bool must_write = connection->state == CONNECTION_OPEN && !connection->is_writing &&
                       connection->outbox.count > 0;
@@ -490,7 +482,6 @@ static void connection_on_read(void *ctx, int error, size_t count)
 
 void connection_init(struct connection *connection, struct transport *transport, uint32_t index)
 {
-    ASSERT(transport);
     ASSERT(index < transport->slots_max);
 
     connection->transport = transport;

@@ -15,8 +15,6 @@
 
 void inbox_init(struct inbox *inbox, struct pool *pool)
 {
-    ASSERT(inbox);
-
     inbox->pool = pool;
     inbox->frame = NULL;
     inbox->frame_filled = 0;

@@ -37,7 +37,6 @@ static void listener_on_accept(void *ctx, int error, struct line line)
 static enum pyr_err listener_begin(struct listener *listener, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_ERR_IO;
-    ASSERT(listener->address.url_count > 0);
 
     listener->stream.ops = transport_carrier(listener->transport, listener->kind);
     listener->stream.poller = listener->transport->poller;

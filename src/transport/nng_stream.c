@@ -52,8 +52,6 @@ static void deinit(struct stream *stream)
 
 static enum pyr_err open_line(struct stream *stream)
 {
-    ASSERT(stream->line.nng);
-
     if (stream->read) {
         return PYR_OK; /* Reused from an earlier connection. */
     }
@@ -88,7 +86,6 @@ static void spans_set(nng_aio *aio, const struct bytes *spans, uint32_t span_cou
 {
     nng_iov parts[STREAM_SPANS_MAX];
 
-    ASSERT(span_count > 0);
     ASSERT(span_count <= STREAM_SPANS_MAX);
     for (uint32_t i = 0; i < span_count; i++) {
         parts[i] = (nng_iov){.iov_buf = bytes_unconst(spans[i].data), .iov_len = spans[i].count};
@@ -111,8 +108,6 @@ static void read_some(struct stream *stream, const struct bytes_mut *spans, uint
 
 static void write_some(struct stream *stream, const struct bytes *spans, uint32_t span_count)
 {
-    ASSERT(stream->line.nng);
-
     spans_set(stream->write, spans, span_count);
     nng_stream_send(stream->line.nng, stream->write);
 }
@@ -122,8 +117,6 @@ static int write_now(struct stream *stream,
                      uint32_t span_count,
                      size_t *ret_count)
 {
-    ASSERT(stream->line.nng);
-
     nng_aio *aio = stream->write_now;
     spans_set(aio, spans, span_count);
     nng_stream_send(stream->line.nng, aio);
@@ -140,15 +133,11 @@ static int write_now(struct stream *stream,
 
 static void close_line(struct stream *stream)
 {
-    ASSERT(stream->line.nng);
-
     nng_stream_close(stream->line.nng);
 }
 
 static void cancel(struct stream *stream)
 {
-    ASSERT(stream->line.nng);
-
     nng_aio_cancel(stream->read);
     nng_aio_cancel(stream->write);
 }

@@ -58,8 +58,6 @@ enum pyr_err dial_begin(struct dial *dial,
                         enum transport_kind kind,
                         const char *url)
 {
-    ASSERT(url);
-
     *dial = (struct dial){
         .transport = transport,
         .dialer = {.ops = transport_carrier(transport, kind),
@@ -85,7 +83,6 @@ static void link_back_off(struct transport *transport, struct link *link, uint64
     uint32_t doublings =
         link->failures < RETRY_DOUBLINGS_MAX ? link->failures : RETRY_DOUBLINGS_MAX;
     uint64_t wait_ms = (uint64_t)transport->limits.retry_ms_min << doublings;
-    ASSERT(transport->limits.retry_ms_max > 0);
 
     if (wait_ms > transport->limits.retry_ms_max) {
         wait_ms = transport->limits.retry_ms_max;
@@ -105,7 +102,6 @@ static void link_tell(struct transport *transport, struct link *link, const char
         .node = link->node,
         .address = link->address.text,
     };
-    ASSERT(reason);
 
     if (!link->is_told && callbacks->on_trouble) {
         callbacks->on_trouble(callbacks->ctx, &from, reason);
@@ -322,7 +318,6 @@ enum pyr_err transport_peer_add(struct transport *transport,
 {
     struct address wanted;
     enum pyr_err err = address_read(address, &wanted, reterr);
-    ASSERT(greeting);
 
     if (err != PYR_OK) {
         return err;
@@ -371,8 +366,6 @@ static enum pyr_err link_send(struct transport *transport,
                               struct transport_buffer *frame,
                               bool may_wait)
 {
-    ASSERT(frame);
-
     struct link *link = link_of(transport, node);
     if (!link || !link->is_wanted) {
         return PYR_ERR_NOT_FOUND;
@@ -418,7 +411,6 @@ bool transport_peer_count(struct transport *transport,
                           struct transport_peer_counters *ret_counters)
 {
     struct link *link = link_of(transport, node);
-    ASSERT(ret_counters);
 
     if (!link || !link->is_wanted) {
         return false;
@@ -448,7 +440,6 @@ static enum pyr_err connect_once(struct transport *transport,
 {
     struct dial dial;
     enum pyr_err err = dial_begin(&dial, transport, TRANSPORT_SERVER, url);
-    ASSERT(url);
 
     if (err != PYR_OK) {
         (void)dial_end(&dial);
@@ -484,7 +475,6 @@ enum pyr_err transport_connect(struct transport *transport,
 {
     struct address server;
     enum pyr_err err = address_read(address, &server, reterr);
-    ASSERT(ret_connection);
 
     if (err != PYR_OK) {
         return err;

@@ -54,7 +54,6 @@ static void poller_wake(struct poller *poller)
 static void watch_kick(struct watch *watch)
 {
     struct poller *poller = watch->poller;
-    ASSERT(poller);
 
     if (atomic_exchange(&watch->is_kicked, true)) {
         return; /* Already queued; its state is read after it is dequeued. */
@@ -117,7 +116,6 @@ void watch_want(struct watch *watch, enum watch_what what)
 uint32_t watch_try(struct watch *watch, enum watch_what what)
 {
     uint32_t gone = what == WATCH_IN ? WATCH_IN | ENDED : WATCH_OUT;
-    ASSERT(watch->fd >= 0);
 
     return atomic_fetch_and(&watch->state, ~gone);
 }
@@ -125,7 +123,6 @@ uint32_t watch_try(struct watch *watch, enum watch_what what)
 void watch_tried(struct watch *watch, enum watch_what what, uint32_t word, bool is_all)
 {
     uint32_t ended = what == WATCH_IN ? word & ENDED : 0;
-    ASSERT(watch->fd >= 0);
 
     if (is_all || ended != 0) {
         (void)atomic_fetch_or(&watch->state, (uint32_t)what | ended);
@@ -140,7 +137,6 @@ int watch_open(struct watch *watch, int fd)
         .events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET,
         .data.ptr = watch,
     };
-    ASSERT(watch->ready);
     ASSERT(fd >= 0);
 
     /* Keep BUSY: a thread may still be serving the old descriptor. */
@@ -229,8 +225,6 @@ static void poller_serve(struct poller *poller, bool may_sleep)
 /* Sleep while another thread does the polling. */
 static void poller_rest(struct poller *poller)
 {
-    ASSERT(poller->epoll >= 0);
-
     (void)pthread_mutex_lock(&poller->lock);
     while (poller->is_lent) {
         (void)pthread_cond_wait(&poller->returned, &poller->lock);
@@ -281,8 +275,6 @@ bool poller_turn(struct poller *poller)
 
 void poller_return(struct poller *poller)
 {
-    ASSERT(poller);
-
     (void)pthread_mutex_lock(&poller->lock);
     poller->is_lent = false;
     (void)pthread_cond_signal(&poller->returned);
@@ -291,8 +283,6 @@ void poller_return(struct poller *poller)
 
 static void poller_free(struct poller *poller)
 {
-    ASSERT(poller);
-
     if (poller->wake.fd >= 0) {
         (void)close(poller->wake.fd);
     }

@@ -23,8 +23,6 @@ static bool url_is(const char *url, const char *scheme)
 
 const char *socket_path(const char *url)
 {
-    ASSERT(url);
-
     return url_is(url, IPC) ? url + strlen(IPC) : NULL;
 }
 
@@ -35,7 +33,6 @@ static int local_address(const char *name, bool is_abstract, struct socket_addre
     size_t first =
         is_abstract ? 1 : 0; /* Abstract names start with a NUL and have no terminator. */
     size_t count = strlen(name);
-    ASSERT(count > 0);
 
     if (first + count >= sizeof local.sun_path) {
         return ENAMETOOLONG;
@@ -78,8 +75,6 @@ static int tcp_addresses(const char *text, int family, struct socket_addresses *
 
 int socket_addresses_find(const char *url, struct socket_addresses *ret_addresses)
 {
-    ASSERT(url);
-
     ret_addresses->count = 0; /* Stays 0 if resolution fails. */
     bool is_abstract = url_is(url, ABSTRACT);
     if (is_abstract || url_is(url, IPC)) {

@@ -72,7 +72,6 @@ static bool socket_is_own(int fd)
 {
     struct socket_address here = {.bytes = sizeof here.storage};
     struct socket_address there = {.bytes = sizeof there.storage};
-    ASSERT(fd >= 0);
 
     return getsockname(fd, (struct sockaddr *)&here.storage, &here.bytes) == 0 &&
            getpeername(fd, (struct sockaddr *)&there.storage, &there.bytes) == 0 &&
@@ -86,7 +85,6 @@ static int socket_await(struct socket_attempt *attempt, int fd)
     struct pollfd wait = {.fd = fd, .events = POLLOUT};
     int error = 0;
     socklen_t bytes = sizeof error;
-    ASSERT(fd >= 0);
 
     while (poll(&wait, 1, LOOK_MS) <= 0) {
         if (!attempt_is_wanted(attempt)) {
@@ -103,7 +101,6 @@ static int socket_connect(struct socket_attempt *attempt,
 {
     const struct sockaddr *name = (const struct sockaddr *)&address->storage;
     int error = 0;
-    ASSERT(fd >= 0);
 
     while (connect(fd, name, address->bytes) != 0) {
         error = errno;

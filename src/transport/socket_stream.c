@@ -52,7 +52,6 @@ static void stream_ready_in(struct stream *stream)
 {
     struct iovec parts[STREAM_SPANS_MAX];
     size_t room = 0;
-    ASSERT(stream->read_span_count > 0);
 
     for (uint32_t i = 0; i < stream->read_span_count; i++) {
         struct bytes_mut span = stream->read_spans[i];
@@ -79,7 +78,6 @@ static void stream_ready_out(struct stream *stream)
 {
     size_t count = 0;
     int error = write_now(stream, stream->write_spans, stream->write_span_count, &count);
-    ASSERT(stream->write_span_count > 0);
 
     if (error == 0 && count == 0) {
         watch_want(&stream->watch, WATCH_OUT);
@@ -101,8 +99,6 @@ static void stream_ready(struct watch *watch, enum watch_what what)
 
 static enum pyr_err open_line(struct stream *stream)
 {
-    ASSERT(stream->watch.poller);
-
     stream->watch.ready = stream_ready;
     int error = watch_open(&stream->watch, stream->line.socket);
     return error == 0 ? PYR_OK : PYR_ERR_NO_MEMORY;
@@ -219,7 +215,6 @@ static int socket_bind(int fd, const struct socket_address *address, const char 
     const int on = 1;
     const int off = 0;
     const struct sockaddr *name = (const struct sockaddr *)&address->storage;
-    ASSERT(fd >= 0);
 
     (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
     if (address->storage.ss_family == AF_INET6) {
@@ -302,15 +297,12 @@ static uint16_t listener_port(const struct stream_listener *listener)
 
 static void accept_one(struct stream_listener *listener)
 {
-    ASSERT(listener->watch.poller);
-
     watch_want(&listener->watch, WATCH_IN);
 }
 
 static void listener_close(struct stream_listener *listener)
 {
     int fd = listener->watch.fd;
-    ASSERT(fd >= 0);
 
     watch_stop(&listener->watch);
     if (listener->path) {

@@ -9,9 +9,6 @@ void stream_init(struct stream *stream,
                  stream_done *on_write,
                  void *ctx)
 {
-    ASSERT(stream);
-    ASSERT(on_read && on_write);
-
     *stream = (struct stream){.on_read = on_read, .on_write = on_write, .ctx = ctx};
     stream->watch.poller = poller;
 }
@@ -28,7 +25,6 @@ void stream_deinit(struct stream *stream)
 enum pyr_err stream_open(struct stream *stream, struct line line)
 {
     ASSERT(!stream->line.ops);
-    ASSERT(line.ops);
 
     stream->line = line;
     enum pyr_err err = line.ops->open(stream);
@@ -47,7 +43,6 @@ void stream_address(const struct stream *stream, char *text, size_t text_bytes)
 
 void stream_read(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count)
 {
-    ASSERT(stream->line.ops);
     ASSERT(span_count > 0);
     ASSERT(span_count <= STREAM_SPANS_MAX);
 
@@ -56,7 +51,6 @@ void stream_read(struct stream *stream, const struct bytes_mut *spans, uint32_t 
 
 void stream_write(struct stream *stream, const struct bytes *spans, uint32_t span_count)
 {
-    ASSERT(stream->line.ops);
     ASSERT(span_count > 0);
     ASSERT(span_count <= STREAM_SPANS_MAX);
 
@@ -68,7 +62,6 @@ int stream_write_now(struct stream *stream,
                      uint32_t span_count,
                      size_t *ret_count)
 {
-    ASSERT(span_count > 0);
     ASSERT(span_count <= STREAM_SPANS_MAX);
 
     return stream->line.ops->write_now(stream, spans, span_count, ret_count);
@@ -76,22 +69,16 @@ int stream_write_now(struct stream *stream,
 
 void stream_close(struct stream *stream)
 {
-    ASSERT(stream->line.ops);
-
     stream->line.ops->close(stream);
 }
 
 void stream_cancel(struct stream *stream)
 {
-    ASSERT(stream->line.ops);
-
     stream->line.ops->cancel(stream);
 }
 
 void stream_end(struct stream *stream)
 {
-    ASSERT(stream->line.ops);
-
     stream->line.ops->end(stream);
     stream->line.ops = NULL;
 }
@@ -105,8 +92,6 @@ const char *stream_error_text(const struct stream *stream, int error)
 
 void line_free(struct line line)
 {
-    ASSERT(line.ops);
-
     line.ops->free(&line);
 }
 
@@ -116,29 +101,21 @@ enum pyr_err stream_listen(struct stream_listener *listener,
                            const char *url,
                            struct pyr_error *reterr)
 {
-    ASSERT(listener->on_accept);
-
     return listener->ops->listen(listener, url, reterr);
 }
 
 uint16_t stream_listener_port(const struct stream_listener *listener)
 {
-    ASSERT(listener->ops);
-
     return listener->ops->listener_port(listener);
 }
 
 void stream_accept(struct stream_listener *listener)
 {
-    ASSERT(listener->ops);
-
     listener->ops->accept(listener);
 }
 
 void stream_listener_close(struct stream_listener *listener)
 {
-    ASSERT(listener->ops);
-
     listener->ops->listener_close(listener);
 }
 
@@ -146,7 +123,6 @@ void stream_listener_close(struct stream_listener *listener)
 
 enum pyr_err stream_dial(struct stream_dialer *dialer, const char *url)
 {
-    ASSERT(dialer->on_dialed);
     ASSERT(!dialer->nng && !dialer->attempt);
 
     return dialer->ops->dial(dialer, url);
@@ -154,14 +130,10 @@ enum pyr_err stream_dial(struct stream_dialer *dialer, const char *url)
 
 void stream_dialer_abort(struct stream_dialer *dialer)
 {
-    ASSERT(dialer->ops);
-
     dialer->ops->dialer_abort(dialer);
 }
 
 void stream_dialer_close(struct stream_dialer *dialer)
 {
-    ASSERT(dialer->ops);
-
     dialer->ops->dialer_close(dialer);
 }

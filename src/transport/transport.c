@@ -24,8 +24,6 @@
 
 struct transport_buffer *transport_buffer_acquire(struct transport *transport, size_t count)
 {
-    ASSERT(transport);
-
     return pool_acquire(&transport->pool, count, false);
 }
 
@@ -133,7 +131,6 @@ uint64_t transport_open(struct transport *transport, const struct connection_opt
 {
     uint64_t id = 0;
     struct connection *connection = slot_take(transport, options->kind, &id);
-    ASSERT(options->line.ops);
 
     if (connection && stream_open(&connection->stream, options->line) != PYR_OK) {
         transport_closed(transport, options->kind);
@@ -248,9 +245,6 @@ static struct transport_limits limits_with_defaults(struct transport_limits limi
 
 static enum pyr_err limits_check(const struct transport_limits *limits, struct pyr_error *reterr)
 {
-    ASSERT(limits->idle_ms > 0);
-    ASSERT(limits->window_bytes > 0);
-
     if (limits->connections_max > TRANSPORT_CONNECTIONS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "too many connections: %u (maximum %d)",
                        limits->connections_max, TRANSPORT_CONNECTIONS_MAX);
@@ -336,9 +330,6 @@ enum pyr_err transport_create(const struct transport_options *options,
                               struct transport **ret_transport,
                               struct pyr_error *reterr)
 {
-    ASSERT(options->io);
-    ASSERT(options->callbacks.on_frame);
-
     struct transport_limits limits = limits_with_defaults(options->limits);
     enum pyr_err err = limits_check(&limits, reterr);
     if (err != PYR_OK) {
@@ -447,8 +438,6 @@ void transport_destroy(struct transport *transport)
 
 int transport_borrow(struct transport *transport)
 {
-    ASSERT(transport);
-
     /* Under the lock, so that a concurrent stop either comes first or takes polling back. */
     (void)pthread_mutex_lock(&transport->lock);
     int fd = transport->poller && !transport->is_stopping ? poller_borrow(transport->poller) : -1;
@@ -458,8 +447,6 @@ int transport_borrow(struct transport *transport)
 
 bool transport_turn(struct transport *transport)
 {
-    ASSERT(transport->poller);
-
     return poller_turn(transport->poller);
 }
 
@@ -471,8 +458,6 @@ static enum pyr_err answer(struct transport *transport,
                            struct transport_buffer *frame,
                            bool may_wait)
 {
-    ASSERT(frame);
-
     struct connection *found = transport_find(transport, connection.value);
     ASSERT(!found || found->transport == transport);
     return found && connection.value != 0
@@ -500,8 +485,6 @@ void transport_close(struct transport *transport,
                      struct connection_id connection,
                      const char *reason)
 {
-    ASSERT(reason);
-
     struct connection *found = transport_find(transport, connection.value);
     if (found && connection.value != 0) {
         connection_flush(found);
@@ -511,8 +494,6 @@ void transport_close(struct transport *transport,
 
 struct transport_counters transport_count(struct transport *transport)
 {
-    ASSERT(transport);
-
     (void)pthread_mutex_lock(&transport->lock);
     uint32_t peers_open = transport->open_counts[TRANSPORT_PEER_IN];
     uint32_t clients_open = transport->open_counts[TRANSPORT_CLIENT];

@@ -96,7 +96,6 @@ static enum pyr_err extent_write(struct wal *wal, struct wal_flush *flush, struc
 void wal_handover_close(struct wal *wal)
 {
     struct wal_flush *flush = wal->open;
-    ASSERT(flush);
     ASSERT(flush->state == WAL_FLUSH_STATE_OPEN);
 
     wal->link = (struct wal_link){

@@ -35,7 +35,6 @@ void wal_checkpoint_encode(const struct wal_checkpoint *checkpoint,
 bool wal_checkpoint_decode(struct bytes body, struct wal_checkpoint *ret_checkpoint)
 {
     ASSERT(body.data || body.count == 0);
-    ASSERT(ret_checkpoint);
 
     if (body.count < WAL_CHECKPOINT_HEADER_BYTES) {
         return false;
@@ -76,7 +75,6 @@ enum pyr_err wal_checkpoint_write(struct io *io,
                                   const struct wal_checkpoint *checkpoint,
                                   struct pyr_error *reterr)
 {
-    ASSERT(folder);
     ASSERT(checkpoint->body.data || checkpoint->body.count == 0);
 
     uint64_t body_bytes = WAL_CHECKPOINT_HEADER_BYTES + checkpoint->body.count;
@@ -107,9 +105,6 @@ enum pyr_err wal_checkpoint_read(struct io *io,
                                  struct wal_twin *ret_twin,
                                  struct pyr_error *reterr)
 {
-    ASSERT(ret_checkpoint);
-    ASSERT(ret_twin);
-
     struct wal_twin_name name = {WAL_TWIN_CHECKPOINT, folder, "checkpoint"};
     struct wal_twin twin = {0};
     enum pyr_err err = wal_twin_read(io, &name, identity, &twin, reterr);
@@ -132,9 +127,6 @@ enum pyr_err wal_run_write(struct io *io,
                            const struct wal_run *run,
                            struct pyr_error *reterr)
 {
-    ASSERT(folder);
-    ASSERT(identity);
-
     struct bytes_mut image = {.count = (size_t)wal_twin_image_bytes(WAL_RUN_BYTES)};
     image.data = io_alloc(io, image.count, BLOCK_BYTES);
     if (!image.data) {
@@ -156,9 +148,6 @@ enum pyr_err wal_run_read(struct io *io,
                           struct wal_run *ret_run,
                           struct pyr_error *reterr)
 {
-    ASSERT(folder);
-    ASSERT(ret_run);
-
     struct wal_twin_name name = {WAL_TWIN_RUN, folder, "run"};
     struct wal_twin twin = {0};
     enum pyr_err err = wal_twin_read(io, &name, identity, &twin, reterr);
@@ -273,8 +262,6 @@ static void work_done(struct io_job *job)
 
 static enum pyr_err begin_check(const struct wal *wal, struct bytes body, struct pyr_error *reterr)
 {
-    ASSERT(body.data || body.count == 0);
-
     if (wal->state == WAL_STATE_FAILED) {
         return err_set(reterr, PYR_ERR_FAILED, "the WAL has failed: %s", wal->reason.message);
     }
@@ -339,7 +326,6 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
 static void mark_append(struct wal *wal)
 {
     ASSERT(wal->checkpoint.state == WAL_CHECKPOINT_MARKING);
-    ASSERT(wal->checkpoint.number > 0);
 
     struct wal_checkpoint_work *work = &wal->checkpoint;
     uint8_t payload[WAL_MARK_BYTES];

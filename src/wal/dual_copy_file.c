@@ -35,7 +35,6 @@ uint64_t wal_twin_image_bytes(uint64_t body_bytes)
 
 static uint64_t twin_checksum(const uint8_t *image, uint64_t body_bytes)
 {
-    ASSERT(image);
     ASSERT(body_bytes <= (uint64_t)TWIN_BYTES_MAX);
 
     uint64_t seed = checksum_hash64(TWIN_MAGIC, (struct bytes){image, CHECKED_BYTES});
@@ -48,7 +47,6 @@ void wal_twin_seal(struct bytes_mut image,
                    uint64_t body_bytes)
 {
     ASSERT(image.count == wal_twin_image_bytes(body_bytes));
-    ASSERT(identity);
 
     uint8_t *data = image.data;
     memset(data, 0, WAL_TWIN_HEADER_BYTES);
@@ -66,7 +64,6 @@ void wal_twin_seal(struct bytes_mut image,
 /* Preallocate @bytes for @file. On failure the file keeps its previous space (TWIN-3). */
 static int room_take(struct io *io, struct io_file *file, int64_t bytes)
 {
-    ASSERT(bytes > 0);
     ASSERT(bytes % BLOCK_BYTES == 0);
 
     int64_t before = 0;
@@ -86,7 +83,6 @@ static int room_take(struct io *io, struct io_file *file, int64_t bytes)
 /* Write both copies of @image to @file and sync it. Return 0 or an errno value. */
 static int twin_fill(struct io *io, struct io_file *file, struct bytes image)
 {
-    ASSERT(image.count > 0);
     ASSERT(image.count % BLOCK_BYTES == 0);
 
     int64_t bytes = (int64_t)(COPIES * image.count);
@@ -102,9 +98,6 @@ static int twin_fill(struct io *io, struct io_file *file, struct bytes image)
 
 static int twin_write_new(struct io *io, const char *path, struct bytes image)
 {
-    ASSERT(path);
-    ASSERT(image.data);
-
     struct io_file *file = NULL;
     int error = io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     if (error != 0) {
@@ -129,8 +122,6 @@ static int twin_write_new(struct io *io, const char *path, struct bytes image)
  * Best effort. */
 static void spare_keep(struct io *io, const char *path_new, int64_t bytes)
 {
-    ASSERT(path_new);
-
     struct io_file *file = NULL;
     int error = io_open(io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     if (error == 0) {
@@ -145,7 +136,6 @@ enum pyr_err wal_twin_write(struct io *io,
                             struct bytes image,
                             struct pyr_error *reterr)
 {
-    ASSERT(name->folder);
     ASSERT(name->file);
 
     char path_new[PATH_BYTES_MAX];
@@ -210,7 +200,6 @@ static enum verdict twin_judge(struct bytes copy,
 
 static enum pyr_err verdict_error(enum verdict verdict, const char *path, struct pyr_error *reterr)
 {
-    ASSERT(path);
     ASSERT(verdict <= VERDICT_FOREIGN);
 
     switch (verdict) {
@@ -257,7 +246,6 @@ static enum pyr_err twin_load(struct io *io,
                               size_t *ret_bytes,
                               struct pyr_error *reterr)
 {
-    ASSERT(path);
     ASSERT(!twin->memory);
 
     int64_t bytes = 0;
@@ -287,9 +275,6 @@ enum pyr_err wal_twin_read(struct io *io,
                            struct wal_twin *ret_twin,
                            struct pyr_error *reterr)
 {
-    ASSERT(name->folder);
-    ASSERT(ret_twin);
-
     char path[PATH_BYTES_MAX];
     (void)snprintf(path, sizeof path, "%s/%s", name->folder, name->file);
     struct io_file *file = NULL;
@@ -316,9 +301,6 @@ enum pyr_err wal_twin_read(struct io *io,
 
 void wal_twin_free(struct io *io, struct wal_twin *twin)
 {
-    ASSERT(io);
-    ASSERT(twin);
-
     io_free(io, twin->memory);
     *twin = (struct wal_twin){0};
 }

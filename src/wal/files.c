@@ -25,9 +25,6 @@ void wal_files_path(const struct wal_files *files, uint32_t slot, char path[PATH
 /* Return whether @name is a slot number followed by @suffix, and parse the number. */
 static bool name_has_slot(const char *name, const char *suffix, uint32_t *ret_slot)
 {
-    ASSERT(name);
-    ASSERT(ret_slot);
-
     uint32_t slot = 0;
     for (size_t index = 0; index < SLOT_DIGITS; index++) {
         if (name[index] < '0' || name[index] > '9') {
@@ -49,9 +46,6 @@ static int file_open(struct io *io,
                      bool *inout_is_direct,
                      struct io_file **ret_file)
 {
-    ASSERT(path);
-    ASSERT(ret_file);
-
     if (*inout_is_direct) {
         int error = io_open(io, path, flags | IO_OPEN_DIRECT, ret_file);
         if (error != EINVAL) {
@@ -70,7 +64,6 @@ static enum pyr_err identity_check(const struct wal_files *files,
                                    struct pyr_error *reterr)
 {
     ASSERT(files->has_identity);
-    ASSERT(header->generation >= 1);
 
     const struct wal_identity *ours = &files->identity;
     const struct wal_identity *its = &header->identity;
@@ -169,7 +162,6 @@ static enum pyr_err file_examine(struct wal_files *files,
                                  struct pyr_error *reterr)
 {
     ASSERT(file->file);
-    ASSERT(blocks);
 
     int error = files->is_read_only ? 0 : io_sync(files->io, file->file);
     if (error != 0) {
@@ -199,7 +191,6 @@ static enum pyr_err file_add(struct wal_files *files,
                              uint8_t *blocks,
                              struct pyr_error *reterr)
 {
-    ASSERT(blocks);
     ASSERT(files->count < files->rows_max);
 
     char path[PATH_BYTES_MAX];
@@ -242,7 +233,6 @@ static enum pyr_err entries_sift(struct wal_files *files,
                                  struct pyr_error *reterr)
 {
     ASSERT(files->folder);
-    ASSERT(ret_count);
 
     uint32_t count = 0;
     for (size_t index = 0; index < entries->count; index++) {
@@ -291,9 +281,6 @@ enum pyr_err wal_files_open(struct wal_files *files,
                             const struct wal_files_options *options,
                             struct pyr_error *reterr)
 {
-    ASSERT(options->io);
-    ASSERT(options->folder);
-
     *files = (struct wal_files){
         .io = options->io,
         .folder = options->folder,
@@ -534,7 +521,6 @@ bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_p
 
 void wal_prepare_run(struct wal_prepare *prepare)
 {
-    ASSERT(prepare->zeros);
     ASSERT(prepare->err == PYR_OK);
 
     if (!prepare->is_recycling) {

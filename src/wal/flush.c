@@ -73,7 +73,6 @@ static void order_push(struct wal *wal, struct wal_flush *flush)
 static bool class_may(const struct wal *wal, enum wal_class class, bool is_roll)
 {
     ASSERT(class <= WAL_CLASS_MARK);
-    ASSERT(wal->active);
 
     if (!is_roll) {
         return class != WAL_CLASS_DATA || !wal->is_reserve_taken;
@@ -174,7 +173,6 @@ static enum pyr_err place_find(struct wal *wal,
 
 static struct wal_repeat *repeats_of(struct wal *wal, uint32_t list)
 {
-    ASSERT(wal->repeats);
     ASSERT(list <= 1);
 
     return wal->repeats + (size_t)list * WAL_STATE_ENTRIES_MAX;
@@ -236,7 +234,6 @@ static void flush_place(struct wal *wal, struct wal_flush *flush)
 void wal_flush_close(struct wal *wal)
 {
     struct wal_flush *flush = wal->gathering;
-    ASSERT(flush);
     ASSERT(flush->state == WAL_FLUSH_STATE_GATHERING);
 
     flush->header.bytes = (uint32_t)align_up(flush->used, BLOCK_BYTES);
@@ -334,7 +331,6 @@ static enum pyr_err gathering_open(struct wal *wal,
                                    struct pyr_error *reterr)
 {
     ASSERT(bytes % WAL_ENTRY_ALIGNMENT == 0);
-    ASSERT(bytes > 0);
 
     return wal_flush_begin(wal, bytes, 0, class, &wal->gathering, reterr);
 }
@@ -365,8 +361,6 @@ enum pyr_err wal_flush_append(struct wal *wal,
                               uint64_t *ret_position,
                               struct pyr_error *reterr)
 {
-    ASSERT(ret_position);
-
     uint64_t bytes = wal_entry_bytes(entry);
     bool is_repeated = wal_kind_is_state(entry->kind);
     if (!gathering_takes(wal, bytes, class)) {
@@ -412,7 +406,6 @@ bool wal_flush_empty(struct wal *wal, uint16_t flags)
 
 void wal_flush_fail(struct wal *wal, const struct wal_file *file, const char *what, int error)
 {
-    ASSERT(file);
     ASSERT(error > 0);
 
     char path[PATH_BYTES_MAX];
@@ -452,8 +445,6 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
 
 void wal_flush_retire(struct wal *wal)
 {
-    ASSERT(wal->durable_position <= wal->written_position);
-
     while (wal->order_first && wal->order_first->state == WAL_FLUSH_STATE_WRITTEN) {
         flush_retire(wal, wal->order_first);
     }

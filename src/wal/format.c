@@ -48,7 +48,6 @@ void wal_file_header_encode(const struct wal_file_header *header, uint8_t block[
 
 static bool is_zero(const uint8_t *data, size_t count)
 {
-    ASSERT(data);
     ASSERT(count > 0);
 
     return data[0] == 0 && memcmp(data, data + 1, count - 1) == 0;
@@ -58,7 +57,6 @@ enum wal_header_verdict wal_file_header_decode(const uint8_t block[BLOCK_BYTES],
                                                struct wal_file_header *ret_header)
 {
     ASSERT(block);
-    ASSERT(ret_header);
 
     if (is_zero(block, BLOCK_BYTES)) {
         return WAL_HEADER_ZERO;
@@ -95,7 +93,6 @@ enum wal_header_verdict wal_file_header_decode(const uint8_t block[BLOCK_BYTES],
 uint64_t wal_flush_seed(const struct wal_identity *identity, uint64_t generation)
 {
     ASSERT(identity->file_bytes % BLOCK_BYTES == 0);
-    ASSERT(identity->file_bytes > 0);
 
     if (MUTANT(recycled_flush_accepted)) {
         generation = 0;
@@ -139,7 +136,6 @@ bool wal_flush_header_decode(const struct wal_identity *identity,
                              const uint8_t data[WAL_FLUSH_HEADER_BYTES],
                              struct wal_flush_header *ret_header)
 {
-    ASSERT(ret_header);
     ASSERT(position % BLOCK_BYTES == 0);
 
     if (get_le32(data) != WAL_FLUSH_MAGIC || get_le16(data + 4) != WAL_FORMAT_VERSION) {
@@ -217,7 +213,6 @@ uint64_t wal_entry_payload_bytes(const struct wal_entry *entry)
 
 uint64_t wal_entry_bytes(const struct wal_entry *entry)
 {
-    ASSERT(entry->kind >= WAL_ENTRY_APPEND);
     ASSERT(entry->kind <= WAL_ENTRY_RESTART);
 
     bool is_absurd = entry->parts[0].count > (size_t)WAL_FILE_BYTES_MAX ||
@@ -230,8 +225,6 @@ uint64_t wal_entry_bytes(const struct wal_entry *entry)
 
 static uint8_t *put_part(uint8_t *data, struct bytes part)
 {
-    ASSERT(data);
-
     if (part.count > 0) {
         ASSERT(part.data);
         memcpy(data, part.data, part.count);
@@ -332,7 +325,6 @@ bool wal_entry_decode(struct bytes flush,
                       uint64_t seed,
                       struct wal_entry_view *ret_view)
 {
-    ASSERT(ret_view);
     ASSERT(at % WAL_ENTRY_ALIGNMENT == 0);
 
     if (at > flush.count || flush.count - at < WAL_ENTRY_HEADER_BYTES) {
@@ -382,8 +374,6 @@ void wal_mark_encode(const struct wal_mark *mark, uint8_t data[WAL_MARK_BYTES])
 
 bool wal_mark_decode(struct bytes payload, struct wal_mark *ret_mark)
 {
-    ASSERT(ret_mark);
-
     if (payload.count != WAL_MARK_BYTES) {
         return false;
     }

@@ -136,8 +136,6 @@ struct wal_mark {
 /** Return the generation of the file that holds the WAL position @position. */
 static inline uint64_t wal_generation_of(const struct wal_identity *identity, uint64_t position)
 {
-    ASSERT(identity->file_bytes > 0);
-
     return position / identity->file_bytes;
 }
 

@@ -88,9 +88,6 @@ enum pyr_err wal_inspect_open(struct io *io,
                               struct wal_inspect **ret_inspect,
                               struct pyr_error *reterr)
 {
-    ASSERT(io);
-    ASSERT(folder);
-
     struct wal_inspect *inspect = io_alloc(io, sizeof *inspect, _Alignof(struct wal_inspect));
     if (!inspect) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory inspecting '%s'", folder);
@@ -153,7 +150,6 @@ bool wal_inspect_file(const struct wal_inspect *inspect,
                       uint32_t index,
                       struct wal_inspect_file *ret_file)
 {
-    ASSERT(ret_file);
     ASSERT(inspect->files.rows || inspect->files.count == 0);
 
     if (index >= inspect->files.count) {
@@ -171,9 +167,6 @@ bool wal_inspect_file(const struct wal_inspect *inspect,
 
 static void run_note(struct wal_inspect *inspect, const struct wal_flush_header *header)
 {
-    ASSERT(inspect->io);
-    ASSERT(header->position > 0);
-
     inspect->run_highest = header->run > inspect->run_highest ? header->run : inspect->run_highest;
 }
 
@@ -264,8 +257,6 @@ enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
 
 bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *ret_entry)
 {
-    ASSERT(ret_entry);
-
     struct wal_entry_view view;
     if (!wal_replay_entry(&inspect->replay, &view)) {
         return false;
@@ -281,7 +272,6 @@ bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *re
 
 void wal_inspect_end(const struct wal_inspect *inspect, struct wal_inspect_end *ret_end)
 {
-    ASSERT(ret_end);
     ASSERT(inspect->is_ended);
 
     *ret_end = inspect->end;
@@ -291,7 +281,6 @@ enum pyr_err wal_inspect_rest(struct wal_inspect *inspect,
                               const struct wal_flush_header **ret_header,
                               struct pyr_error *reterr)
 {
-    ASSERT(ret_header);
     ASSERT(inspect->is_ended);
 
     if (!inspect->is_rest_begun) {
@@ -359,8 +348,6 @@ static enum pyr_err damaged_put_aside(struct wal_inspect *inspect, struct pyr_er
  * of the next file if that one is full. */
 static const struct wal_file *cut_place(const struct wal_inspect *inspect, uint64_t *ret_position)
 {
-    ASSERT(ret_position);
-
     const struct wal_identity *identity = &inspect->files.identity;
     uint64_t position = inspect->replay.link.position;
     uint64_t generation = wal_generation_of(identity, position);

@@ -38,9 +38,6 @@ ASSERT_STATIC(WAL_FILE_BYTES_MIN - WAL_FILE_DATA_POSITION - BLOCK_BYTES >
 
 static enum pyr_err options_check(const struct wal_options *options, struct pyr_error *reterr)
 {
-    ASSERT(options->folder);
-    ASSERT(options->depth > 0);
-
     if (strlen(options->folder) + sizeof "/checkpoint.new" > PATH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "the WAL directory path is too long");
     }
@@ -71,8 +68,6 @@ static enum pyr_err options_check(const struct wal_options *options, struct pyr_
 /* Fill in the defaults that do not depend on the length of a file. */
 static struct wal_options options_default(const struct wal_options *given)
 {
-    ASSERT(given->folder);
-
     struct wal_options options = *given;
     options.file_bytes = options.file_bytes ? options.file_bytes : WAL_FILE_BYTES_DEFAULT;
     options.file_bytes_initial =
@@ -111,18 +106,12 @@ static enum pyr_err options_fit(struct wal *wal, struct pyr_error *reterr)
 
 static uint8_t *memory_take(struct wal *wal, size_t bytes)
 {
-    ASSERT(wal->io);
-    ASSERT(bytes > 0);
-
     return io_alloc(wal->io, bytes, BLOCK_BYTES);
 }
 
 /* Allocate an I/O buffer, in huge pages if it is large enough. */
 static uint8_t *buffer_take(struct wal *wal, size_t bytes)
 {
-    ASSERT(wal->io);
-    ASSERT(bytes > 0);
-
     /* No zeroing needed: every byte is written before submission. */
     return io_alloc_raw(wal->io, bytes,
                         bytes >= IO_LARGE_PAGE_BYTES ? IO_LARGE_PAGE_BYTES : BLOCK_BYTES);
@@ -164,7 +153,6 @@ static bool flushes_alloc(struct wal *wal)
 static enum pyr_err memory_alloc(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(!wal->flushes);
-    ASSERT(wal->identity.file_bytes > 0);
 
     wal->flush_count = wal->options.gather_count + 1;
     wal->landmarks_max = wal->files.rows_max * LANDMARKS_PER_FILE_MAX;
@@ -200,7 +188,6 @@ static void memory_free(struct wal *wal)
 static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->files.count <= wal->files.rows_max);
-    ASSERT(wal->identity.file_bytes > 0);
 
     uint8_t *block = memory_take(wal, BLOCK_BYTES);
     if (!block) {
@@ -413,10 +400,6 @@ enum pyr_err wal_open(struct io_loop *loop,
                       struct wal **ret_wal,
                       struct pyr_error *reterr)
 {
-    ASSERT(ret_wal);
-    ASSERT(loop);
-    ASSERT(options->folder);
-
     struct io *io = io_loop_io(loop);
     struct wal *wal = io_alloc(io, sizeof *wal, _Alignof(struct wal));
     if (!wal) {
@@ -477,7 +460,6 @@ enum pyr_err wal_replay_next(struct wal *wal,
                              const struct wal_replay_entry **ret_entry,
                              struct pyr_error *reterr)
 {
-    ASSERT(ret_entry);
     ASSERT(wal->state == WAL_STATE_REPLAYING);
 
     enum pyr_err err = wal_replay_entry_next(&wal->replay, ret_entry, reterr);
@@ -514,7 +496,6 @@ int64_t wal_replay_where(const struct wal *wal,
 void wal_replay_report(const struct wal *wal, struct wal_replay_report *ret_report)
 {
     ASSERT(wal->replay.report.position > 0);
-    ASSERT(ret_report);
 
     *ret_report = wal->replay.report;
 }

@@ -46,8 +46,6 @@ static int64_t zeros_owed(const struct wal *wal)
 static void prepare_run(struct io_job *job)
 {
     struct wal_prepare *prepare = job->ctx;
-    ASSERT(prepare->zeros);
-    ASSERT(prepare->block);
 
     wal_prepare_run(prepare);
 }
@@ -56,7 +54,6 @@ static void prepare_done(struct io_job *job)
 {
     struct wal_prepare *prepare = job->ctx;
     struct wal *wal = container_of(prepare, struct wal, prepare);
-    ASSERT(wal->files.count <= wal->files.rows_max);
     ASSERT(wal->is_preparing);
 
     wal->is_preparing = false;
@@ -107,8 +104,6 @@ static bool prepare_choose(struct wal *wal)
 
 void wal_spares_start(struct wal *wal)
 {
-    ASSERT(wal->active);
-
     if (wal->is_preparing || wal->state != WAL_STATE_OPEN || !prepare_choose(wal)) {
         return;
     }

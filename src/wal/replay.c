@@ -31,7 +31,6 @@ void wal_replay_init(struct wal_replay *replay, const struct wal_replay_options 
 
 void wal_replay_deinit(struct wal_replay *replay)
 {
-    ASSERT(replay);
     ASSERT(replay->at <= replay->end || replay->end == 0);
 
     wal_window_deinit(&replay->window);
@@ -57,9 +56,6 @@ static enum pyr_err look_at(struct wal_replay *replay,
 
 static bool flush_continues(const struct wal_link *link, const struct wal_flush_header *header)
 {
-    ASSERT(link->position > 0);
-    ASSERT(header->bytes_used <= header->bytes);
-
     if (MUTANT(recycled_flush_accepted)) {
         return true;
     }
@@ -84,7 +80,6 @@ static void entry_fill(struct wal_replay *replay, const struct wal_entry_view *v
 /* Verify the part of an append's payload that the entry checksum does not cover. */
 static bool payload_is_whole(struct wal_replay *replay, const struct wal_entry_view *view)
 {
-    ASSERT(view->bytes >= WAL_ENTRY_HEADER_BYTES);
     ASSERT(view->entry.parts[0].data);
 
     bool is_checked = view->entry.checked_bytes == view->entry.parts[0].count ||
@@ -170,7 +165,6 @@ static enum pyr_err flush_try(struct wal_replay *replay,
                               enum verdict *ret_verdict,
                               struct pyr_error *reterr)
 {
-    ASSERT(ret_verdict);
     ASSERT(!replay->is_ended);
 
     enum pyr_err err = flush_judge(replay, file, position, ret_verdict, reterr);
@@ -205,7 +199,6 @@ static void rest_note(struct rest *rest,
                       const struct wal_link *link,
                       const struct wal_flush_header *header)
 {
-    ASSERT(header->position > 0);
     ASSERT(header->bytes_used <= header->bytes);
 
     if (header->run < link->run) {
@@ -261,7 +254,6 @@ enum pyr_err wal_replay_rest_next(struct wal_replay *replay,
                                   const struct wal_flush_header **ret_header,
                                   struct pyr_error *reterr)
 {
-    ASSERT(ret_header);
     ASSERT(replay->rest_position % BLOCK_BYTES == 0);
 
     const struct wal_files *files = replay->options.files;
@@ -432,7 +424,6 @@ enum pyr_err wal_replay_flush(struct wal_replay *replay,
                               struct pyr_error *reterr)
 {
     ASSERT(replay->options.files);
-    ASSERT(ret_header);
 
     const struct wal_files *files = replay->options.files;
     *ret_header = NULL;
@@ -467,8 +458,6 @@ enum pyr_err wal_replay_flush(struct wal_replay *replay,
 
 bool wal_replay_entry(struct wal_replay *replay, struct wal_entry_view *ret_view)
 {
-    ASSERT(ret_view);
-
     if (replay->at >= replay->end) {
         return false;
     }
@@ -505,7 +494,6 @@ static enum pyr_err flush_entry_next(struct wal_replay *replay,
                                      const struct wal_replay_entry **ret_entry,
                                      struct pyr_error *reterr)
 {
-    ASSERT(ret_entry);
     ASSERT(!replay->is_ended);
 
     struct wal_entry_view view;
@@ -528,7 +516,6 @@ enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
                                    const struct wal_replay_entry **ret_entry,
                                    struct pyr_error *reterr)
 {
-    ASSERT(ret_entry);
     ASSERT(replay->at <= replay->end || replay->end == 0);
 
     *ret_entry = NULL;

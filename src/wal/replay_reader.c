@@ -11,9 +11,6 @@
 
 void wal_window_init(struct wal_window *window, const struct wal_files *files, struct io_loop *loop)
 {
-    ASSERT(window);
-    ASSERT(files);
-
     uint64_t eighth = align_down(files->identity.file_bytes / 8, (uint64_t)2 * BLOCK_BYTES);
     size_t piece_bytes = eighth < WAL_WINDOW_BYTES ? (size_t)eighth : (size_t)WAL_WINDOW_BYTES;
     *window = (struct wal_window){.files = files,
@@ -71,7 +68,6 @@ static void view_open(struct wal_window *window, const struct wal_file *file)
 /* Return whether most of @piece seems to be in memory. */
 static bool piece_is_resident(const struct wal_piece *piece)
 {
-    ASSERT(piece->view);
     ASSERT(piece->map);
 
     size_t samples = 0;
@@ -87,7 +83,6 @@ static bool piece_is_resident(const struct wal_piece *piece)
 /* Read @piece, from memory if it is there; touches nothing but @piece and its span. */
 static void piece_read(struct wal_piece *piece)
 {
-    ASSERT(piece->span.count > 0);
     ASSERT(piece->position % BLOCK_BYTES == 0);
 
     piece->error = 0;
@@ -100,8 +95,6 @@ static void piece_read(struct wal_piece *piece)
 
 static void piece_run(struct io_job *job)
 {
-    ASSERT(job->ctx);
-
     piece_read(job->ctx);
 }
 
@@ -192,7 +185,6 @@ static void ahead_drop(struct wal_window *window)
 static void ahead_start(struct wal_window *window)
 {
     ASSERT(!window->has_ahead);
-    ASSERT(window->count > 0);
 
     int64_t position = window->position + (int64_t)window->count;
     int64_t left = (int64_t)window->file->bytes - position;

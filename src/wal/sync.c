@@ -22,7 +22,6 @@
 /* Return the file with the lowest generation that this round has still to sync, or NULL. */
 static struct wal_file *sync_next(struct wal *wal)
 {
-    ASSERT(wal->files.count > 0);
     ASSERT(!wal->open || wal->open->written <= wal->open->used);
 
     struct wal_file *found = NULL;

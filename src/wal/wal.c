@@ -82,7 +82,6 @@ enum wal_state wal_state(const struct wal *wal, struct pyr_error *ret_reason)
 static bool tail_is_durable(const struct wal *wal)
 {
     ASSERT(!wal->gathering || !wal->open);
-    ASSERT(wal->tail_end <= wal->link.position);
 
     uint64_t end = wal->open ? wal->entries_end : wal->tail_end;
     return !wal->gathering && wal->durable_position == end;
@@ -116,7 +115,6 @@ static void idle_fire(struct io_timer *timer)
 static void idle_watch(struct wal *wal)
 {
     ASSERT(wal->state == WAL_STATE_OPEN);
-    ASSERT(wal->options.idle_ns > 0);
 
     bool is_tail = tail_is_durable(wal) && (!wal->is_last_empty || wal->open);
     if (!is_tail || wal->idle_position == wal->durable_position) {
@@ -242,7 +240,6 @@ static enum pyr_err append_check(const struct wal *wal,
                                  const struct wal_entry *entry,
                                  struct pyr_error *reterr)
 {
-    ASSERT(wal->options.entry_bytes_max > 0);
     ASSERT(entry->kind >= WAL_ENTRY_APPEND);
 
     if (wal->state == WAL_STATE_FAILED) {
@@ -269,7 +266,6 @@ enum pyr_err wal_append(struct wal *wal,
                         struct pyr_error *reterr)
 {
     ASSERT(entry->kind != WAL_ENTRY_CHECKPOINT);
-    ASSERT(ret_position);
 
     enum pyr_err err = append_check(wal, entry, reterr);
     if (err != PYR_OK) {
@@ -304,17 +300,12 @@ void wal_kick(struct wal *wal)
 
 void wal_set_frugal(struct wal *wal, bool is_frugal)
 {
-    ASSERT(wal->state <= WAL_STATE_FAILED);
-    ASSERT(wal->files.count <= wal->files.rows_max);
-
     wal->is_prepare_due = wal->is_prepare_due || wal->files.is_frugal;
     wal->files.is_frugal = is_frugal;
 }
 
 bool wal_can_flush(const struct wal *wal)
 {
-    ASSERT(wal->in_flight <= wal->options.depth);
-
     return wal->in_flight < wal->options.depth;
 }
 
@@ -336,8 +327,6 @@ uint64_t wal_sync(struct wal *wal)
 
 uint64_t wal_written_position(const struct wal *wal)
 {
-    ASSERT(wal->written_position >= wal->durable_position);
-
     return wal->written_position;
 }
 
@@ -352,8 +341,6 @@ uint64_t wal_durable_position(const struct wal *wal)
 
 void wal_usage(const struct wal *wal, struct wal_usage *ret_usage)
 {
-    ASSERT(ret_usage);
-
     *ret_usage = (struct wal_usage){
         .position_oldest = wal->resume.position,
         .position_end = wal->link.position,
@@ -368,7 +355,6 @@ void wal_usage(const struct wal *wal, struct wal_usage *ret_usage)
 void wal_counters(const struct wal *wal, struct wal_counters *ret_counters)
 {
     ASSERT(wal->counters.flushes_empty <= wal->counters.flushes);
-    ASSERT(ret_counters);
 
     *ret_counters = wal->counters;
     ret_counters->bytes_active =
@@ -377,7 +363,6 @@ void wal_counters(const struct wal *wal, struct wal_counters *ret_counters)
 
 uint64_t wal_entry_bytes_max(const struct wal *wal)
 {
-    ASSERT(wal->options.entry_bytes_max > 0);
     ASSERT(wal->options.entry_bytes_max <= (uint64_t)BATCH_BYTES_MAX);
 
     return wal->options.entry_bytes_max;
@@ -385,8 +370,6 @@ uint64_t wal_entry_bytes_max(const struct wal *wal)
 
 const char *wal_describe(const struct wal *wal)
 {
-    ASSERT(wal->files.folder);
-
     return wal->files.is_direct ? "direct, aligned, durable writes"
                                 : "durable writes through the page cache";
 }
@@ -415,8 +398,6 @@ void wal_stop(struct wal *wal)
 
 bool wal_is_quiet(const struct wal *wal)
 {
-    ASSERT(wal->in_flight <= wal->options.depth);
-
     bool is_drained = wal->in_flight == 0 && !wal->sync.is_running && !wal->is_preparing &&
                       wal->checkpoint.state != WAL_CHECKPOINT_WRITING;
     return wal->state == WAL_STATE_CLOSED || (wal->state == WAL_STATE_FAILED && is_drained);

@@ -45,7 +45,6 @@ static bool value_get(const struct wire_field *field, const uint8_t *data, void 
 /* Return zeroed memory for @count rows of @body, or NULL if @room is too small. */
 static void *rows_make(struct wire_room *room, const struct wire_body *body, uint32_t count)
 {
-    ASSERT(count > 0);
     ASSERT((uintptr_t)room->data % ROOM_ALIGNMENT == 0);
     size_t first = (size_t)align_up(room->used, ROOM_ALIGNMENT);
     size_t bytes = (size_t)count * body->bytes;

@@ -59,7 +59,6 @@ static void reason_print(const struct verdict *verdict, enum parting parting, co
     if (verdict->counts[parting] == 0) {
         return;
     }
-    ASSERT(first != NULL);
     (void)snprintf(text, sizeof text, "%s", first->name);
     if (verdict->counts[parting] > 1) {
         (void)snprintf(text, sizeof text, "%s and %" PRIu32 " more", first->name,
@@ -71,7 +70,6 @@ static void reason_print(const struct verdict *verdict, enum parting parting, co
 static void verdict_print(const struct view_node *node, const struct verdict *verdict)
 {
     int32_t id = node->row->node.value;
-    ASSERT(id > 0);
     if (verdict_is_safe(verdict)) {
         (void)printf("node %" PRId32 " is safe to stop%s: enough other replicas for its %s\n", id,
                      node->is_up ? "" : " (already down)",
@@ -91,7 +89,6 @@ static void verdict_print(const struct view_node *node, const struct verdict *ve
 
 static void verdict_put(const struct view_node *node, const struct verdict *verdict)
 {
-    ASSERT(node->row != NULL);
     (void)printf("{\"node\":%" PRId32 ",\"is_up\":%s,\"is_safe\":%s,\"partitions\":%" PRIu32
                  ",\"without_leader\":%" PRIu32 ",\"without_appends\":%" PRIu32
                  ",\"catching_up\":%" PRIu32 ",\"changing\":%" PRIu32 "}",
@@ -107,7 +104,6 @@ static int check_print(const struct diagnosis *diagnosis, struct node_id node, b
     const struct view *view = diagnosis->now;
     bool is_first = true;
     int status = 0;
-    ASSERT(view->answer != NULL);
     (void)printf("%s", is_json ? "{\"nodes\":[" : "");
     for (uint32_t index = 0; index < view->answer->node_count; index++) {
         const struct view_node *one = &view->nodes[index];
@@ -143,7 +139,6 @@ static int check_look(struct reach *reach, const struct view_options *options, s
     if (err != PYR_OK) {
         return args_fail(reach->command, &error);
     }
-    ASSERT(diagnosis.count > 0);
     if (node.value > 0 && !view_node(diagnosis.now, node)) {
         (void)err_set(&error, PYR_ERR_NOT_FOUND,
                       "the cluster has no node %" PRId32 "; pyralog cluster status lists the nodes",

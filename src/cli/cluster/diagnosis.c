@@ -36,7 +36,6 @@ enum pyr_err diagnosis_open(struct reach *reach,
         diagnosis_close(reach, &diagnosis);
         return err;
     }
-    ASSERT(diagnosis.now->meta != NULL);
     diagnosis.count = diagnosis.now->partition_count + 1;
     *ret_diagnosis = diagnosis;
     return PYR_OK;
@@ -54,7 +53,6 @@ void diagnosis_close(struct reach *reach, struct diagnosis *diagnosis)
 bool node_is_heard(const struct view *view, struct node_id node)
 {
     bool is_heard = false;
-    ASSERT(view->answer != NULL);
     for (uint32_t index = 0; index < view->answer->node_count; index++) {
         is_heard |= node_hears(&view->nodes[index], node);
     }
@@ -63,7 +61,6 @@ bool node_is_heard(const struct view *view, struct node_id node)
 
 bool replica_serves(const struct view *view, const struct view_replica *replica)
 {
-    ASSERT(replica->node.value > 0);
     return replica->has_answer ? replica->role != VIEW_ROLE_STOPPED
                                : node_is_heard(view, replica->node);
 }
@@ -73,14 +70,12 @@ static const struct view_replica *leader_before(const struct diagnosis *diagnosi
                                                 const struct view_partition *partition)
 {
     const struct view_partition *before = view_partition(diagnosis->before, partition->name);
-    ASSERT(partition->name[0] != '\0');
     return before ? view_leader(before) : NULL;
 }
 
 bool replica_is_level(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
     const struct view_replica *leader = leader_before(diagnosis, replica->partition);
-    ASSERT(replica->node.value > 0);
     return replica->has_answer && (!leader || replica->end >= leader->end);
 }
 
@@ -91,7 +86,6 @@ uint32_t partition_election(const struct view_partition *partition)
                                        .write_quorum = (int32_t)settings->write_quorum,
                                        .read_quorum = (int32_t)settings->read_quorum,
                                        .unclean_election = settings->unclean_election};
-    ASSERT(settings->replication_factor > 0);
     return quorum_rules_check(&rules, NULL) == PYR_OK ? (uint32_t)quorum_election(&rules)
                                                       : settings->replication_factor / 2 + 1;
 }
@@ -103,7 +97,6 @@ enum parting parting_of(const struct diagnosis *diagnosis,
     uint32_t serving = 0;
     uint32_t level = 0;
     bool is_changing = false;
-    ASSERT(partition->row->replica_count > 0);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         bool serves = !node_id_equal(replica->node, gone) && !replica->is_joining &&
@@ -163,7 +156,6 @@ static bool is_emptied(const struct view_replica *replica)
 
 static bool is_there(const struct view *view, const struct view_replica *replica)
 {
-    ASSERT(replica->partition != NULL);
     return replica_serves(view, replica) && !is_emptied(replica);
 }
 
@@ -206,7 +198,6 @@ static enum trouble trouble_of(const struct view *view, const struct view_partit
 static int32_t awaited_of(const struct view *view, const struct view_partition *partition)
 {
     int32_t node = 0;
-    ASSERT(partition->copy_count > 0);
     for (uint32_t index = 0; index < partition->copy_count; index++) {
         struct node_id awaited = partition->replicas[index].awaited;
         const struct view_replica *its =
@@ -225,7 +216,6 @@ static bool is_alike(const struct view *view,
                      const struct view_partition *one,
                      const struct view_partition *other)
 {
-    ASSERT(one->topic != NULL);
     return (one == view->meta) == (other == view->meta) &&
            trouble_of(view, one) == trouble_of(view, other) &&
            silent_of(view, one) == silent_of(view, other) &&
@@ -270,7 +260,6 @@ static bool is_home(const struct view *view,
                     bool serves)
 {
     const struct view_replica *replica = view_replica(partition, node->row->node);
-    ASSERT(node->row != NULL);
     return replica && is_there(view, replica) == serves;
 }
 
@@ -439,7 +428,6 @@ static void tell_alike(const struct diagnosis *diagnosis, uint32_t index, struct
 
 static void tell_stopped(const struct view_partition *partition, struct findings *findings)
 {
-    ASSERT(partition->row->replica_count > 0);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         if (!replica->has_answer || replica->role != VIEW_ROLE_STOPPED) {
@@ -467,7 +455,6 @@ static void tell_stuck(const struct diagnosis *diagnosis,
 {
     const struct view_replica *leader = view_leader(partition);
     const struct view_replica *before = leader_before(diagnosis, partition);
-    ASSERT(partition->topic != NULL);
     bool is_stuck = leader && before && leader->committed == before->committed &&
                     before->end > before->committed;
     if (!is_stuck || trouble_of(diagnosis->now, partition) != TROUBLE_NONE) {

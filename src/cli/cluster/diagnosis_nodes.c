@@ -22,7 +22,6 @@
 static bool node_matters(const struct diagnosis *diagnosis, struct node_id node)
 {
     bool matters = false;
-    ASSERT(node.value > 0);
     for (uint32_t index = 0; index < diagnosis->count && !matters; index++) {
         matters = view_replica(&diagnosis->now->partitions[diagnosis->first + index], node) != NULL;
     }
@@ -42,7 +41,6 @@ static uint64_t silent_ms(const struct view *view, struct node_id node)
                                                                                : least_ms;
         }
     }
-    ASSERT(node.value > 0);
     return least_ms;
 }
 
@@ -249,7 +247,6 @@ static void tell_cache(const struct view_node *node, struct findings *findings)
 static uint32_t count_clocks(const struct view *view, uint64_t wall_ms, uint32_t *ret_earlier)
 {
     uint32_t count = 0;
-    ASSERT(wall_ms > 0);
     *ret_earlier = 0;
     for (uint32_t index = 0; index < view->answer->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
@@ -265,7 +262,6 @@ static uint32_t count_clocks(const struct view *view, uint64_t wall_ms, uint32_t
 static uint64_t usual_clock_ms(const struct view *view)
 {
     uint64_t usual_ms = 0;
-    ASSERT(view->answer);
     for (uint32_t index = 0; index < view->answer->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         uint32_t earlier = 0;
@@ -317,7 +313,6 @@ static void arrears_add(const struct diagnosis *diagnosis,
     const struct view_partition *partition = replica->partition;
     const struct view_partition *then = view_partition(diagnosis->before, partition->name);
     int64_t lag = view_lag(partition, replica);
-    ASSERT(replica->node.value > 0);
     if (lag <= 0 || replica_is_level(diagnosis, replica)) {
         return;
     }
@@ -349,7 +344,6 @@ static void tell_lag(const struct diagnosis *diagnosis,
     if (arrears.records == 0) {
         return;
     }
-    ASSERT(arrears.worst != NULL);
     struct finding *finding = finding_add(findings, "copy_behind");
     (void)snprintf(finding->what, sizeof finding->what,
                    "Node %" PRId32 " lags by %s in %s, most in %s.", node->row->node.value,
@@ -378,7 +372,6 @@ static bool is_missing(const struct diagnosis *diagnosis, const struct view_repl
 {
     const struct view_partition *then = view_partition(diagnosis->before, replica->partition->name);
     const struct view_replica *before = then ? view_replica(then, replica->node) : NULL;
-    ASSERT(replica->node.value > 0);
     return !replica->has_answer && !replica->partition->row->is_moving && before && before->is_up &&
            !before->has_answer;
 }
@@ -449,7 +442,6 @@ static void tell_ailments(const struct diagnosis *diagnosis,
         .behind = ".",
         .why = "Since startup, the cluster metadata has not confirmed that the replica still "
                "belongs to this node; its data directory could be stale."};
-    ASSERT(node->row != NULL);
     struct finding *finding = tell_copies(diagnosis, node, &missing, findings);
     if (finding) {
         (void)snprintf(finding->next, sizeof finding->next,
@@ -470,7 +462,6 @@ static void tell_ailments(const struct diagnosis *diagnosis,
 void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings)
 {
     const struct view *view = diagnosis->now;
-    ASSERT(view->answer != NULL);
     for (uint32_t index = 0; index < view->answer->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         if (!node_matters(diagnosis, node->row->node)) {

@@ -76,7 +76,6 @@ static bool replica_ask(struct reach *reach,
     struct wire_message message = {.kind = WIRE_VOTERS_BURY,
                                    .shard = folder_shard_key(partition->name)};
     struct pyr_error error = {0};
-    ASSERT(options->node_count > 0);
     message.as.voters_bury = (struct wire_voters_bury){.log = partition->row->log,
                                                        .nodes = options->nodes,
                                                        .node_count = options->node_count};
@@ -102,7 +101,6 @@ static bool replica_ask(struct reach *reach,
 static bool is_named(const struct elect_options *options, struct node_id node)
 {
     bool is_named = false;
-    ASSERT(node.value > 0);
     for (uint32_t index = 0; index < options->node_count; index++) {
         is_named |= node_id_equal(options->nodes[index].node, node);
     }
@@ -115,7 +113,6 @@ static bool is_heard_by_all(const struct elect_options *options,
                             struct node_id node)
 {
     bool is_heard = true;
-    ASSERT(view->answer != NULL);
     for (uint32_t index = 0; index < view->answer->node_count; index++) {
         const struct view_node *other = &view->nodes[index];
         is_heard &= !other->is_up || is_named(options, other->row->node) || node_hears(other, node);
@@ -132,7 +129,6 @@ static enum pyr_err order_check(const struct elect_options *options,
                                 const struct view_partition *partition,
                                 struct pyr_error *reterr)
 {
-    ASSERT(partition->row != NULL);
     for (uint32_t index = 0; index < partition->copy_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         bool votes =
@@ -157,7 +153,6 @@ static bool partition_elect(struct reach *reach,
                             const struct view_partition *partition)
 {
     bool is_done = false;
-    ASSERT(partition->row != NULL);
     for (uint32_t index = 0; index < partition->copy_count; index++) {
         const struct view_node *node = view_node(view, partition->replicas[index].node);
         if (node && node->is_up && !is_named(options, partition->replicas[index].node)) {

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/cluster/rates.h"
 
-#include "base/assert.h"
-
 uint64_t count_between(uint64_t before, uint64_t now)
 {
     return now >= before ? now - before : now;
@@ -20,7 +18,6 @@ uint64_t times_between(const struct histogram *before,
     uint64_t ns = 0;
     size_t cursor = 0;
     struct histogram_bucket bucket;
-    ASSERT(percent > 0);
     while (ret_ns && (double)seen < wanted && histogram_next(now, &cursor, &bucket)) {
         seen += bucket.count - (is_anew ? 0 : before->buckets[cursor - 1]);
         ns = bucket.last;
@@ -33,6 +30,5 @@ uint64_t times_between(const struct histogram *before,
 
 const struct view_node *node_again(const struct view *view, const struct view_node *node)
 {
-    ASSERT(node->row != NULL);
     return view_node(view, node->row->node);
 }

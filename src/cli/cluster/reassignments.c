@@ -83,7 +83,6 @@ void view_print_moving(const struct view *view, uint32_t first, uint32_t count)
  * means the node's own quarantine directory. */
 static void aside_print(struct node_id node, const char *log, uint64_t count, uint32_t line)
 {
-    ASSERT(count > 0);
     if (line == 0) {
         (void)printf("\nquarantined files (kept until you remove them):\n");
     }

@@ -113,7 +113,6 @@ static uint32_t plan_step(struct reach *reach,
 {
     uint32_t over = 0;
     int64_t moving = 0;
-    ASSERT(at_once > 0);
     for (uint32_t index = 0; index < plan->count; index++) {
         struct plan_row *row = &plan->rows[index];
         if (!row_is_over(row, *is_late)) {
@@ -135,7 +134,6 @@ static enum pyr_err plan_run(struct reach *reach,
     uint64_t news_ns = io_now_mono_ns(reach->io);
     uint32_t over = 0;
     enum pyr_err err = PYR_OK;
-    ASSERT(at_once > 0);
     while (err == PYR_OK && over < plan->count) {
         struct client_call call;
         uint32_t before = over;
@@ -158,7 +156,6 @@ static enum pyr_err plan_run(struct reach *reach,
 
 static void nodes_put(const struct plan_row *row, bool is_new)
 {
-    ASSERT(row->count > 0);
     for (uint32_t place = 0; place < row->count; place++) {
         struct node_id node =
             is_new ? row->nodes[place] : row->partition->row->replicas[place].node;

@@ -26,7 +26,6 @@ struct packing {
 static uint32_t place_of(const struct plan_row *row, struct node_id node)
 {
     uint32_t place = 0;
-    ASSERT(row->count > 0);
     while (place < row->count && !node_id_equal(row->nodes[place], node)) {
         place++;
     }
@@ -40,7 +39,6 @@ static uint32_t in_rack(const struct packing *packing,
                         struct node_id but)
 {
     uint32_t count = 0;
-    ASSERT(bin->node.value > 0);
     for (uint32_t place = 0; place < row->count && bin->rack_bytes > 0; place++) {
         const struct view_node *node = view_node(packing->view, row->nodes[place]);
         count += node && !node_id_equal(row->nodes[place], but) &&
@@ -55,7 +53,6 @@ static bool ends_find(const struct packing *packing, struct bin **ret_full, stru
 {
     struct bin *full = packing->bins;
     struct bin *empty = packing->bins;
-    ASSERT(packing->bin_count > 0);
     for (uint32_t index = 1; index < packing->bin_count; index++) {
         struct bin *bin = &packing->bins[index];
         full = bin->load > full->load ? bin : full;

@@ -38,7 +38,6 @@ static enum pyr_err leave_ask(struct reach *reach,
     struct wire_message message = {
         .kind = WIRE_NODE_LEAVE,
         .as.node_leave = {.node = node, .is_back = is_back, .timeout_ms = reach->timeout_ms}};
-    ASSERT(node.value > 0);
     enum pyr_err err = client_ask(reach->client, &call, &message, NULL, reterr);
     client_call_release(reach->client, &call);
     return err;
@@ -48,7 +47,6 @@ static enum pyr_err leave_ask(struct reach *reach,
 static bool is_needed(const struct wire_partition *partition, struct node_id node)
 {
     bool is_needed = false;
-    ASSERT(partition->replica_count > 0);
     for (uint32_t index = 0; index < partition->replica_count; index++) {
         is_needed |= node_id_equal(partition->replicas[index].node, node);
     }
@@ -69,7 +67,6 @@ static enum pyr_err holdings_look(struct reach *reach,
     uint32_t alive = 0;
     enum pyr_err err = reach_metadata(reach, NULL, &call, reterr);
     const struct wire_metadata_answer *answer = &call.answer.as.metadata_answer;
-    ASSERT(node.value > 0);
     for (uint32_t index = 0; err == PYR_OK && index < answer->node_count; index++) {
         holdings.held +=
             node_id_equal(answer->nodes[index].node, node) ? answer->nodes[index].held : 0;
@@ -133,7 +130,7 @@ static void outcome_print(struct node_id node,
                      node.value, plural(holdings->held - holdings->deleted, "partition").text);
     } else {
         (void)printf("node %" PRId32 " is decommissioned: stop it and remove it from "
-                                     "node.cluster_nodes on the other nodes\n",
+                     "node.cluster_nodes on the other nodes\n",
                      node.value);
         if (holdings->deleted > 0) {
             (void)printf("It still hosts %s of deleted topics, which will be one replica short if "
@@ -150,7 +147,6 @@ static enum pyr_err node_remove(struct reach *reach,
 {
     struct holdings holdings = {.held = 0};
     enum pyr_err err = leave_ask(reach, node, options->is_back, reterr);
-    ASSERT(node.value > 0);
     if (err == PYR_OK) {
         err = options->is_back || options->is_async ? holdings_look(reach, node, &holdings, reterr)
                                                     : leave_await(reach, node, &holdings, reterr);

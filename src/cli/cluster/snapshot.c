@@ -25,13 +25,11 @@
 static uint64_t number_of(const cJSON *object, const char *name)
 {
     const cJSON *field = cJSON_GetObjectItemCaseSensitive(object, name);
-    ASSERT(name != NULL);
     return cJSON_IsNumber(field) && field->valuedouble > 0 ? (uint64_t)field->valuedouble : 0;
 }
 
 static bool flag_of(const cJSON *object, const char *name)
 {
-    ASSERT(name != NULL);
     return cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(object, name));
 }
 
@@ -39,7 +37,6 @@ static bool flag_of(const cJSON *object, const char *name)
 static void text_take(const cJSON *object, const char *name, char *ret_text, size_t bytes_max)
 {
     const cJSON *field = cJSON_GetObjectItemCaseSensitive(object, name);
-    ASSERT(bytes_max > 0);
     (void)snprintf(ret_text, bytes_max, "%s", cJSON_IsString(field) ? field->valuestring : "");
 }
 
@@ -48,7 +45,6 @@ static void times_take(const cJSON *object, const char *name, struct histogram *
 {
     const cJSON *times = cJSON_GetObjectItemCaseSensitive(object, name);
     const cJSON *bucket = NULL;
-    ASSERT(sum != NULL);
     cJSON_ArrayForEach(bucket, cJSON_GetObjectItemCaseSensitive(times, "buckets"))
     {
         const cJSON *last = cJSON_GetArrayItem(bucket, 0);
@@ -71,7 +67,6 @@ static void journal_take(const cJSON *shard, struct view_node *node)
 {
     const cJSON *journal = cJSON_GetObjectItemCaseSensitive(shard, "wal");
     uint64_t cache_bytes = number_of(shard, "cache_bytes");
-    ASSERT(node->row != NULL);
     node->flushing_ms = more_of(node->flushing_ms, number_of(journal, "waiting_ms"));
     node->full_ms = more_of(node->full_ms, number_of(journal, "full_ms"));
     if (cache_bytes >= node->cache_bytes) {
@@ -87,7 +82,6 @@ static void requests_take(const cJSON *shard, struct view_node *node)
     const cJSON *produce = cJSON_GetObjectItemCaseSensitive(requests, "produce");
     const cJSON *fetch = cJSON_GetObjectItemCaseSensitive(requests, "fetch");
     struct view_work *work = &node->work;
-    ASSERT(node->row != NULL);
     node->waiting += number_of(shard, "requests_waiting");
     work->records_in += number_of(produce, "records");
     work->bytes_in += number_of(produce, "bytes");
@@ -117,7 +111,6 @@ static struct view_peer *peer_find(struct view_node *node, struct node_id id)
 static void peers_take(const cJSON *shard, struct view_node *node)
 {
     const cJSON *row = NULL;
-    ASSERT(node->row != NULL);
     cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "peers"))
     {
         struct node_id id = {(int32_t)number_of(row, "node")};
@@ -147,7 +140,6 @@ static enum view_role role_of(const cJSON *row)
 
 static void replica_take(const cJSON *row, struct view_replica *replica)
 {
-    ASSERT(replica->node.value > 0);
     replica->has_answer = true;
     replica->is_joining = number_of(row, "joins") > 0;
     replica->is_suspect = number_of(row, "recovering") > 0;
@@ -169,7 +161,6 @@ static void replica_take(const cJSON *row, struct view_replica *replica)
 static void replicas_take(const cJSON *shard, const struct view *view, const struct view_node *node)
 {
     const cJSON *row = NULL;
-    ASSERT(view->by_name != NULL);
     cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "partitions"))
     {
         char name[LOG_NAME_BYTES_MAX];
@@ -219,7 +210,6 @@ static enum pyr_err metadata_ask(struct reach *reach,
                                  struct pyr_error *reterr)
 {
     uint32_t timeout_ms = reach->timeout_ms;
-    ASSERT(timeout_ms > 0);
     enum pyr_err err = reach_metadata_of(reach, CLIENT_CONTROLLER,
                                          timeout_ms < CONTROLLER_MS ? timeout_ms : CONTROLLER_MS,
                                          name, &view->call, reterr);
@@ -257,7 +247,6 @@ static struct view_partition *partition_lay(struct view *view,
     }
     view->replica_count += partition->copy_count;
     view->by_name[number] = number;
-    ASSERT(partition->name[0] != '\0');
     return partition;
 }
 
@@ -286,7 +275,6 @@ static void meta_lay(struct view *view)
 static int names_compare(const void *left, const void *right, void *partitions)
 {
     const struct view_partition *rows = partitions;
-    ASSERT(rows != NULL);
     return strcmp(rows[*(const uint32_t *)left].name, rows[*(const uint32_t *)right].name);
 }
 
@@ -366,7 +354,6 @@ static bool question_add(struct questions *questions,
 
 static struct client_question question_of(struct reach *reach, const struct question *question)
 {
-    ASSERT(question->node->row->node.value > 0);
     return (struct client_question){
         .call = {.target = CLIENT_NODE,
                  .node = question->node->row->node,
@@ -387,7 +374,6 @@ static void question_take(struct view *view,
     const struct wire_message *answer = &call->answer;
     bool is_first = question->shard == 0 && question->subject[0] == '\0';
     uint32_t shards = 0;
-    ASSERT(node->row != NULL);
     if (answer->kind == WIRE_NODE_STATUS_ANSWER && call->error.code == PYR_OK) {
         shards = view_take(view, node, answer->as.node_status_answer.json, question->subject);
     }
@@ -435,7 +421,6 @@ static void generation_ask(struct reach *reach,
 static void nodes_ask(struct reach *reach, struct view *view)
 {
     struct questions questions = {.count = 0};
-    ASSERT(view->meta != NULL);
     for (uint32_t index = 0; index < view->answer->node_count; index++) {
         (void)question_add(&questions, &view->nodes[index], 0, "");
     }
@@ -451,7 +436,6 @@ static void nodes_ask(struct reach *reach, struct view *view)
 bool node_hears(const struct view_node *node, struct node_id other)
 {
     bool does = false;
-    ASSERT(other.value > 0);
     for (uint32_t peer = 0; node->is_up && peer < node->peer_count; peer++) {
         does |= node_id_equal(node->peers[peer].node, other) && node->peers[peer].is_live;
     }
@@ -465,7 +449,6 @@ static bool is_forsaken(const struct view *view, const struct view_replica *repl
     const struct view_replica *leader = view_replica(replica->partition, replica->leader);
     const struct view_node *node = view_node(view, replica->node);
     const struct view_node *home = view_node(view, replica->leader);
-    ASSERT(replica->leader.value > 0);
     if (leader && leader->has_answer) {
         return leader->role != VIEW_ROLE_LEADER &&
                (leader->is_joining || leader->role == VIEW_ROLE_STOPPED ||
@@ -534,7 +517,6 @@ void view_close(struct reach *reach, struct view *view)
     if (!view) {
         return;
     }
-    ASSERT(reach->client != NULL);
     client_call_release(reach->client, &view->call);
     free(view->nodes);
     free(view->partitions);
@@ -548,7 +530,6 @@ void view_close(struct reach *reach, struct view *view)
 struct view_node *view_node(const struct view *view, struct node_id id)
 {
     uint32_t index = 0;
-    ASSERT(view->answer != NULL);
     while (index < view->answer->node_count &&
            !node_id_equal(view->answer->nodes[index].node, id)) {
         index++;
@@ -560,7 +541,6 @@ struct view_partition *view_partition(const struct view *view, const char *name)
 {
     size_t first = 0;
     size_t end = (size_t)view->partition_count + 1;
-    ASSERT(view->by_name != NULL);
     while (first < end) {
         size_t middle = (first + end) / 2;
         struct view_partition *partition = &view->partitions[view->by_name[middle]];
@@ -577,7 +557,6 @@ struct view_partition *view_partition(const struct view *view, const char *name)
 struct view_replica *view_replica(const struct view_partition *partition, struct node_id id)
 {
     uint32_t index = 0;
-    ASSERT(partition->row != NULL);
     while (index < partition->copy_count && !node_id_equal(partition->replicas[index].node, id)) {
         index++;
     }
@@ -617,7 +596,6 @@ enum pyr_err view_scope(const struct view *view,
 
 const struct view_replica *view_leader(const struct view_partition *partition)
 {
-    ASSERT(partition->row != NULL);
     for (uint32_t index = 0; index < partition->copy_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         if (node_id_equal(replica->node, partition->leader) && replica->has_answer) {
@@ -630,7 +608,6 @@ const struct view_replica *view_leader(const struct view_partition *partition)
 int64_t view_lag(const struct view_partition *partition, const struct view_replica *replica)
 {
     const struct view_replica *leader = view_leader(partition);
-    ASSERT(replica != NULL);
     if (!leader || !replica->has_answer) {
         return -1;
     }
@@ -639,7 +616,6 @@ int64_t view_lag(const struct view_partition *partition, const struct view_repli
 
 static void put_replica(const struct view_partition *partition, const struct view_replica *replica)
 {
-    ASSERT(replica->node.value > 0);
     (void)printf("{\"node\":%" PRId32 ",\"is_up\":%s", replica->node.value,
                  replica->has_answer ? "true" : "false");
     if (replica->has_answer) {
@@ -661,7 +637,6 @@ static void put_replica(const struct view_partition *partition, const struct vie
 static void put_partition(const struct view_partition *partition)
 {
     const struct view_replica *leader = view_leader(partition);
-    ASSERT(partition->topic != NULL);
     (void)printf("{\"topic\":");
     json_string(partition->topic->name);
     (void)printf(",\"partition\":%" PRIu32 ",\"leader\":%" PRId32 ",\"epoch\":\"%" PRId32

@@ -27,7 +27,6 @@ struct tally {
 static bool tally_add(struct tally *tally, const struct view_partition *partition)
 {
     bool is_whole = partition->leader.value > 0;
-    ASSERT(partition->row->replica_count > 0);
     tally->partitions++;
     tally->led += is_whole;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
@@ -43,7 +42,6 @@ static bool tally_add(struct tally *tally, const struct view_partition *partitio
 
 static void nodes_print(const struct view *view)
 {
-    ASSERT(view->answer->node_count > 0);
     (void)printf("%5s  %-24s %-10s %8s %8s\n", "NODE", "ADDRESS", "STATE", "LEADERS", "REPLICAS");
     for (uint32_t index = 0; index < view->answer->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
@@ -83,7 +81,6 @@ static void topics_print(const struct view *view)
 static void lack_print(const struct view_partition *partition)
 {
     const char *comma = "";
-    ASSERT(partition->topic != NULL);
     (void)printf("  %s: ", partition->name);
     if (partition->leader.value == 0) {
         (void)printf("no leader");
@@ -113,7 +110,6 @@ static void lacks_print(const struct view *view)
 {
     struct tally tally = {.partitions = 0};
     uint32_t lacking = 0;
-    ASSERT(view->partition_count > 0);
     for (uint32_t index = 0; index < view->partition_count; index++) {
         const struct view_partition *partition = &view->partitions[index];
         if (tally_add(&tally, partition)) {

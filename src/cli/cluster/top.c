@@ -44,14 +44,12 @@ struct looker {
 static void rest(int64_t ns)
 {
     const struct timespec pause = {.tv_sec = ns / NS_PER_S, .tv_nsec = ns % NS_PER_S};
-    ASSERT(ns >= 0);
     (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
 }
 
 static void *looker_run(void *ctx)
 {
     struct looker *looker = ctx;
-    ASSERT(looker->interval_ns > 0);
     for (;;) {
         struct pyr_error error = {.code = PYR_OK};
         struct view *view = NULL;

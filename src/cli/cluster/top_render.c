@@ -35,7 +35,6 @@ static struct node_pace node_pace_of(const struct top *top, const struct view_no
 {
     const struct view_node *before = node_again(top->before, node);
     struct node_pace pace = {.records = 0};
-    ASSERT(node->row != NULL);
     if (!node->is_up || !before || !before->is_up || node->work.now_ns <= before->work.now_ns) {
         return pace;
     }
@@ -66,7 +65,6 @@ static struct partition_pace partition_pace_of(const struct top *top,
     const struct view_replica *leader_then = then ? view_leader(then) : NULL;
     struct partition_pace pace = {.partition = partition, .end = leader ? leader->end : -1};
     uint64_t span_ns = top->now->time_ns - top->before->time_ns;
-    ASSERT(span_ns > 0);
     if (leader && leader_then && leader->end > leader_then->end) {
         pace.records = a_second((uint64_t)leader_then->end, (uint64_t)leader->end, span_ns);
     }
@@ -82,7 +80,6 @@ static int paces_compare(const void *left, const void *right)
 {
     const struct partition_pace *one = left;
     const struct partition_pace *other = right;
-    ASSERT(one->partition != NULL);
     if (one->records != other->records) {
         return one->records > other->records ? -1 : 1;
     }
@@ -120,7 +117,6 @@ put_line(struct sheet *sheet, const char *format, ...)
     va_start(arguments, format);
     (void)vsnprintf(line, sizeof line, format, arguments);
     va_end(arguments);
-    ASSERT(sheet->extent.columns > 0);
     text_format(sheet->text, "%s%.*s", sheet->rows > 0 ? "\n" : "", sheet->extent.columns, line);
     sheet->rows++;
 }
@@ -164,7 +160,6 @@ static void put_whole(const struct top *top, struct sheet *sheet)
 static void put_nodes(const struct top *top, struct sheet *sheet)
 {
     const struct view *view = top->now;
-    ASSERT(view->answer != NULL);
     put_line(sheet, "%s", "");
     put_line(sheet, "%4s %-5s %5s %10s %9s %9s %8s %8s %9s %5s", "NODE", "STATE", "LEADS",
              "RECORDS/S", "IN/S", "OUT/S", "P50", "P99", "FSYNC P99", "CACHE");

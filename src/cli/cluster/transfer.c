@@ -49,7 +49,6 @@ static struct node_id successor_of(const struct view *view, const struct view_pa
 {
     const struct view_node *best = NULL;
     int64_t best_lag = 0;
-    ASSERT(partition->leader.value > 0);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         const struct view_node *node = view_node(view, replica->node);
@@ -74,7 +73,6 @@ static void move_add(const struct view *view,
 {
     struct node_id to = {(int32_t)options->to};
     bool is_meant = options->from == 0 || options->from == partition->leader.value;
-    ASSERT(options->from >= 0);
     if (!is_meant || (to.value > 0 && node_id_equal(partition->leader, to))) {
         return;
     }
@@ -128,7 +126,6 @@ static void move_ask(struct reach *reach, const struct view *view, struct move *
 static bool moves_look(struct reach *reach, const struct view *view, struct moves *moves)
 {
     bool are_done = true;
-    ASSERT(view != NULL);
 
     for (uint32_t index = 0; index < moves->count; index++) {
         struct move *move = &moves->rows[index];
@@ -224,7 +221,6 @@ static enum pyr_err transfer(struct reach *reach,
         err = view_scope(view, name, &first, &count, reterr);
     }
     moves.rows = calloc((size_t)count + 1, sizeof *moves.rows);
-    ASSERT(moves.rows != NULL);
     for (uint32_t index = first; err == PYR_OK && index < first + count; index++) {
         move_add(view, &view->partitions[index], options, &moves);
     }

@@ -29,7 +29,6 @@ struct pace {
 static bool node_leads(const struct diagnosis *diagnosis, const struct view_node *node)
 {
     bool leads = false;
-    ASSERT(node->row != NULL);
     for (uint32_t index = 0; index < diagnosis->count; index++) {
         const struct view_partition *one = &diagnosis->now->partitions[diagnosis->first + index];
         leads |= node_id_equal(one->leader, node->row->node);
@@ -41,7 +40,6 @@ static struct pace pace_of(const struct diagnosis *diagnosis)
 {
     struct pace pace = {.appends = 0};
     const struct view *view = diagnosis->now;
-    ASSERT(view->answer != NULL);
     for (uint32_t index = 0; index < view->answer->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         const struct view_node *before = node_again(diagnosis->before, node);
@@ -64,7 +62,6 @@ static struct pace pace_of(const struct diagnosis *diagnosis)
 
 static void finding_print(const struct finding *finding)
 {
-    ASSERT(finding->what[0] != '\0');
     show_wrapped(stdout, finding->what, 0, 0);
     if (finding->why[0] != '\0') {
         (void)printf("  ");

@@ -50,8 +50,6 @@ static size_t distance(const char *from, const char *to)
 
 const char *args_nearest(const char *word, const char *const *names, size_t name_count)
 {
-    ASSERT(word != NULL);
-
     size_t word_count = strlen(word);
     if (word_count == 0 || word_count > WORD_BYTES_MAX) {
         return NULL;
@@ -219,8 +217,6 @@ static enum pyr_err option_unknown(const struct args_command *command,
                                    int typed_bytes,
                                    struct pyr_error *reterr)
 {
-    ASSERT(typed_bytes >= 0);
-
     const char *names[ARGS_OPTIONS_MAX + 2];
     size_t count = 0;
     names[count++] = "help";
@@ -349,7 +345,6 @@ static enum pyr_err defaults_set(const struct args_command *command,
 static const char *operand_after(const struct args_command *command, size_t count)
 {
     const char *name = command->operand;
-    ASSERT(name != NULL);
     for (size_t index = 0; index < count && strchr(name, ' '); index++) {
         name = strchr(name, ' ') + 1;
     }
@@ -403,8 +398,6 @@ enum pyr_err args_parse(const struct args_command *command,
 
 static void print_option(FILE *out, const struct args_option *option)
 {
-    ASSERT(option->help != NULL);
-
     char head[OPTION_TEXT_BYTES];
     char help[512];
     if (option->heading) {
@@ -434,8 +427,6 @@ static void print_option(FILE *out, const struct args_option *option)
 
 static void print_lines(FILE *out, const char *title, const char *const *lines)
 {
-    ASSERT(title != NULL);
-
     if (!lines) {
         return;
     }
@@ -466,9 +457,6 @@ static const char *const statuses[] = {"0  success", "1  failed", "2  usage erro
 
 void args_help(const struct args_command *command, FILE *out)
 {
-    ASSERT(command->usage != NULL);
-    ASSERT(command->examples != NULL);
-
     (void)fprintf(out, "%s - %s\n", command->words, command->summary);
     print_lines(out, "\nUsage:\n", command->usage);
     print_paragraph(out, command->about);
@@ -490,13 +478,11 @@ void args_help(const struct args_command *command, FILE *out)
 /* Return the length of the program name, the first word of the command. */
 static int program_bytes(const struct args_command *command)
 {
-    ASSERT(command->words[0] != '\0');
     return (int)strcspn(command->words, " ");
 }
 
 void args_version(const struct args_command *command)
 {
-    ASSERT(command->words != NULL);
     (void)printf("%.*s %s\n", program_bytes(command), command->words, pyr_version_details());
 }
 
@@ -539,8 +525,6 @@ int args_begin(const struct args_command *command,
 
 int args_end(const struct args_command *command, int status)
 {
-    ASSERT(status >= 0);
-
     if (fflush(stdout) != 0 || ferror(stdout)) {
         struct pyr_error error;
         (void)err_set_errno(&error, errno ? errno : EIO, "write to standard output");

@@ -9,8 +9,6 @@
 
 void completion_bash_options(const struct args_command *command, FILE *out)
 {
-    ASSERT(command->words != NULL);
-
     for (size_t index = 0; index < command->option_count; index++) {
         const struct args_option *option = &command->options[index];
         (void)fprintf(out, "--%s%s ", option->name, option->kind == ARGS_FLAG ? "" : "=");
@@ -32,8 +30,6 @@ static void print_choice(const struct args_option *option, FILE *out)
 
 void completion_bash_values(const struct args_command *command, FILE *out)
 {
-    ASSERT(command->words != NULL);
-
     for (size_t index = 0; index < command->option_count; index++) {
         const struct args_option *option = &command->options[index];
         bool is_path = option->kind == ARGS_TEXT &&
@@ -49,8 +45,6 @@ void completion_bash_values(const struct args_command *command, FILE *out)
 
 void completion_bash_begin(const char *function, const char *helpers, FILE *out)
 {
-    ASSERT(function != NULL);
-
     (void)fprintf(out,
                   "# SPDX-License-Identifier: Apache-2.0\n"
                   "# Generated from the option tables; do not edit.\n"
@@ -67,8 +61,6 @@ void completion_bash_begin(const char *function, const char *helpers, FILE *out)
 
 void completion_bash_end(const char *function, const char *program, FILE *out)
 {
-    ASSERT(program != NULL);
-
     (void)fprintf(out,
                   "  if [ -n \"$files\" ]; then\n"
                   "    compopt -o filenames\n"
@@ -94,7 +86,6 @@ void completion_zsh_begin(const char *program, FILE *out)
 
 void completion_zsh_quote(const char *text, const char *escaped, FILE *out)
 {
-    ASSERT(escaped != NULL);
     for (; *text; text++) {
         if (*text == '\'') {
             (void)fputs("'\\''", out);
@@ -110,7 +101,6 @@ void completion_zsh_quote(const char *text, const char *escaped, FILE *out)
 /* Print what to offer for a value called @value. */
 static void put_files(const char *value, FILE *out)
 {
-    ASSERT(value != NULL);
     if (strcmp(value, "DIR") == 0) {
         (void)fputs("_files -/", out);
     } else if (strcmp(value, "FILE") == 0) {
@@ -147,7 +137,6 @@ static void put_option(const struct args_option *option, FILE *out)
 static void put_operands(const char *kinds, FILE *out)
 {
     int number = 0;
-    ASSERT(kinds != NULL);
     while (*kinds) {
         size_t bytes = strcspn(kinds, " ");
         bool is_last = kinds[bytes] == '\0';
@@ -164,7 +153,6 @@ static void put_operands(const char *kinds, FILE *out)
 
 void completion_zsh_arguments(const struct args_command *command, const char *operands, FILE *out)
 {
-    ASSERT(command->words != NULL);
     (void)fputs("    _arguments -s \\\n", out);
     for (size_t index = 0; index < command->option_count; index++) {
         put_option(&command->options[index], out);

@@ -72,7 +72,6 @@ enum pyr_err reach_begin(const struct reach_options *options,
                           .lists_internal = options->lists_internal,
                           .end = CLIENT_PLACE_END};
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX};
-    ASSERT(options->addresses != NULL);
     enum pyr_err err = io_create(&io_options, &reach.io, reterr);
     if (err != PYR_OK) {
         return err;
@@ -166,7 +165,6 @@ enum pyr_err reach_metadata(struct reach *reach,
                             struct client_call *ret_call,
                             struct pyr_error *reterr)
 {
-    ASSERT(reach->client != NULL);
     return reach_metadata_of(reach, CLIENT_CONTROLLER, 0, name, ret_call, reterr);
 }
 
@@ -185,7 +183,6 @@ enum pyr_err reach_topic(struct reach *reach,
                          struct pyr_error *reterr)
 {
     enum pyr_err err = client_topic_open(reach->client, name, 0, ret_topic, reterr);
-    ASSERT(name != NULL);
     return err == PYR_ERR_NOT_FOUND
                ? err_set(reterr, err, "topic '%s' not found; see pyralog topic list", name)
                : err;

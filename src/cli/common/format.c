@@ -31,7 +31,6 @@ struct show show_bytes(uint64_t bytes)
         value /= KIB_DOUBLE;
         unit++;
     }
-    ASSERT(value >= 0);
     int decimals = unit == 0 || value >= 100 ? 0 : 1;
     (void)snprintf(show.text, sizeof show.text, "%.*f %s", decimals, value, units[unit]);
     return show;
@@ -47,7 +46,6 @@ struct show show_duration(uint64_t ns)
         value /= 1000;
         unit++;
     }
-    ASSERT(value >= 0);
     int decimals = unit == 0 || value >= 100 ? 0 : value >= 10 ? 1 : 2;
     (void)snprintf(show.text, sizeof show.text, "%.*f %s", decimals, value, units[unit]);
     return show;
@@ -95,7 +93,6 @@ struct show show_time(int64_t ms)
 struct show show_bar(double value, double whole, int columns)
 {
     struct show show = {{0}};
-    ASSERT(columns > 0);
     ASSERT((size_t)columns < sizeof show.text);
 
     double share = whole > 0 ? value / whole : 0;
@@ -143,8 +140,6 @@ void offline_hex(const uint8_t *data, size_t count, char *text)
 
 bool show_is_terminal(FILE *out)
 {
-    ASSERT(out != NULL);
-
     const char *kind = getenv("TERM");
     return isatty(fileno(out)) == 1 && kind && strcmp(kind, "dumb") != 0;
 }

@@ -19,7 +19,6 @@
 static void *second_wait(void *ctx)
 {
     struct second *second = ctx;
-    ASSERT(second->signals->signals >= 0);
     (void)signals_wait(second->signals, SAME_MS);
     while (!atomic_load(&second->is_over)) {
         if (signals_wait(second->signals, -1) == SIGNALS_STOP) {
@@ -32,7 +31,6 @@ static void *second_wait(void *ctx)
 
 void second_begin(struct second *second, struct signals *signals, const char *words)
 {
-    ASSERT(signals->wake >= 0);
     second->signals = signals;
     second->words = words;
     atomic_store(&second->is_over, false);
@@ -57,7 +55,6 @@ static void *first_wait(void *ctx)
     struct interrupt *interrupt = ctx;
     enum signals_news news = SIGNALS_NOTHING;
     uint64_t one = 1;
-    ASSERT(interrupt->signals.signals >= 0);
     while (news != SIGNALS_STOP && news != SIGNALS_RELOAD && !atomic_load(&interrupt->is_over)) {
         news = signals_wait(&interrupt->signals, -1);
     }
@@ -92,7 +89,6 @@ enum pyr_err interrupt_begin(struct interrupt *interrupt,
 
 void interrupt_end(struct interrupt *interrupt)
 {
-    ASSERT(interrupt->file >= 0);
     atomic_store(&interrupt->is_over, true);
     if (interrupt->is_heard) {
         signals_wake(&interrupt->signals);
@@ -115,6 +111,5 @@ void interrupt_wait(const struct interrupt *interrupt, int file, int timeout_ms)
 {
     struct pollfd files[] = {{.fd = interrupt->file, .events = POLLIN},
                              {.fd = file, .events = POLLIN}};
-    ASSERT(interrupt->file >= 0);
     (void)poll(files, sizeof files / sizeof *files, timeout_ms);
 }

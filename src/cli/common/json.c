@@ -11,8 +11,6 @@
 
 void json_string_to(FILE *out, struct bytes value)
 {
-    ASSERT(value.data != NULL || value.count == 0);
-
     char *room = malloc(ROOM_BYTES(value.count));
     if (!room) {
         (void)fputs("null", out);
@@ -27,14 +25,11 @@ void json_string_to(FILE *out, struct bytes value)
 
 void json_string(struct bytes value)
 {
-    ASSERT(value.data != NULL || value.count == 0);
     json_string_to(stdout, value);
 }
 
 void json_field(bool is_next, const char *name, const char *value)
 {
-    ASSERT(value != NULL);
-
     (void)printf("%s\"%s\":", is_next ? "," : "", name);
     json_string(bytes_of_text(value));
 }

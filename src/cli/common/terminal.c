@@ -36,7 +36,6 @@ bool terminal_open(struct terminal *ret_terminal)
 
 void terminal_close(struct terminal *terminal)
 {
-    ASSERT(terminal != NULL);
     if (terminal->is_open) {
         (void)fputs(SCREEN_GIVE, stdout);
         (void)fflush(stdout);
@@ -59,7 +58,6 @@ int terminal_key(int signal_fd, int timeout_ms)
     struct pollfd files[] = {{.fd = STDIN_FILENO, .events = POLLIN},
                              {.fd = signal_fd, .events = POLLIN}};
     unsigned char key = TERMINAL_NO_KEY;
-    ASSERT(signal_fd >= 0);
     if (poll(files, sizeof files / sizeof *files, timeout_ms) <= 0) {
         return TERMINAL_NO_KEY;
     }

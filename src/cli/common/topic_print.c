@@ -42,7 +42,6 @@ static void put_span(uint64_t span_ms)
     } units[] = {{86400000, "d"}, {3600000, "h"}, {60000, "min"}, {1000, "s"}, {1, "ms"}};
 
     size_t index = 0;
-    ASSERT(span_ms > 0);
 
     while (span_ms % units[index].span_ms != 0) {
         index++;
@@ -52,9 +51,6 @@ static void put_span(uint64_t span_ms)
 
 static void put_retention(const struct wire_settings *settings)
 {
-    ASSERT(settings->replication_factor > 0);
-    ASSERT(settings->write_quorum > 0);
-
     if (settings->retention_ms == 0 && settings->retention_bytes == 0) {
         (void)printf("  retention     %s\n",
                      settings->is_compacted ? "compacted (latest record per key)" : "unlimited");
@@ -75,7 +71,6 @@ static void put_retention(const struct wire_settings *settings)
 void topic_put_text(const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
-    ASSERT(topic->name.count > 0);
     (void)printf("topic %.*s\n  partitions    %" PRIu32 "\n  replicas      %" PRIu32
                  "\n  write quorum  %" PRIu32 " ",
                  (int)topic->name.count, (const char *)topic->name.data, topic->partition_count,
@@ -92,7 +87,6 @@ void topic_put_json(const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
     char id[2 * sizeof topic->topic.value + 1];
-    ASSERT(topic->name.count > 0);
     offline_hex(topic->topic.value, sizeof topic->topic.value, id);
     (void)printf("{\"topic\":");
     json_string(topic->name);

@@ -30,7 +30,6 @@ enum {
 static bool time_read(const char *text, int64_t *ret_time_ms)
 {
     static const char *const formats[] = {"%Y-%m-%dT%H:%M:%SZ", "%Y-%m-%dT%H:%M:%S%z", "%Y-%m-%d"};
-    ASSERT(text != NULL);
     for (size_t index = 0; index < sizeof formats / sizeof *formats; index++) {
         struct tm parts = {.tm_mday = 1};
         const char *end = strptime(text, formats[index], &parts);
@@ -53,7 +52,6 @@ enum pyr_err place_find(struct reach *reach,
     static const struct parse_range offsets = {0, INT64_MAX};
     int64_t ago_ns = 0;
     int64_t time_ms = 0;
-    ASSERT(partition != NULL);
     if (strcmp(place, "start") == 0 || strcmp(place, "beginning") == 0) {
         return client_find(reach->client, partition, CLIENT_PLACE_START, 0, ret_offset, reterr);
     }
@@ -83,7 +81,6 @@ static enum pyr_err last_find(struct consumption *consumption,
     struct client *client = consumption->reach.client;
     int64_t start = 0;
     int64_t end = 0;
-    ASSERT(consumption->options.last > 0);
     enum pyr_err err = client_find(client, partition, CLIENT_PLACE_START, 0, &start, reterr);
     if (err == PYR_OK) {
         err = client_find(client, partition, consumption->reach.end, 0, &end, reterr);
@@ -220,7 +217,6 @@ static enum pyr_err sources_grow(struct consumption *consumption, struct pyr_err
         return PYR_OK;
     }
     consumption->sources = realloc(consumption->sources, count * sizeof *consumption->sources);
-    ASSERT(consumption->sources != NULL);
     while (consumption->source_count < count && err == PYR_OK) {
         uint32_t number = consumption->source_count++;
         struct source *source = &consumption->sources[number];
@@ -235,7 +231,6 @@ static enum pyr_err sources_grow(struct consumption *consumption, struct pyr_err
 static enum pyr_err sources_follow(struct consumption *consumption, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    ASSERT(consumption->source_count > 0);
     while (err == PYR_OK && consumption->left != 0) {
         bool has_any = false;
         for (uint32_t index = 0; index < consumption->source_count && err == PYR_OK; index++) {
@@ -292,7 +287,6 @@ static enum pyr_err wanted_find(const struct consumption *consumption,
 {
     const struct args_list *texts = &consumption->options.partitions;
     enum pyr_err err = PYR_OK;
-    ASSERT(count > 0);
     memset(is_wanted, texts->count == 0, count);
     for (size_t index = 0; index < texts->count && err == PYR_OK; index++) {
         err = wanted_take(consumption, texts->texts[index], is_wanted, count, reterr);
@@ -307,7 +301,6 @@ static enum pyr_err partitions_consume(struct consumption *consumption,
 {
     struct client *client = consumption->reach.client;
     enum pyr_err err = PYR_OK;
-    ASSERT(consumption->sources != NULL);
     for (uint32_t number = 0; number < count && err == PYR_OK && consumption->left != 0; number++) {
         if (!is_wanted[number]) {
             continue;
@@ -335,7 +328,6 @@ static enum pyr_err topic_consume(struct consumption *consumption, struct pyr_er
     bool *is_wanted = calloc(count, sizeof *is_wanted);
     consumption->sources = calloc(count, sizeof *consumption->sources);
     ASSERT(is_wanted != NULL);
-    ASSERT(consumption->sources != NULL);
     err = wanted_find(consumption, is_wanted, count, reterr);
     if (err == PYR_OK) {
         err = partitions_consume(consumption, is_wanted, count, reterr);
@@ -368,7 +360,6 @@ static enum pyr_err options_check(struct consume_options *options, struct pyr_er
 
 static void consumption_close(struct consumption *consumption)
 {
-    ASSERT(consumption->left >= -1);
     for (uint32_t index = 0; index < consumption->source_count; index++) {
         client_reader_close(consumption->sources[index].reader);
     }

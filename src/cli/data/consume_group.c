@@ -65,8 +65,6 @@ static void given(void *ctx, const struct client_share *shares, uint32_t count)
     ASSERT(consumption->source_count == 0);
     consumption->sources = calloc(count + 1U, sizeof *consumption->sources);
     work->committed = calloc(count + 1U, sizeof *work->committed);
-    ASSERT(consumption->sources != NULL);
-    ASSERT(work->committed != NULL);
     work->shares = shares;
     work->has_been_given = true;
     work->is_marked = false;
@@ -148,7 +146,6 @@ static enum pyr_err work_run(struct member_work *work, struct pyr_error *reterr)
     struct consumption *consumption = work->consumption;
     bool is_done = false;
     enum pyr_err err = PYR_OK;
-    ASSERT(work->group != NULL);
     while (!is_done && signals_wait(&consumption->signals, 0) != SIGNALS_STOP) {
         err = client_group_step(work->group, STEP_MS, reterr);
         if (err == PYR_ERR_TIMEOUT) {

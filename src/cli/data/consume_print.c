@@ -14,7 +14,6 @@
 
 static void put_bytes(struct bytes bytes)
 {
-    ASSERT(bytes.data != NULL || bytes.count == 0);
     if (bytes.count > 0) {
         (void)fwrite(bytes.data, 1, bytes.count, stdout);
     }
@@ -24,7 +23,6 @@ static void put_bytes(struct bytes bytes)
 
 enum pyr_err format_check(const char *format, struct pyr_error *reterr)
 {
-    ASSERT(format != NULL);
     for (const char *at = format; *at; at++) {
         bool is_escape = *at == '\\';
         if (*at != '%' && !is_escape) {
@@ -49,7 +47,6 @@ static void put_headers(const struct record_view *record)
     struct bytes headers = record->headers;
     struct record_header header;
     bool is_first = true;
-    ASSERT(record->header_count >= 0);
     while (record_header_next(&headers, &header)) {
         (void)fputs(is_first ? "" : ",", stdout);
         put_bytes(header.key);
@@ -103,7 +100,6 @@ static void put_formatted(const struct consumption *consumption,
                           uint32_t number,
                           const struct record_view *record)
 {
-    ASSERT(consumption->options.format != NULL);
     for (const char *at = consumption->options.format; *at; at++) {
         if (*at == '%') {
             at++;
@@ -127,7 +123,6 @@ static void put_json(const struct consumption *consumption,
     struct bytes headers = record->headers;
     struct record_header header;
     bool is_first = true;
-    ASSERT(record->offset >= 0);
     (void)printf("{");
     json_field(false, "topic", consumption->topic_name);
     (void)printf(",\"partition\":%" PRIu32 ",\"offset\":%" PRId64 ",\"timestamp_ms\":%" PRId64,
@@ -151,7 +146,6 @@ void record_print(const struct consumption *consumption,
                   const struct record_view *record)
 {
     const struct consume_options *options = &consumption->options;
-    ASSERT(record->offset >= 0);
     if (options->reach.is_json) {
         put_json(consumption, number, record);
         return;

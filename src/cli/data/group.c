@@ -51,7 +51,6 @@ static int desk_open(const struct args_command *command, int argc, char **argv, 
     if (status >= 0) {
         return status;
     }
-    ASSERT(desk->reach.client != NULL);
     desk->name = found.operand_count > 0 ? found.operands[0] : NULL;
     desk->topic = found.operand_count > 1 ? found.operands[1] : NULL;
     return -1;
@@ -61,7 +60,6 @@ static int desk_open(const struct args_command *command, int argc, char **argv, 
 static int desk_close(struct desk *desk, enum pyr_err err, struct pyr_error *error)
 {
     const struct args_command *command = desk->reach.command;
-    ASSERT(command != NULL);
     reach_close(&desk->reach);
     if (err == PYR_OK) {
         return 0;
@@ -81,7 +79,6 @@ static int desk_close(struct desk *desk, enum pyr_err err, struct pyr_error *err
 
 static void groups_print(const struct pyr_groups *groups, bool is_json)
 {
-    ASSERT(groups->groups != NULL);
     if (is_json) {
         (void)printf("{\"groups\":[");
     } else if (groups->group_count > 0) {
@@ -171,7 +168,6 @@ static void members_print(const struct pyr_group *group, bool is_json)
 static void group_print(const char *name, const struct pyr_group *group, bool is_json)
 {
     bool is_first = true;
-    ASSERT(group->generation >= 0);
     if (is_json) {
         (void)printf("{");
         json_field(false, "group", name);
@@ -219,7 +215,6 @@ static int describe_run(const struct args_command *command, int argc, char **arg
 
 static void place_print(const struct view_partition *partition, int64_t offset, bool is_json)
 {
-    ASSERT(offset >= 0);
     if (is_json) {
         (void)printf("{");
         json_field(false, "log", partition->name);

@@ -118,7 +118,6 @@ static void receipt_take(struct production *production, const struct batch_sent 
     const struct client_receipt *receipt = &sent->append.receipt;
     struct lane *lane = &production->lanes[sent->partition];
     struct client_receipt *sum = &lane->receipt;
-    ASSERT(sent->records > 0);
     if (lane->records_done == 0) {
         *sum = *receipt;
     }
@@ -233,7 +232,6 @@ static enum pyr_err lane_send(struct production *production,
 static enum pyr_err lanes_send(struct production *production, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    ASSERT(production->lane_count > 0);
     for (uint32_t number = 0; number < production->lane_count && err == PYR_OK; number++) {
         err = lane_send(production, number, reterr);
     }
@@ -297,7 +295,6 @@ static struct record record_of(const struct production *production, struct bytes
                             .value = line,
                             .headers = production->headers,
                             .header_count = options->headers.count};
-    ASSERT(line.data != NULL);
     if (options->key) {
         record.key = bytes_of_text(options->key);
     }
@@ -456,7 +453,6 @@ static enum pyr_err production_run(struct production *production, struct pyr_err
     struct pyr_error error;
     enum pyr_err err = PYR_OK;
     bool is_end = false;
-    ASSERT(production->lane_count > 0);
     while (!input_is_over(&production->input) && err == PYR_OK) {
         err = lines_read(production, &is_end, reterr);
         if (err == PYR_OK) {

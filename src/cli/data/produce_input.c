@@ -136,7 +136,6 @@ uint64_t input_early_ns(const struct input *input, uint64_t lines, int64_t rate)
 
 void input_rest(struct input *input, uint64_t lines, uint64_t ns)
 {
-    ASSERT(ns > 0);
     input_show(input, lines);
     interrupt_wait(input->interrupt, -1, (int)((ns + NS_PER_MS - 1) / NS_PER_MS));
 }

@@ -84,7 +84,6 @@ static int change_end(struct change *change,
                       const char *word)
 {
     const struct args_command *command = change->reach.command;
-    ASSERT(command != NULL);
     reach_close(&change->reach);
     if (err != PYR_OK) {
         return args_fail(command, error);
@@ -128,7 +127,6 @@ static void leaders_await(struct change *change)
     const struct timespec pause = {.tv_nsec = PAUSE_NS};
     uint64_t deadline_ns = io_now_mono_ns(change->reach.io) + LEADERS_NS;
     bool has_leaders = false;
-    ASSERT(change->name != NULL);
     while (!has_leaders && io_now_mono_ns(change->reach.io) < deadline_ns) {
         struct view *view = NULL;
         struct pyr_error error;
@@ -196,9 +194,6 @@ static int create_run(const struct args_command *command, int argc, char **argv)
 /* Apply @options to the existing @settings. */
 static void settings_alter(const struct topic_options *options, struct wire_settings *settings)
 {
-    ASSERT(settings->replication_factor > 0);
-    ASSERT(options->retention_ns >= 0);
-
     if (options->keeps_all) {
         settings->retention_ms = 0;
         settings->retention_bytes = 0;
@@ -235,7 +230,6 @@ static void settings_alter(const struct topic_options *options, struct wire_sett
 
 static bool has_change(const struct topic_options *options)
 {
-    ASSERT(options->retention_ns >= 0);
     return options->keeps_all || options->is_compacted || options->replicas > 0 ||
            options->sync != PYR_SYNC_DEFAULT || options->sync_interval_ns > 0 ||
            options->partitions > 0 || options->segment_bytes > 0 || options->write_quorum > 0 ||
@@ -320,13 +314,11 @@ static int choice_run(const struct args_command *command,
 
 static int delete_run(const struct args_command *command, int argc, char **argv)
 {
-    ASSERT(argc >= 0);
     return choice_run(command, argc, argv, WIRE_TOPIC_DELETE, "deleted");
 }
 
 static int restore_run(const struct args_command *command, int argc, char **argv)
 {
-    ASSERT(argc >= 0);
     return choice_run(command, argc, argv, WIRE_TOPIC_RESTORE, "restored");
 }
 

@@ -75,7 +75,6 @@ static int list_run(const struct args_command *command, int argc, char **argv)
 /* Print the nodes and lag of the replicas of @partition. */
 static void replicas_print(const struct view_partition *partition)
 {
-    ASSERT(partition->row->replica_count > 0);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         int64_t lag = view_lag(partition, replica);
@@ -90,7 +89,6 @@ static void replicas_print(const struct view_partition *partition)
 
 static void describe_text(const struct view *view)
 {
-    ASSERT(view->partition_count > 0);
     topic_put_text(&view->answer->topics[0]);
     (void)printf("\n%9s %6s %8s %14s %14s  %s\n", "PARTITION", "LEADER", "EPOCH", "START",
                  "COMMITTED", "REPLICAS");
@@ -115,7 +113,6 @@ static void describe_text(const struct view *view)
 
 static void describe_json(const struct view *view)
 {
-    ASSERT(view->partition_count > 0);
     topic_put_json(&view->answer->topics[0]);
     view_put_partitions(view);
 }

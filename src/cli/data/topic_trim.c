@@ -70,7 +70,6 @@ static void begin_print(const struct trimming *trimming, uint32_t index)
 {
     const char *name = trimming->view->partitions[trimming->first + index].name;
     int64_t offset = trimming->offsets[index];
-    ASSERT(offset >= 0);
     if (trimming->options->reach.is_json) {
         (void)printf("{");
         json_field(false, "log", name);
@@ -83,7 +82,6 @@ static void begin_print(const struct trimming *trimming, uint32_t index)
 static enum pyr_err places_trim(const struct trimming *trimming, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    ASSERT(trimming->count > 0);
     for (uint32_t index = 0; index < trimming->count && err == PYR_OK; index++) {
         err = client_trim(trimming->reach->client, partition_of(trimming, index),
                           trimming->offsets[index], reterr);

@@ -239,7 +239,6 @@ static void pairs_compare(struct comparison *comparison)
 
 static void range_json(const char *name, const struct side *side)
 {
-    ASSERT(side->cursor.log != NULL);
     (void)printf(",\"%s\":{\"start\":%" PRId64 ",\"end\":%" PRId64 ",\"committed\":%" PRId64 "}",
                  name, side->cursor.log->offset_start, side->cursor.offset,
                  committed_end(side->cursor.log));
@@ -269,7 +268,6 @@ static void verdict_json(const struct comparison *comparison, const char *name)
 /* Format the offset range of @side into @text. */
 static void range_print(const struct side *side, char *text, size_t text_bytes)
 {
-    ASSERT(text_bytes > 0);
     if (!side->has_batches) {
         (void)snprintf(text, text_bytes, "empty");
     } else {

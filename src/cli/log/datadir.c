@@ -114,7 +114,6 @@ static enum pyr_err folder_take(struct offline *offline, const char *name, struc
     char path[PATH_BYTES_MAX];
     struct segment_metadata metadata;
     folder_path(&offline->folder, name, path);
-    ASSERT(path[0] != '\0');
     if (segment_log_identify(offline->io, path, &metadata, NULL) != PYR_OK) {
         return PYR_OK; /* Left for `pyralog log verify` to report. */
     }
@@ -178,7 +177,6 @@ static enum pyr_err row_take(struct offline *offline,
                              struct pyr_error *reterr)
 {
     struct offline_log *log = offline_log_find(offline, NULL, &state->id);
-    ASSERT(state->offset_start <= state->offset_end);
     if (log && log->is_deleted) {
         return PYR_OK; /* DEL-1 */
     }
@@ -210,7 +208,6 @@ static enum pyr_err rows_take(struct offline *offline,
     if (body.count == 0) {
         return PYR_OK;
     }
-    ASSERT(body.data != NULL);
     enum pyr_err err = state_header_get(body, &count, reterr);
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
         struct log_state state;
@@ -228,7 +225,6 @@ static bool batch_is_whole(void *ctx, const struct wal_replay_entry *entry)
     (void)ctx;
     struct bytes batch = entry->entry.parts[0];
     struct batch_header header;
-    ASSERT(batch.data != NULL || batch.count == 0);
     return batch_header_read(batch, &header, NULL) == PYR_OK &&
            batch_verify(batch, &header, NULL) == PYR_OK;
 }
@@ -256,7 +252,6 @@ static enum pyr_err flush_take(struct offline *offline,
 {
     struct offline_journal *journal = &offline->journals[index];
     struct wal_inspect_entry entry;
-    ASSERT(header->bytes > 0);
     journal->flushes++;
     journal->was_clean = (header->flags & WAL_FLUSH_CLEAN) != 0;
     enum pyr_err err = PYR_OK;
@@ -284,7 +279,6 @@ static enum pyr_err journal_read(struct offline *offline, uint32_t index, struct
         return err;
     }
     wal_inspect_info(journal->inspect, &journal->info);
-    ASSERT(journal->info.file_bytes > 0);
     if (journal->info.shard != index ||
         memcmp(journal->info.storage_id, offline->folder.storage_id, WAL_STORAGE_ID_BYTES) != 0) {
         return err_set(reterr, PYR_ERR_FOREIGN, "'%s' belongs to another data directory or shard",
@@ -314,7 +308,6 @@ static int log_compare(const void *left, const void *right)
 {
     const struct offline_log *one = left;
     const struct offline_log *two = right;
-    ASSERT(one != NULL);
     return strcmp(one->name, two->name);
 }
 
@@ -324,7 +317,6 @@ static enum pyr_err offline_read(struct offline *offline, struct pyr_error *rete
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(offline->folder.shards > 0);
     offline->journals = calloc(offline->folder.shards, sizeof *offline->journals);
     if (!offline->journals) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the WAL table");

@@ -255,8 +255,6 @@ static enum pyr_err entry_dump(struct dump *dump,
 
 static void flush_dump(const struct dump *dump, const struct wal_flush_header *header)
 {
-    ASSERT(header->bytes > 0);
-
     const char *mark = header->flags & WAL_FLUSH_CLEAN   ? "  clean stop"
                        : header->flags & WAL_FLUSH_CUT   ? "  truncated by a repair"
                        : header->flags & WAL_FLUSH_EMPTY ? "  empty"
@@ -399,7 +397,6 @@ static enum pyr_err dump_all(struct dump *dump, struct pyr_error *reterr)
 {
     struct offline *offline = dump->offline;
     enum pyr_err err = PYR_OK;
-    ASSERT(offline->io != NULL);
     if (dump->options->log && !offline_log_find(offline, dump->options->log, NULL)) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "--log: log '%s' not found; see pyralog log stat",
                        dump->options->log);

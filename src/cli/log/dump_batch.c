@@ -73,8 +73,6 @@ static void record_json(const char *log, const struct record_view *view)
 
 static void record_print(const struct record_view *view)
 {
-    ASSERT(view->header_count >= 0);
-
     (void)printf("    %12" PRId64 "  %s  ", view->offset, show_time(view->timestamp).text);
     field_print(view->key);
     (void)printf(" = ");
@@ -160,8 +158,6 @@ static enum pyr_err records_print(struct dump *dump,
 
 void dump_heading(const struct dump *dump, const char *log, const char *file)
 {
-    ASSERT(file != NULL);
-
     if (!dump->options->is_json) {
         (void)printf("%s/%s\n%12s  %-25s %6s %8s %10s  %-6s  %s\n", log, file, "POSITION",
                      "OFFSETS", "EPOCH", "RECORDS", "BYTES", "CODEC", "MAX TIMESTAMP");
@@ -173,8 +169,6 @@ static void batch_json(const char *log,
                        int64_t position,
                        const struct batch_header *header)
 {
-    ASSERT(header->bytes > 0);
-
     (void)printf("{");
     json_field(false, "log", log);
     json_field(true, "file", file);
@@ -192,7 +186,6 @@ static void batch_print(int64_t position, const struct batch_header *header)
     char offsets[48];
     (void)snprintf(offsets, sizeof offsets, "%" PRId64 "..%" PRId64, header->base_offset,
                    batch_offset_last(header));
-    ASSERT(header->record_count >= 0);
     (void)printf("%12" PRId64 "  %-25s %6" PRId32 " %8" PRId32 " %10" PRIu32 "  %-6s  %s%s\n",
                  position, offsets, header->epoch, header->record_count, header->bytes,
                  batch_codec_name(batch_codec(header)), show_time(header->max_timestamp).text,

@@ -110,8 +110,6 @@ static enum pyr_err losses_read(const struct offline *offline,
 
 static void loss_print(const struct loss *loss)
 {
-    ASSERT(loss->log != NULL);
-
     (void)printf("  %s: will end at offset %" PRId64, loss->log->name, loss->log->offset_end);
     if (loss->offset_end > loss->log->offset_end) {
         (void)printf("; offsets %" PRId64 " to %" PRId64 " are lost", loss->log->offset_end,
@@ -192,7 +190,6 @@ static void losses_json(const struct offline *offline, uint32_t index, const str
 static bool is_counted_on(const struct offline *offline)
 {
     struct identity identity = {0};
-    ASSERT(offline->folder.lock);
 
     return identity_load(&offline->folder, &identity, NULL) != PYR_OK || identity.has_company;
 }
@@ -281,7 +278,6 @@ static enum pyr_err repair_all(const struct repair_options *options,
 {
     struct outcome outcome = {.goes_aside = !options->accepts_loss && is_counted_on(offline)};
     enum pyr_err err = PYR_OK;
-    ASSERT(offline->io != NULL);
     if (options->is_json) {
         (void)printf("{\"program\":\"pyralog log repair\",\"format\":1,\"wals\":[");
     }

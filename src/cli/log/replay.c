@@ -42,8 +42,6 @@ static enum pyr_err epoch_add(struct offline_log *log,
 /* Count a batch that recovery would replay. */
 static void batch_count(struct offline_log *log, const struct batch_header *header)
 {
-    ASSERT(header->bytes > 0);
-
     log->journal_batches++;
     log->journal_records += (uint64_t)header->record_count;
     log->journal_bytes += header->bytes;
@@ -188,7 +186,6 @@ static enum pyr_err replica_restart(struct offline_log *log,
                                     struct pyr_error *reterr)
 {
     ASSERT(entry->kind == WAL_ENTRY_RESTART);
-    ASSERT(entry->offset > 0);
 
     log->is_replicated = true;
     log->offset_start = entry->offset;

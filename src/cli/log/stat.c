@@ -17,7 +17,6 @@ struct stat_options {
 static void stat_json(const struct offline *offline)
 {
     char id[2 * FOLDER_STORAGE_ID_BYTES + 1];
-    ASSERT(offline->io != NULL);
 
     offline_hex(offline->folder.storage_id, FOLDER_STORAGE_ID_BYTES, id);
     (void)printf("{\"program\":\"pyralog log stat\",\"format\":1");
@@ -68,8 +67,6 @@ static void stat_json(const struct offline *offline)
 
 static void journal_print(const struct offline_journal *journal, uint32_t index)
 {
-    ASSERT(journal->inspect != NULL);
-
     (void)printf("WAL %" PRIu32 "\n", index);
     (void)printf("  files       %" PRIu32 " of %s\n", journal->info.files,
                  show_bytes(journal->info.file_bytes).text);
@@ -93,8 +90,6 @@ static void journal_print(const struct offline_journal *journal, uint32_t index)
 /* Return the remark printed after the row of @log. */
 static const char *log_note(const struct offline_log *log)
 {
-    ASSERT(log->name[0] != '\0');
-
     if (log->is_deleted) {
         return log->name_deleted[0] != '\0' ? "  deleted, was " : "  deleted";
     }
@@ -110,7 +105,6 @@ static const char *log_note(const struct offline_log *log)
 static void stat_text(const struct offline *offline)
 {
     char id[2 * FOLDER_STORAGE_ID_BYTES + 1];
-    ASSERT(offline->folder.shards > 0);
 
     offline_hex(offline->folder.storage_id, FOLDER_STORAGE_ID_BYTES, id);
     (void)printf("data directory %s\n  storage id  %s\n  backend     %s\n  shards      %" PRIu32

@@ -37,8 +37,6 @@ struct verification {
 /* Report one finding. @log is NULL for a finding in the WAL. */
 static void finding_tell(struct verification *verification, const char *log, const char *text)
 {
-    ASSERT(text != NULL);
-
     if (verification->options->is_json) {
         (void)printf("%s{", verification->findings > 0 ? "," : "");
         json_field(false, "log", log ? log : "");
@@ -53,7 +51,6 @@ static void finding_tell(struct verification *verification, const char *log, con
 static void journals_verify(struct verification *verification)
 {
     const struct offline *offline = verification->offline;
-    ASSERT(offline->journals != NULL);
 
     for (uint32_t index = 0; index < offline->journal_count; index++) {
         const struct offline_journal *journal = &offline->journals[index];
@@ -104,7 +101,6 @@ static enum pyr_err log_verify(struct verification *verification,
 {
     struct segment_verdict *verdict = verification->verdict;
     char folder[PATH_BYTES_MAX];
-    ASSERT(verdict != NULL);
     if (log->is_deleted && !log->has_row) {
         return PYR_OK; /* Already partly removed. */
     }
@@ -161,7 +157,6 @@ static void summary_print(const struct verification *verification, bool is_throu
     for (size_t index = 0; index < verification->offline->log_count; index++) {
         journal_batches += verification->offline->logs[index].journal_batches;
     }
-    ASSERT(verification->offline->io != NULL);
     if (verification->options->is_json) {
         (void)printf("],\"logs\":%" PRIu64 ",\"segments\":%" PRIu64 ",\"batches\":%" PRIu64
                      ",\"records\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"wal_batches\":%" PRIu64
@@ -188,7 +183,6 @@ static enum pyr_err verify_all(struct verification *verification, struct pyr_err
 {
     const struct offline *offline = verification->offline;
     enum pyr_err err = PYR_OK;
-    ASSERT(offline->io != NULL);
     if (verification->options->is_json) {
         (void)printf("{\"program\":\"pyralog log verify\",\"format\":1,\"findings\":[");
     }

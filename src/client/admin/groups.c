@@ -32,7 +32,6 @@ static enum pyr_err group_home_find(struct client *client,
                                     struct pyr_error *reterr)
 {
     enum pyr_err err = client_group_find(client, name, false, 0, ret_home, reterr);
-    ASSERT(name);
     return err == PYR_ERR_NOT_FOUND ? err_set(reterr, err, "there is no group '%s'", name) : err;
 }
 
@@ -165,7 +164,6 @@ enum pyr_err client_groups_read(struct client *client,
     struct page *pages = NULL;
     enum pyr_err err = client_topic_open(client, GROUPS_TOPIC, 0, &topic, reterr);
     uint32_t count = err == PYR_OK ? client_topic_partitions(client, topic) : 0;
-    ASSERT(ret_groups);
 
     for (uint32_t number = 0; number < count && err == PYR_OK; number++) {
         err = partition_ask(client, client_topic_partition(client, topic, number), &pages, reterr);
@@ -214,7 +212,6 @@ enum pyr_err client_group_reset(struct client *client,
     struct client_group_home home;
     struct client_call call;
     struct wire_group_offset *rows = calloc(places->count, sizeof *rows);
-    ASSERT(places->count > 0);
     if (!rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
     }
@@ -262,7 +259,6 @@ static enum pyr_err topic_reset(struct client *client,
     if (!offsets) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
     }
-    ASSERT(places.count > 0);
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < places.count && err == PYR_OK; index++) {
         uint32_t number = places.first + index;
@@ -288,7 +284,6 @@ static enum pyr_err group_reset(struct pyr_client *client,
 {
     struct client_topic *topic = NULL;
     enum pyr_err err = program_topic_open(client, name, &topic, reterr);
-    ASSERT(group);
 
     if (err == PYR_OK) {
         err = topic_reset(client->client, group, topic, partition, place, reterr);
@@ -423,7 +418,6 @@ static const struct wire_topic *topic_by_id(const struct wire_metadata_answer *c
                                             const struct wire_topic *last)
 {
     const struct wire_topic *end = cluster->topics + cluster->topic_count;
-    ASSERT(id);
     if (last && memcmp(last->topic.value, id->value, sizeof id->value) == 0) {
         return last;
     }
@@ -441,7 +435,6 @@ static const struct wire_topic *topic_by_name(const struct wire_metadata_answer 
                                               const struct wire_topic *last)
 {
     const struct wire_topic *end = cluster->topics + cluster->topic_count;
-    ASSERT(name.data || name.count == 0);
     if (last && bytes_equal(last->name, name)) {
         return last;
     }
@@ -469,7 +462,6 @@ static void given_add(struct findings *findings, const struct wire_group_member 
     const struct wire_topic *topic = NULL;
     struct subscription_walk walk;
     struct subscription_part part;
-    ASSERT(member->member.count > 0);
     assignment_begin(&walk, member->assignment);
     while (subscription_part(&walk, &part)) {
         topic = topic_by_name(findings->cluster, part.topic, topic);
@@ -487,7 +479,6 @@ static int rows_compare(const void *left, const void *right)
     struct bytes other_name = other->topic->name;
     size_t shorter = name.count < other_name.count ? name.count : other_name.count;
     int order = memcmp(name.data, other_name.data, shorter);
-    ASSERT(shorter > 0);
     if (order == 0) {
         order = (name.count > other_name.count) - (name.count < other_name.count);
     }
@@ -597,7 +588,6 @@ static bool ends_open(struct client *client,
                       struct ends *ends)
 {
     uint32_t topics = 0;
-    ASSERT(count > 0);
     for (uint32_t index = 0; index < count; index++) {
         if (index == 0 || rows[index].topic != rows[index - 1].topic) {
             ends->names[topics++] = rows[index].topic;

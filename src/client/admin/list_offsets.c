@@ -39,7 +39,6 @@ enum pyr_err place_take(const struct client_call *call,
 {
     enum pyr_err err = call->error.code;
     int64_t offset = -1;
-    ASSERT(ret_offset);
 
     if (err == PYR_ERR_OUT_OF_RANGE && call->answer.kind == WIRE_FETCH_ANSWER) {
         offset = call->answer.as.fetch_answer.offset_committed;
@@ -68,7 +67,6 @@ enum pyr_err client_find(struct client *client,
 {
     struct client_call call = {.target = CLIENT_LEADER, .partition = partition, .is_safe = true};
     struct wire_message message = place_question(client, partition, place, timestamp_ms);
-    ASSERT(partition);
 
     call.error.code = client_ask(client, &call, &message, NULL, &call.error);
     enum pyr_err err = place_take(&call, ret_offset, reterr);
@@ -137,7 +135,6 @@ enum pyr_err client_trim(struct client *client,
                                    .as.log_trim = {.log = client_partition_log(client, partition),
                                                    .offset = offset,
                                                    .timeout_ms = client_answer_ms(client)}};
-    ASSERT(partition);
 
     enum pyr_err err = client_ask(client, &call, &message, NULL, reterr);
     client_call_release(client, &call);

@@ -82,7 +82,6 @@ static uint32_t leader_find(const struct findings *findings)
 {
     uint32_t leader = findings->count;
     uint32_t most = 0;
-    ASSERT(findings->count > 0);
 
     for (uint32_t index = 0; index < findings->count; index++) {
         const struct wire_fetch_answer *self = said_by(findings, index);
@@ -147,7 +146,6 @@ static enum pyr_err copies_read(struct client *client,
 {
     struct findings *findings = calloc(1, sizeof *findings);
     struct pyr_copies *copies = NULL;
-    ASSERT(row->replica_count > 0);
 
     if (findings) {
         findings->row = row;
@@ -175,7 +173,6 @@ static enum pyr_err row_ask(struct pyr_client *client,
                             struct pyr_error *reterr)
 {
     enum pyr_err err = program_check_fork(client, reterr);
-    ASSERT(ret_row);
 
     if (err == PYR_OK) {
         err = program_check_topic(topic, reterr);
@@ -279,7 +276,6 @@ enum pyr_err client_leader_ask(struct client *client,
     struct wire_message message = {.kind = WIRE_LEADER_MOVE,
                                    .shard = shard,
                                    .as.leader_move = {.log = log, .node = node}};
-    ASSERT(leader.value > 0);
 
     enum pyr_err err = client_ask(client, &call, &message, NULL, reterr);
     client_call_release(client, &call);

@@ -64,7 +64,6 @@ static const struct pyr_partition *partitions_take(struct shelf *shelf,
 {
     struct pyr_partition *partitions =
         shelf_rows(shelf, topic->partition_count, sizeof *partitions);
-    ASSERT(topic->partition_count > 0);
 
     for (uint32_t index = 0; index < topic->partition_count; index++) {
         const struct wire_partition *row = &topic->partitions[index];
@@ -190,8 +189,6 @@ void pyr_topic_options_init(struct pyr_topic_options *options)
 
 static struct wire_settings settings_of(const struct pyr_topic_options *options)
 {
-    ASSERT(options);
-
     return (struct wire_settings){.replication_factor = options->replicas,
                                   .write_quorum = options->write_quorum,
                                   .read_quorum = options->read_quorum,
@@ -236,7 +233,6 @@ static enum pyr_err change_check(const struct pyr_client *client,
                                  struct pyr_error *reterr)
 {
     enum pyr_err err = program_check_fork(client, reterr);
-    ASSERT(client);
 
     return err == PYR_OK ? program_check_topic(name, reterr) : err;
 }

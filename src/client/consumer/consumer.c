@@ -87,8 +87,6 @@ void pyr_consumer_close(struct pyr_consumer *consumer)
 /* Return whether @source matches topic @name and @partition, which may be PYR_PARTITION_ALL. */
 static bool source_is(const struct source *source, const char *name, int32_t partition)
 {
-    ASSERT(name);
-
     return (partition == PYR_PARTITION_ALL || source->number == (uint32_t)partition) &&
            strcmp(client_topic_name(source->topic), name) == 0;
 }
@@ -110,8 +108,6 @@ enum pyr_err place_offset(struct client *client,
                           int64_t *ret_offset,
                           struct pyr_error *reterr)
 {
-    ASSERT(partition);
-
     if (!place->is_time && place->offset >= 0) {
         *ret_offset = place->offset;
         return PYR_OK;
@@ -275,7 +271,6 @@ enum pyr_err pyr_consumer_assign(struct pyr_consumer *consumer,
                                  struct pyr_error *reterr)
 {
     const struct place place = {.offset = offset};
-    ASSERT(consumer->client);
 
     if (offset < PYR_READ_FIRST) {
         return err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 " is negative", offset);
@@ -290,7 +285,6 @@ enum pyr_err pyr_consumer_assign_time(struct pyr_consumer *consumer,
                                       struct pyr_error *reterr)
 {
     const struct place place = {.is_time = true, .timestamp_ms = timestamp_ms};
-    ASSERT(consumer->client);
 
     return sources_assign(consumer, topic, partition, &place, reterr);
 }
@@ -328,8 +322,6 @@ static void sources_pause(struct pyr_consumer *consumer,
                           int32_t partition,
                           bool is_paused)
 {
-    ASSERT(topic);
-
     if (program_check_fork(consumer->client, NULL) != PYR_OK) {
         return;
     }

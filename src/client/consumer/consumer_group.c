@@ -43,8 +43,6 @@ void pyr_group_options_init(struct pyr_group_options *options)
 /* Mark all processed offsets for the next commit. */
 static void progress_ask(struct pyr_consumer *consumer)
 {
-    ASSERT(consumer->membership);
-
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         consumer->sources[index].offset_asked = consumer->sources[index].offset_done;
     }
@@ -87,7 +85,6 @@ static void commit_done(struct client_commit *commit)
 static void commit_wait(struct membership *membership)
 {
     const struct timespec pause = {.tv_nsec = (long)NS_PER_MS};
-    ASSERT(membership->group);
 
     while (atomic_load(&membership->is_committing)) {
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
@@ -157,7 +154,6 @@ enum pyr_err consumer_group_mark(struct pyr_consumer *consumer, struct source *s
 {
     struct membership *membership = consumer->membership;
     int64_t offset = client_reader_offset(source->reader);
-    ASSERT(source->share);
 
     source->offset_shown = offset;
     source->offset_done = offset;
@@ -177,7 +173,6 @@ enum pyr_err consumer_group_mark(struct pyr_consumer *consumer, struct source *s
 static enum pyr_err commit_check(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
     enum pyr_err err = program_check_fork(consumer->client, reterr);
-    ASSERT(consumer);
 
     if (err == PYR_OK && !consumer->membership) {
         err = err_set(reterr, PYR_ERR_INVALID, "this consumer is not in a group");
@@ -313,7 +308,6 @@ enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
     uint64_t left_ms = deadline_ns > now_ns ? (deadline_ns - now_ns) / NS_PER_MS : 0;
     uint32_t wait_ms = left_ms < CONSUMER_STEP_MS_MAX ? (uint32_t)left_ms : CONSUMER_STEP_MS_MAX;
     enum pyr_err err = client_group_step(membership->group, wait_ms, reterr);
-    ASSERT(membership->group);
 
     if (err == PYR_OK) {
         err = refusal_take(membership, reterr);

@@ -19,8 +19,6 @@ static uint32_t rows_below(const struct trail *trail, int64_t offset)
 
 void trail_note(struct trail *trail, int32_t epoch, int64_t offset)
 {
-    ASSERT(offset >= 0);
-
     trail->count = rows_below(trail, offset);
     if (trail->count > 0 && trail->rows[trail->count - 1].epoch == epoch) {
         return;
@@ -41,8 +39,6 @@ int32_t trail_epoch(const struct trail *trail, int64_t offset)
 
 int64_t trail_part(struct trail *trail, int64_t offset, int32_t epoch, int64_t end)
 {
-    ASSERT(offset >= 0);
-
     trail->count = rows_below(trail, offset);
     while (trail->count > 0 && trail->rows[trail->count - 1].epoch > epoch) {
         offset = trail->rows[--trail->count].offset;

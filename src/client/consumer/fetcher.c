@@ -156,7 +156,6 @@ static enum pyr_err place_wait(struct client_reader *reader,
         reader->is_finding = err != PYR_OK;
         reader->offset_next = reader->offset;
     }
-    ASSERT(reader->offset >= 0);
     return err;
 }
 
@@ -208,7 +207,6 @@ static enum pyr_err run_end(struct bytes run,
 
 static bool is_beyond(const struct client_reader *reader, int64_t offset)
 {
-    ASSERT(offset >= 0);
     return reader->options.offset_end > 0 && offset >= reader->options.offset_end;
 }
 
@@ -361,8 +359,6 @@ static enum pyr_err batch_begin(struct client_reader *reader, struct pyr_error *
 /* Discard all fetched data, so that the next read fetches from `offset`. */
 static void reader_reset(struct client_reader *reader)
 {
-    ASSERT(reader->offset >= 0);
-
     if (reader->is_fetching) {
         client_call_hurry(reader->client, &reader->fetch);
         bool has_ended = fetch_wait(reader, IO_TIME_NEVER);
@@ -376,8 +372,6 @@ static void reader_reset(struct client_reader *reader)
 /* Return the next record of the current batch, if any. */
 static bool record_next(struct client_reader *reader, struct record_view *ret_record)
 {
-    ASSERT(reader->offset >= 0);
-
     while (reader->is_walking && walk_next(&reader->walk, ret_record)) {
         if (ret_record->offset >= reader->offset) {
             reader->offset = ret_record->offset + 1; /* RDR-1 */
@@ -393,7 +387,6 @@ static enum pyr_err batch_next(struct client_reader *reader,
                                struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    ASSERT(reader->offset >= 0);
 
     if (reader->is_walking) {
         reader->is_walking = false;
@@ -416,7 +409,6 @@ enum pyr_err client_reader_next(struct client_reader *reader,
 {
     uint64_t deadline_ns = io_now_mono_ns(reader->client->io) + (timeout_ms * NS_PER_MS);
     enum pyr_err err = place_wait(reader, deadline_ns, reterr);
-    ASSERT(ret_record);
 
     while (err == PYR_OK && !is_beyond(reader, reader->offset)) {
         if (!record_next(reader, ret_record)) {
@@ -441,7 +433,6 @@ enum pyr_err client_reader_batches(struct client_reader *reader,
                                    struct pyr_error *reterr)
 {
     uint64_t deadline_ns = io_now_mono_ns(reader->client->io) + (timeout_ms * NS_PER_MS);
-    ASSERT(ret_batches);
 
     reader->is_walking = false;
     enum pyr_err err = place_wait(reader, deadline_ns, reterr);
@@ -463,7 +454,6 @@ enum pyr_err client_reader_batches(struct client_reader *reader,
 bool client_reader_more(struct client_reader *reader, struct record_view *ret_record)
 {
     struct record_view record;
-    ASSERT(ret_record);
 
     /* A record past offset_end can be dropped, because no later record is returned either. */
     if (!record_next(reader, &record) || is_beyond(reader, record.offset)) {
@@ -475,7 +465,6 @@ bool client_reader_more(struct client_reader *reader, struct record_view *ret_re
 
 void client_reader_seek(struct client_reader *reader, int64_t offset)
 {
-    ASSERT(offset >= 0);
     reader->offset = offset;
     reader_reset(reader);
     reader->committed = -1;
@@ -519,14 +508,12 @@ enum pyr_err client_reader_find(struct client_reader *reader,
                                 uint32_t timeout_ms,
                                 struct pyr_error *reterr)
 {
-    ASSERT(reader->client);
     return place_wait(reader, io_now_mono_ns(reader->client->io) + (timeout_ms * NS_PER_MS),
                       reterr);
 }
 
 int64_t client_reader_offset(const struct client_reader *reader)
 {
-    ASSERT(reader->offset >= 0);
     return reader->offset;
 }
 

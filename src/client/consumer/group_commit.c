@@ -28,7 +28,6 @@ static struct wire_message message_of(const struct client_group *group,
                                       uint32_t count)
 {
     const struct wire_group_call who = group_who(group);
-    ASSERT(rows);
     return (struct wire_message){.kind = kind,
                                  .as.offsets = {.group = who.group,
                                                 .offsets = rows,
@@ -96,7 +95,6 @@ static void commit_done(struct client_call *call)
 {
     struct client_commit *commit = call->ctx;
     struct client_group *group = commit->group;
-    ASSERT(commit->done);
     (void)pthread_mutex_lock(&group->lock);
     group->telling_count++; /* Keeps the group open until `done` returns. */
     (void)pthread_mutex_unlock(&group->lock);

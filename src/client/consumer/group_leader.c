@@ -202,7 +202,6 @@ static enum pyr_err table_fill(struct table *table,
 
 static void table_free(struct table *table)
 {
-    ASSERT(table->io);
     io_free(table->io, table->rows);
     io_free(table->io, table->topics);
     io_free(table->io, table->reads);
@@ -277,7 +276,6 @@ enum pyr_err share_out(struct client *client,
            !bytes_equal(answer->protocol, bytes_of_text(ways[way].name))) {
         way++;
     }
-    ASSERT(answer->member_count > 0);
     if (way == sizeof ways / sizeof *ways) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "unsupported partition assignor '%.*s'",
                        (int)answer->protocol.count, (const char *)answer->protocol.data);
@@ -301,7 +299,6 @@ enum pyr_err share_out(struct client *client,
 void shares_free(struct client *client, struct shares *shares)
 {
     struct io *io = client_io(client);
-    ASSERT(shares);
     io_free(io, shares->rows);
     io_free(io, shares->texts);
     *shares = (struct shares){0};

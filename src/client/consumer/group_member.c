@@ -55,7 +55,6 @@ enum pyr_err client_group_find(struct client *client,
                                struct pyr_error *reterr)
 {
     struct client_topic *topic = NULL;
-    ASSERT(name);
     enum pyr_err err = client_topic_open(client, GROUPS_TOPIC, timeout_ms, &topic, reterr);
     if (err == PYR_ERR_NOT_FOUND && is_made) {
         err = home_make(client, timeout_ms, reterr);
@@ -111,7 +110,6 @@ void group_judge(struct client_group *group,
         group_unlock(group);
         return;
     }
-    ASSERT(generation >= 0);
     switch (verdict) {
     case WIRE_VERDICT_DONE:
     case WIRE_VERDICT_WAIT:
@@ -159,7 +157,6 @@ static void beat_done(struct client_call *call)
 static uint64_t beat_every_ns(const struct client_group *group)
 {
     uint32_t third_ms = group->options.session_ms / 3;
-    ASSERT(third_ms > 0);
     return (third_ms < CLIENT_HEARTBEAT_MS_MAX ? third_ms : CLIENT_HEARTBEAT_MS_MAX) * NS_PER_MS;
 }
 

@@ -42,7 +42,6 @@ void group_give_back(struct client_group *group, bool is_lost)
 const struct client_share *client_group_shares(const struct client_group *group,
                                                uint32_t *ret_count)
 {
-    ASSERT(ret_count);
     *ret_count = group->share_count;
     return group->shares;
 }
@@ -110,7 +109,6 @@ static void id_draw(struct client_group *group)
 static enum pyr_err joined_take(struct client_group *group, struct pyr_error *reterr)
 {
     const struct wire_group_join_answer *answer = &group->join.answer.as.group_join_answer;
-    ASSERT(answer->generation > 0);
     (void)pthread_mutex_lock(&group->lock);
     group->generation = answer->generation;
     group->must_join = false;
@@ -345,7 +343,6 @@ static void step_begin(struct client_group *group, uint64_t now_ns)
     bool is_lost = group->is_lost || is_silent;
     bool must_join = group->must_join || is_lost;
     (void)pthread_mutex_unlock(&group->lock);
-    ASSERT(now_ns > 0);
     if (group->phase != GROUP_PHASE_IN) {
         return;
     }

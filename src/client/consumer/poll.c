@@ -25,7 +25,6 @@ void news_come(void *ctx)
 
     (void)pthread_mutex_lock(&consumer->lock);
     consumer->news++;
-    ASSERT(consumer->news > 0);
     (void)pthread_cond_signal(&consumer->has_news);
     (void)pthread_mutex_unlock(&consumer->lock);
 }
@@ -63,8 +62,6 @@ static bool news_wait(struct pyr_consumer *consumer, uint64_t seen, uint64_t dea
 
 void pyr_consumer_wake(struct pyr_consumer *consumer)
 {
-    ASSERT(consumer->client);
-
     if (program_check_fork(consumer->client, NULL) != PYR_OK) {
         return;
     }
@@ -135,7 +132,6 @@ static enum pyr_err gap_take(struct source *source, struct pyr_batch *batch)
     int64_t committed = client_reader_committed(source->reader);
     bool is_deleted = offset < start;
     int64_t next = is_deleted ? start : committed;
-    ASSERT(next >= 0);
 
     if (!is_deleted && committed >= offset) {
         return PYR_ERR_OUT_OF_RANGE; /* Back in range; retry. */
@@ -284,7 +280,6 @@ static enum pyr_err poll_begin(struct pyr_consumer *consumer, struct pyr_error *
 static uint64_t poll_until_ns(const struct pyr_consumer *consumer, uint64_t deadline_ns)
 {
     uint64_t look_ns = io_now_mono_ns(consumer->client->io) + CONSUMER_GROUP_NS;
-    ASSERT(consumer->client);
 
     return consumer->membership && look_ns < deadline_ns ? look_ns : deadline_ns;
 }

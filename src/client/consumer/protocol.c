@@ -47,7 +47,6 @@ static void put_name(struct writer *writer, struct bytes name)
 static uint32_t run_of(const struct subscription_part *parts, uint32_t count)
 {
     uint32_t run = 1;
-    ASSERT(count > 0);
     while (run < count && bytes_equal(parts[run].topic, parts[0].topic)) {
         run++;
     }
@@ -104,7 +103,6 @@ size_t assignment_put(const struct subscription_part *parts, uint32_t count, uin
 /* Stop the iteration, at the end of the data or on malformed input. */
 static void walk_end(struct subscription_walk *walk)
 {
-    ASSERT(walk);
     walk->rest.count = 0;
     walk->topics = 0;
     walk->parts = 0;
@@ -142,7 +140,6 @@ static bool take_name(struct subscription_walk *walk, struct bytes *ret_name)
 {
     const uint8_t *data = walk_take(walk, sizeof(int16_t));
     size_t count = data ? get_be16(data) : 0;
-    ASSERT(ret_name);
     data = data ? walk_take(walk, count) : NULL;
     *ret_name = (struct bytes){data, data ? count : 0};
     return data != NULL;

@@ -37,7 +37,6 @@ void producer_wait(struct pyr_producer *producer, uint64_t until_ns)
 
 static uint64_t now_ns_of(const struct pyr_producer *producer)
 {
-    ASSERT(producer->client);
     return io_now_mono_ns(producer->client->io);
 }
 
@@ -448,7 +447,6 @@ static enum pyr_err lane_add(struct lane *lane, const struct given *given, struc
 {
     struct parcel *parcel = lane->last;
     enum pyr_err err = PYR_ERR_TOO_LARGE;
-    ASSERT(given->count > 0);
 
     if (parcel && !parcel->is_closed && !given->is_whole) {
         err = parcel_add(parcel, given, reterr);

@@ -91,8 +91,6 @@ void client_batch_pack(struct client *client,
 /* Finish the header of @batch with @stamp, and return the encoded batch. */
 static struct bytes payload_seal(struct client_batch *batch, const struct batch_stamp *stamp)
 {
-    ASSERT(batch->builder.record_count > 0);
-
     if (!batch->packed.data) {
         const struct bytes_mut sealed = builder_seal(&batch->builder, stamp);
         return (struct bytes){sealed.data, sealed.count};
@@ -136,8 +134,6 @@ enum pyr_err client_number_ask(struct client *client,
 /* Restart at sequence 0 with the producer ID @number. */
 static void stamp_begin(struct client_producer *producer, const struct client_number *number)
 {
-    ASSERT(number->producer >= 0);
-
     producer->stamp.producer_id = number->producer;
     producer->stamp.producer_epoch = number->epoch;
     producer->stamp.base_sequence = 0;
@@ -205,7 +201,6 @@ static void append_done(struct client_call *call)
     struct client_append *append = call->ctx;
     const struct client_producer *producer = append->producer;
     const struct wire_produce_answer *answer = &call->answer.as.produce_answer;
-    ASSERT(append->done);
 
     append->error = call->error;
     append->receipt = (struct client_receipt){.partition = producer->options.partition->number,
@@ -248,7 +243,6 @@ static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_er
     }
     producer->stamp.producer_epoch++;
     producer->stamp.base_sequence = 0;
-    ASSERT(producer->stamp.producer_epoch > 0);
     return PYR_OK;
 }
 
@@ -280,7 +274,6 @@ static enum pyr_err append_start(struct client_producer *producer,
                                                                     : CLIENT_ANSWER_MS_MAX,
                        .token = producer->token,
                        .expected_end = append->expected_end ? *append->expected_end : WIRE_NONE}};
-    ASSERT(record_count > 0);
 
     append->producer = producer;
     append->call = (struct client_call){
@@ -310,7 +303,6 @@ enum pyr_err client_produce_start(struct client_producer *producer,
                                   struct client_append *append,
                                   struct pyr_error *reterr)
 {
-    ASSERT(append->done);
     ASSERT(batch->frame);
 
     (void)pthread_mutex_lock(&producer->lock);

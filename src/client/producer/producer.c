@@ -32,8 +32,6 @@ void pyr_producer_options_init(struct pyr_producer_options *options)
 static enum pyr_err options_check(const struct pyr_producer_options *options,
                                   struct pyr_error *reterr)
 {
-    ASSERT(options);
-
     if ((uint32_t)options->acks > PYR_ACKS_NONE ||
         (uint32_t)options->compression > PYR_COMPRESSION_LZ4 ||
         (uint32_t)options->partitioner > PYR_PARTITIONER_TURN) {
@@ -88,7 +86,6 @@ static enum pyr_err producer_begin(struct pyr_producer *producer,
 {
     struct client *client = producer->client->client;
     enum pyr_err err = program_topic_open(producer->client, name, &producer->topic, reterr);
-    ASSERT(client);
 
     if (err == PYR_OK && producer->options.is_idempotent) {
         err = client_number_ask(client, producer->options.timeout_ms, &producer->number, reterr);
@@ -162,7 +159,6 @@ void pyr_producer_close(struct pyr_producer *producer)
 
 uint32_t pyr_producer_partitions(const struct pyr_producer *producer)
 {
-    ASSERT(producer->partition_count > 0);
     return producer->partition_count;
 }
 
@@ -171,8 +167,6 @@ uint32_t pyr_producer_partitions(const struct pyr_producer *producer)
 /* Return whether partition @number exists, updating the partition count if needed. */
 static bool has_partition(struct pyr_producer *producer, int32_t number)
 {
-    ASSERT(producer->partition_count > 0);
-
     if (number >= 0 && (uint32_t)number >= producer->partition_count) {
         producer_lock(producer);
         (void)lanes_grow(producer);

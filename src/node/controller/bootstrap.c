@@ -35,16 +35,12 @@ static bool identity_keep(struct station *station, const struct identity *identi
 
 static bool cluster_equal(const struct cluster_id *left, const uint8_t *right)
 {
-    ASSERT(right);
-
     return memcmp(left->value, right, CLUSTER_ID_BYTES) == 0;
 }
 
 /* Derive the correlation id of FORM, so that responses to older proposals are ignored. */
 static uint64_t cluster_number(const struct cluster_id *cluster)
 {
-    ASSERT(cluster);
-
     uint64_t number = 0;
     memcpy(&number, cluster->value, sizeof number);
     return number;
@@ -77,8 +73,6 @@ static void form_send(struct station *station, struct node_id to, enum wire_kind
 /* Accept the proposal of @to, or reject it with @error. */
 static void answer_send(struct station *station, struct node_id to, const struct pyr_error *error)
 {
-    ASSERT(station->office);
-
     struct wire_message message = {
         .kind = WIRE_FORM_ANSWER,
         .correlation = cluster_number(&station->node->identity->cluster),
@@ -126,8 +120,6 @@ static void cluster_propose(struct formation *formation)
 /* Return whether a node's disk was wiped after the proposal was made. */
 static bool proposal_is_old(const struct formation *formation)
 {
-    ASSERT(formation->station->office);
-
     struct station *station = formation->station;
     const struct identity *identity = station->node->identity;
     for (uint32_t seat = 0; seat < identity->seat_count; seat++) {

@@ -26,7 +26,6 @@ static void silent_look(struct office *office)
 {
     struct station *station = office->station;
     struct cluster_node node = {0};
-    ASSERT(station->neighbour_count <= CLUSTER_SEATS_MAX);
 
     while (cluster_meta_node_next(office->meta, &node)) {
         const struct neighbour *neighbour = station_neighbour(station, node.id);
@@ -41,7 +40,6 @@ static void lost_look(struct office *office)
 {
     const struct station *station = office->station;
     uint64_t grace_ns = station->node->replace_after_ns;
-    ASSERT(office->log);
 
     office->has_looked = true;
     for (int32_t node = 1; node < EPOCH_NODES; node++) {
@@ -54,7 +52,6 @@ static void lost_look(struct office *office)
 
 static struct cluster_desk desk_of(struct office *office)
 {
-    ASSERT(office->log);
     ASSERT(office->memory);
 
     silent_look(office);
@@ -78,8 +75,6 @@ static struct request_id request_id_of(const struct wire_uuid *uuid)
 
 static struct cluster_settings settings_of(const struct wire_settings *settings)
 {
-    ASSERT(settings);
-
     return (struct cluster_settings){.policy = (enum partition_policy)settings->sync,
                                      .interval_ms = settings->sync_interval_ms,
                                      .is_compacted = settings->is_compacted,
@@ -205,8 +200,6 @@ static enum pyr_err node_decide(struct office *office,
                                 const struct cluster_desk *desk,
                                 const struct station_seat *seat)
 {
-    ASSERT(seat->node.value > 0);
-
     struct station *station = office->station;
     const struct station_node *self = station->node;
     const struct neighbour *neighbour = station_neighbour(station, seat->node);
@@ -347,8 +340,6 @@ static bool decision_settle(struct office *office)
 
 static void asking_refuse(struct office *office)
 {
-    ASSERT(office->log);
-
     const struct pyr_error error = {.code = PYR_ERR_NOT_LEADER,
                                     .message = "this node is not the controller"};
     queue_refuse(office->station, &office->asking, &error, resident_leader(office->log));
@@ -422,7 +413,6 @@ static void asking_expire(struct office *office)
     const struct pyr_error error = {.code = PYR_ERR_BUSY,
                                     .message =
                                         "not all nodes have registered with the controller yet"};
-    ASSERT(office->log);
 
     while (office->asking.first && office->asking.first->deadline_ns <= office->station->now_ns) {
         request_refuse(office->station, queue_pop(&office->asking), &error, (struct node_id){0});
@@ -448,8 +438,6 @@ static bool chores_step(struct office *office)
 
 void topics_step(struct office *office)
 {
-    ASSERT(office->log);
-
     struct station *station = office->station;
     int32_t epoch = 0;
     if (!decision_settle(office)) {

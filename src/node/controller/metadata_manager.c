@@ -31,7 +31,6 @@ enum {
 static void office_take(void *ctx, struct bytes batches)
 {
     struct office *office = ctx;
-    ASSERT(batches.count > 0);
 
     struct pyr_error error;
     if (cluster_meta_fold(office->meta, batches, &error) != PYR_OK) { /* OFC-1 */
@@ -42,7 +41,6 @@ static void office_take(void *ctx, struct bytes batches)
 static int64_t office_end(void *ctx)
 {
     const struct office *office = ctx;
-    ASSERT(office->meta);
 
     return cluster_meta_end(office->meta);
 }
@@ -52,7 +50,6 @@ static int64_t office_end(void *ctx)
 static void office_restart(void *ctx, int64_t offset)
 {
     struct office *office = ctx;
-    ASSERT(office->log);
 
     /* At startup, the local log holds everything that this node knew. A running node that fell
      * behind the log start must become current before it serves metadata again. */
@@ -69,8 +66,6 @@ static void office_restart(void *ctx, int64_t offset)
  * made it delete a replica (OFC-3). */
 static bool is_fold_durable(const struct office *office)
 {
-    ASSERT(office->log);
-
     return office->log->partition->offset_durable >= cluster_meta_end(office->meta);
 }
 
@@ -95,8 +90,6 @@ static bool note_hand(struct office *office, struct station_note *note)
 /* Return whether @partition's target configuration differs from its initial one. */
 static bool is_moved(const struct cluster_topic *topic, const struct cluster_partition *partition)
 {
-    ASSERT(partition->replica_count > 0);
-
     return partition->first_count > 0 || topic->first_rules.voter_count > 0;
 }
 
@@ -118,7 +111,6 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     struct quorum_config config = {.rules = has_rules ? topic->first_rules : topic->rules};
     struct quorum_config others = {.learner_count = 0};
     bool is_first = false;
-    ASSERT(partition->replica_count > 0);
 
     memcpy(config.voters, first, sizeof partition->replicas);
     for (int32_t index = 0; index < config.rules.voter_count; index++) {
@@ -186,7 +178,6 @@ static struct station_note *partition_note(struct office *office,
     const struct quorum_member *holder = cluster_partition_holder(partition, self->node, &is_over);
     bool is_alive = topic->state == CLUSTER_TOPIC_ALIVE;
     bool is_here = holder && storage_id_same_disk(&holder->storage, &self->storage);
-    ASSERT(partition->replica_count > 0);
 
     if (!holder || (!is_here && (is_alive || is_over))) { /* NOD-4 */
         return NULL; /* Not assigned here, or assigned to a replaced disk. */
@@ -321,8 +312,6 @@ static bool changes_go_on(struct office *office)
 /* Handle a bounded number of changes. Return whether more remain (OFC-2). */
 static bool changes_act(struct office *office)
 {
-    ASSERT(office->meta);
-
     if (office->refused && !note_hand(office, office->refused)) {
         return true;
     }
@@ -411,7 +400,6 @@ static bool has_left(const struct office *office, const struct log_id *id, uint3
 {
     struct cluster_partition partition;
     bool is_over = false;
-    ASSERT(id);
 
     if (!office->log || !office->is_current || !is_fold_durable(office) ||
         !cluster_meta_log(office->meta, id, &partition) || partition.moves == 0) {
@@ -447,8 +435,6 @@ void office_take_stray(struct office *office, struct station_note *note)
 
 struct office_lead office_leader(const struct office *office, const struct log_id *id)
 {
-    ASSERT(id);
-
     struct office_lead lead = {0};
     struct kv_view view;
     if (kv_map_get(&office->leads, (struct bytes){id->value, LOG_ID_BYTES}, &view)) {

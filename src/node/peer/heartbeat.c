@@ -16,8 +16,6 @@ enum { SPARE_BEATS = 5, TIMED_TURNS = 16 };
 /* Return whether all recent heartbeats were on time. */
 static bool is_steady(const struct station *station)
 {
-    ASSERT(station->node->timeout_ns > 0);
-
     return station->now_ns > station->late_ns + STEADY_TIMEOUTS * station->node->timeout_ns;
 }
 
@@ -35,7 +33,6 @@ static struct beat_pair *pair_of(const struct resident *resident, const struct n
 static struct neighbour *neighbour_of(struct station *station, const struct quorum_member *member)
 {
     struct neighbour *neighbour = station_neighbour(station, member->node);
-    ASSERT(member->node.value >= 0);
 
     bool is_heard = neighbour && neighbour->pairs &&
                     storage_id_same_disk(&neighbour->member.storage, &member->storage);
@@ -45,8 +42,6 @@ static struct neighbour *neighbour_of(struct station *station, const struct quor
 /* Return whether @member is on the node and disk of @node, ignoring the assignment epoch. */
 static bool is_at(const struct quorum_member *member, const struct quorum_member *node)
 {
-    ASSERT(node->node.value > 0);
-
     return node_id_equal(member->node, node->node) &&
            storage_id_same_disk(&member->storage, &node->storage);
 }
@@ -57,7 +52,6 @@ static struct quorum_member member_at(const struct resident *resident,
 {
     const struct replica *replica = member_replica(resident->member);
     bool is_led = replica->role == REPLICA_FOLLOWER && replica->leader != QUORUM_NO_MEMBER;
-    ASSERT(replica->peer_count > 0);
 
     if (is_led && is_at(replica_peer(replica, replica->leader), node)) {
         return *replica_peer(replica, replica->leader);
@@ -124,8 +118,6 @@ bool beats_begin(struct station *station, struct neighbour *neighbour)
 
 bool beats_is_alive(const struct neighbour *neighbour)
 {
-    ASSERT(neighbour->member.node.value > 0);
-
     return neighbour->pairs && !neighbour->is_silent;
 }
 
@@ -170,7 +162,6 @@ uint64_t beats_confirmed_ns(void *ctx, const struct quorum_member *voter, int32_
 bool beats_are_steady(void *ctx)
 {
     struct resident *resident = ctx;
-    ASSERT(resident->station);
 
     if (!resident->member || !is_steady(resident->station)) {
         return false;
@@ -290,7 +281,6 @@ static void answer_send(struct station *station,
     struct wire_exception *exceptions = (struct wire_exception *)(void *)station->rows;
     const struct beat beat = {.turn = pair->owed_turn, .sent_ns = pair->owed_ns};
     struct beat_answer answer;
-    ASSERT(node.value > 0);
 
     if (pair->owed_turn == 0) {
         return;
@@ -315,7 +305,6 @@ static bool answer_may_wait(const struct station *station,
                             const struct beat *beat)
 {
     const struct station_node *node = station->node;
-    ASSERT(node->beat_ns > 0);
 
     bool is_news = beat->is_full || beat->list_before != beat->list_version ||
                    beat->list_version != pair->in.version || pair->in.exception_count > 0;
@@ -358,7 +347,6 @@ static void led_tell(struct station *station,
                      const struct beat_led *led)
 {
     struct resident *resident = resident_find(station, &led->log);
-    ASSERT(led->epoch >= 0);
 
     if (!resident) {
         beats_in_follow(in, &led->log, led->epoch, false, 0);

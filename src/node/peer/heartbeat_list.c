@@ -21,7 +21,6 @@
 
 static struct bytes key_of(const struct log_id *log)
 {
-    ASSERT(log);
     return (struct bytes){.data = log->value, .count = LOG_ID_BYTES};
 }
 
@@ -166,7 +165,6 @@ static void touch(struct beats_out *out, uint32_t number)
 
 void beats_out_init(struct beats_out *out, struct io *io, uint64_t run)
 {
-    ASSERT(io);
     uint64_t first = (run >> 2) + 1;
     *out = (struct beats_out){.io = io,
                               .run = run,
@@ -216,7 +214,6 @@ enum pyr_err beats_out_lead(struct beats_out *out,
 
 void beats_out_leave(struct beats_out *out, const struct log_id *log)
 {
-    ASSERT(log);
     uint32_t number = find(out, log);
     if (number == 0 || !out->rows[number].is_led) {
         return;
@@ -382,7 +379,6 @@ static void put_back(struct beats_in *in, const struct beats_in_row *row)
 
 static void drop(struct beats_in *in)
 {
-    ASSERT(in->io);
     kv_map_clear(&in->rows);
     in->exception_count = 0;
     in->version = 0;
@@ -477,7 +473,6 @@ static void take_unled(struct beats_in *in, const struct log_id *log)
 
 void beats_in_init(struct beats_in *in, struct io *io)
 {
-    ASSERT(io);
     *in = (struct beats_in){.io = io};
     kv_map_init(&in->rows, io, 0, UINT64_MAX); /* No hash seed is needed: log ids are random. */
 }
@@ -585,7 +580,6 @@ bool beats_in_heard(const struct beats_in *in,
                     const struct log_id *log,
                     struct beats_heard *ret_heard)
 {
-    ASSERT(in->io);
     struct beats_in_row row;
     if (!in_find(in, log, &row)) {
         return false;

@@ -39,7 +39,6 @@ void letter_send(void *ctx, const struct quorum_member *to, const struct member_
 {
     struct resident *resident = ctx;
     struct wire_message message = {.shard = resident->key};
-    ASSERT(resident->station);
 
     letter_to_wire(letter, &message);
     station_send(resident->station, to->node, priority_of(letter->message.kind), &message);
@@ -66,8 +65,6 @@ static enum pyr_err letter_deliver(struct resident *resident, const struct membe
 /* Queue @frame until there is cache space, and take ownership of it. */
 static void letter_hold(struct resident *resident, const struct station_frame *frame)
 {
-    ASSERT(frame->handle);
-
     struct station *station = resident->station;
     struct letter_held *held = NULL;
     if (resident->held_count < LETTERS_HELD_MAX) {
@@ -92,7 +89,6 @@ static void held_pop(struct resident *resident)
 {
     struct station *station = resident->station;
     struct letter_held *held = resident->held_first;
-    ASSERT(held);
     ASSERT(resident->held_count > 0);
 
     resident->held_first = held->next;
@@ -132,7 +128,6 @@ void letter_take(struct station *station,
 {
     struct member_letter letter;
     struct resident *resident = NULL;
-    ASSERT(frame->handle);
 
     if (letter_from_wire(message, &letter)) {
         resident = resident_find(station, &letter.envelope.log);

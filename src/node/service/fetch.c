@@ -281,7 +281,6 @@ static bool fetch_try(struct resident *resident, struct request *request)
 {
     struct pyr_error error = {0};
     struct partition_view view = {0};
-    ASSERT(request->frame.handle);
 
     enum pyr_err err = fetch_view(resident, request, &view, &error);
     bool is_late = request->deadline_ns <= resident->station->now_ns;

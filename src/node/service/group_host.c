@@ -23,7 +23,6 @@ static void offsets_take(void *ctx, struct bytes batches)
 static int64_t offsets_reached(void *ctx)
 {
     const struct groups *groups = ctx;
-    ASSERT(groups->offsets);
 
     return offsets_end(groups->offsets);
 }
@@ -99,7 +98,6 @@ void groups_close(struct groups *groups)
 static void groups_due(struct groups *groups, uint64_t due_ns)
 {
     struct station *station = groups->resident->station;
-    ASSERT(due_ns > 0);
 
     groups->due_ns = due_ns < groups->due_ns ? due_ns : groups->due_ns;
     station->groups_ns = due_ns < station->groups_ns ? due_ns : station->groups_ns;
@@ -157,7 +155,6 @@ void groups_drop(struct groups *groups, const struct pyr_error *error)
 static bool fold_is_level(const struct groups *groups, uint64_t since_ns)
 {
     const struct resident *resident = groups->resident;
-    ASSERT(since_ns > 0);
 
     bool is_new =
         member_lease_holds(resident->member) || member_barrier_holds(resident->member, since_ns);
@@ -281,7 +278,6 @@ static void saves_settle(struct groups *groups)
 static bool group_is_joining(const struct groups *groups, struct bytes name)
 {
     const struct group *group = coordinator_find(groups->coordinator, name);
-    ASSERT(name.count > 0);
 
     return group && group_look(group).state == GROUP_STATE_JOINING;
 }

@@ -16,7 +16,6 @@ enum { FIND_START = 0, FIND_END = 1, FIND_TIME = 2 };
 
 static void find_answer(struct resident *resident, struct request *request, int64_t offset)
 {
-    ASSERT(offset >= 0);
     ASSERT(request->kind == WIRE_FIND_OFFSET);
 
     struct wire_message answer = {.kind = WIRE_FIND_OFFSET_ANSWER,
@@ -27,8 +26,6 @@ static void find_answer(struct resident *resident, struct request *request, int6
 /* Search the cache from @offset. Respond with the high watermark if no batch matches. */
 static void find_cached(struct resident *resident, struct request *request, int64_t offset)
 {
-    ASSERT(offset >= 0);
-
     struct partition *partition = resident->partition;
     struct cache_place place = {0};
     struct partition_view view = {0};

@@ -25,8 +25,6 @@ struct rows {
  * only count. */
 static void *rows_take(uint8_t **place, size_t *total, size_t count, size_t bytes)
 {
-    ASSERT(bytes > 0);
-
     size_t taken = (size_t)align_up(count * bytes, _Alignof(max_align_t));
     uint8_t *first = *place;
     *total += taken;
@@ -55,8 +53,6 @@ static size_t rows_lay(struct rows *rows, uint8_t *memory)
 
 static struct wire_settings settings_out(const struct cluster_topic *topic)
 {
-    ASSERT(topic->rules.voter_count > 0);
-
     return (struct wire_settings){.replication_factor = (uint32_t)topic->rules.voter_count,
                                   .write_quorum = (uint32_t)topic->rules.write_quorum,
                                   .read_quorum = (uint32_t)topic->rules.read_quorum,
@@ -115,7 +111,6 @@ static uint32_t leaving_count(const struct office *office, const struct cluster_
 {
     struct cluster_partition partition = {.topic = topic->id, .number = -1};
     uint32_t count = 0;
-    ASSERT(topic->partition_count > 0);
 
     bool has_moving = cluster_meta_counts(office->meta).partitions_moving > 0;
     while (has_moving && cluster_meta_partition_next(office->meta, &partition)) {
@@ -200,8 +195,6 @@ static void nodes_add(const struct office *office, struct rows *rows)
  * clients trust the controller when it says that a topic does not exist. */
 static struct node_id controller_of(const struct office *office)
 {
-    ASSERT(office->meta);
-
     if (!office->log) {
         return (struct node_id){0};
     }

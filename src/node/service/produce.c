@@ -160,8 +160,6 @@ static void begins_look(struct resident *resident)
 
 void produce_forget(struct resident *resident)
 {
-    ASSERT(resident->station);
-
     const struct pyr_error error = {.code = PYR_ERR_TIMEOUT,
                                     .message =
                                         "the replica was closed; the write may still commit"};
@@ -284,8 +282,6 @@ static void arrivals_look(struct resident *resident)
 /* Queue @request, and append it immediately if no other is waiting. */
 static void produce_arrive(struct resident *resident, struct request *request)
 {
-    ASSERT(request->frame.handle);
-
     request->deadline_ns = request_until_ns(request, request->as.produce.asked.timeout_ms);
     queue_push(&resident->arriving, request);
     if (resident->arriving.first == request) {

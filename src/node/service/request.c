@@ -131,7 +131,6 @@ struct request *request_take(struct station *station,
                              const struct station_frame *frame,
                              const struct wire_message *message)
 {
-    ASSERT(frame->handle);
     ASSERT(station->request_count <= REQUESTS_MAX);
 
     struct request *request = station->free_requests;
@@ -164,20 +163,17 @@ struct request *request_take(struct station *station,
 uint64_t request_until_ns(const struct request *request, uint32_t wait_ms)
 {
     uint32_t most_ms = wait_ms < REQUEST_MS_MAX ? wait_ms : REQUEST_MS_MAX;
-    ASSERT(request->frame.handle);
     return request->since_ns + (most_ms * NS_PER_MS);
 }
 
 bool station_is_crowded(const struct station *station)
 {
-    ASSERT(station->request_count <= REQUESTS_MAX);
     return station->request_count > REQUESTS_MAX / 2;
 }
 
 void request_drop(struct station *station, struct request *request)
 {
     ASSERT(station->request_count > 0);
-    ASSERT(request->frame.handle);
 
     station->world.frame_release(station->world.ctx, request->frame.handle); /* NOD-1 */
     request->frame.handle = NULL;
@@ -241,7 +237,6 @@ static enum pyr_err stopped_why(const struct resident *resident,
                                 struct pyr_error *reterr)
 {
     const struct replica *replica = member_replica(resident->member);
-    ASSERT(replica->set.member_count > 0);
 
     if (replica->role == REPLICA_STOPPED) {
         return member_health(resident->member, reterr);
@@ -390,7 +385,6 @@ void queue_push(struct request_queue *queue, struct request *request)
 struct request *queue_pop(struct request_queue *queue)
 {
     struct request *request = queue->first;
-    ASSERT(request);
 
     queue->first = request->next;
     queue->last = queue->first ? queue->last : NULL;

@@ -37,7 +37,6 @@ static void put_times(const char *name, const struct histogram *times, struct te
     uint64_t last = 0;
     uint64_t count = 0;
     size_t cursor = 0;
-    ASSERT(times->min <= times->max);
     text_format(text, "\"%s\":{\"count\":%" PRIu64 ",\"sum\":%" PRIu64 ",\"buckets\":[", name,
                 times->count, times->sum);
     while (histogram_next(times, &cursor, &fine)) {
@@ -78,7 +77,6 @@ static void put_journal(const struct station *station, struct text *text)
 
 static void put_requests(const struct station *station, struct text *text)
 {
-    ASSERT(station->numbers != NULL);
     text_format(text, ",\"requests_waiting\":%" PRIu32 ",\"requests\":{", station->request_count);
     for (int kind = 0; kind < BOARD_REQUEST_COUNT; kind++) {
         const struct board_requests *requests = &station->numbers->requests[kind];

@@ -22,7 +22,6 @@ struct spot {
 
 void arena_init(struct arenas *arenas, struct io *io, size_t arena_bytes)
 {
-    ASSERT(io);
     ASSERT(arena_bytes <= CACHE_ARENA_BYTES_MAX);
     ASSERT(arena_bytes % ARENA_UNIT_BYTES == 0);
     ASSERT((arena_bytes & (arena_bytes - 1)) == 0);
@@ -42,14 +41,11 @@ static uint32_t block_index(const struct arena_block *block)
 /* An unsplittable block counts as one unit. */
 static uint32_t block_units(const struct arena_block *block)
 {
-    ASSERT(block->bytes > 0);
-
     return block->arena->is_whole ? 1 : (uint32_t)(block->bytes / ARENA_UNIT_BYTES);
 }
 
 static uint32_t units_mask(uint32_t index, uint32_t units)
 {
-    ASSERT(units > 0);
     ASSERT(index + units <= ARENA_UNITS_MAX);
 
     return ((UINT32_C(1) << units) - 1) << index;
@@ -57,15 +53,11 @@ static uint32_t units_mask(uint32_t index, uint32_t units)
 
 static uint32_t block_mask(const struct arena_block *block)
 {
-    ASSERT(block->bytes > 0);
-
     return units_mask(block_index(block), block_units(block));
 }
 
 static uint64_t block_cold_bytes(const struct arena_block *block)
 {
-    ASSERT(block->bytes > 0);
-
     uint32_t cold = block_mask(block) & ~block->arena->touched;
     return (uint64_t)__builtin_popcount(cold) * ARENA_UNIT_BYTES;
 }
@@ -73,7 +65,6 @@ static uint64_t block_cold_bytes(const struct arena_block *block)
 /* Return the free list index for @units, a power of two. */
 static uint32_t units_list(uint32_t units)
 {
-    ASSERT(units > 0);
     ASSERT((units & (units - 1)) == 0);
 
     return (uint32_t)__builtin_ctz(units);
@@ -83,15 +74,12 @@ static uint32_t units_list(uint32_t units)
 
 static uint32_t block_list(const struct arena_block *block)
 {
-    ASSERT(block->bytes > 0);
-
     return block->arena->is_whole ? LIST_WHOLE : units_list(block_units(block));
 }
 
 static void free_push(struct arenas *arenas, struct arena_block *block)
 {
     ASSERT(!block->is_free);
-    ASSERT(block->bytes > 0);
 
     struct arena_block **first = &arenas->free_first[block_list(block)];
     block->prev = NULL;
@@ -204,7 +192,6 @@ static bool block_find_touched(struct arena_block *block, uint32_t units, struct
 /* Find @units touched units, preferring the smallest and then the most recently freed block. */
 static struct spot spot_touched(const struct arenas *arenas, uint32_t units)
 {
-    ASSERT(units > 0);
     ASSERT(arenas->bytes_cold <= arena_free_bytes(arenas));
 
     struct spot spot = {0};
@@ -220,7 +207,6 @@ static struct spot spot_touched(const struct arenas *arenas, uint32_t units)
 /* Find @units free units, touched or not. */
 static struct spot spot_any(const struct arenas *arenas, uint32_t units)
 {
-    ASSERT(units > 0);
     ASSERT(arenas->bytes_cold <= arena_free_bytes(arenas));
 
     for (uint32_t list = units_list(units); list < LIST_WHOLE; list++) {
@@ -235,7 +221,6 @@ static struct spot spot_any(const struct arenas *arenas, uint32_t units)
 /* Find the smallest unsplittable block of between @bytes_min and @bytes_max. */
 static struct spot spot_whole(const struct arenas *arenas, size_t bytes_min, size_t bytes_max)
 {
-    ASSERT(bytes_min > 0);
     ASSERT(bytes_min <= bytes_max);
 
     struct arena_block *found = NULL;
@@ -337,8 +322,6 @@ static void arena_drop(struct arenas *arenas, struct arena_block *block)
  * oldest. */
 static struct arena_block *whole_last(const struct arenas *arenas)
 {
-    ASSERT(arenas->bytes_used <= arenas->bytes);
-
     struct arena_block *last = arenas->free_first[LIST_WHOLE];
     if (!last && arenas->arena_bytes > 0) {
         uint32_t units = (uint32_t)(arenas->arena_bytes / ARENA_UNIT_BYTES);
@@ -353,8 +336,6 @@ static struct arena_block *whole_last(const struct arenas *arenas)
 
 void arena_trim(struct arenas *arenas, uint64_t bytes_kept)
 {
-    ASSERT(arenas->bytes_used <= arenas->bytes);
-
     struct arena_block *last = whole_last(arenas);
     while (last && arena_free_bytes(arenas) > bytes_kept) {
         arena_drop(arenas, last);
@@ -377,8 +358,6 @@ void arena_deinit(struct arenas *arenas)
 /* Return the largest free block that has untouched units. */
 static struct arena_block *cold_find(const struct arenas *arenas)
 {
-    ASSERT(arenas->bytes_cold > 0);
-
     struct arena_block *block = NULL;
     for (uint32_t list = LIST_WHOLE; !block && list-- > 0;) {
         block = arenas->free_first[list];

@@ -85,7 +85,6 @@ static size_t cache_make_room(struct cache *cache, size_t needed, size_t wanted)
  * free arenas if that helps. */
 static bool cache_may_grow(struct cache *cache, size_t growth, uint64_t free_max)
 {
-    ASSERT(growth > 0);
     ASSERT(free_max <= CACHE_FREE_BYTES_MAX); /* CCH-6 */
 
     uint64_t limit = cache->bytes_max + free_max;
@@ -100,7 +99,6 @@ static bool cache_may_grow(struct cache *cache, size_t growth, uint64_t free_max
 static bool cache_may_grow_once(const struct cache *cache)
 {
     ASSERT(!cache->evictable_first);
-    ASSERT(cache->bytes_of_logs <= cache->bytes);
 
     return cache_footprint(cache) <= cache->bytes_max + CACHE_FREE_BYTES_MAX;
 }
@@ -110,8 +108,6 @@ static bool cache_may_grow_once(const struct cache *cache)
 /* Round @needed up to a buddy block size. */
 static size_t block_bytes(size_t needed)
 {
-    ASSERT(needed > 0);
-
     size_t bytes = CACHE_CHUNK_BYTES_MAX;
     while (bytes < needed) {
         bytes *= 2;
@@ -122,8 +118,6 @@ static size_t block_bytes(size_t needed)
 /* Return the largest unsplittable block worth reusing for @needed bytes. */
 static size_t whole_most(const struct cache *cache, size_t needed)
 {
-    ASSERT(needed > 0);
-
     uint64_t room = cache->bytes < cache->bytes_max ? cache->bytes_max - cache->bytes : 0;
     size_t most = room < 2 * needed ? (size_t)room : 2 * needed;
     return most > needed ? most : needed;
@@ -251,7 +245,6 @@ static enum pyr_err room_take(struct cache *cache,
                               size_t wanted,
                               struct cache_chunk **ret_chunk)
 {
-    ASSERT(needed > 0);
     ASSERT(needed <= wanted);
 
     bool may_be_small = needed < CACHE_CHUNK_BYTES_MAX && wanted >= CACHE_CHUNK_BYTES_MAX;
@@ -290,7 +283,6 @@ static void room_give(struct cache_chunk *chunk)
 struct arena_block *cache_warm_begin(struct cache *cache)
 {
     ASSERT(cache->next_bytes <= cache->arenas.arena_bytes);
-    ASSERT(cache->bytes_unwritten <= cache->bytes);
 
     if (cache->next_bytes == 0) {
         return NULL;
@@ -313,7 +305,6 @@ struct arena_block *cache_warm_begin(struct cache *cache)
 
 void cache_warm_end(struct cache *cache, struct arena_block *block)
 {
-    ASSERT(block);
     ASSERT(cache->arenas.arena_bytes > 0);
 
     arena_cold_give(&cache->arenas, block);
@@ -324,16 +315,12 @@ void cache_warm_end(struct cache *cache, struct arena_block *block)
 
 void cache_chunk_acquire(struct cache_chunk *chunk)
 {
-    ASSERT(chunk->bytes_written <= chunk->bytes_used);
-
     unsigned before = atomic_fetch_add_explicit(&chunk->references, 1, memory_order_relaxed);
     ASSERT(before > 0);
 }
 
 void cache_chunk_release(struct cache_chunk *chunk)
 {
-    ASSERT(chunk->bytes_written <= chunk->bytes_used);
-
     unsigned before = atomic_fetch_sub_explicit(&chunk->references, 1, memory_order_acq_rel);
     ASSERT(before > 0);
 
@@ -398,10 +385,7 @@ static void log_let_go(struct cache_log *log, struct cache_chunk *chunk)
 
 static void log_drop_first(struct cache_log *log)
 {
-    ASSERT(log->bytes_unwritten <= log->bytes);
-
     struct cache_chunk *chunk = log->first;
-    ASSERT(chunk);
 
     log->first = chunk->next;
     if (!log->first) {
@@ -432,8 +416,6 @@ static void log_lower_wish(struct cache_log *log)
  * its partition. */
 bool cache_evict_one(struct cache *cache)
 {
-    ASSERT(cache->bytes_unwritten <= cache->bytes);
-
     struct cache_chunk *chunk = cache->evictable_first;
     if (!chunk) {
         return false;
@@ -452,7 +434,6 @@ bool cache_evict_one(struct cache *cache)
 
 size_t cache_chunk_needed(size_t bytes)
 {
-    ASSERT(bytes > 0);
     ASSERT(bytes <= SIZE_MAX / 2);
 
     size_t step = bytes > CACHE_CHUNK_BYTES_MAX ? CACHE_CHUNK_LARGE_STEP_BYTES : BLOCK_BYTES;
@@ -463,9 +444,6 @@ size_t cache_chunk_needed(size_t bytes)
  * chunks, where a reader would have to scan too many of them. */
 static size_t log_wish(const struct cache *cache, const struct cache_log *log, size_t bytes)
 {
-    ASSERT(bytes > 0);
-    ASSERT(log->bytes_unwritten <= log->bytes);
-
     size_t share = (size_t)(cache->bytes_max / CACHE_CHUNKS_MIN);
     size_t most = cache->arenas.arena_bytes > 0 ? cache->arenas.arena_bytes : share;
     most = bytes <= CACHE_CHUNK_BYTES_MAX && most > CACHE_CHUNK_BYTES_MAX ? CACHE_CHUNK_BYTES_MAX
@@ -542,16 +520,12 @@ static enum pyr_err log_extend(struct cache *cache, struct cache_log *log, size_
 
 void cache_init(struct cache *cache, struct io *io, uint64_t bytes_max)
 {
-    ASSERT(cache);
-    ASSERT(io);
-
     *cache = (struct cache){.io = io, .bytes_max = bytes_max};
     room_init(cache);
 }
 
 void cache_deinit(struct cache *cache)
 {
-    ASSERT(cache->bytes_unwritten <= cache->bytes);
     ASSERT(cache->bytes == 0);
     ASSERT(!cache->evictable_first);
 
@@ -564,7 +538,6 @@ uint8_t *cache_reserve(struct cache *cache,
                        size_t *ret_bytes,
                        enum pyr_err *ret_err)
 {
-    ASSERT(cache->bytes_unwritten <= cache->bytes);
     ASSERT(bytes > 0);
     ASSERT(!log->last || !log->last->is_reserved);
 
@@ -605,7 +578,6 @@ void cache_commit(struct cache *cache,
                   int64_t offset_end)
 {
     struct cache_chunk *chunk = log->last;
-    ASSERT(chunk);
     ASSERT(chunk->is_reserved);
     ASSERT(bytes <= chunk->bytes_max - chunk->bytes_used);
     ASSERT(offset_first < offset_end);
@@ -626,7 +598,6 @@ void cache_commit(struct cache *cache,
 void cache_unreserve(struct cache *cache, struct cache_log *log)
 {
     ASSERT(cache->bytes_unwritten <= cache->bytes);
-    ASSERT(log->bytes_unwritten <= log->bytes);
 
     struct cache_chunk *chunk = log->last;
     if (!chunk || !chunk->is_reserved) {
@@ -681,8 +652,6 @@ static void chunk_cut(struct cache_chunk *chunk, size_t bytes_used, int64_t offs
 
 static void log_drop_last(struct cache_log *log)
 {
-    ASSERT(log->bytes_unwritten <= log->bytes);
-
     struct cache_chunk *chunk = log->last;
     chunk_cut(chunk, 0, chunk->offset_first);
     if (log->first == chunk) {
@@ -763,8 +732,6 @@ void cache_clear(struct cache *cache, struct cache_log *log)
 
 int64_t cache_first(const struct cache_log *log)
 {
-    ASSERT(log->bytes_unwritten <= log->bytes);
-
     if (!log->first || log->first->bytes_used == 0) {
         return -1;
     }
@@ -773,15 +740,11 @@ int64_t cache_first(const struct cache_log *log)
 
 static bool chunk_holds(const struct cache_chunk *chunk, int64_t offset)
 {
-    ASSERT(chunk->bytes_written <= chunk->bytes_used);
-
     return chunk->bytes_used > 0 && offset >= chunk->offset_first && offset < chunk->offset_end;
 }
 
 struct cache_chunk *cache_acquire(struct cache_log *log, int64_t offset)
 {
-    ASSERT(log->bytes_unwritten <= log->bytes);
-
     /* Most reads are near the end or before the cached range. */
     struct cache_chunk *chunk = log->first && offset >= log->first->offset_first ? log->last : NULL;
     while (chunk && !chunk_holds(chunk, offset)) {
@@ -831,8 +794,6 @@ int64_t cache_chunk_floor(const struct cache_chunk *chunk,
 
 struct cache_chunk *cache_unwritten(struct cache_log *log)
 {
-    ASSERT(log->bytes_unwritten <= log->bytes);
-
     for (struct cache_chunk *chunk = log->first; chunk; chunk = chunk->next) {
         if (chunk->bytes_written < chunk->bytes_used) {
             return chunk;

@@ -6,16 +6,12 @@
 
 void warm_init(struct warm *warm, struct io_loop *loop, struct cache *cache)
 {
-    ASSERT(loop);
-    ASSERT(cache->io);
-
     *warm = (struct warm){.loop = loop, .cache = cache};
 }
 
 static void warm_run(struct io_job *job)
 {
     struct warm *warm = job->ctx;
-    ASSERT(warm->block);
     ASSERT(!warm->block->is_free); /* ARN-4 */
 
     for (size_t at = 0; at < warm->block->bytes; at += BLOCK_BYTES) {

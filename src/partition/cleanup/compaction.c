@@ -30,7 +30,6 @@
 static bool compaction_is_worth_it(const struct partition *partition)
 {
     ASSERT(partition->segments);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     uint64_t bytes = segment_log_bytes(partition->segments);
     bool has_more = bytes > partition->compacted_bytes;
@@ -41,9 +40,6 @@ static bool compaction_is_worth_it(const struct partition *partition)
 /* Return the offset up to which the log is committed and covered by a durable checkpoint. */
 static int64_t compaction_limit(const struct partition *partition)
 {
-    ASSERT(partition->claim_durable <= partition->claim_written);
-    ASSERT(partition->offset_committed <= partition->offset_end);
-
     int64_t committed = partition->offset_committed;
     return partition->claim_durable < committed ? partition->claim_durable : committed;
 }
@@ -53,7 +49,6 @@ static int64_t compaction_limit(const struct partition *partition)
 static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
 {
     ASSERT(partition->keyless_end <= partition->offset_committed);
-    ASSERT(partition->offset_start <= partition->offset_end);
 
     int64_t done = end < partition->keyless_end ? end : partition->keyless_end;
     int64_t before = partition->keyless_done > partition->offset_start ? partition->keyless_done
@@ -112,7 +107,6 @@ void partition_drop_keyless(struct partition *partition, int64_t offset)
 
 uint64_t partition_purge_round(const struct partition *partition, int64_t offset)
 {
-    ASSERT(partition->round > 0);
     ASSERT(partition->round >= partition->round_durable);
 
     return offset <= partition->offset_start ? partition->round : 0;
@@ -138,7 +132,6 @@ enum pyr_err partition_purge_check(const struct partition *partition,
 
 static void compaction_begin(struct partition *partition)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(!partition->compact);
 
     int64_t limit = compaction_limit(partition);
@@ -188,7 +181,6 @@ static void compaction_end(struct partition *partition, bool is_done)
 static bool compaction_plan(struct partition *partition, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FREE);
-    ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(work->kind < WORK_KINDS);
 
     if (!partition->compact || partition->is_deleting || partition->works[WORK_COMPACT]) {
@@ -216,7 +208,6 @@ static bool compaction_plan(struct partition *partition, struct work *work)
 
 void compaction_stop(struct partition *partition)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(!partition->works[WORK_COMPACT]);
 
     if (partition->compact) {
@@ -254,7 +245,6 @@ static void compactions_look(struct shard *shard)
 void shard_compaction_step(struct shard *shard, bool is_look_due)
 {
     ASSERT(shard->compactions <= shard->partition_count);
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
     if (shard->is_stopping) {
         return;

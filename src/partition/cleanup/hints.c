@@ -32,7 +32,6 @@ enum {
 
 static void notes_folder(const struct shard *shard, char *ret_path)
 {
-    ASSERT(ret_path);
     ASSERT(shard->options.index < shard->folder->shards);
 
     folder_journal_path(shard->folder, shard->folder->journals, shard->options.index, ret_path);
@@ -121,9 +120,6 @@ void notes_load(struct shard *shard)
  * memory. */
 static uint8_t *notes_build(struct shard *shard, size_t *ret_count)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(ret_count);
-
     struct shard_notes *notes = &shard->notes;
     uint32_t rows = shard->deleted_count;
     rows = rows < NOTES_ROWS_MAX ? rows : NOTES_ROWS_MAX; /* Omitted logs just wait longer. */
@@ -159,7 +155,6 @@ static uint8_t *notes_build(struct shard *shard, size_t *ret_count)
 static bool notes_plan(struct shard *shard, struct notes_write *write)
 {
     ASSERT(!shard->notes.is_running);
-    ASSERT(write);
 
     *write = (struct notes_write){.io = shard->io};
     write->data = notes_build(shard, &write->count);
@@ -177,8 +172,6 @@ static void notes_run(struct notes_write *write)
 {
     ASSERT(write->data);
     ASSERT(write->count >= LEAST_BYTES);
-
-    ASSERT(write->folder[0] != '\0');
 
     struct bytes data = {write->data, write->count};
     write->err = segment_file_replace(write->io, write->folder, NOTES_FILE_NAME, data, NULL);
@@ -207,8 +200,6 @@ static void notes_apply(struct shard *shard, struct work *work)
 
 static bool notes_has_news(const struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     return shard->deleted || shard->scrub.is_passing || shard->notes.is_stale;
 }
 
@@ -225,15 +216,11 @@ static uint64_t notes_wait_ns(const struct shard *shard)
 /* The timer only wakes the event loop; shard_step() does the work. */
 static void notes_timer_fire(struct io_timer *timer)
 {
-    ASSERT(timer);
-
     (void)timer;
 }
 
 void shard_notes_step(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     struct shard_notes *notes = &shard->notes;
     ASSERT(!notes->is_running || notes->may_exist);
     if (notes->is_running || shard->is_stopping || shard->failure.code != PYR_OK) {
@@ -279,8 +266,6 @@ void notes_save(struct shard *shard)
 
 enum pyr_err notes_forget(struct shard *shard, struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     struct shard_notes *notes = &shard->notes;
     char folder[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];

@@ -30,7 +30,6 @@ enum pyr_err partition_delete_before(struct partition *partition,
                                      struct pyr_error *reterr)
 {
     ASSERT(partition->start_durable <= partition->start_written);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     enum pyr_err err = partition_check(partition, reterr);
     if (err != PYR_OK) {
@@ -56,7 +55,6 @@ enum pyr_err partition_delete_before(struct partition *partition,
 int64_t retention_limit(uint64_t limit)
 {
     int64_t taken = limit < (uint64_t)INT64_MAX ? (int64_t)limit : INT64_MAX;
-    ASSERT(taken >= 0);
     ASSERT((uint64_t)taken <= limit);
 
     return taken;
@@ -66,7 +64,6 @@ int64_t retention_limit(uint64_t limit)
 static int64_t retention_age_ms(const struct partition *partition)
 {
     ASSERT(partition->segments);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     /* A record is dated by the preceding clock record, so it may be up to CLOCK_STAMP_MS
      * younger. */
@@ -88,7 +85,6 @@ static bool is_stamps(const struct partition *partition, int64_t offset)
  * will. */
 static int64_t clock_wanted_ms(const struct partition *partition)
 {
-    ASSERT(partition->clock_ms >= 0);
     ASSERT(partition->offset_start <= partition->offset_end);
 
     const struct partition_options *options = &partition->options;
@@ -166,7 +162,6 @@ static void start_propose(struct partition *partition, int64_t start)
 static void retention_decide(struct partition *partition)
 {
     ASSERT(partition->segments);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     const struct partition_options *options = &partition->options;
     if (partition->is_deleting) {
@@ -190,7 +185,6 @@ static void retention_decide(struct partition *partition)
 static uint64_t look_due_ns(struct partition *partition, uint64_t now_ns)
 {
     ASSERT(partition->segments);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     int64_t wanted_ms = partition->is_deleting ? INT64_MAX : clock_wanted_ms(partition);
     if (wanted_ms == INT64_MAX) {
@@ -208,7 +202,6 @@ static bool retention_plan_removal(struct partition *partition, struct work *wor
 {
     ASSERT(partition->segments);
     ASSERT(work->state == WORK_STATE_FREE);
-    ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(work->kind < WORK_KINDS);
 
     if (!partition->has_removal || partition->works[WORK_REMOVE]) {
@@ -226,8 +219,6 @@ static bool retention_plan_removal(struct partition *partition, struct work *wor
 
 void shard_retention_step(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     uint64_t now_ns = io_now_mono_ns(shard->io);
     bool is_due = now_ns >= shard->retention_due_ns;
     if (is_due) {

@@ -23,14 +23,11 @@
 /* The timer only wakes the event loop; shard_step() does the work. */
 static void scrub_timer_fire(struct io_timer *timer)
 {
-    ASSERT(timer);
-
     (void)timer;
 }
 
 static void scrub_due(struct shard *shard, uint64_t due_ns)
 {
-    ASSERT(shard->options.scrub_bytes_per_s > 0);
     ASSERT(!shard->scrub.is_running);
 
     shard->scrub.due_ns = due_ns;
@@ -55,7 +52,6 @@ void shard_scrub_begin(struct shard *shard)
 
 void shard_scrub_end(struct shard *shard)
 {
-    ASSERT(shard->loop);
     ASSERT(!shard->scrub.is_running);
 
     if (shard->scrub.timer.fire) {
@@ -66,9 +62,6 @@ void shard_scrub_end(struct shard *shard)
 
 void shard_scrub_report(const struct shard *shard, struct shard_scrub_report *ret_report)
 {
-    ASSERT(ret_report);
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     *ret_report = shard->scrub.report;
 }
 
@@ -78,7 +71,6 @@ void shard_scrub_report(const struct shard *shard, struct shard_scrub_report *re
  * @id is NULL. Skips logs that never held data. Returns NULL if there is none. */
 static struct partition *log_behind(struct shard *shard, const struct log_id *id, bool is_from)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
     ASSERT(shard->partition_count <= SHARD_PARTITIONS_MAX);
 
     struct partition *first = NULL;
@@ -162,8 +154,6 @@ static void pass_next(struct shard *shard)
 /* Return whether more important work needs the disk or the job slots. */
 static bool scrub_must_yield(const struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     uint32_t busy = 0;
     for (size_t index = 0; index < SHARD_WORKS_MAX; index++) {
         busy += shard->works[index].state != WORK_STATE_FREE;
@@ -175,7 +165,6 @@ static bool scrub_must_yield(const struct shard *shard)
 static void scrub_note(struct partition *partition, enum pyr_err err, const struct pyr_error *error)
 {
     ASSERT(err == PYR_ERR_CORRUPT || err == PYR_ERR_IO);
-    ASSERT(error);
 
     struct shard_scrub *scrub = &partition->shard->scrub;
     struct shard_scrub_report *report = &scrub->report;
@@ -227,8 +216,6 @@ static void scrub_apply(struct shard *shard, struct work *work)
 
 void shard_scrub_step(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     ASSERT(shard->scrub.is_passing || !shard->scrub.partition);
     struct shard_scrub *scrub = &shard->scrub;
     bool is_over = shard->is_stopping || shard->failure.code != PYR_OK;

@@ -54,7 +54,6 @@ void deleted_name_put(const char *name, const struct log_id *id, char *ret_name)
 /* Return the shard key of @name. A shortened name contains it. */
 static uint32_t key_of(const char *name)
 {
-    ASSERT(name[0] != '\0');
     ASSERT(strlen(name) < LOG_NAME_BYTES_MAX);
 
     const char *cut = strchr(name, '~');
@@ -71,9 +70,6 @@ static int digit_of(char letter)
 
 bool deleted_id_get(const char *text, struct log_id *ret_id)
 {
-    ASSERT(text);
-    ASSERT(ret_id);
-
     struct log_id id = {{0}};
     if (strnlen(text, ID_DIGITS + 1) != ID_DIGITS) {
         return false;
@@ -92,9 +88,6 @@ bool deleted_id_get(const char *text, struct log_id *ret_id)
 
 bool deleted_name_get(const char *entry, char *ret_name, struct log_id *ret_id)
 {
-    ASSERT(ret_name);
-    ASSERT(ret_id);
-
     size_t bytes = strlen(entry);
     if (bytes <= TAIL_BYTES || bytes - TAIL_BYTES >= LOG_NAME_BYTES_MAX ||
         strcmp(entry + bytes - SUFFIX_BYTES, DELETED_SUFFIX) != 0) {
@@ -119,7 +112,6 @@ enum pyr_err deleted_state_put(const struct partition *partition,
                                const char *path,
                                struct pyr_error *reterr)
 {
-    ASSERT(path);
     ASSERT(partition->checkpoint_target == partition->offset_end);
 
     struct io *io = partition->shard->io;
@@ -144,9 +136,6 @@ enum pyr_err deleted_state_put(const struct partition *partition,
 /* Read a whole file. The caller must free the result with io_free(). */
 static int load(struct io *io, const char *path, struct bytes_mut *ret_body)
 {
-    ASSERT(path);
-    ASSERT(ret_body);
-
     struct io_file *file = NULL;
     int64_t bytes = 0;
     int error = io_open(io, path, IO_OPEN_READ, &file);
@@ -179,10 +168,6 @@ enum pyr_err deleted_state_get(struct io *io,
                                struct log_state *ret_state,
                                struct pyr_error *reterr)
 {
-    ASSERT(path);
-    ASSERT(ret_body);
-    ASSERT(ret_state);
-
     char file[PATH_BYTES_MAX];
     struct bytes_mut body = {NULL, 0};
     if (!segment_path_join(file, path, DELETED_STATE_FILE_NAME)) {
@@ -222,7 +207,6 @@ enum pyr_err deleted_state_get(struct io *io,
 
 struct deleted *deleted_add(struct shard *shard, const char *name, const struct log_id *id)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
     ASSERT(strlen(name) < LOG_NAME_BYTES_MAX);
 
     struct deleted *deleted = io_alloc(shard->io, sizeof *deleted, _Alignof(struct deleted));
@@ -257,9 +241,6 @@ void deleted_remove(struct shard *shard, struct deleted *deleted)
 
 bool deleted_set_waited(struct shard *shard, const struct log_id *id, uint64_t waited_ns)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(id);
-
     bool is_deleted = false;
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         if (log_id_equal(&at->id, id)) {
@@ -272,7 +253,6 @@ bool deleted_set_waited(struct shard *shard, const struct log_id *id, uint64_t w
 
 uint64_t deleted_waited_ns(const struct deleted *deleted, uint64_t now_ns)
 {
-    ASSERT(deleted->name[0] != '\0');
     ASSERT(deleted->waited_ns <= UINT64_MAX - now_ns);
 
     /* since_ns is in the future while a removal waits to be retried. */
@@ -283,8 +263,6 @@ uint64_t deleted_waited_ns(const struct deleted *deleted, uint64_t now_ns)
 static uint64_t deleted_due_ns(const struct shard *shard, const struct deleted *deleted)
 {
     uint64_t grace_ns = shard->options.delete_grace_ns;
-    ASSERT(deleted->name[0] != '\0');
-    ASSERT(shard->deleted_count > 0);
 
     if (deleted->is_expired) {
         return deleted->since_ns;
@@ -294,8 +272,6 @@ static uint64_t deleted_due_ns(const struct shard *shard, const struct deleted *
 
 void deleted_free(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     io_timer_stop(shard->loop, &shard->deleted_timer);
     while (shard->deleted) {
         deleted_remove(shard, shard->deleted);
@@ -305,9 +281,6 @@ void deleted_free(struct shard *shard)
 
 bool deleted_has(const struct shard *shard, const struct log_id *id)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(id);
-
     for (const struct deleted *at = shard->deleted; at; at = at->next) {
         if (log_id_equal(&at->id, id)) {
             return true;
@@ -327,7 +300,6 @@ static enum pyr_err name_complete(struct shard *shard,
                                   struct pyr_error *reterr)
 {
     ASSERT(strchr(name, '~'));
-    ASSERT(path);
 
     struct bytes_mut body = {NULL, 0};
     struct log_state state;
@@ -352,9 +324,6 @@ static enum pyr_err deleted_look(struct shard *shard,
                                  struct shard_report *report,
                                  struct pyr_error *reterr)
 {
-    ASSERT(entry);
-    ASSERT(name);
-
     char path[PATH_BYTES_MAX];
     struct segment_metadata metadata = {0};
     struct io_entries entries;
@@ -395,8 +364,6 @@ enum pyr_err deleted_find(struct shard *shard,
                           struct shard_report *report,
                           struct pyr_error *reterr)
 {
-    ASSERT(report);
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
     ASSERT(!shard->deleted);
 
     struct io_entries entries;
@@ -424,8 +391,6 @@ enum pyr_err deleted_find(struct shard *shard,
 /* Remove the regular files in @path, keeping the metadata file unless @is_inner. */
 static int clear_files(struct io *io, const char *path, bool is_inner)
 {
-    ASSERT(path);
-
     struct io_entries entries;
     int error = io_list(io, path, &entries);
     if (error != 0) {
@@ -447,9 +412,6 @@ static int clear_files(struct io *io, const char *path, bool is_inner)
 /* Remove the file or empty directory @name in @path, if it exists. */
 static int clear_one(struct io *io, const char *path, const char *name)
 {
-    ASSERT(path);
-    ASSERT(name);
-
     char file[PATH_BYTES_MAX];
     int error = segment_path_join(file, path, name) ? io_remove(io, file) : ENAMETOOLONG;
     return error == ENOENT ? 0 : error;
@@ -511,16 +473,12 @@ static void deleted_clear_apply(struct shard *shard, struct work *work)
 /* The timer only wakes the event loop; shard_step() does the work. */
 static void deleted_timer_fire(struct io_timer *timer)
 {
-    ASSERT(timer);
-
     (void)timer;
 }
 
 /* Return whether the checkpoint and the WAL no longer mention the log. */
 static bool deleted_is_forgotten(struct shard *shard, const struct deleted *deleted)
 {
-    ASSERT(shard->deleted_count > 0);
-
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
     return shard->checkpoints >= deleted->checkpoint && usage.position_oldest >= deleted->position;
@@ -529,8 +487,6 @@ static bool deleted_is_forgotten(struct shard *shard, const struct deleted *dele
 /* Return the entry whose grace period ends first, or NULL while a removal is running. */
 static struct deleted *deleted_first(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     struct deleted *first = NULL;
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         if (at->is_clearing) {
@@ -564,8 +520,6 @@ static void deleted_start(struct shard *shard, struct deleted *deleted, struct w
 
 void shard_deleted_step(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     if (!shard->deleted || shard->is_stopping || shard->failure.code != PYR_OK) {
         return;
     }

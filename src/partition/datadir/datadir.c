@@ -26,8 +26,6 @@
 
 void folder_path(const struct folder *folder, const char *name, char *ret_path)
 {
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
-
     int written = snprintf(ret_path, PATH_BYTES_MAX, "%s/%s", folder->path, name);
     ASSERT(written > 0);
     ASSERT(written < PATH_BYTES_MAX);
@@ -48,8 +46,6 @@ void folder_journal_path(const struct folder *folder,
 
 uint32_t folder_shard_key(const char *name)
 {
-    ASSERT(name);
-
     const char *dash = strrchr(name, '-');
     if (!dash || dash[1] == '\0') {
         return 0;
@@ -72,7 +68,6 @@ uint32_t folder_shard_key(const char *name)
 
 uint32_t folder_shard_of(const char *name, uint32_t shards)
 {
-    ASSERT(name);
     ASSERT(shards > 0);
 
     return folder_shard_key(name) % shards;
@@ -89,8 +84,6 @@ static enum pyr_err content_read(struct folder *folder,
                                  enum folder_content *ret_content,
                                  struct pyr_error *reterr)
 {
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
-
     struct io_entries entries;
     int error = io_list(folder->io, folder->path, &entries);
     if (error != 0) {
@@ -117,8 +110,6 @@ static enum pyr_err content_read(struct folder *folder,
  * store. */
 static enum pyr_err folder_make(struct folder *folder, struct pyr_error *reterr)
 {
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
-
     char parent[PATH_BYTES_MAX];
     memcpy(parent, folder->path, strlen(folder->path) + 1);
     char *end = parent + strlen(parent);
@@ -145,8 +136,6 @@ static enum pyr_err folder_make(struct folder *folder, struct pyr_error *reterr)
 /* Check that the directory is usable, creating it unless @must_exist is set. */
 static enum pyr_err folder_find(struct folder *folder, bool must_exist, struct pyr_error *reterr)
 {
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
-
     struct io_stat stat;
     int error = io_stat(folder->io, folder->path, &stat);
     if (error == ENOENT && must_exist) {
@@ -172,9 +161,6 @@ static enum pyr_err folder_find(struct folder *folder, bool must_exist, struct p
 
 static enum pyr_err lock_take(struct folder *folder, struct io_loop *loop, struct pyr_error *reterr)
 {
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
-    ASSERT(loop);
-
     char path[PATH_BYTES_MAX];
     folder_path(folder, FOLDER_LOCK_NAME, path);
     uint64_t deadline_ns = io_now_mono_ns(folder->io) + LOCK_WAIT_NS;
@@ -216,9 +202,6 @@ static int marker_print(const struct folder *folder, char *text)
 /* Replace the marker file atomically and durably. */
 static enum pyr_err marker_write(struct folder *folder, struct pyr_error *reterr)
 {
-    ASSERT(folder->lock);
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
-
     char path[PATH_BYTES_MAX];
     char path_new[PATH_BYTES_MAX];
     char text[MARKER_BYTES_MAX];
@@ -258,8 +241,6 @@ static enum pyr_err marker_write(struct folder *folder, struct pyr_error *reterr
 /* Return the text after "@key " in the line at *@cursor and move to the next line, or NULL. */
 static const char *line_value(char **cursor, const char *key)
 {
-    ASSERT(key);
-
     size_t key_bytes = strlen(key);
     char *line = *cursor;
     if (strncmp(line, key, key_bytes) != 0 || line[key_bytes] != ' ') {
@@ -291,8 +272,6 @@ static bool number_parse(const char *text, uint32_t *ret_number)
 
 static bool id_parse(const char *text, uint8_t *id)
 {
-    ASSERT(id);
-
     static const char digits[] = "0123456789abcdef";
     if (!text || strlen(text) != 2 * (size_t)FOLDER_STORAGE_ID_BYTES) {
         return false;
@@ -320,8 +299,6 @@ static bool state_parse(const char *text, bool *ret_is_new)
 /* Return whether the last line of @text is "check <crc of what is before it>". */
 static bool marker_is_whole(const char *text, size_t bytes)
 {
-    ASSERT(text);
-
     const char *check = strstr(text, "\ncheck ");
     if (!check || strlen(text) != bytes) {
         return false;
@@ -340,7 +317,6 @@ static enum pyr_err marker_parse(struct folder *folder,
 {
     ASSERT(bytes < MARKER_BYTES_MAX);
     ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
-    ASSERT(text);
 
     bool is_whole = marker_is_whole(text, bytes);
     char *cursor = text;
@@ -374,8 +350,6 @@ static enum pyr_err marker_parse(struct folder *folder,
 
 static enum pyr_err marker_read(struct folder *folder, struct pyr_error *reterr)
 {
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
-
     char path[PATH_BYTES_MAX];
     folder_path(folder, FOLDER_MARKER_NAME, path);
     struct io_file *file = NULL;
@@ -405,7 +379,6 @@ static enum pyr_err marker_read(struct folder *folder, struct pyr_error *reterr)
 
 enum pyr_err folder_begin(struct folder *folder, uint32_t shards, struct pyr_error *reterr)
 {
-    ASSERT(folder->lock);
     ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
 
     uint64_t seeds[2] = {io_random_seed(folder->io), io_random_seed(folder->io)};
@@ -421,7 +394,6 @@ enum pyr_err folder_begin(struct folder *folder, uint32_t shards, struct pyr_err
 static enum pyr_err journals_make(struct folder *folder, struct pyr_error *reterr)
 {
     ASSERT(folder->is_new);
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
 
     char path[PATH_BYTES_MAX];
     folder_path(folder, "wal", path);
@@ -443,8 +415,6 @@ enum pyr_err folder_open(struct io_loop *loop,
                          struct folder *ret_folder,
                          struct pyr_error *reterr)
 {
-    ASSERT(loop);
-    ASSERT(ret_folder);
     ASSERT(options->path);
 
     struct folder folder = {.io = io_loop_io(loop)};
@@ -512,9 +482,6 @@ void folder_close(struct folder *folder)
 
 enum pyr_err folder_set_ready(struct folder *folder, struct pyr_error *reterr)
 {
-    ASSERT(folder->lock);
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
-
     if (!folder->is_new) {
         return PYR_OK;
     }
@@ -568,9 +535,6 @@ static enum pyr_err place_find(struct folder *folder,
                                char *ret_path,
                                struct pyr_error *reterr)
 {
-    ASSERT(folder->lock);
-    ASSERT(name);
-
     char to[PATH_BYTES_MAX];
     folder_path(folder, FOLDER_QUARANTINE_NAME, to);
     int error = io_make_folder(folder->io, to);
@@ -590,18 +554,12 @@ static enum pyr_err place_find(struct folder *folder,
 /* Sync both directories after moving entries from @folder to @path. */
 static int moves_sync(struct folder *folder, const char *path)
 {
-    ASSERT(folder->lock);
-    ASSERT(path);
-
     int error = io_sync_folder(folder->io, path);
     return error != 0 ? error : io_sync_folder(folder->io, folder->path);
 }
 
 enum pyr_err folder_quarantine(struct folder *folder, const char *name, struct pyr_error *reterr)
 {
-    ASSERT(folder->lock);
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
-
     char from[PATH_BYTES_MAX];
     char to[PATH_BYTES_MAX];
     char kept[PATH_BYTES_MAX];
@@ -626,7 +584,6 @@ static int entry_move(struct folder *folder, const char *name, const char *path)
 {
     char from[PATH_BYTES_MAX];
     char to[PATH_BYTES_MAX];
-    ASSERT(folder->lock);
     ASSERT(strcmp(name, FOLDER_LOCK_NAME) != 0);
 
     folder_path(folder, name, from);
@@ -640,8 +597,6 @@ static int store_move(struct folder *folder, const char *path)
 {
     char quarantine[PATH_BYTES_MAX];
     struct io_entries entries = {0};
-    ASSERT(folder->lock);
-    ASSERT(path);
 
     folder_path(folder, FOLDER_QUARANTINE_NAME, quarantine);
     int error = io_make_folder(folder->io, path);
@@ -664,9 +619,6 @@ static int store_move(struct folder *folder, const char *path)
 
 enum pyr_err folder_set_aside(struct folder *folder, char *ret_path, struct pyr_error *reterr)
 {
-    ASSERT(folder->lock);
-    ASSERT(ret_path);
-
     enum pyr_err err = place_find(folder, "store", ret_path, reterr);
     if (err != PYR_OK) {
         return err;

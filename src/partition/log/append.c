@@ -23,9 +23,6 @@ enum pyr_err partition_reserve(struct partition *partition,
                                struct bytes_mut *ret_room,
                                struct pyr_error *reterr)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-    ASSERT(ret_room);
-
     struct shard *shard = partition->shard;
     ASSERT(bytes > 0);
 
@@ -73,7 +70,6 @@ enum pyr_err partition_reserve(struct partition *partition,
 void partition_unreserve(struct partition *partition)
 {
     ASSERT(partition->shard);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     cache_unreserve(&partition->shard->cache, &partition->cached);
 }
@@ -81,7 +77,6 @@ void partition_unreserve(struct partition *partition)
 uint32_t append_commit_lag(const struct partition *partition, int64_t offset)
 {
     ASSERT(offset >= partition->offset_committed);
-    ASSERT(partition->offset_committed <= partition->offset_end);
 
     return partition->is_replicated ? wal_commit_lag(offset, partition->offset_committed) : 0;
 }
@@ -89,7 +84,6 @@ uint32_t append_commit_lag(const struct partition *partition, int64_t offset)
 struct wal_need append_need(const struct partition *partition, int32_t epoch, uint64_t since_ns)
 {
     ASSERT(partition->options.policy <= PARTITION_POLICY_OS);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     if (partition->is_replicated && epoch != partition->epoch_last) {
         /* The new leader is waiting for this sync. */

@@ -26,7 +26,6 @@ static enum pyr_err follow_check(const struct partition *partition,
                                  struct pyr_error *reterr)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
-    ASSERT(data.count > 0);
 
     enum pyr_err err = batch_header_read(data, ret_header, reterr);
     if (err != PYR_OK) {

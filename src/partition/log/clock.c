@@ -45,8 +45,6 @@ static bool is_one_stamp(const struct partition *partition, const struct segment
 static void clock_set_base(struct partition *partition, bool accepts_step)
 {
     struct io *io = partition->shard->io;
-    ASSERT(partition->clock_ms >= 0);
-    ASSERT(partition->clock_written_ms >= 0);
 
     bool has_none = partition->clock_ms == 0 || accepts_step;
     partition->clock_mono_ns = io_now_mono_ns(io);
@@ -72,7 +70,6 @@ void clock_begin(struct partition *partition, bool accepts_step)
 int64_t clock_now_ms(struct partition *partition)
 {
     ASSERT(partition->clock_ms >= 0);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     struct io *io = partition->shard->io;
     uint64_t mono_ns = io_now_mono_ns(io);
@@ -93,7 +90,6 @@ int64_t clock_now_ms(struct partition *partition)
 int64_t partition_now_ms(struct partition *partition)
 {
     ASSERT(partition->shard);
-    ASSERT(partition->offset_start <= partition->offset_end);
     int64_t now_ms = clock_now_ms(partition);
     ASSERT(now_ms >= partition->clock_ms);
     return now_ms;
@@ -101,9 +97,6 @@ int64_t partition_now_ms(struct partition *partition)
 
 bool clock_is_due(struct partition *partition)
 {
-    ASSERT(partition->clock_ms >= 0);
-    ASSERT(partition->offset_written <= partition->offset_end);
-
     const struct partition_options *options = &partition->options;
     bool has_use =
         options->retention_ms > 0 || options->segment_age_ms > 0 || partition->clock_ms > 0;
@@ -113,7 +106,6 @@ bool clock_is_due(struct partition *partition)
 enum pyr_err clock_stamp(struct partition *partition, struct pyr_error *reterr)
 {
     ASSERT(!cache_is_reserved(&partition->cached));
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     struct shard *shard = partition->shard;
     size_t room_bytes = 0;

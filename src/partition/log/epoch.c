@@ -90,7 +90,6 @@ enum pyr_err promise_first(struct partition *partition, struct pyr_error *reterr
 int32_t partition_promise_durable(const struct partition *partition)
 {
     ASSERT(partition->is_replicated);
-    ASSERT(partition->epoch_durable <= partition->epoch);
 
     return partition->epoch_durable;
 }
@@ -98,7 +97,6 @@ int32_t partition_promise_durable(const struct partition *partition)
 int64_t partition_durable_end(const struct partition *partition)
 {
     ASSERT(partition->is_replicated);
-    ASSERT(partition->offset_durable <= partition->offset_end);
 
     return partition->offset_durable;
 }

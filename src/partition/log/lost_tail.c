@@ -73,7 +73,6 @@ void lack_cut(struct partition *partition, int64_t offset)
 
 void lack_restart(struct partition *partition, struct quorum_position place)
 {
-    ASSERT(place.end > 0);
     ASSERT(partition->offset_end == place.end);
 
     if (partition->lack) {

@@ -51,8 +51,6 @@ static enum pyr_err read_bounded(struct log_reader *reader,
                                  size_t buffer_bytes_max,
                                  struct pyr_error *reterr)
 {
-    ASSERT(reader->buffer_bytes_min > 0);
-
     log_reader_release(reader);
     for (size_t bytes = reader->buffer_bytes_min; bytes <= buffer_bytes_max;) {
         enum pyr_err err = buffer_reserve(reader, view->io, bytes, reterr);

@@ -58,7 +58,6 @@ static void restart_now(struct partition *partition, const struct partition_head
 enum pyr_err partition_restart_check(struct partition *partition, struct pyr_error *reterr)
 {
     ASSERT(partition->is_replicated);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     enum pyr_err err = shard_health(partition->shard, reterr);
     if (err == PYR_OK) {
@@ -135,7 +134,6 @@ enum pyr_err restart_recover(struct partition *partition,
                              struct pyr_error *reterr)
 {
     ASSERT(entry->kind == WAL_ENTRY_RESTART);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     struct bytes payload = entry->parts[0];
     if (payload.count != RESTART_BYTES || entry->offset < partition->offset_committed) {

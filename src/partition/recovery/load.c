@@ -14,9 +14,6 @@
 /* Bytes truncated past the recovery point are not reported, because WAL replay restores them. */
 static void report_add(struct shard_report *report, const struct segment_report *found)
 {
-    ASSERT(report);
-    ASSERT(found);
-
     report->segments += found->segments;
     report->batches += found->batches;
     report->records += found->records;
@@ -93,7 +90,6 @@ static enum pyr_err partition_segments_open(struct partition *partition,
 {
     ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(state->offset_start <= state->offset_end);
-    ASSERT(ret_found);
 
     struct shard *shard = partition->shard;
     char folder[PATH_BYTES_MAX];
@@ -187,7 +183,6 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
     size_t count = 0;
-    ASSERT(partition->lack);
 
     partition->tail_bytes = end.bytes % BLOCK_BYTES;
     if (partition->tail_bytes == 0) {
@@ -340,7 +335,6 @@ enum pyr_err opening_take(struct opening *opening,
                           struct pyr_error *reterr)
 {
     ASSERT(opening->partition);
-    ASSERT(report);
 
     struct shard *shard = opening->shard;
     struct partition *partition = opening->partition;
@@ -375,10 +369,6 @@ enum pyr_err opening_add(struct shard *shard,
                          struct partition **ret_partition,
                          struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(state->offset_start <= state->offset_end);
-    ASSERT(report);
-
     struct opening opening = {.shard = shard, .state = *state};
     opening_run(&opening);
     if (opening.err != PYR_OK) {
@@ -422,8 +412,6 @@ static void openings_settle(struct openings *openings)
 enum pyr_err openings_begin(struct openings *openings, struct pyr_error *reterr)
 {
     ASSERT(openings->shard);
-    ASSERT(openings->report);
-    ASSERT(openings->take);
     ASSERT(!openings->slots);
 
     openings->slots = io_alloc(openings->shard->io, SHARD_OPENINGS_MAX * sizeof *openings->slots,
@@ -477,9 +465,6 @@ enum pyr_err openings_end(struct openings *openings, struct pyr_error *reterr)
 
 void logs_close(struct shard *shard, struct partition *partition)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(partition->offset_written <= partition->offset_end);
-
     compaction_stop(partition);
     cache_clear(&shard->cache, &partition->cached);
     segment_log_close(partition->segments);

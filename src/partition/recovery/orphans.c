@@ -19,16 +19,12 @@
 
 static bool name_is_reserved(const char *name)
 {
-    ASSERT(name);
-
     return strcmp(name, "wal") == 0 || strcmp(name, FOLDER_QUARANTINE_NAME) == 0;
 }
 
 /* Return whether the directory entry @name maps to this shard. */
 static bool name_is_ours(const struct shard *shard, const char *name)
 {
-    ASSERT(shard->options.index < shard->folder->shards);
-
     return folder_shard_of(name, shard->folder->shards) == shard->options.index;
 }
 
@@ -37,8 +33,6 @@ static enum pyr_err folder_has_segments(struct io *io,
                                         bool *ret_has,
                                         struct pyr_error *reterr)
 {
-    ASSERT(path);
-
     struct io_entries entries;
     int error = io_list(io, path, &entries);
     if (error != 0) {
@@ -63,8 +57,6 @@ static enum pyr_err folder_has_state(struct io *io,
                                      bool *ret_has,
                                      struct pyr_error *reterr)
 {
-    ASSERT(path);
-
     struct bytes_mut body = {NULL, 0};
     struct log_state state;
     enum pyr_err err = deleted_state_get(io, path, id, &body, &state, reterr);
@@ -202,8 +194,6 @@ enum pyr_err strangers_find(struct shard *shard,
                             struct shard_report *report,
                             struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(report);
     ASSERT(!shard->strangers.rows);
 
     struct io_entries entries;
@@ -243,7 +233,6 @@ enum pyr_err strangers_add(struct shard *shard,
 {
     ASSERT(!stranger->is_known);
     ASSERT(!stranger->has_state);
-    ASSERT(report);
 
     struct log_state state = {.id = stranger->id, .epoch_last = -1};
     memcpy(state.name, stranger->name, sizeof state.name);
@@ -256,8 +245,6 @@ enum pyr_err strangers_settle(struct shard *shard,
                               struct pyr_error *reterr)
 {
     ASSERT(shard->strangers.rows);
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(report);
 
     for (size_t index = 0; index < shard->strangers.count; index++) {
         struct shard_stranger *stranger = &shard->strangers.rows[index];

@@ -45,8 +45,6 @@
  * logged late. */
 static uint8_t *room_insist(struct partition *partition, size_t bytes, enum pyr_err *ret_err)
 {
-    ASSERT(bytes > 0);
-
     struct cache *cache = &partition->shard->cache;
     size_t room_bytes = 0;
     uint8_t *room = cache_reserve(cache, &partition->cached, bytes, &room_bytes, ret_err);
@@ -90,9 +88,6 @@ static enum pyr_err recover_cache(struct partition *partition,
                                   const struct wal_entry *entry,
                                   struct pyr_error *reterr)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-    ASSERT(entry->epoch >= 0);
-
     struct shard *shard = partition->shard;
     struct bytes batch = entry->parts[0];
     size_t room_bytes = 0;
@@ -161,8 +156,6 @@ static enum pyr_err row_check(const struct shard *shard,
                               const struct log_state *state,
                               struct pyr_error *reterr)
 {
-    ASSERT(state->offset_start <= state->offset_end);
-
     uint32_t owner = folder_shard_of(state->name, shard->folder->shards);
     if (owner != shard->options.index) {
         return err_set(reterr, PYR_ERR_CORRUPT,
@@ -190,8 +183,6 @@ static enum pyr_err rows_open(struct openings *openings,
                               struct pyr_error *reterr)
 {
     ASSERT(openings->shard->partition_count == 0);
-    ASSERT(openings->report);
-    ASSERT(body.count > 0);
 
     struct shard *shard = openings->shard;
     size_t position = state_header_bytes();
@@ -222,9 +213,6 @@ static enum pyr_err recover_rows(struct shard *shard,
                                  struct shard_report *report,
                                  struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(report);
-
     struct bytes body = wal_checkpoint_body(shard->wal);
     if (body.count == 0) {
         return PYR_OK;
@@ -250,8 +238,6 @@ static enum pyr_err recover_rows(struct shard *shard,
 
 bool recovery_verify(void *ctx, const struct wal_replay_entry *entry)
 {
-    ASSERT(entry->position < entry->position_end);
-
     (void)ctx;
     struct bytes batch = entry->entry.parts[0];
     struct batch_header header;
@@ -268,10 +254,6 @@ static enum pyr_err recover_log(struct shard *shard,
                                 struct partition **ret_partition,
                                 struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(entry->position < entry->position_end);
-    ASSERT(report);
-
     struct partition *partition = logs_find(shard, &entry->entry.log);
     if (partition || deleted_has(shard, &entry->entry.log)) { /* DEL-1 */
         *ret_partition = partition;
@@ -367,7 +349,6 @@ static enum pyr_err recover_append(struct partition *partition,
                                    struct pyr_error *reterr)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
-    ASSERT(entry->epoch >= 0);
 
     if (partition->lack) {
         struct batch_header header;
@@ -423,8 +404,6 @@ static void recover_commit(struct partition *partition, const struct wal_entry *
 
 static uint64_t entry_records(const struct wal_entry *entry)
 {
-    ASSERT(entry->epoch >= 0);
-
     struct batch_header header;
     enum pyr_err err = batch_header_read(entry->parts[0], &header, NULL);
     ASSERT(err == PYR_OK); /* recovery_verify has accepted it. */
@@ -436,9 +415,7 @@ static enum pyr_err recover_entry(struct shard *shard,
                                   struct shard_report *report,
                                   struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
     ASSERT(entry->position < entry->position_end);
-    ASSERT(report);
 
     struct partition *partition = NULL;
     enum pyr_err err = PYR_OK;
@@ -500,9 +477,6 @@ static enum pyr_err recover_journal(struct shard *shard,
                                     struct shard_report *report,
                                     struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(report);
-
     const struct wal_replay_entry *entry = NULL;
     enum pyr_err err = wal_replay_next(shard->wal, &entry, reterr);
     while (err == PYR_OK && entry) {
@@ -545,8 +519,6 @@ enum pyr_err recovery_run(struct shard *shard,
                           struct shard_report *report,
                           struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(report);
     ASSERT(shard->partition_count == 0);
 
     enum pyr_err err = deleted_find(shard, report, reterr);

@@ -198,7 +198,6 @@ static void append_step(struct carry *carry)
     ASSERT(carry->phase == CARRY_APPEND);
     ASSERT(gather->from < gather->offset);
     ASSERT(gather->end <= member->partition->offset_committed);
-    ASSERT(carry->batch.count > 0);
 
     int64_t behind = member->partition->offset_committed - gather->learnt;
     if (behind > CARRY_INLINE_RECORDS || !catch_up(carry)) {

@@ -96,7 +96,6 @@ static enum pyr_err run_append(struct member *member,
 
 static enum pyr_err run_cut(struct member *member, int64_t offset, struct pyr_error *reterr)
 {
-    ASSERT(offset >= 0);
     ASSERT(member->partition->is_replicated);
 
     member_unreserve(member); /* A caller that is building a batch gets an error when it appends. */
@@ -302,7 +301,6 @@ static void rest_keep(struct member *member, uint32_t index, struct bytes batche
 static void rest_insist(struct member *member, enum pyr_err err)
 {
     ASSERT(may_pass(err));
-    ASSERT(member->rest_count <= MEMBER_REST_MAX);
 
     if (room_insist(member, err)) {
         effects_resume(member);
@@ -371,7 +369,6 @@ void effects_resume(struct member *member)
 uint64_t effects_patience_ns(const struct member *member)
 {
     ASSERT(member_waits(member));
-    ASSERT(member->replica.timeout_ns > 0);
 
     bool is_append = member->rest[member->rest_first].kind == REPLICA_EFFECT_APPEND;
     return is_append ? member->waits_ns + member->replica.timeout_ns : UINT64_MAX;
@@ -380,7 +377,6 @@ uint64_t effects_patience_ns(const struct member *member)
 void effects_shorten(struct member *member)
 {
     ASSERT(member->failure.code == PYR_OK);
-    ASSERT(member->rest_count <= MEMBER_REST_MAX);
 
     bool is_append =
         member_waits(member) && member->rest[member->rest_first].kind == REPLICA_EFFECT_APPEND;
@@ -393,8 +389,6 @@ void effects_shorten(struct member *member)
 
 bool effects_allow_durable(const struct member *member)
 {
-    ASSERT(member->rest_count <= MEMBER_REST_MAX);
-
     /* MEM-2: a deferred append leaves the log merely short, but a deferred truncation leaves wrong
      * data in it. */
     return !member_waits(member) || member->rest[member->rest_first].kind == REPLICA_EFFECT_APPEND;

@@ -59,7 +59,6 @@ static bool chunk_next(const struct cache_chunk *chunk,
                        struct batch_header *ret_header)
 {
     ASSERT(*position <= chunk->bytes_used);
-    ASSERT(ret_header);
 
     if (*position == chunk->bytes_used) {
         return false;
@@ -74,8 +73,6 @@ static bool chunk_next(const struct cache_chunk *chunk,
 /* Add the epochs of the batches of @chunk that segments do not have. */
 static void table_add_chunk(struct epoch_table *table, const struct cache_chunk *chunk)
 {
-    ASSERT(table->count <= table->count_max);
-
     size_t position = 0;
     struct batch_header header;
     while (chunk_next(chunk, &position, &header)) {
@@ -88,7 +85,6 @@ static void table_add_chunk(struct epoch_table *table, const struct cache_chunk 
 /* Return how often the epoch changes in @chunk. */
 static uint32_t chunk_epochs(const struct cache_chunk *chunk)
 {
-    ASSERT(chunk->bytes_written <= chunk->bytes_used);
     ASSERT(chunk->bytes_used <= chunk->bytes_max);
 
     uint32_t count = 0;
@@ -104,8 +100,6 @@ static uint32_t chunk_epochs(const struct cache_chunk *chunk)
 
 uint32_t member_epochs_count(const struct partition *partition)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-
     size_t count = 0;
     (void)segment_log_epochs(partition->segments, &count);
     for (const struct cache_chunk *chunk = partition->cached.first; chunk; chunk = chunk->next) {

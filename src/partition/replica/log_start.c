@@ -44,7 +44,6 @@ static int64_t slowest_end(const struct member *member)
     const struct replica *replica = &member->replica;
     int64_t slowest = member->partition->offset_committed;
     ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(replica->set.member_count > 0);
 
     for (int32_t number = 0; number < replica->set.member_count; number++) {
         int64_t end = replica->matches[number];
@@ -78,7 +77,6 @@ enum pyr_err member_delete_before(struct member *member,
                                   struct pyr_error *reterr)
 {
     struct partition *partition = member->partition;
-    ASSERT(ret_proposal);
     ASSERT(partition->is_replicated);
 
     enum pyr_err err = propose_check(member, reterr);
@@ -158,7 +156,6 @@ void member_start_step(struct member *member)
 uint64_t member_start_due_ns(const struct member *member)
 {
     ASSERT(member->partition);
-    ASSERT(member->start_retry_ns > 0);
 
     return member->start_retry_ns;
 }

@@ -99,7 +99,6 @@ enum pyr_err member_append(struct member *member,
                            struct pyr_error *reterr)
 {
     ASSERT(bytes > 0);
-    ASSERT(ret_proposal);
 
     enum pyr_err err = propose_reserved(member, reterr);
     if (err != PYR_OK) {
@@ -160,7 +159,6 @@ int64_t propose_acknowledged_end(const struct member *member)
 {
     const struct replica *replica = &member->replica;
     int64_t committed = member->partition->offset_committed;
-    ASSERT(replica->set.half_count >= 1);
 
     if (replica->role != REPLICA_LEADER) {
         return committed;

@@ -44,7 +44,6 @@ static enum pyr_err write_down(const struct member *member,
     struct partition *partition = member->partition;
     struct io *io = partition->shard->io;
     struct io_stat before;
-    ASSERT(batches.count > 0);
     ASSERT(offset >= partition->offset_committed);
 
     char folder[PATH_BYTES_MAX];

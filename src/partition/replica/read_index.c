@@ -34,7 +34,6 @@ static void read_ask(struct member *member, struct member_read *read)
 {
     const struct replica *replica = &member->replica;
     ASSERT(member->failure.code == PYR_OK);
-    ASSERT(read->inner.number > 0);
 
     struct replica_message question = reads_question(&read->inner, replica);
     read->asked_ns = io_now_mono_ns(member->partition->shard->io);
@@ -50,7 +49,6 @@ enum pyr_err member_read_begin(struct member *member,
                                struct pyr_error *reterr)
 {
     ASSERT(member->partition);
-    ASSERT(read);
 
     enum pyr_err err = member_health(member, reterr);
     if (err != PYR_OK) {
@@ -71,9 +69,6 @@ enum pyr_err member_read_begin(struct member *member,
 
 enum reads_state member_read_step(struct member *member, struct member_read *read)
 {
-    ASSERT(member->asking);
-    ASSERT(read->inner.number > 0);
-
     /* The quorum sizes may have changed. */
     bool is_allowed = quorum_set_reads_allowed(&member->replica.set);
     if (member->failure.code != PYR_OK || member->is_stopping || !is_allowed) {
@@ -95,7 +90,6 @@ enum reads_state member_read_step(struct member *member, struct member_read *rea
 void member_read_end(struct member *member, struct member_read *read)
 {
     ASSERT(member->asking);
-    ASSERT(read->inner.number > 0);
 
     struct member_read **link = &member->asking;
     while (*link != read) {

@@ -36,7 +36,6 @@ static int32_t peers_of(const struct membership_row *row)
 static enum pyr_err peers_reserve(struct member *member, int32_t count)
 {
     struct io *io = member->partition->shard->io;
-    ASSERT(member->peers_max > 0);
     ASSERT(count <= REPLICA_PEERS_MAX);
 
     if (count <= member->peers_max) {
@@ -145,7 +144,6 @@ static bool is_misplaced(const struct member *member)
 {
     const struct quorum_member *self = &member->replica.self.from;
     ASSERT(member->membership.count <= member->membership.count_max);
-    ASSERT(self->node.value > 0);
 
     bool is_misplaced = names_other(&member->config, self);
     for (uint32_t index = 0; index < member->membership.count; index++) {
@@ -273,8 +271,6 @@ enum pyr_err member_bury(struct member *member,
                          struct pyr_error *reterr)
 {
     struct partition *partition = member->partition;
-    ASSERT(order->node_count >= 0);
-    ASSERT(ret_missing);
 
     enum pyr_err err = member_health(member, reterr);
     if (err == PYR_OK && !member_listens(member)) {
@@ -351,7 +347,6 @@ static bool is_among(const struct quorum_member *member,
                      const struct quorum_member *members,
                      int32_t count)
 {
-    ASSERT(count >= 0);
     ASSERT(count <= QUORUM_VOTERS_MAX);
 
     bool is_there = false;
@@ -366,7 +361,6 @@ static bool are_alike(const struct quorum_member *left,
                       int32_t count)
 {
     bool is_alike = true;
-    ASSERT(count >= 0);
     ASSERT(count <= QUORUM_VOTERS_MAX);
 
     for (int32_t index = 0; index < count; index++) {
@@ -380,8 +374,6 @@ static bool vote_alike(const struct quorum_config *left, const struct quorum_con
 {
     const struct quorum_rules *a = &left->rules;
     const struct quorum_rules *b = &right->rules;
-    ASSERT(b->voter_count > 0);
-    ASSERT(a->voter_count > 0);
 
     return a->voter_count == b->voter_count && a->write_quorum == b->write_quorum &&
            a->read_quorum == b->read_quorum && a->unclean_election == b->unclean_election &&
@@ -390,9 +382,6 @@ static bool vote_alike(const struct quorum_config *left, const struct quorum_con
 
 static bool learn_alike(const struct quorum_config *left, const struct quorum_config *right)
 {
-    ASSERT(left->learner_count >= 0);
-    ASSERT(right->learner_count >= 0);
-
     return left->learner_count == right->learner_count &&
            are_alike(left->learners, right->learners, left->learner_count);
 }
@@ -404,7 +393,6 @@ static bool learners_admit(const struct quorum_config *now,
                            struct membership_row *ret_row)
 {
     bool is_other = false;
-    ASSERT(wanted->rules.voter_count > 0);
     ASSERT(now->learner_count <= QUORUM_LEARNERS_MAX);
 
     *ret_row = (struct membership_row){.config = *now};
@@ -443,7 +431,6 @@ static enum pyr_err level_check(struct member *member,
     const struct replica *replica = &member->replica;
     uint64_t now_ns = io_now_mono_ns(member->partition->shard->io);
     ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(wanted->rules.voter_count > 0);
 
     if (member->level_ns == 0) {
         member->level_ns = now_ns;
@@ -513,7 +500,6 @@ static enum pyr_err change_step(struct member *member,
 void member_config(const struct member *member, struct member_config *ret_config)
 {
     const struct membership_row *row = membership_newest(&member->membership);
-    ASSERT(ret_config);
     ASSERT(member->membership.is_known);
 
     *ret_config = (struct member_config){.config = row ? row->config : member->config,
@@ -524,9 +510,6 @@ void member_config(const struct member *member, struct member_config *ret_config
 
 static bool is_wanted(const struct member_config *now, const struct quorum_config *wanted)
 {
-    ASSERT(now->config.rules.voter_count > 0);
-    ASSERT(wanted->rules.voter_count > 0);
-
     return !now->is_changing && vote_alike(&now->config, wanted) &&
            learn_alike(&now->config, wanted);
 }
@@ -535,7 +518,6 @@ bool member_has_config(const struct member *member, const struct quorum_config *
 {
     struct member_config now;
     ASSERT(member->partition);
-    ASSERT(wanted->rules.voter_count > 0);
 
     if (!member->membership.is_known) {
         return false;

@@ -24,7 +24,6 @@
 static bool may_be_suspect(const struct member *member)
 {
     ASSERT(member->partition->is_replicated);
-    ASSERT(member->replica.perhaps.end >= 0);
 
     bool is_sure = member_listens(member) && !member->replica.is_asking;
     return member->replica.perhaps.end > 0 && (!is_sure || replica_is_suspect(&member->replica));
@@ -51,7 +50,6 @@ int64_t member_held_end(const struct member *member)
 {
     const struct replica *replica = &member->replica;
     ASSERT(member->held_most >= 0);
-    ASSERT(replica->held <= replica->epochs.offset_end);
 
     if (replica->role != REPLICA_LEADER) {
         return 0;

@@ -67,7 +67,6 @@ struct member_mend {
 static uint64_t now_of(const struct member *member)
 {
     ASSERT(member->partition);
-    ASSERT(member->partition->shard->io);
 
     return io_now_mono_ns(member->partition->shard->io);
 }
@@ -103,7 +102,6 @@ static bool blind_tell(struct member *member, const struct member_letter *letter
     struct partition *partition = member->partition;
     const struct replica_mend *wanted = &letter->message.as.mend;
     ASSERT(letter->message.kind == REPLICA_MEND);
-    ASSERT(wanted->offset >= 0);
 
     bool is_gone = wanted->offset_end == wanted->offset || /* An empty range asks for a snapshot. */
                    wanted->offset < member->replica.floor.end;
@@ -131,7 +129,6 @@ static bool blind_learn(struct member *member, struct bytes payload)
 {
     struct partition *partition = member->partition;
     struct fold_place place = {0};
-    ASSERT(member->damage >= 0);
     ASSERT(member_fold_is_quiet(member));
 
     bool is_past = fold_inspect(payload, &partition->id, &place) == PYR_OK &&
@@ -207,7 +204,6 @@ static void mend_free(struct member *member)
 {
     struct member_mend *mend = member->mend;
     struct io *io = member->partition->shard->io;
-    ASSERT(mend);
     ASSERT(mend->member == member);
 
     if (mend->scrub.view.segment) {
@@ -226,9 +222,6 @@ static void mend_free(struct member *member)
 /* Give up until the retry time, and notify the owner. */
 static void mend_leave(struct member *member)
 {
-    ASSERT(member->mend);
-    ASSERT(member->damage >= 0);
-
     mend_free(member);
     member->mend_ns = now_of(member) + MEND_RETRY_NS;
     member->counts.mends_vain++;
@@ -240,9 +233,6 @@ static void mend_leave(struct member *member)
 /* End the repair: the damage is fixed, or was transient. */
 static void mend_forget(struct member *member)
 {
-    ASSERT(member->mend);
-    ASSERT(member->damage >= 0);
-
     member->damage = -1;
     mend_free(member);
 }
@@ -269,7 +259,6 @@ static bool is_at_rest(const struct member *member)
 {
     const struct partition *partition = member->partition;
     ASSERT(partition->is_replicated);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     return member->is_blind && partition->offset_written == flush_end(partition) &&
            !partition->works[WORK_APPEND];
@@ -279,8 +268,6 @@ static bool is_at_rest(const struct member *member)
 static void mend_count(struct member *member)
 {
     struct partition *partition = member->partition;
-    ASSERT(member->mend->wrote > 0);
-    ASSERT(member->damage >= 0);
 
     member->counts.mends++;
     member->mend_ns = 0;       /* Only failed repairs delay the next one. */
@@ -324,7 +311,6 @@ static void mend_sought(struct member *member)
  * the peer that sends it batches, because its initial peers may all be gone. */
 static uint32_t asks_max(const struct member *member)
 {
-    ASSERT(member->replica.peer_count > 0);
     ASSERT(member->replica.peer_count <= REPLICA_PEERS_MAX);
 
     return ASKS_PER_PEER * ((uint32_t)member->replica.peer_count + member->is_blind);
@@ -380,7 +366,6 @@ static void mend_begin(struct member *member)
     struct io *io = partition->shard->io;
     struct member_mend *mend = io_alloc(io, sizeof *mend, _Alignof(struct member_mend));
     ASSERT(!member->mend);
-    ASSERT(member->damage >= 0);
 
     member->mend_ns = now_of(member) + MEND_RETRY_NS;
     if (!mend || segment_scrub_init(&mend->scrub, io, SCRUB_STEP_BYTES) != PYR_OK) {

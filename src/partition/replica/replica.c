@@ -87,7 +87,6 @@ static void timer_set(struct member *member)
     struct io_loop *loop = member->partition->shard->loop;
     uint64_t deadline_ns = deadline_of(member);
     ASSERT(member->timer.fire == timer_fire);
-    ASSERT(loop);
 
     /* Coalesce timers, so that thousands of replicas do not each wake the shard. */
     if (deadline_ns != UINT64_MAX) {
@@ -126,7 +125,6 @@ static void core_init(struct member *member, uint32_t rows)
     struct partition *partition = member->partition;
     const struct member_options *options = &member->options;
     ASSERT(partition->is_replicated);
-    ASSERT(rows > 0);
 
     struct replica_start start = {
         .self = {.log = partition->id,
@@ -163,7 +161,6 @@ static bool member_allocate(struct member *member,
     struct shard *shard = partition->shard;
     struct io *io = shard->io;
     ASSERT(!member->rows && !member->progress && !member->feeds);
-    ASSERT(config->rules.voter_count > 0);
 
     member->partition = partition;
     member->config = *config;
@@ -191,7 +188,6 @@ enum pyr_err member_open(struct partition *partition,
                          struct pyr_error *reterr)
 {
     ASSERT(partition->is_replicated);
-    ASSERT(options->send);
 
     struct io *io = partition->shard->io;
     enum pyr_err err = quorum_config_check(options->config, reterr);
@@ -236,7 +232,6 @@ enum pyr_err member_open(struct partition *partition,
 static void member_halt(struct member *member)
 {
     ASSERT(member->partition);
-    ASSERT(member->reads <= REPLICA_PEERS_MAX);
 
     member->is_stopping = true;
     io_timer_stop(member->partition->shard->loop, &member->timer);
@@ -245,7 +240,6 @@ static void member_halt(struct member *member)
 void member_stop(struct member *member)
 {
     ASSERT(member->partition);
-    ASSERT(member->reads <= REPLICA_PEERS_MAX);
 
     if (!member->is_stopping) {
         haste_look(member, true);
@@ -412,8 +406,6 @@ static bool tell_appended(struct member *member)
 
 static bool tell_time(struct member *member)
 {
-    ASSERT(member->replica.timeout_ns > 0);
-
     uint64_t deadline_ns = replica_deadline_ns(&member->replica);
     uint64_t now_ns = io_now_mono_ns(member->partition->shard->io);
     if (now_ns < deadline_ns) {

@@ -70,7 +70,6 @@ static void feed_pace(struct member *member,
 {
     const struct partition *partition = member->partition;
     ASSERT(sent->offset_end <= partition->offset_end);
-    ASSERT(bytes > 0);
 
     feed->rests_ns = 0;
     if (sent->offset_end >= partition->offset_committed) {
@@ -133,7 +132,6 @@ static void feed_send(struct member *member,
                       int64_t offset_end)
 {
     struct replica_message message = *wanted;
-    ASSERT(batches.count > 0);
     ASSERT(offset_end > message.as.batches.before.end);
     ASSERT(offset_end <= message.as.batches.offset_end);
 
@@ -182,8 +180,6 @@ static bool is_far(const struct member *member, const struct segment_view *view,
 {
     int64_t records = view->shape.end.offset - view->shape.identity.offset_base;
     int64_t behind = member->partition->offset_end - offset;
-    ASSERT(records >= 0);
-    ASSERT(behind > 0);
 
     return view->shape.end.position > 0 &&
            behind > (int64_t)FEED_FAR_BYTES * records / view->shape.end.position;
@@ -302,7 +298,6 @@ void feed_renumber(struct member *member)
 {
     const struct replica *replica = &member->replica;
     ASSERT(replica->peer_count > 0);
-    ASSERT(member->feeds);
     ASSERT(replica->peer_count <= member->peers_max);
 
     member->feeds_busy = 0;

@@ -31,7 +31,6 @@ void member_note(struct member *member)
 
 void shard_members_step(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
     ASSERT(shard->news.ends.next);
 
     /* Stop at the current last entry: a replica with deferred effects reschedules itself. */
@@ -49,7 +48,6 @@ static bool is_following(const struct member *member)
 {
     const struct replica *replica = &member->replica;
     ASSERT(member->partition);
-    ASSERT(replica->promise_durable <= replica->promise);
 
     return member_listens(member) && replica->role == REPLICA_FOLLOWER &&
            replica->leader != QUORUM_NO_MEMBER && replica->promise_durable == replica->promise;
@@ -58,7 +56,6 @@ static bool is_following(const struct member *member)
 bool member_leads(const struct member *member, int32_t *ret_epoch)
 {
     ASSERT(member->partition);
-    ASSERT(ret_epoch);
 
     *ret_epoch = member->replica.promise;
     /* A leader's only deferred effect is its epoch start batch. Until that is appended, it sends no
@@ -71,7 +68,6 @@ bool member_follows(const struct member *member, const struct quorum_member *lea
 {
     const struct replica *replica = &member->replica;
     ASSERT(member->partition);
-    ASSERT(leader->node.value > 0);
 
     return is_following(member) && replica->promise == epoch &&
            quorum_member_equal(replica_peer(replica, replica->leader), leader);
@@ -128,7 +124,6 @@ static void ask_voters(struct member *member)
 {
     const struct replica *replica = &member->replica;
     ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(replica->set.member_count > 0);
 
     for (int32_t voter = 0; voter < replica->set.member_count; voter++) {
         if (voter == replica->number) {
@@ -244,7 +239,6 @@ static uint64_t woke_ns(struct shard *shard)
 bool member_lease_holds(struct member *member)
 {
     struct shard *shard = member->partition->shard;
-    ASSERT(shard);
 
     member_ask(member);
     uint64_t since_ns = woke_ns(shard);

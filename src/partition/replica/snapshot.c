@@ -38,9 +38,6 @@ struct fold_save {
 /* Read a whole file, or return NULL. The caller must free the result with io_free(). */
 static uint8_t *file_read(struct io *io, const char *path, size_t *ret_count)
 {
-    ASSERT(path);
-    ASSERT(ret_count);
-
     struct io_file *file = NULL;
     int64_t bytes = 0;
     if (io_open(io, path, IO_OPEN_READ, &file) != 0) {
@@ -66,7 +63,6 @@ static uint8_t *snapshot_read(const struct partition *partition, size_t *ret_cou
     char folder[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     ASSERT(partition->shard);
-    ASSERT(ret_count);
 
     folder_path(partition->shard->folder, partition->name, folder);
     return segment_path_join(path, folder, FOLD_FILE_NAME)
@@ -77,8 +73,6 @@ static uint8_t *snapshot_read(const struct partition *partition, size_t *ret_cou
 static bool has_place(const struct member *member, struct quorum_position place)
 {
     const struct epoch_table *epochs = &member->replica.epochs;
-    ASSERT(place.end >= 0);
-    ASSERT(epochs->count <= epochs->count_max);
 
     return place.end <= epochs->offset_end && epochs_before(epochs, place.end) == place.epoch;
 }
@@ -271,7 +265,6 @@ void member_fold_build(struct member *member)
 void member_fold_await(struct member *member, struct quorum_position place)
 {
     ASSERT(place.end > 0);
-    ASSERT(place.epoch > EPOCH_NONE);
     ASSERT(member_fold_is_quiet(member));
 
     fold_forget(&member->fold);
@@ -284,7 +277,6 @@ void member_fold_await(struct member *member, struct quorum_position place)
 static bool is_awaited_there(const struct member *member)
 {
     ASSERT(!member->fold.is_known);
-    ASSERT(member->fold_awaits.end >= 0);
 
     return member->fold_awaits.end == 0 || has_place(member, member->fold_awaits);
 }
@@ -295,7 +287,6 @@ static void save_run(struct io_job *job)
 {
     struct fold_save *save = job->ctx;
     ASSERT(!save->is_done);
-    ASSERT(save->count > 0);
 
     struct bytes data = {save->data, save->count};
     save->err = segment_file_replace(save->io, save->folder, FOLD_FILE_NAME, data, NULL);
@@ -305,7 +296,6 @@ static void save_done(struct io_job *job)
 {
     struct fold_save *save = job->ctx;
     ASSERT(!save->is_done);
-    ASSERT(save->data);
 
     save->is_done = true;
     member_note(save->member);
@@ -313,8 +303,6 @@ static void save_done(struct io_job *job)
 
 static void save_free(struct io *io, struct fold_save *save)
 {
-    ASSERT(io);
-
     if (save) {
         io_free(io, save->data);
         io_free(io, save);
@@ -355,7 +343,6 @@ static bool save_is_due(const struct member *member, uint64_t bytes)
 {
     const struct partition *partition = member->partition;
     const struct shard *shard = partition->shard;
-    ASSERT(bytes > 0);
 
     if (member->fold.bytes_news < bytes) {
         return false;

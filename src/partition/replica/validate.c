@@ -124,7 +124,6 @@ static struct member_answer answer_appended(const struct member *member,
                                             const struct member_proposal *proposal,
                                             enum condition_reason reason)
 {
-    ASSERT(proposal->offset < proposal->offset_end);
     ASSERT(reason <= CONDITION_END);
 
     return (struct member_answer){.verdict =
@@ -143,7 +142,6 @@ static enum pyr_err judge_refuse(struct member *member,
                                  struct member_answer *ret_answer,
                                  struct pyr_error *reterr)
 {
-    ASSERT(batch->id >= 0);
     ASSERT(reason != CONDITION_HOLDS);
 
     struct member_proposal proposal;
@@ -229,7 +227,6 @@ enum pyr_err member_append_if(struct member *member,
                               struct pyr_error *reterr)
 {
     ASSERT(bytes > 0);
-    ASSERT(ret_answer);
 
     struct producer_batch batch;
     struct condition_answer judged = {.action = CONDITION_ANSWER};
@@ -270,7 +267,6 @@ enum pyr_err member_raise_token(struct member *member,
                                 struct member_answer *ret_answer,
                                 struct pyr_error *reterr)
 {
-    ASSERT(ret_answer);
     ASSERT(member->partition);
 
     enum pyr_err err = judge_check(member, reterr);

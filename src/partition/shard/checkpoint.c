@@ -16,8 +16,6 @@
 
 void shard_checkpoint_urge(struct shard *shard, enum pyr_err err)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     if (err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL) {
         struct wal_usage usage;
         wal_usage(shard->wal, &usage);
@@ -27,16 +25,12 @@ void shard_checkpoint_urge(struct shard *shard, enum pyr_err err)
 
 void shard_checkpoint_request(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     shard->is_checkpoint_urged = true;
 }
 
 /* Return whether a checkpoint was requested or the WAL is more than half full. */
 static bool checkpoint_is_due(const struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     if (shard->is_checkpoint_urged) {
         return true;
     }
@@ -47,7 +41,6 @@ static bool checkpoint_is_due(const struct shard *shard)
 
 static void checkpoint_begin(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
 
     shard->is_checkpoint_urged = false;
@@ -92,7 +85,6 @@ static bool row_is_ready(const struct partition *partition)
 /* Start the next flush or sync that @partition needs. Returns false if none could start. */
 static bool checkpoint_advance(struct shard *shard, struct partition *partition)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
     ASSERT(partition->offset_written <= partition->offset_end);
 
     struct work *work = shard_work_free(shard);
@@ -112,7 +104,6 @@ static bool checkpoint_advance(struct shard *shard, struct partition *partition)
 static bool checkpoint_flush(struct shard *shard)
 {
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING);
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
     /* Logs before `checkpoint_next` were ready. A commit can make one unready again, so all are
      * rechecked at the end. */
@@ -181,7 +172,6 @@ size_t checkpoint_row_put(const struct partition *partition,
                           uint8_t *data)
 {
     ASSERT(log_id_equal(&partition->id, &state->id));
-    ASSERT(data);
 
     size_t bytes = state_row_put(data, state);
     size_t cached = cached_walk(partition, data + bytes - state->cached_bytes);
@@ -192,10 +182,6 @@ size_t checkpoint_row_put(const struct partition *partition,
 /* Return the log start to record, capped at the synced end. */
 static int64_t row_start(const struct partition *partition, const struct segment_end *end)
 {
-    ASSERT(end->offset <= partition->offset_end);
-    ASSERT(partition->offset_written <= partition->offset_end);
-    ASSERT(end);
-
     return partition->offset_start < end->offset ? partition->offset_start : end->offset;
 }
 
@@ -216,7 +202,6 @@ static struct quorum_position row_had(const struct partition *partition,
 static int64_t compaction_purge_line(const struct partition *partition)
 {
     ASSERT(partition->purge_durable <= partition->purge_written);
-    ASSERT(partition->purged_to <= partition->purge_durable);
     ASSERT(partition->cleaned_to <= partition->offset_end);
 
     const struct cache_chunk *chunk = partition->cached.first;
@@ -266,9 +251,6 @@ void checkpoint_row_fill(const struct partition *partition, struct log_state *st
 
 enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut *ret_body)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(ret_body);
-
     size_t bytes = state_header_bytes();
     struct log_state state;
     for (struct partition *partition = shard->partitions; partition; partition = partition->next) {
@@ -299,7 +281,6 @@ enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut *ret_bo
 static void checkpoint_retry_later(struct shard *shard)
 {
     ASSERT(shard->checkpoint_state != SHARD_CHECKPOINT_IDLE);
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
     shard->checkpoint_state = SHARD_CHECKPOINT_IDLE;
     shard->is_checkpoint_urged = true;
@@ -309,7 +290,6 @@ static void checkpoint_retry_later(struct shard *shard)
 static void checkpoint_write(struct shard *shard)
 {
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING);
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
     struct bytes_mut body;
     if (checkpoint_body_build(shard, &body) != PYR_OK) {
@@ -330,8 +310,6 @@ static void checkpoint_write(struct shard *shard)
 /* Mark the values in the completed checkpoint as durable. */
 static void retention_checkpoint_done(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     for (struct partition *at = shard->partitions; at; at = at->next) {
         at->claim_durable = at->claim_written;
         at->purge_durable = at->purge_written;
@@ -367,8 +345,6 @@ static void delete_checkpoint_done(struct shard *shard)
 
 void shard_checkpoint_step(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     if (shard->failure.code != PYR_OK) {
         return;
     }

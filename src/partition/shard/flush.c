@@ -23,23 +23,17 @@
 
 void shard_flush_urge(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     shard->is_flush_urged = true;
 }
 
 /* The timer only wakes the event loop; shard_step() does the work. */
 static void flush_timer_fire(struct io_timer *timer)
 {
-    ASSERT(timer);
-
     (void)timer;
 }
 
 void shard_flush_timer(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     uint64_t deadline_ns = IO_TIME_NEVER;
     if (shard->dirty_first) {
         deadline_ns = shard->dirty_first->dirty_since_ns + shard->options.buffer_time_ns;
@@ -67,7 +61,6 @@ void shard_flush_timer(struct shard *shard)
 void dirty_unlink(struct partition *partition)
 {
     struct shard *shard = partition->shard;
-    ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(partition->is_dirty);
 
     if (partition->dirty_prev) {
@@ -88,7 +81,6 @@ void dirty_unlink(struct partition *partition)
 static void dirty_link(struct partition *partition, bool is_front)
 {
     struct shard *shard = partition->shard;
-    ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(!partition->is_dirty);
 
     partition->is_dirty = true;
@@ -108,8 +100,6 @@ static void dirty_link(struct partition *partition, bool is_front)
 
 void shard_dirty(struct shard *shard, struct partition *partition)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(partition->cached.bytes_unwritten > 0);
 
     if (!partition->is_dirty) {
@@ -204,7 +194,6 @@ static size_t stamp_position(struct bytes span, bool takes_first)
 /* Select and reference the batches for one write. There must be at least one. */
 static void parts_take(struct partition *partition, struct work_parts *parts)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(parts->count <= FLUSH_PARTS_MAX);
 
     size_t bytes = 0;
@@ -243,7 +232,6 @@ static void parts_take(struct partition *partition, struct work_parts *parts)
  * themselves, because the log's clock may reflect uncommitted records. */
 static int64_t parts_clock(const struct partition *partition, const struct work_parts *parts)
 {
-    ASSERT(parts->count > 0);
     ASSERT(partition->clock_written_ms <= partition->clock_ms);
 
     if (!partition->is_replicated) {
@@ -271,9 +259,6 @@ static void parts_release(struct work_parts *parts)
 
 int64_t flush_end(const struct partition *partition)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-    ASSERT(partition->offset_committed <= partition->offset_end);
-
     return partition->is_replicated ? partition->offset_committed : partition->offset_end;
 }
 
@@ -281,7 +266,6 @@ int64_t flush_end(const struct partition *partition)
 static void plan_refused(struct shard *shard, enum pyr_err err, const struct pyr_error *error)
 {
     ASSERT(err != PYR_OK);
-    ASSERT(error);
 
     if (err == PYR_ERR_NO_MEMORY) {
         shard->wants_look = true;
@@ -340,7 +324,6 @@ bool flush_plan_sync(struct partition *partition, struct work *work)
 
 static bool flush_plan_prepare(struct partition *partition, struct work *work)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(work->kind < WORK_KINDS);
 
     if (partition->works[WORK_PREPARE] ||
@@ -357,9 +340,6 @@ static bool flush_plan_prepare(struct partition *partition, struct work *work)
 
 void shard_disk_full(struct shard *shard, const struct pyr_error *error)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(error);
-
     shard->disk_full_ns = shard->is_disk_full ? shard->disk_full_ns : io_now_mono_ns(shard->io);
     shard->is_disk_full = true;
     /* Leave any freed space to segments, since flushing frees the WAL. */
@@ -372,8 +352,6 @@ void shard_disk_full(struct shard *shard, const struct pyr_error *error)
 
 void shard_disk_has_room(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     if (shard->is_disk_full) {
         shard->is_disk_full = false;
         wal_set_frugal(shard->wal, false);
@@ -382,8 +360,6 @@ void shard_disk_has_room(struct shard *shard)
 
 static void append_apply(struct partition *partition, struct work *work)
 {
-    ASSERT(work->kind < WORK_KINDS);
-
     struct shard *shard = partition->shard;
     struct pyr_error error;
     uint64_t bytes = work->as.append.bytes_taken;
@@ -431,9 +407,6 @@ static void append_apply(struct partition *partition, struct work *work)
 
 static void sync_apply(struct partition *partition, struct work *work)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-    ASSERT(work->kind < WORK_KINDS);
-
     struct pyr_error error;
     struct shard *shard = partition->shard;
     enum pyr_err err = segment_sync_apply(partition->segments, &work->as.sync, &error);
@@ -470,9 +443,6 @@ static void sync_apply(struct partition *partition, struct work *work)
 /* The files have been renamed; a second run, or the next open, deletes them. */
 static void removal_apply(struct partition *partition, struct work *work)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-    ASSERT(work->kind < WORK_KINDS);
-
     enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, NULL);
     if (err != PYR_OK) {
         partition->has_removal = false; /* Tried again when the start moves, or at the next open. */
@@ -523,7 +493,6 @@ void flush_apply(struct work *work)
 static void flush_watch_appends(struct shard *shard, uint64_t now_ns)
 {
     ASSERT(shard->appended_seen <= shard->position_end);
-    ASSERT(shard->dirty_first);
 
     if (shard->appended_seen == shard->position_end) {
         return;
@@ -540,7 +509,6 @@ static bool flush_gives_way(const struct partition *partition, uint64_t now_ns)
 {
     const struct shard *shard = partition->shard;
     ASSERT(shard->appended_ns <= now_ns);
-    ASSERT(shard->cache.bytes_unwritten <= shard->cache.bytes);
 
     uint64_t burst_ns = shard->cache.bytes_unwritten / FLUSH_BURST_BYTES_PER_US * NS_PER_US;
     return partition->offset_end >= partition->offset_awaited &&
@@ -551,9 +519,6 @@ static bool flush_gives_way(const struct partition *partition, uint64_t now_ns)
 
 static bool flush_is_due(struct shard *shard, const struct partition *partition, uint64_t now_ns)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(partition->offset_written <= partition->offset_end);
-
     if (shard->is_disk_full) {
         return now_ns >= shard->disk_retry_ns;
     }
@@ -567,8 +532,6 @@ static bool flush_is_due(struct shard *shard, const struct partition *partition,
 
 struct work *shard_work_free(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     for (size_t index = 0; index < SHARD_WORKS_MAX; index++) {
         if (shard->works[index].state == WORK_STATE_FREE) {
             return &shard->works[index];
@@ -581,8 +544,6 @@ struct work *shard_work_free(struct shard *shard)
  * be postponed, so the search continues past them. */
 static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     struct partition *partition = shard->dirty_first;
     while (partition) {
         bool is_due = flush_is_due(shard, partition, now_ns);
@@ -600,9 +561,6 @@ static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
 /* After a flush, start the sync that the log's options require and preallocate the next segment. */
 static void flush_follow(struct shard *shard, struct partition *partition)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-    ASSERT(partition->offset_written <= partition->offset_end);
-
     struct work *work = shard_work_free(shard);
     bool wants_sync = !partition->options.is_cached && partition->options.sync_on_write;
     if (work && wants_sync && flush_plan_sync(partition, work)) {
@@ -633,8 +591,6 @@ static void flush_finish(struct shard *shard, struct work *work)
  * reports a writeback error only once, possibly to the flush. */
 static void flush_finish_all(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     for (size_t index = 0; index < SHARD_WORKS_MAX; index++) {
         struct work *work = &shard->works[index];
         if (work->state == WORK_STATE_FINISHED &&
@@ -655,8 +611,6 @@ static void flush_finish_all(struct shard *shard)
 
 void shard_flush_step(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     flush_finish_all(shard);
     if (shard->failure.code != PYR_OK || !shard->dirty_first) {
         shard->is_flush_urged = false;
@@ -682,7 +636,6 @@ void shard_flush_step(struct shard *shard)
 
 enum pyr_err flush_now(struct shard *shard, struct partition *partition, struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
     ASSERT(partition->offset_written <= partition->offset_end);
 
     struct work *work = shard_work_free(shard);

@@ -20,8 +20,6 @@
 /* The timer only wakes the event loop; shard_step() does the work. */
 static void idle_timer_fire(struct io_timer *timer)
 {
-    ASSERT(timer);
-
     (void)timer;
 }
 
@@ -36,9 +34,6 @@ void shard_idle_begin(struct shard *shard)
 
 void shard_idle_end(struct shard *shard)
 {
-    ASSERT(shard->loop);
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     io_timer_stop(shard->loop, &shard->idle_timer);
 }
 
@@ -46,7 +41,6 @@ void shard_idle_end(struct shard *shard)
 static void idle_wake(struct shard *shard, uint64_t due_ns)
 {
     ASSERT(due_ns >= shard->retention_due_ns);
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
     struct io_timer *timer = &shard->idle_timer;
     bool is_over = shard->is_stopping || shard->failure.code != PYR_OK;
@@ -59,14 +53,11 @@ static void idle_wake(struct shard *shard, uint64_t due_ns)
 
 void shard_look_soon(struct shard *shard)
 {
-    ASSERT(shard->loop);
-
     idle_wake(shard, shard->retention_due_ns);
 }
 
 void shard_looked(struct shard *shard, uint64_t due_ns)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
     ASSERT(shard->idle_progress <= shard->progress);
 
     shard->idle_progress = shard->progress;
@@ -85,7 +76,6 @@ void shard_looked(struct shard *shard, uint64_t due_ns)
 void shard_idle_step(struct shard *shard)
 {
     ASSERT(shard->idle_progress <= shard->progress);
-    ASSERT(shard->idle_position <= shard->position_end);
 
     if (shard->idle_progress != shard->progress || shard->wants_look) {
         shard->idle_progress = shard->progress;
@@ -101,7 +91,6 @@ void shard_idle_step(struct shard *shard)
 bool shard_is_unused(const struct shard *shard)
 {
     ASSERT(shard->idle_position <= shard->position_end);
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
     return shard->idle_position == shard->position_end;
 }

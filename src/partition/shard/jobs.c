@@ -11,7 +11,6 @@
 static void work_tail_read(struct work *work)
 {
     ASSERT(work->kind == WORK_SYNC);
-    ASSERT(work->kind < WORK_KINDS);
 
     const struct segment_sync *sync = &work->as.sync;
     char path[PATH_BYTES_MAX];
@@ -48,8 +47,6 @@ static void work_tail_read(struct work *work)
 /* On a pool thread: touches only what the plan put into the slot. */
 static void work_run(struct io_job *job)
 {
-    ASSERT(job->ctx);
-
     struct work *work = job->ctx;
     switch (work->kind) {
     case WORK_APPEND:
@@ -83,9 +80,6 @@ static void work_run(struct io_job *job)
 
 static void work_done(struct io_job *job)
 {
-    ASSERT(job->ctx);
-    ASSERT(job->ctx);
-
     struct work *work = job->ctx;
     ASSERT(work->state == WORK_STATE_RUNNING);
     work->state = WORK_STATE_FINISHED;
@@ -93,8 +87,6 @@ static void work_done(struct io_job *job)
 
 void work_start(struct work *work, struct io_loop *loop)
 {
-    ASSERT(work->kind < WORK_KINDS);
-    ASSERT(loop);
     ASSERT(work->state != WORK_STATE_RUNNING);
 
     work->state = WORK_STATE_RUNNING;
@@ -104,7 +96,6 @@ void work_start(struct work *work, struct io_loop *loop)
 
 void work_run_now(struct work *work)
 {
-    ASSERT(work->kind < WORK_KINDS);
     ASSERT(work->state != WORK_STATE_RUNNING);
 
     work->job = (struct io_job){.run = work_run, .done = work_done, .ctx = work};

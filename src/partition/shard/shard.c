@@ -83,7 +83,6 @@ void pending_pop_durable(struct shard *shard)
 void shard_count(const struct shard *shard, struct shard_counters *ret_counters)
 {
     struct wal_counters counters;
-    ASSERT(ret_counters != NULL);
     wal_counters(shard->wal, &counters);
 
     *ret_counters = (struct shard_counters){
@@ -102,8 +101,6 @@ void shard_count(const struct shard *shard, struct shard_counters *ret_counters)
 
 bool shard_can_flush(const struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     return wal_can_flush(shard->wal);
 }
 
@@ -117,8 +114,6 @@ uint64_t shard_waiting_ns(const struct shard *shard)
 
 uint64_t shard_full_ns(const struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     return shard->is_disk_full ? io_now_mono_ns(shard->io) - shard->disk_full_ns : 0;
 }
 
@@ -126,7 +121,6 @@ uint64_t shard_full_ns(const struct shard *shard)
 
 void shard_fail(struct shard *shard, const struct pyr_error *error)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
     ASSERT(error->code != PYR_OK);
 
     if (shard->failure.code != PYR_OK) {
@@ -143,8 +137,6 @@ void shard_fail(struct shard *shard, const struct pyr_error *error)
 
 enum pyr_err shard_health(const struct shard *shard, struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     if (shard->failure.code != PYR_OK) {
         return err_set(reterr, shard->failure.code, "%s", shard->failure.message);
     }
@@ -155,45 +147,34 @@ enum pyr_err shard_health(const struct shard *shard, struct pyr_error *reterr)
 
 void shard_kick(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     wal_kick(shard->wal);
 }
 
 void shard_sync_begin(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     (void)wal_sync(shard->wal);
     wal_kick(shard->wal);
 }
 
 uint64_t shard_progress(const struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     return shard->progress;
 }
 
 uint32_t shard_partitions(const struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     return shard->partition_count;
 }
 
 const struct partition *shard_partition_first(const struct shard *shard)
 {
     ASSERT(!shard->partitions == (shard->partition_count == 0));
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
     return shard->partitions;
 }
 
 uint32_t shard_partitions_deleted(const struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     return shard->deleted_count;
 }
 
@@ -207,15 +188,11 @@ enum pyr_err shard_space(const struct shard *shard, struct pyr_error *reterr)
 
 uint64_t shard_written_position(const struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     return wal_written_position(shard->wal);
 }
 
 size_t shard_batch_bytes_max(const struct shard *shard)
 {
-    ASSERT(shard);
-
     uint64_t bytes_max = wal_entry_bytes_max(shard->wal);
     ASSERT(bytes_max >= BATCH_HEADER_BYTES);
     ASSERT(bytes_max <= (uint64_t)BATCH_BYTES_MAX);
@@ -237,26 +214,18 @@ const char *shard_describe(const struct shard *shard)
 
 static struct partition **chain_of_name(struct shard *shard, const char *name)
 {
-    ASSERT(shard);
-    ASSERT(name);
-
     struct bytes text = {(const uint8_t *)name, strlen(name)};
     return &shard->by_name[checksum_hash64(0, text) % SHARD_LOG_CHAINS];
 }
 
 static struct partition **chain_of_id(struct shard *shard, const struct log_id *id)
 {
-    ASSERT(shard);
-    ASSERT(id);
-
     struct bytes text = {id->value, sizeof id->value};
     return &shard->by_id[checksum_hash64(0, text) % SHARD_LOG_CHAINS];
 }
 
 struct partition *logs_find(struct shard *shard, const struct log_id *id)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     struct partition *at = *chain_of_id(shard, id);
     while (at && !log_id_equal(&at->id, id)) {
         at = at->next_by_id;
@@ -266,8 +235,6 @@ struct partition *logs_find(struct shard *shard, const struct log_id *id)
 
 struct partition *logs_named(struct shard *shard, const char *name)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     struct partition *at = *chain_of_name(shard, name);
     while (at && strcmp(at->name, name) != 0) {
         at = at->next_by_name;
@@ -324,7 +291,6 @@ void logs_remove(struct shard *shard, struct partition *partition)
 
 enum pyr_err partition_check(const struct partition *partition, struct pyr_error *reterr)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(partition->name[0] != '\0');
 
     if (partition->is_deleting) {

@@ -24,7 +24,6 @@ enum {
 /* Return the next estimate: raise @value_ns if @is_late, else lower it by @steps / @parts. */
 static uint64_t walk(uint64_t value_ns, bool is_late, uint64_t steps, uint64_t parts)
 {
-    ASSERT(steps > 0);
     ASSERT(steps < parts);
 
     return is_late ? value_ns + value_ns * LATE_STEPS / parts : value_ns - value_ns * steps / parts;
@@ -51,8 +50,6 @@ static bool is_feeding(const struct pace *pace, uint64_t now_ns)
 static uint64_t rest_next(const struct pace *pace, uint64_t spent_ns, uint64_t steps)
 {
     uint64_t late_ns = pace->usual_ns + pace->usual_ns / 4;
-    ASSERT(late_ns > 0);
-    ASSERT(steps > 0);
 
     bool is_late = spent_ns > late_ns;
     uint64_t commits =
@@ -109,7 +106,5 @@ void pace_debt_pay(struct pace_debt *debt, int64_t records, int64_t offset_end)
 
 bool pace_debt_is_due(const struct pace_debt *debt, int64_t offset_end)
 {
-    ASSERT(offset_end >= 0);
-
     return GAIN * offset_end > debt->paid;
 }

@@ -5,9 +5,6 @@
 
 bool clock_read(struct bytes batch, const struct batch_header *header, int64_t *ret_ms)
 {
-    ASSERT(batch.count >= BATCH_HEADER_BYTES);
-    ASSERT(header->bytes >= BATCH_HEADER_BYTES);
-
     struct control control;
     bool is_clock = control_read(batch, header, &control) && control.type == CONTROL_CLOCK;
     if (is_clock) {

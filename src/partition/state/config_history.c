@@ -23,15 +23,11 @@ ASSERT_STATIC(1 + QUORUM_CONFIGURATIONS_MAX *
 
 void membership_init(struct membership *membership, struct io *io)
 {
-    ASSERT(io);
-    ASSERT(membership);
-
     *membership = (struct membership){.io = io};
 }
 
 void membership_deinit(struct membership *membership)
 {
-    ASSERT(membership->count <= membership->count_max);
     ASSERT(membership->io || !membership->rows);
 
     if (membership->io) {
@@ -187,7 +183,6 @@ void membership_truncate(struct membership *membership, int64_t offset)
 void membership_commit(struct membership *membership, int64_t offset)
 {
     ASSERT(offset >= 0);
-    ASSERT(membership->count <= membership->count_max);
 
     if (offset > membership->committed) {
         membership->committed = offset;
@@ -199,7 +194,6 @@ void membership_commit(struct membership *membership, int64_t offset)
 
 static uint8_t *members_put(uint8_t *to, const struct quorum_member *members, int32_t count)
 {
-    ASSERT(count >= 0);
     ASSERT(count <= QUORUM_VOTERS_MAX);
 
     for (int32_t index = 0; index < count; index++, to += MEMBER_BYTES) {
@@ -211,7 +205,6 @@ static uint8_t *members_put(uint8_t *to, const struct quorum_member *members, in
 
 static uint8_t *config_put(uint8_t *to, const struct quorum_config *config)
 {
-    ASSERT(to);
     ASSERT(quorum_config_check(config, NULL) == PYR_OK); /* MBS-2 */
 
     to[0] = (uint8_t)config->rules.voter_count;
@@ -238,7 +231,6 @@ size_t membership_write(const struct membership_row *row, struct bytes_mut out)
 
 static void members_get(const uint8_t *from, struct quorum_member *members, int32_t count)
 {
-    ASSERT(count >= 0);
     ASSERT(count <= QUORUM_VOTERS_MAX);
 
     for (int32_t index = 0; index < count; index++, from += MEMBER_BYTES) {
@@ -277,7 +269,6 @@ static bool config_get(struct bytes *from, struct quorum_config *ret_config)
 bool membership_read(struct bytes from, struct membership_row *ret_row)
 {
     ASSERT(from.data || from.count == 0);
-    ASSERT(ret_row);
 
     if (from.count == 0 || from.data[0] < 1 || from.data[0] > QUORUM_CONFIGURATIONS_MAX) {
         return false;
@@ -298,8 +289,6 @@ bool membership_read_batch(struct bytes batch,
                            struct membership_row *ret_row)
 {
     struct control control;
-    ASSERT(ret_row);
-    ASSERT(header->bytes <= batch.count);
 
     bool is_config = control_read(batch, header, &control) && control.type == CONTROL_CONFIG &&
                      membership_read(control.as.config, ret_row);

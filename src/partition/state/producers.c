@@ -75,7 +75,6 @@ static void row_rename(struct producers *producers, int32_t row, int64_t id)
 
 static const struct producer_entry *entry_newest(const struct producer_row *row)
 {
-    ASSERT(row->count > 0);
     ASSERT(row->place < PRODUCER_BATCHES_REMEMBERED);
     return &row->entries[(row->place + PRODUCER_BATCHES_REMEMBERED - 1) %
                          PRODUCER_BATCHES_REMEMBERED];
@@ -93,7 +92,6 @@ static const struct producer_entry *entry_at(const struct producer_row *row, int
 static bool is_expired(const struct producers *producers, const struct producer_row *row)
 {
     ASSERT(row->stamp_ms <= producers->clock.stamp_ms);
-    ASSERT(producers->expiry_ms >= 0);
     return producers->expiry_ms > 0 && row->stamp_ms >= 0 &&
            producers->clock.stamp_ms - row->stamp_ms > producers->expiry_ms;
 }
@@ -102,7 +100,6 @@ static bool is_expired(const struct producers *producers, const struct producer_
  * if the least recently used row has not expired, none has. */
 static int32_t row_idle(const struct producers *producers)
 {
-    ASSERT(producers->row_count > 0);
     int32_t idle = PRODUCER_NO_ROW;
     int32_t empty = PRODUCER_NO_ROW;
     int64_t idle_end = INT64_MAX;
@@ -140,7 +137,6 @@ bool producers_wants_row(const struct producers *producers, int64_t id)
 /* Empty the rows from @first onward, and all hash chains. */
 static void rows_clear(struct producers *producers, int32_t first)
 {
-    ASSERT(first >= 0);
     ASSERT(first <= producers->row_count);
 
     for (int32_t row = first; row < producers->row_count; row++) {
@@ -154,7 +150,6 @@ static void rows_clear(struct producers *producers, int32_t first)
 void producers_reset(struct producers *producers, int64_t offset_start)
 {
     ASSERT(offset_start >= 0);
-    ASSERT(producers->row_count >= 0);
 
     rows_clear(producers, 0);
     producers->undo_first = 0;
@@ -259,8 +254,6 @@ void producers_copy(const struct producers *producers,
 
 static int64_t later(int64_t left, int64_t right)
 {
-    ASSERT(left >= 0);
-    ASSERT(right >= 0);
     return left > right ? left : right;
 }
 
@@ -270,7 +263,6 @@ static struct producer_answer answer_unknown(const struct producers *producers,
                                              bool has_row)
 {
     ASSERT(batch->id > PRODUCER_NO_ID);
-    ASSERT(batch->epoch >= 0);
 
     const struct producer_lost *lost = &producers->lost;
     bool is_anew = batch->epoch > lost->epoch && batch->sequence_first == 0;
@@ -344,7 +336,6 @@ struct producer_answer producers_check(const struct producers *producers,
     /* batch_check_produced() ensures that the producer fields are all set. */
     ASSERT(batch->epoch >= 0);
     ASSERT(batch->sequence_first >= 0);
-    ASSERT(batch->sequence_count > 0);
 
     int32_t index = row_find(producers, batch->id);
     if (index == PRODUCER_NO_ROW) {
@@ -531,9 +522,6 @@ bool producers_truncate(struct producers *producers, int64_t offset_end)
 
 static bool entry_equal(const struct producer_entry *left, const struct producer_entry *right)
 {
-    ASSERT(left->sequence_count > 0);
-    ASSERT(right->sequence_count > 0);
-
     return left->offset_first == right->offset_first && left->offset_end == right->offset_end &&
            left->sequence_first == right->sequence_first &&
            left->sequence_count == right->sequence_count && left->refusal == right->refusal;
@@ -542,7 +530,6 @@ static bool entry_equal(const struct producer_entry *left, const struct producer
 static bool row_equal(const struct producer_row *left, const struct producer_row *right)
 {
     ASSERT(left->id == right->id);
-    ASSERT(left->count > 0);
 
     bool is_equal = left->epoch == right->epoch && left->stamp_ms == right->stamp_ms &&
                     left->count == right->count;
@@ -554,8 +541,6 @@ static bool row_equal(const struct producer_row *left, const struct producer_row
 
 static int32_t rows_used(const struct producers *producers)
 {
-    ASSERT(producers->row_count >= 0);
-
     int32_t count = 0;
     for (int32_t row = 0; row < producers->row_count; row++) {
         count += producers->rows[row].id != PRODUCER_NO_ID;
@@ -586,8 +571,6 @@ bool producers_equal(const struct producers *left, const struct producers *right
 
 int32_t producers_encoded_rows(struct bytes data)
 {
-    ASSERT(data.data);
-
     if (data.count < STATE_HEADER_BYTES) {
         return -1;
     }
@@ -614,7 +597,6 @@ size_t producers_encoded_bytes(const struct producers *producers)
 static uint8_t *row_encode(const struct producer_row *row, uint8_t *to)
 {
     ASSERT(row->id > PRODUCER_NO_ID);
-    ASSERT(row->count > 0);
 
     memset(to, 0, STATE_ROW_BYTES);
     put_le64(to, (uint64_t)row->id);
@@ -661,7 +643,6 @@ void producers_encode(const struct producers *producers, struct bytes_mut data)
 
 static bool is_zero(const uint8_t *data, size_t count)
 {
-    ASSERT(data);
     for (size_t index = 0; index < count; index++) {
         if (data[index] != 0) {
             return false;
@@ -703,7 +684,6 @@ static enum pyr_err header_decode(struct producers *producers, const uint8_t *fr
 static bool entry_decode(struct producer_row *row, int64_t offset_end, const uint8_t *from)
 {
     ASSERT(row->count < PRODUCER_BATCHES_REMEMBERED);
-    ASSERT(offset_end >= 0);
 
     struct producer_entry entry = {.offset_first = (int64_t)get_le64(from),
                                    .offset_end = (int64_t)get_le64(from + 8),

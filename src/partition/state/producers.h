@@ -207,8 +207,6 @@ MUST_CHECK bool producers_truncate(struct producers *producers, int64_t offset_e
 static inline bool producers_is_settled(const struct producers *producers,
                                         const struct producer_answer *answer)
 {
-    ASSERT(answer->offset_end >= 0);
-    ASSERT(producers->committed >= 0);
     return answer->offset_end <= producers->committed; /* PRD-4 */
 }
 

@@ -34,8 +34,6 @@ size_t fold_encoded_bytes_max(void)
  * NULL. */
 static size_t members_put(const struct membership *membership, int64_t offset, uint8_t *to)
 {
-    ASSERT(offset >= 0);
-
     const struct membership_row *row = membership ? membership_at(membership, offset) : NULL;
     if (!row) {
         return 0;
@@ -53,7 +51,6 @@ static uint8_t *state_put(struct io *io,
                           size_t *ret_count)
 {
     ASSERT(producers->offset_end <= conditions->offset_end);
-    ASSERT(ret_count);
 
     uint8_t members[MEMBERS_BYTES_MAX];
     size_t members_bytes = members_put(membership, conditions->offset_end, members);
@@ -118,8 +115,6 @@ uint8_t *fold_encode(const struct fold *fold,
 /* Check the framing, checksum and log id of @data. */
 static enum pyr_err head_check(struct bytes data, const struct log_id *log)
 {
-    ASSERT(log);
-
     if (data.count < HEAD_BYTES + PRODUCERS_BYTES_MIN + CRC_BYTES ||
         memcmp(data.data, magic, sizeof magic) != 0) {
         return PYR_ERR_CORRUPT;
@@ -142,7 +137,6 @@ static enum pyr_err head_check(struct bytes data, const struct log_id *log)
 static bool members_get(struct bytes data, int64_t offset, struct membership_row *ret_row)
 {
     ASSERT(data.count > 0);
-    ASSERT(offset >= 0);
 
     bool is_read =
         data.count > 8 && membership_read((struct bytes){data.data + 8, data.count - 8}, ret_row);
@@ -152,9 +146,6 @@ static bool members_get(struct bytes data, int64_t offset, struct membership_row
 
 enum pyr_err fold_inspect(struct bytes data, const struct log_id *log, struct fold_place *ret_place)
 {
-    ASSERT(ret_place);
-    ASSERT(log);
-
     enum pyr_err err = head_check(data, log);
     if (err != PYR_OK) {
         return err;
@@ -203,7 +194,6 @@ static enum pyr_err members_take(struct fold *fold,
                                  int64_t committed)
 {
     struct membership_row row;
-    ASSERT(offset >= 0);
 
     if (data.count == 0 || !fold->membership || fold->membership->is_known) {
         return PYR_OK;

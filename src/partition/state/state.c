@@ -11,9 +11,6 @@ ASSERT_STATIC((int)CONTROL_REASON_END == (int)CONDITION_END, "one number on disk
 
 void fold_init(struct fold *fold, struct io *io)
 {
-    ASSERT(io);
-    ASSERT(fold);
-
     *fold = (struct fold){.io = io};
 }
 
@@ -33,7 +30,6 @@ void fold_forget(struct fold *fold)
 
 void fold_begin(struct fold *fold, int64_t offset_start, int64_t committed)
 {
-    ASSERT(fold->io);
     ASSERT(offset_start >= 0);
 
     ASSERT(committed >= 0);
@@ -152,7 +148,6 @@ enum pyr_err fold_reserve(struct fold *fold, int64_t id)
 bool fold_producer(const struct batch_header *header, struct producer_batch *ret_batch)
 {
     ASSERT(header->last_offset_delta >= 0);
-    ASSERT(ret_batch);
 
     bool is_whole =
         header->producer_id >= 0 && header->producer_epoch >= 0 && header->base_sequence >= 0;
@@ -180,7 +175,6 @@ struct step {
 static struct step step_read(struct bytes batch, const struct batch_header *header)
 {
     ASSERT(batch.count >= header->bytes);
-    ASSERT(header->base_offset >= 0);
 
     struct step step = {.stamp_ms = -1, .token = CONDITION_NONE, .start = CONDITION_NONE};
     struct control control;
@@ -219,7 +213,6 @@ static struct step step_read(struct bytes batch, const struct batch_header *head
 void fold_append(struct fold *fold, struct bytes batch, const struct batch_header *header)
 {
     ASSERT(header->bytes <= batch.count);
-    ASSERT(header->base_offset >= 0);
 
     if (fold->membership && membership_append(fold->membership, batch, header) != PYR_OK) {
         ASSERT(!fold->membership->is_known); /* Otherwise config_admit() has reserved space. */
