@@ -325,7 +325,7 @@ TEST(group, tells_what_it_cannot_keep)
         err = pyr_consumer_poll(reader.consumer, POLL_MS, &batch, &error);
     }
     CHECK_INT(err, PYR_ERR_INVALID);
-    CHECK(strstr(error.message, "the group cannot keep how far it has read: ") != NULL);
+    CHECK(strstr(error.message, "cannot commit the group's offsets: ") != NULL);
 
     source->share = share;
     CHECK_INT(pyr_consumer_commit(reader.consumer, NULL), PYR_OK);
@@ -371,7 +371,6 @@ TEST(group, is_seen_and_moved_from_outside)
     pyr_groups_free(groups);
     CHECK_INT(pyr_group_read(place.client, "billing", &group, &error), PYR_ERR_NOT_FOUND);
     CHECK_TEXT(error.message, "there is no group 'billing'");
-
     append(&place);
     place.is_manual = true;
     reader_open(&reader, &place);
