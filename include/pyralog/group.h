@@ -25,7 +25,7 @@ struct pyr_client;
  *         for (size_t i = 0; i < group->partition_count; i++) {
  *             const struct pyr_group_partition *row = &group->partitions[i];
  *             printf("%s-%u: %lld records left, read by %s\n", row->topic, row->partition,
- *                    (long long)row->lag, row->member ? row->member->client : "nobody");
+ *                    (long long)row->lag, row->member ? row->member->client : "none");
  *         }
  *         pyr_group_free(group);
  *     }

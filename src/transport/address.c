@@ -17,7 +17,7 @@ static bool text_begins(const char *text, const char *beginning)
     return strncmp(text, beginning, strlen(beginning)) == 0;
 }
 
-/* Return whether @host is nonempty and has only letters, digits and characters from @others. */
+/* Return whether @host is nonempty and has only letters, digits, and characters from @others. */
 static bool host_is_plain(const char *host, const char *others)
 {
     for (const char *letter = host; *letter; letter++) {
@@ -99,8 +99,8 @@ enum pyr_err address_read(const char *text, struct address *ret_address, struct 
         url_add(&address, scheme, text + strlen(INPROC));
     } else if (text_begins(text, IPC) || text_begins(text, INPROC)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "invalid address '%s': use ipc:///absolute/path, or inproc:// followed by "
-                       "letters, digits, -, . or _",
+                       "invalid address '%s': use ipc:///absolute/path, or inproc://NAME (letters, "
+                       "digits, -, . or _)",
                        text);
     } else if (!colon) {
         return err_set(reterr, PYR_ERR_INVALID, "'%s' has no port: write it as host:port", text);

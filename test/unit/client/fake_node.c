@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * client/fake - the answers.
- */
 #include "unit/client/fake_node.h"
 
 #include <stdalign.h>
@@ -74,7 +71,7 @@ static void metadata_answer(struct fake *fake,
     send_answer(fake, to, &answer);
 }
 
-/* Append @batch as a log would; return what is answered. */
+/* Append @batch with a real log's checks, and return the response code. */
 static enum pyr_err log_append(struct fake_town *town, struct bytes batch, int64_t *ret_offset)
 {
     struct batch_header header;
@@ -90,7 +87,7 @@ static enum pyr_err log_append(struct fake_town *town, struct bytes batch, int64
         return PYR_ERR_CONDITION;
     }
     if (header.producer_id >= 0 && header.base_sequence < town->sequence_next) {
-        return PYR_OK; /* Again. */
+        return PYR_OK; /* A duplicate. */
     }
     uint8_t *place = town->log + town->log_bytes;
     memcpy(place, batch.data, batch.count);
@@ -182,7 +179,7 @@ static void fetch_answer(struct fake *fake,
     send_answer(fake, to, &answer);
 }
 
-/* Answer who is asked for the log without leading it; false: @fake leads. */
+/* Respond NOT_LEADER and return true, unless @fake is the leader. */
 static bool refuse_follower(struct fake *fake,
                             struct connection_id to,
                             const struct wire_message *question)
@@ -229,7 +226,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
                                       .correlation = question.correlation,
                                       .as.producer_id_answer = {.producer = ++town->producers}};
         send_answer(fake, from->connection, &answer);
-    } else if (question.kind == WIRE_TOPIC_DELETE) { /* Node 1 decides about topics. */
+    } else if (question.kind == WIRE_TOPIC_DELETE) { /* Node 1 is the controller. */
         struct wire_message answer = {.kind = WIRE_TOPIC_DELETE_ANSWER,
                                       .correlation = question.correlation};
         if (fake->node != 1) {

@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/fake - two nodes that are none: they answer a client as a cluster would, and fail on
- * demand.
+ * Two fake nodes that respond to a client like a cluster, with fault injection.
  *
- * Both have one topic, "orders" with one partition, whose log they share: a list of batches, taken
- * only in the order of their sequences, as a real log takes them. Which of them leads is said by
- * the test, and so is what becomes of the next appends.
- *
- * Threads: the transport's answer; the test changes the plan under the lock.
+ * They serve one topic, "orders", and share one log that checks sequence numbers like a real one.
+ * The test chooses the leader and the outcome of upcoming appends. Responses are sent from
+ * transport threads, so tests change the state under the lock.
  */
 #ifndef CLIENT_FAKE_NODE_H
 #define CLIENT_FAKE_NODE_H
@@ -25,22 +22,22 @@ enum {
     FAKE_PARTITIONS_MAX = 4
 };
 
-/* What becomes of an append. */
+/* The injected outcome of an append. */
 enum fake_fate {
     FAKE_DONE,        /* Appended and acknowledged. */
-    FAKE_BUSY,        /* Refused for now. */
-    FAKE_REFUSED,     /* Refused for good. */
-    FAKE_TOO_LATE,    /* Refused for its expected end, in its place among the sequences. */
-    FAKE_LOST_AFTER,  /* Appended, and the connection is closed without an answer. */
-    FAKE_LOST_BEFORE, /* Closed before it was read. */
-    FAKE_UNSURE,      /* Appended, and answered with PYR_ERR_TIMEOUT. */
-    FAKE_FROZEN,      /* Nothing happens, and from then on node 2 leads. */
+    FAKE_BUSY,        /* Rejected with a retriable error. */
+    FAKE_REFUSED,     /* Rejected permanently. */
+    FAKE_TOO_LATE,    /* Fails its expected-end check, but consumes its sequence number. */
+    FAKE_LOST_AFTER,  /* Appended, then disconnected without a response. */
+    FAKE_LOST_BEFORE, /* Disconnected before the append. */
+    FAKE_UNSURE,      /* Appended, but reported as PYR_ERR_TIMEOUT. */
+    FAKE_FROZEN,      /* No response, and node 2 becomes the leader. */
 };
 
 struct fake {
     struct fake_town *town;
     int32_t node;
-    struct transport *transport; /* NULL: it is down. */
+    struct transport *transport; /* NULL: the node is down. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
 };
 
@@ -48,44 +45,44 @@ struct fake_town {
     struct io *io;
     struct fake nodes[FAKE_NODES];
 
-    pthread_mutex_t lock;     /* Guards the rest. */
-    uint32_t partition_count; /* Of the topic; the log is the first one's. */
-    uint8_t topic_id;         /* Another one: it was made anew. */
+    pthread_mutex_t lock;     /* Guards the fields below. */
+    uint32_t partition_count; /* Reported in metadata; only partition 0 has a log. */
+    uint8_t topic_id;         /* Change it to simulate a recreated topic. */
     int32_t leader;           /* 0: none. */
-    bool hides_leader;        /* Who does not lead names nobody. */
-    uint32_t unaware; /* So many questions for topics meet who knows none yet, nor who decides. */
-    enum fake_fate fates[FAKE_FATES_MAX]; /* Of the next appends; then all are done. */
+    bool hides_leader;        /* Followers give no leader hint. */
+    uint32_t unaware;         /* This many metadata responses list no topics and no controller. */
+    enum fake_fate fates[FAKE_FATES_MAX]; /* Outcomes of the next appends; later ones succeed. */
     uint32_t fate_count;
     uint32_t fate_next;
-    uint32_t asked;                /* Appends that came, */
-    uint32_t shard;                /* and for which shard the last one was. */
-    uint32_t wait_ms;              /* How long the last fetch would have waited. */
-    struct wire_fetch fetch_first; /* Of those for the log that was asked for last. */
+    uint32_t asked;                /* Append requests received. */
+    uint32_t shard;                /* Shard key of the last append. */
+    uint32_t wait_ms;              /* Long-poll time of the last fetch. */
+    struct wire_fetch fetch_first; /* First fetch for the most recently fetched log. */
 
     uint8_t log[FAKE_LOG_BYTES];
-    size_t places[FAKE_BATCHES_MAX]; /* Where each batch begins. */
+    size_t places[FAKE_BATCHES_MAX]; /* Position of each batch in `log`. */
     size_t log_bytes;
     uint32_t batch_count;
-    int64_t offset_start; /* Records before it are gone. */
+    int64_t offset_start; /* Log start offset. */
     int64_t offset_end;
-    int64_t parted; /* Who has read on from behind this is told that the log is another; 0: no. */
+    int64_t parted; /* Fetches past this offset are told that the log diverged; 0: never. */
     int32_t sequence_next;
     int32_t producer_epoch;
     int64_t producers;
 };
 
-/** Start both nodes; node 1 leads. Gives: fake_stop. */
+/** Start both nodes, with node 1 as the leader. Stop them with fake_stop. */
 void fake_start(struct fake_town *town);
 
 void fake_stop(struct fake_town *town);
 
-/** Let node @node, from 1, end. */
+/** Stop node @node (numbered from 1). */
 void fake_kill(struct fake_town *town, int32_t node);
 
-/** Let the next appends meet @fates. */
+/** Set the outcomes of the next @count appends. */
 void fake_plan(struct fake_town *town, const enum fake_fate *fates, uint32_t count);
 
-/** Let @node lead, 0: nobody. */
+/** Make @node the leader; 0 means no leader. */
 void fake_lead(struct fake_town *town, int32_t node, bool hides_leader);
 
 #endif /* CLIENT_FAKE_NODE_H */

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/test_program - what include/pyralog/ promises of clients, producers and consumers, against
- * nodes that fail on demand.
+ * Tests the public client, producer and consumer API against fake nodes with injected faults.
  *
- * Covers client/api.c, client/admin/topics.c, client/producer/accumulator.c, client/producer/producer.c and client/consumer/consumer.c.
+ * Covers client/api.c, client/admin/topics.c, client/producer/accumulator.c,
+ * client/producer/producer.c and client/consumer/consumer.c.
  */
 #include <pthread.h>
 #include <stdatomic.h>
@@ -72,7 +72,7 @@ static struct pyr_consumer *consumer_open(struct desk *desk, int64_t offset)
     return consumer;
 }
 
-/* Start to append the text "@writer @number". */
+/* Asynchronously append the text "@writer @number". */
 static enum pyr_err start(struct pyr_producer *producer,
                           int writer,
                           int number,
@@ -85,8 +85,7 @@ static enum pyr_err start(struct pyr_producer *producer,
     return pyr_producer_start(producer, PYR_PARTITION_ANY, &record, delivered, ctx, NULL);
 }
 
-/* Check that the log has the numbers from 0 to @count of each of @writers, each once and in order.
- */
+/* Check that the log has @count numbered records from each of @writers, once each and in order. */
 static void check_log(struct desk *desk, int writers, int count)
 {
     int next[THREADS] = {0};
@@ -115,8 +114,8 @@ static void check_log(struct desk *desk, int writers, int count)
 struct writer {
     struct pyr_producer *producer;
     int number;
-    atomic_int told; /* Records whose end was told, */
-    atomic_int done; /* and those that were appended. */
+    atomic_int told; /* Delivery callbacks received. */
+    atomic_int done; /* Successful deliveries. */
 };
 
 static void writer_hear(void *ctx, const struct pyr_receipt *receipt, const struct pyr_error *error)
@@ -136,8 +135,8 @@ static void *writer_run(void *arg)
     return NULL;
 }
 
-/* Several threads write while answers and connections are lost: each record is there once, in its
- * thread's order, and each thread hears of each of its records once (PRO-1). */
+/* Despite lost responses and connections, each record is stored once, in its thread's order, and
+ * gets exactly one callback (PRO-1). */
 TEST(producer, many_threads_lose_and_repeat_nothing)
 {
     static const enum fake_fate fates[] = {
@@ -171,20 +170,19 @@ TEST(producer, many_threads_lose_and_repeat_nothing)
     desk_close(&desk);
 }
 
-/* Packed batches are the same records. */
 TEST(producer, packs_with_lz4)
 {
     struct desk desk = desk_open();
     struct pyr_producer_options options;
     pyr_producer_options_init(&options);
     options.compression = PYR_COMPRESSION_LZ4;
-    options.linger_ms = WAIT_MS; /* One batch, however slowly it is filled. */
+    options.linger_ms = WAIT_MS; /* Keep everything in one batch. */
     struct pyr_producer *producer = producer_open(&desk, &options);
     struct batch_header header;
 
     for (int number = 0; number < RECORDS_EACH; number++) {
         char text[RECORD_BYTES_MAX];
-        int bytes = snprintf(text, sizeof text, "0 %-28d", number); /* Blanks are worth packing. */
+        int bytes = snprintf(text, sizeof text, "0 %-28d", number); /* Spaces compress well. */
         const struct pyr_record record = {.value = text, .value_bytes = (size_t)bytes};
         CHECK_INT(pyr_producer_start(producer, 0, &record, NULL, NULL, NULL), PYR_OK);
     }
@@ -199,7 +197,7 @@ TEST(producer, packs_with_lz4)
     desk_close(&desk);
 }
 
-/* Who starts records and flushes hears of the first that failed, once; later ones go on. */
+/* A flush reports a failure once, and later appends succeed. */
 TEST(producer, flush_tells_of_what_failed)
 {
     static const enum fake_fate fates[] = {FAKE_REFUSED};
@@ -219,7 +217,7 @@ TEST(producer, flush_tells_of_what_failed)
     desk_close(&desk);
 }
 
-/* Start the next record, as a program may that has only so many under way. */
+/* Start the next append from the delivery callback. */
 static void chain_hear(void *ctx, const struct pyr_receipt *receipt, const struct pyr_error *error)
 {
     struct writer *writer = ctx;
@@ -229,11 +227,11 @@ static void chain_hear(void *ctx, const struct pyr_receipt *receipt, const struc
     if (told < RECORDS_EACH) {
         CHECK_INT(start(writer->producer, 0, told, chain_hear, writer), PYR_OK);
     }
-    /* Whoever waits here would hold up the thread that brings the answer. */
+    /* Blocking here would stall the I/O thread. */
     CHECK_INT(pyr_producer_flush(writer->producer, NULL), PYR_ERR_INVALID);
 }
 
-/* What is told of may start more, and must not wait: that is refused rather than a hang. */
+/* A callback may start appends. A blocking call fails instead of hanging. */
 TEST(producer, who_is_told_may_start_more)
 {
     struct desk desk = desk_open();
@@ -250,7 +248,7 @@ TEST(producer, who_is_told_may_start_more)
     desk_close(&desk);
 }
 
-/* Try to append to another producer, and to wait for it. */
+/* Check that blocking calls on another producer are rejected. */
 static void other_hear(void *ctx, const struct pyr_receipt *receipt, const struct pyr_error *error)
 {
     struct writer *writer = ctx;
@@ -262,8 +260,7 @@ static void other_hear(void *ctx, const struct pyr_receipt *receipt, const struc
     atomic_fetch_add(&writer->told, 1);
 }
 
-/* The thread that tells serves all producers of a client: it must not wait for another one either.
- */
+/* The callback thread serves all producers of a client. */
 TEST(producer, who_is_told_waits_for_no_other_producer)
 {
     struct desk desk = desk_open();
@@ -280,15 +277,15 @@ TEST(producer, who_is_told_waits_for_no_other_producer)
     desk_close(&desk);
 }
 
-/* Hear of a record as a program that takes its time: so long the batch counts as under way. */
+/* A slow delivery callback, which keeps its batch counted as in flight. */
 static void slow_hear(void *ctx, const struct pyr_receipt *receipt, const struct pyr_error *error)
 {
     (void)usleep(5 * LINGER_MS * 1000 / 4);
     writer_hear(ctx, receipt, error);
 }
 
-/* What lingers goes in its time, also if the batch before it was under way when the producer looked
- * last: nobody appends again, and nobody flushes. */
+/* A lingering batch is sent without a further append or flush, even if the previous batch was in
+ * flight when the timer last ran. */
 TEST(producer, what_lingers_is_never_forgotten)
 {
     struct desk desk = desk_open();
@@ -301,7 +298,7 @@ TEST(producer, what_lingers_is_never_forgotten)
     struct writer writer = {.producer = producer};
 
     CHECK_INT(start(producer, 0, 0, slow_hear, &writer), PYR_OK);
-    CHECK_INT(start(producer, 0, 1, NULL, NULL), PYR_OK); /* The batch is full, and goes. */
+    CHECK_INT(start(producer, 0, 1, NULL, NULL), PYR_OK); /* Fills the batch, which is sent. */
     (void)usleep(LINGER_MS * 1000 / 2);
     CHECK_INT(start(producer, 0, 2, writer_hear, &writer), PYR_OK);
     for (int look = 0; look < WAIT_MS / 10 && atomic_load(&writer.told) < 2; look++) {
@@ -313,7 +310,6 @@ TEST(producer, what_lingers_is_never_forgotten)
     desk_close(&desk);
 }
 
-/* A record that waits for others must not use up the time that it has to arrive. */
 TEST(producer, lingers_no_longer_than_it_can)
 {
     struct desk desk = desk_open();
@@ -334,8 +330,8 @@ TEST(producer, lingers_no_longer_than_it_can)
     desk_close(&desk);
 }
 
-/* Without a leader the memory fills up: appends are refused in their time, and all that was taken
- * is told of. */
+/* Without a leader the buffer fills up. Appends fail by their deadline, and every accepted record
+ * gets its callback. */
 TEST(producer, is_bounded_and_never_hangs)
 {
     struct desk desk = desk_open();
@@ -354,7 +350,7 @@ TEST(producer, is_bounded_and_never_hangs)
         err = start(producer, 0, taken, writer_hear, &writer);
         taken += err == PYR_OK;
     }
-    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK); /* All were told. */
+    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK); /* Errors went to the callbacks. */
 
     CHECK(err == PYR_ERR_BUSY || taken == 100 * RECORDS_EACH);
     CHECK_INT(atomic_load(&writer.told), taken);
@@ -363,7 +359,6 @@ TEST(producer, is_bounded_and_never_hangs)
     desk_close(&desk);
 }
 
-/* Mistakes are told at once, in a sentence that names what is wrong. */
 TEST(producer, names_what_is_wrong)
 {
     struct desk desk = desk_open();
@@ -376,18 +371,18 @@ TEST(producer, names_what_is_wrong)
     CHECK_INT(pyr_producer_open(desk.client, "fruit", NULL, &missing, &error), PYR_ERR_NOT_FOUND);
     CHECK_TEXT(error.message, "there is no topic 'fruit'");
     CHECK_INT(pyr_producer_append(producer, 3, &record, NULL, &error), PYR_ERR_INVALID);
-    CHECK_TEXT(error.message, "topic 'orders' has the partitions 0 to 0, not 3");
+    CHECK_TEXT(error.message, "topic 'orders' has partitions 0 to 0, not 3");
     CHECK_INT(pyr_producer_append(producer, 0, &large, NULL, &error), PYR_ERR_TOO_LARGE);
     CHECK_INT(pyr_producer_append(producer, 0, NULL, NULL, &error), PYR_ERR_INVALID);
     CHECK_INT(pyr_producer_fence(producer, 0, &error), PYR_ERR_INVALID);
-    CHECK_TEXT(error.message, "this producer has no token");
+    CHECK_TEXT(error.message, "cannot fence: this producer has no token");
 
     pyr_producer_close(producer);
     desk_close(&desk);
 }
 
-/* A refusal leaves a producer's sequences as they are. A hole in them, as after a loss, ends them:
- * else whoever only appends under conditions would be refused for ever. */
+/* A failed condition keeps the producer's epoch, but a sequence gap must start a new one. Otherwise
+ * a producer that only appends conditionally would be rejected forever. */
 TEST(producer, tells_a_hole_from_a_refusal)
 {
     struct desk desk = desk_open();
@@ -412,7 +407,6 @@ TEST(producer, tells_a_hole_from_a_refusal)
 
 /* -- Consumers -- */
 
-/* Headers come back as they went, also where many records have some. */
 TEST(consumer, shows_headers)
 {
     struct desk desk = desk_open();
@@ -450,8 +444,7 @@ TEST(consumer, shows_headers)
     desk_close(&desk);
 }
 
-/* What is gone is reported before the consumer goes on; so is an end that lies before the offset.
- */
+/* Both deleted records and an offset past the log end are reported as gaps. */
 TEST(consumer, reports_gaps)
 {
     struct desk desk = desk_open();
@@ -495,7 +488,7 @@ static void pass_ten(struct pyr_producer *producer, struct pyr_consumer *consume
     }
 }
 
-/* The log is as long as it was, and has other records from some place on. */
+/* The log has the same length as before, but different records from offset 4. */
 TEST(consumer, goes_back_to_where_a_log_has_parted)
 {
     struct desk desk = desk_open();
@@ -520,7 +513,8 @@ TEST(consumer, goes_back_to_where_a_log_has_parted)
     desk_close(&desk);
 }
 
-/* A log that lost what was read already, as after an unclean election, is read on from its end. */
+/* After the log loses records that were already read, as in an unclean election, reading resumes at
+ * its new end. */
 TEST(consumer, goes_on_where_a_log_was_cut_off)
 {
     struct desk desk = desk_open();
@@ -555,7 +549,6 @@ static void *wake_run(void *arg)
     return NULL;
 }
 
-/* A paused partition is silent, and a program that is to end need not wait for a record. */
 TEST(consumer, can_be_paused_and_woken)
 {
     struct desk desk = desk_open();
@@ -584,7 +577,7 @@ TEST(consumer, can_be_paused_and_woken)
 
 /* -- Clients -- */
 
-/* After an election a node may not know yet what was made just before. */
+/* After an election, a node's metadata may not include a topic that was just created. */
 TEST(program, finds_a_topic_that_was_made_just_now)
 {
     struct desk desk = desk_open();
@@ -601,7 +594,6 @@ TEST(program, finds_a_topic_that_was_made_just_now)
     desk_close(&desk);
 }
 
-/* What a cluster consists of comes in one piece, and goes with one call. */
 TEST(program, reads_the_cluster)
 {
     struct desk desk = desk_open();

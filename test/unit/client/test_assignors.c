@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Partitions are shared out so that each has one reader, evenly, and without moving what can stay.
+ * Tests client/consumer/assignors.c: each partition gets one owner, loads are balanced, and sticky
+ * assignments move little.
  */
 #include <stdio.h>
 
@@ -10,7 +11,7 @@
 
 enum { TOPICS = 3, MEMBERS = 5, PARTITIONS = 30, TEXT_BYTES = 256 };
 
-/* What is to be shared out, with its memory. */
+/* An assignor's input and its storage. */
 struct table {
     struct assign assign;
     struct assign_topic topics[TOPICS];
@@ -19,7 +20,7 @@ struct table {
     uint32_t owners[PARTITIONS];
 };
 
-/* Fill @table with topics of @counts partitions, which all @members read. */
+/* Fill @table with topics of @counts partitions, to which all @members subscribe. */
 static void table_of(struct table *table, const uint32_t *counts, uint32_t topics, uint32_t members)
 {
     *table = (struct table){.assign = {.topics = table->topics,
@@ -40,7 +41,7 @@ static void table_of(struct table *table, const uint32_t *counts, uint32_t topic
     memset(table->owners, 0xff, sizeof table->owners);
 }
 
-/* Write who has which partition to @ret_text: a letter each, a space behind each topic. */
+/* Format the assignment: one character per partition for its owner, with a space between topics. */
 static const char *told(const struct table *table, char *ret_text)
 {
     size_t count = 0;
@@ -55,8 +56,7 @@ static const char *told(const struct table *table, char *ret_text)
     return ret_text;
 }
 
-/* What Kafka's own clients come to, as their documentation has it: members of both kinds may
- * be in one group. */
+/* The expected values come from Kafka's documentation. A group may mix both kinds of client. */
 TEST(assign, shares_out_as_kafkas_clients_do)
 {
     static const uint32_t counts[] = {3, 3};
@@ -79,7 +79,7 @@ TEST(assign, shares_out_as_kafkas_clients_do)
     CHECK_TEXT(told(&table, text), "ACA BAB");
 }
 
-/* Who comes gets a fair part, who leaves is replaced, and all else stays where it is. */
+/* A new member gets its share, an unsubscribed member is replaced, and nothing else moves. */
 TEST(assign, moves_no_more_than_it_must)
 {
     static const uint32_t counts[] = {6};
@@ -98,7 +98,7 @@ TEST(assign, moves_no_more_than_it_must)
     CHECK_TEXT(told(&table, text), "CCAAAC");
 }
 
-/* Check @table: ASG-1, and that where all read all nobody has two more than another. */
+/* Check ASG-1 and, if @is_even, that loads differ by at most one. */
 static void check_shares(const struct table *table, bool is_even)
 {
     uint32_t loads[MEMBERS] = {0};
@@ -124,7 +124,7 @@ static void check_shares(const struct table *table, bool is_even)
     CHECK(!is_even || most <= least + 1);
 }
 
-/* Whoever reads what, each partition has one reader, who reads its topic. */
+/* Random subscriptions and previous owners. */
 TEST(assign, gives_each_partition_to_one)
 {
     static void (*const ways[])(struct assign * assign) = {assign_range, assign_round_robin,

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/test_client - a client and its cluster: what is done, what is certainly not, and what
- * nobody knows.
+ * Tests the client core against fake nodes: routing, retries, ordering and fetching.
  *
- * Covers client/client.c, client/request.c, client/response.c, client/route.c, client/connections.c,
- * client/metadata.c, client/producer/partition_producer.c, client/consumer/fetcher.c and client/admin/list_offsets.c.
+ * Covers client/client.c, client/request.c, client/response.c, client/route.c,
+ * client/connections.c, client/metadata.c, client/producer/partition_producer.c,
+ * client/consumer/fetcher.c and client/admin/list_offsets.c.
  */
 #include <semaphore.h>
 #include <stdio.h>
@@ -27,7 +27,7 @@ struct desk {
     struct client_partition *partition;
 };
 
-/* Start two nodes and a client that knows node 2 alone; open the topic. */
+/* Start two nodes and a client that bootstraps from node 2, and open the topic. */
 static struct desk desk_open(void)
 {
     struct desk desk = {.town = calloc(1, sizeof *desk.town)};
@@ -60,7 +60,7 @@ static struct client_producer *producer_open(struct desk *desk, bool is_plain)
     return producer;
 }
 
-/* Return a batch with one record, the text of @number. */
+/* Return a batch with one record whose value is @number as text. */
 static struct client_batch batch_of(struct desk *desk, int number)
 {
     struct client_batch batch;
@@ -81,8 +81,7 @@ static enum pyr_err produce(struct desk *desk, struct client_producer *producer,
     return err;
 }
 
-/* Check that the log holds the texts of the numbers from @first to @last, each once and in order.
- */
+/* Check that the log holds the numbers @first to @last, once each and in order. */
 static void check_log(struct desk *desk, int first, int last)
 {
     const struct client_reader_options options = {.partition = desk->partition};
@@ -101,9 +100,8 @@ static void check_log(struct desk *desk, int first, int last)
     client_reader_close(reader);
 }
 
-/* -- Finding the way -- */
+/* -- Routing -- */
 
-/* A client knows one address, and has to find whoever leads, and to follow when another does. */
 TEST(client, follows_the_leader)
 {
     struct desk desk = desk_open();
@@ -120,7 +118,7 @@ TEST(client, follows_the_leader)
     desk_close(&desk);
 }
 
-/* Nodes find a log's shard by a number in the frame: another than theirs would miss it. */
+/* Nodes route a request by the frame's shard key, so the client must compute the same key. */
 TEST(client, names_the_shard_as_nodes_do)
 {
     struct desk desk = desk_open();
@@ -133,7 +131,6 @@ TEST(client, names_the_shard_as_nodes_do)
     desk_close(&desk);
 }
 
-/* A node that fell must not hold up what another can do. */
 TEST(client, passes_by_a_fallen_leader)
 {
     struct desk desk = desk_open();
@@ -149,8 +146,8 @@ TEST(client, passes_by_a_fallen_leader)
     desk_close(&desk);
 }
 
-/* A node that is frozen keeps its connections. Its successor must be found long before they break.
- */
+/* A frozen node keeps its connections open. The client must find the new leader long before they
+ * time out. */
 TEST(client, leaves_a_frozen_leader)
 {
     static const enum fake_fate fates[] = {FAKE_DONE, FAKE_FROZEN};
@@ -168,7 +165,7 @@ TEST(client, leaves_a_frozen_leader)
     desk_close(&desk);
 }
 
-/* Ask a client that was given @addresses, the first of which is node 2's, to delete a topic. */
+/* Check that a client that bootstraps from @addresses, starting with node 2, can delete a topic. */
 static void check_controller(struct desk *desk, const char *addresses)
 {
     struct client *client = NULL;
@@ -187,7 +184,7 @@ static void check_controller(struct desk *desk, const char *addresses)
     client_close(client);
 }
 
-/* Who decides about topics may be a node that the client has not heard of, or that nobody names. */
+/* The controller may be unknown to the client, or not named by any hint. */
 TEST(client, finds_the_controller)
 {
     struct desk desk = desk_open();
@@ -202,7 +199,7 @@ TEST(client, finds_the_controller)
     desk_close(&desk);
 }
 
-/* Without anybody to talk to a call ends in its time, and says why (CLI-1). */
+/* With no reachable node, a call fails by its deadline and gives the reason (CLI-1). */
 TEST(client, gives_up_in_time)
 {
     struct io *io = NULL;
@@ -221,7 +218,6 @@ TEST(client, gives_up_in_time)
     io_destroy(io);
 }
 
-/* What is typed wrong is said at once, and not after a time-out. */
 TEST(client, refuses_bad_addresses)
 {
     struct io *io = NULL;
@@ -236,8 +232,8 @@ TEST(client, refuses_bad_addresses)
     io_destroy(io);
 }
 
-/* Let the town's topic have @count partitions, and the id @topic_id. Return how many the client of
- * @desk counts once it has asked. */
+/* Give the fake topic @count partitions and the ID @topic_id. Return the client's partition count
+ * after a refresh. */
 static uint32_t partitions_change(struct desk *desk, uint32_t count, uint8_t topic_id)
 {
     struct client_topic *none = NULL;
@@ -245,13 +241,13 @@ static uint32_t partitions_change(struct desk *desk, uint32_t count, uint8_t top
     desk->town->partition_count = count;
     desk->town->topic_id = topic_id;
     (void)pthread_mutex_unlock(&desk->town->lock);
-    /* What is not known is asked for, with all that is open. */
+    /* Opening an unknown topic refreshes all open topics. */
     CHECK_INT(client_topic_open(desk->client, "nothing", 0, &none, NULL), PYR_ERR_NOT_FOUND);
     return client_topic_partitions(desk->client, desk->topic);
 }
 
-/* A node that says fewer partitions than before is late, unless the topic was deleted and made
- * anew: who goes on with the old count would send records where nobody takes them. */
+/* A lower partition count is stale unless the topic was recreated. In that case the old count would
+ * send records to partitions that do not exist. */
 TEST(client, counts_partitions_anew_with_a_new_topic)
 {
     struct desk desk = desk_open();
@@ -264,7 +260,6 @@ TEST(client, counts_partitions_anew_with_a_new_topic)
     desk_close(&desk);
 }
 
-/* That a topic is missing is an answer, not a reason to wait. */
 TEST(client, knows_that_a_topic_is_missing)
 {
     struct desk desk = desk_open();
@@ -277,7 +272,7 @@ TEST(client, knows_that_a_topic_is_missing)
 
 /* -- Outcomes -- */
 
-/* The same append that is sent again because nobody answered must be in the log once (PDC-1). */
+/* A retried append must be stored only once (PDC-1). */
 TEST(produce, appends_once_whatever_is_lost)
 {
     static const enum fake_fate fates[] = {FAKE_LOST_AFTER, FAKE_LOST_BEFORE, FAKE_UNSURE,
@@ -295,8 +290,8 @@ TEST(produce, appends_once_whatever_is_lost)
     desk_close(&desk);
 }
 
-/* Without sequences nobody may send again what may have arrived, and the caller has to be told that
- * it may have (CLI-2); what was refused for now goes again. */
+/* Without sequence numbers, a lost response must not be retried and is reported as unknown (CLI-2).
+ * BUSY is still retried. */
 TEST(produce, says_that_it_does_not_know)
 {
     static const enum fake_fate fates[] = {FAKE_LOST_AFTER, FAKE_BUSY, FAKE_DONE, FAKE_REFUSED};
@@ -314,7 +309,7 @@ TEST(produce, says_that_it_does_not_know)
     desk_close(&desk);
 }
 
-/* -- Many at once -- */
+/* -- Pipelining -- */
 
 enum { APPENDS = 200 };
 
@@ -329,7 +324,7 @@ static void crowd_done(struct client_append *append)
     (void)sem_post(&crowd->ended);
 }
 
-/* Start all appends of @crowd, then wait for their ends. */
+/* Start all appends of @crowd, then wait for them. */
 static void crowd_run(struct desk *desk, struct client_producer *producer, struct crowd *crowd)
 {
     (void)sem_init(&crowd->ended, 0, 0);
@@ -345,8 +340,7 @@ static void crowd_run(struct desk *desk, struct client_producer *producer, struc
     (void)sem_destroy(&crowd->ended);
 }
 
-/* However many are under way and whatever becomes of them, the log has them in their order, each
- * once (CLI-3, PDC-1). */
+/* Pipelined batches are stored in order and once each, despite faults (CLI-3, PDC-1). */
 TEST(produce, keeps_the_order_of_many)
 {
     enum fake_fate fates[FAKE_FATES_MAX];
@@ -374,8 +368,7 @@ TEST(produce, keeps_the_order_of_many)
     desk_close(&desk);
 }
 
-/* A batch behind one that failed must not get into the log, or the order were lost; but the
- * producer goes on. */
+/* Batches after a failed one must fail too, to preserve order. The producer stays usable. */
 TEST(produce, fails_what_is_behind_a_failure)
 {
     static const enum fake_fate fates[] = {FAKE_DONE, FAKE_DONE, FAKE_REFUSED};
@@ -387,7 +380,7 @@ TEST(produce, fails_what_is_behind_a_failure)
 
     struct client_batch batches[5];
     (void)sem_init(&crowd->ended, 0, 0);
-    (void)pthread_mutex_lock(&desk.town->lock); /* No answer comes before all are under way. */
+    (void)pthread_mutex_lock(&desk.town->lock); /* Hold back responses until all are in flight. */
     for (int number = 0; number < 5; number++) {
         batches[number] = batch_of(&desk, number);
         crowd->appends[number].done = crowd_done;
@@ -414,8 +407,8 @@ TEST(produce, fails_what_is_behind_a_failure)
 
 /* -- Reading -- */
 
-/* A reader that waits at the end gets what is appended then; one beyond it is told where the log
- * ends. */
+/* A reader at the log end receives new records; a reader past it gets an error with the valid
+ * range. */
 TEST(reader, waits_at_the_end)
 {
     struct desk desk = desk_open();
@@ -443,7 +436,7 @@ TEST(reader, waits_at_the_end)
     desk_close(&desk);
 }
 
-/* Have node 2 lead and take four records; return a reader that has read the first. */
+/* Append four records with node 2 as the leader, and return a reader that has read the first. */
 static struct client_reader *reader_under_way(struct desk *desk)
 {
     const struct client_reader_options options = {.partition = desk->partition};
@@ -461,7 +454,7 @@ static struct client_reader *reader_under_way(struct desk *desk)
     return reader;
 }
 
-/* Check that @reader gets the other three, well before a call of the client would be given up. */
+/* Check that @reader gets the other three records well within the client's timeout. */
 static void check_rest(struct desk *desk, struct client_reader *reader)
 {
     struct record_view record = {.offset = 0};
@@ -474,7 +467,7 @@ static void check_rest(struct desk *desk, struct client_reader *reader)
     client_reader_close(reader);
 }
 
-/* The epochs that it has read say nothing of another log under the same name. */
+/* Epochs from the old log must not be sent for a new log with the same name. */
 TEST(reader, takes_no_trail_to_a_topic_that_was_made_anew)
 {
     struct desk desk = desk_open();
@@ -492,8 +485,7 @@ TEST(reader, takes_no_trail_to_a_topic_that_was_made_anew)
     desk_close(&desk);
 }
 
-/* Who is in a hurry must not let nodes wait for longer than it waits for them: it would hear of no
- * end, and of what is appended only by luck. */
+/* Otherwise a client with a short timeout would give up before each long poll returns. */
 TEST(reader, lets_nobody_wait_longer_than_itself)
 {
     struct desk desk = desk_open();
@@ -522,8 +514,8 @@ TEST(reader, lets_nobody_wait_longer_than_itself)
     desk_close(&desk);
 }
 
-/* Where a log ends is known to its leader alone. While there is none, who reads other logs besides
- * must not be held up by this one. */
+/* Only the leader knows the log end. While there is none, the lookup must not block a consumer that
+ * also reads other partitions. */
 TEST(reader, finds_its_place_without_holding_up)
 {
     struct desk desk = desk_open();
@@ -553,7 +545,6 @@ TEST(reader, finds_its_place_without_holding_up)
     desk_close(&desk);
 }
 
-/* Who reads up to an end must not wait for what comes behind it. */
 TEST(reader, stops_at_its_end)
 {
     struct desk desk = desk_open();
@@ -581,7 +572,7 @@ TEST(reader, stops_at_its_end)
     desk_close(&desk);
 }
 
-/* A damaged batch is never handed out, and the reader stays before it (RDR-1). */
+/* A corrupt batch is never returned, and the reader does not advance past it (RDR-1). */
 TEST(reader, refuses_damage)
 {
     struct desk desk = desk_open();
@@ -606,8 +597,8 @@ TEST(reader, refuses_damage)
     desk_close(&desk);
 }
 
-/* One flipped bit in the offset of a batch, which its checksum leaves out, would let a reader skip
- * records (RDR-1). */
+/* The base offset is not checksummed, so a bit flip in it could make a reader skip records
+ * (RDR-1). */
 TEST(reader, refuses_a_batch_at_another_offset)
 {
     struct desk desk = desk_open();
@@ -623,7 +614,7 @@ TEST(reader, refuses_a_batch_at_another_offset)
 
     CHECK_INT(client_reader_open(desk.client, &options, &reader, NULL), PYR_OK);
     CHECK_INT(client_reader_next(reader, WAIT_MS, &record, &error), PYR_ERR_CORRUPT);
-    CHECK(strstr(error.message, "offset 0 was due, and a batch from 4 came"));
+    CHECK(strstr(error.message, "offset 0 was expected, but a batch starting at 4 arrived"));
     CHECK_INT(client_reader_offset(reader), 0);
 
     client_reader_close(reader);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What members say to each other is what Kafka's consumers say, and what comes may be anything.
+ * Tests client/consumer/protocol.c and client/consumer/group_leader.c: the encoding matches
+ * Kafka's, and malformed input is safe.
  */
 #include "base/prng.h"
 #include "client/consumer/group_leader.h"
@@ -14,20 +15,20 @@ static const struct subscription_part parts[] = {{{(const uint8_t *)"a", 1}, 0},
                                                  {{(const uint8_t *)"a", 1}, 2},
                                                  {{(const uint8_t *)"b", 1}, 1}};
 
-/* The bytes that Kafka's schema ConsumerProtocolSubscription gives in version 2. */
+/* The expected bytes follow version 2 of Kafka's ConsumerProtocolSubscription schema. */
 TEST(subscription, has_the_bytes_of_kafkas_consumers)
 {
-    static const uint8_t expected[] = {0,    2,                           /* Version. */
-                                       0,    0,    0,    2,               /* Topics. */
-                                       0,    1,    'a',  0,    1, 'b',    /* Their names. */
-                                       0xff, 0xff, 0xff, 0xff,            /* No user data. */
-                                       0,    0,    0,    2,               /* Topics of parts. */
-                                       0,    1,    'a',  0,    0, 0,   2, /* a: two, */
-                                       0,    0,    0,    0,               /* 0 */
-                                       0,    0,    0,    2,               /* and 2; */
-                                       0,    1,    'b',  0,    0, 0,   1, /* b: one, */
-                                       0,    0,    0,    1,               /* 1. */
-                                       0,    0,    0,    7};              /* Generation. */
+    static const uint8_t expected[] = {0, 2,                   /* Version. */
+                                       0, 0, 0, 2,             /* Topics. */
+                                       0, 1, 'a', 0, 1, 'b',   /* Their names. */
+                                       0xff, 0xff, 0xff, 0xff, /* No user data. */
+                                       0, 0, 0, 2,             /* Topics with owned partitions. */
+                                       /* Topic a, 2 partitions. */
+                                       0, 1, 'a', 0, 0, 0, 2, 0, 0, 0, 0, /* Partition 0. */
+                                       0, 0, 0, 2,                        /* Partition 2. */
+                                       /* Topic b, 1 partition. */
+                                       0, 1, 'b', 0, 0, 0, 1, 0, 0, 0, 1, /* Partition 1. */
+                                       0, 0, 0, 7};                       /* Generation. */
     const struct bytes topics[] = {bytes_of_text("a"), bytes_of_text("b")};
     const struct subscription said = {.topics = topics,
                                       .topic_count = 2,
@@ -41,7 +42,7 @@ TEST(subscription, has_the_bytes_of_kafkas_consumers)
     CHECK_BYTES(data, expected, sizeof expected);
 }
 
-/* Walk over all of @data, and return how many partitions it names. */
+/* Decode all of @data and return its number of owned partitions. */
 static uint32_t walk_all(struct bytes data, int32_t *ret_generation)
 {
     struct subscription_walk walk;
@@ -61,7 +62,6 @@ static uint32_t walk_all(struct bytes data, int32_t *ret_generation)
     return count;
 }
 
-/* What was written is read; and of what others send each byte may be wrong, or missing. */
 TEST(subscription, is_read_whatever_it_is)
 {
     const struct bytes topics[] = {bytes_of_text("a"), bytes_of_text("b")};
@@ -77,7 +77,7 @@ TEST(subscription, is_read_whatever_it_is)
     CHECK_INT(walk_all((struct bytes){data, bytes}, &generation), 3);
     CHECK_INT(generation, 7);
     for (size_t count = 0; count < bytes; count++) {
-        uint8_t *cut = malloc(count + 1); /* So that a sanitizer sees what is read behind it. */
+        uint8_t *cut = malloc(count + 1); /* Lets a sanitizer catch reads past the end. */
         CHECK(cut);
         memcpy(cut, data, count);
         CHECK(walk_all((struct bytes){cut, count}, &generation) <= 3);
@@ -93,7 +93,6 @@ TEST(subscription, is_read_whatever_it_is)
     }
 }
 
-/* An assignment comes back as it went. */
 TEST(assignment, comes_back_as_it_went)
 {
     uint8_t data[BYTES];
@@ -111,9 +110,9 @@ TEST(assignment, comes_back_as_it_went)
     CHECK(!subscription_part(&walk, &part));
 }
 
-/* A topic that is not there has no partitions; one of which nobody says how many it has is another
- * matter: to share out without it would leave it without a reader. */
-TEST(share_out, knows_all_topics_or_refuses)
+/* A missing topic has no partitions. If the metadata is unavailable, assignment must fail, or
+ * partitions would be left without an owner. */
+TEST(group_leader, knows_all_topics_or_refuses)
 {
     struct fake_town *town = calloc(1, sizeof *town);
     struct client *client = NULL;

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/consumer/epoch_history: where a reader goes back to, when a log has parted from what it read.
+ * Tests client/consumer/epoch_history.c: where a reader rewinds to when the log has diverged.
  */
 #include "client/consumer/epoch_history.h"
 #include "lib/case.h"
 
-/* Epoch 3 from 10 on, and 5 from 100 on. */
+/* Epoch 3 starts at offset 10, and epoch 5 at offset 100. */
 static struct trail trail_of_two(void)
 {
     struct trail trail = {0};
@@ -16,29 +16,29 @@ static struct trail trail_of_two(void)
     return trail;
 }
 
-TEST(trail, knows_the_epoch_before_an_offset)
+TEST(epoch_history, knows_the_epoch_before_an_offset)
 {
     struct trail trail = trail_of_two();
     CHECK_INT(trail_epoch(&trail, 10), 0);
     CHECK_INT(trail_epoch(&trail, 100), 3);
     CHECK_INT(trail_epoch(&trail, 101), 5);
 
-    trail_note(&trail, 4, 80); /* It has gone back, and reads what stands there now. */
+    trail_note(&trail, 4, 80); /* The reader rewound and read the new records. */
     CHECK_INT(trail_epoch(&trail, 150), 4);
 }
 
-TEST(trail, goes_back_to_where_either_left_an_epoch_that_both_have)
+TEST(epoch_history, goes_back_to_where_either_left_an_epoch_that_both_have)
 {
     static const struct {
         int32_t epoch;
         int64_t end;
         int64_t wanted;
     } rows[] = {
-        {5, 130, 130}, /* The log has less of the same epoch, */
-        {3, 80, 80},   /* less of the one before, */
-        {3, 120, 100}, /* more of that than was read, */
-        {4, 900, 100}, /* one between the two, */
-        {2, 7, 7},     /* or none of them. */
+        {5, 130, 130}, /* The log has less of the same epoch. */
+        {3, 80, 80},   /* It has less of the previous epoch. */
+        {3, 120, 100}, /* It has more of the previous epoch. */
+        {4, 900, 100}, /* It has an epoch between the two. */
+        {2, 7, 7},     /* It has neither epoch. */
     };
 
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
@@ -47,7 +47,7 @@ TEST(trail, goes_back_to_where_either_left_an_epoch_that_both_have)
     }
 }
 
-TEST(trail, keeps_the_newest_epochs)
+TEST(epoch_history, keeps_the_newest_epochs)
 {
     struct trail trail = {0};
     for (int32_t epoch = 1; epoch <= TRAIL_ROWS + 2; epoch++) {

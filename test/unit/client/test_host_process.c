@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * client/test_guest - a client is a guest in the program: small, quiet, and not taken along by a
- * fork.
+ * Tests a client's effect on its host process: memory, threads, signals and fork.
  *
- * Covers client/api.c and io/fork_guard.c. A thread sanitizer does not like forks beside
- * threads: this file is a runner of its own.
+ * Covers client/api.c and io/fork_guard.c. This is a separate executable because ThreadSanitizer
+ * does not support fork with threads.
  */
 #include <dirent.h>
 #include <malloc.h>
@@ -19,7 +18,7 @@
 
 enum { NAME_BYTES = 64, THREADS_MAX = 2, HEAP_BYTES_MAX = 1 << 20 };
 
-/* Nobody answers there: a client does not connect before it is asked for something. */
+/* Opening succeeds because a client does not connect until its first request. */
 static struct pyr_client *client_of_nobody(void)
 {
     struct pyr_client *client = NULL;
@@ -27,7 +26,7 @@ static struct pyr_client *client_of_nobody(void)
     return client;
 }
 
-/* Read the file @name of the task @task of this process into @text. */
+/* Read /proc/self/task/@task/@name into @text. */
 static void task_read(const char *task, const char *name, char *text, size_t bytes)
 {
     char path[2 * NAME_BYTES + 256];
@@ -39,8 +38,7 @@ static void task_read(const char *task, const char *name, char *text, size_t byt
     (void)fclose(file);
 }
 
-/* Count this process's threads but for those that carry bytes; check that none but the main one
- * takes a signal. */
+/* Count the threads other than pollers, and check that all but the main thread block SIGTERM. */
 static int threads_count(void)
 {
     int count = 0;
@@ -67,8 +65,8 @@ static int threads_count(void)
     return count;
 }
 
-/* A program may have many clients, most of which do nothing most of the time. */
-TEST(guest, idle_client_is_small)
+/* A program may have many mostly idle clients. */
+TEST(host_process, idle_client_is_small)
 {
     struct pyr_client *first = client_of_nobody();
     int threads = threads_count();
@@ -83,7 +81,7 @@ TEST(guest, idle_client_is_small)
     pyr_client_close(first);
 }
 
-/* Ask nobody for something, and return whether that was found out in time. */
+/* Return whether a request to a closed port fails with an error that names the address. */
 static bool nobody_answers(void)
 {
     struct pyr_client_options options;
@@ -100,9 +98,9 @@ static bool nobody_answers(void)
     return err == PYR_ERR_IO && strstr(error.message, "127.0.0.1:1") != NULL;
 }
 
-/* A child has none of its parent's threads: each call says so, rather than wait for ever. A client
- * of its own is as good as any. */
-TEST(guest, forked_child_is_refused)
+/* A child lacks its parent's threads, so calls must fail instead of hanging. It can open a new
+ * client. */
+TEST(host_process, forked_child_is_refused)
 {
     struct pyr_client *client = client_of_nobody();
     struct pyr_consumer *consumer = NULL;

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * transport/side - noting what a transport tells.
- */
 #include "endpoint.h"
 
 #include <stdio.h>
@@ -10,7 +7,7 @@
 #include "base/endian.h"
 #include "lib/case.h"
 
-/* A machine may be busy with ten other things; a test that waits so long has failed. */
+/* Generous, because the machine may be heavily loaded. */
 #define PATIENCE_S 60
 
 #define FRAME_BYTES_MIN 16
@@ -21,7 +18,7 @@ static void side_news(struct side *side, enum side_news news)
     (void)pthread_cond_broadcast(&side->changed);
 }
 
-/* Return whether @frame is one of side_frame, each byte of it. */
+/* Return whether @frame matches the pattern that side_frame writes. */
 static bool frame_is_whole(const struct transport_buffer *frame)
 {
     uint64_t number = get_le64(frame->data + 4);
@@ -37,7 +34,7 @@ static bool frame_is_whole(const struct transport_buffer *frame)
     return true;
 }
 
-/* Look into @frame: is it whole, and does it come after the one before? */
+/* Check @frame for corruption and reordering. */
 static void frame_judge(struct side *side, const struct transport_buffer *frame)
 {
     uint64_t number = get_le64(frame->data + 4);

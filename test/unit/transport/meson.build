@@ -12,7 +12,7 @@ test_transport = executable('test_transport', files(
   'test_transport.c'),
   dependencies: [base_dep, io_dep, transport_dep, case_dep, dep_threads])
 
-# What transport.h promises holds for every carrier of bytes.
+# Run the same tests with each stream backend.
 foreach carrier : ['nng', 'socket']
   test('transport_' + carrier, test_transport, env: {'PYRALOG_TEST_CARRIER': carrier},
     protocol: 'tap', suite: ['unit', 'threads'], timeout: 120)

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * transport/bare - making such a transport.
- */
 #include "raw_socket.h"
 
 #include "io/io.h"

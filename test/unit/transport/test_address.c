@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/test_address - what people write, and what they are told when it is wrong.
+ * Tests transport/address.c: parsing and its error messages.
  */
 #include <stdio.h>
 
 #include "lib/case.h"
 #include "transport/address.h"
 
-/* A name may have addresses of both families, a number is what it is. */
+/* A host name is tried with both address families; a numeric address with only its own. */
 TEST(address, becomes_what_is_to_be_tried)
 {
     static const struct {
@@ -31,12 +31,11 @@ TEST(address, becomes_what_is_to_be_tried)
     }
 }
 
-/* Whoever mistypes an address is told which, and what is wrong. */
 TEST(address, refuses_what_is_none_by_name)
 {
     static const struct {
         const char *text;
-        const char *part; /* Of the message. */
+        const char *part; /* Expected substring of the message. */
     } cases[] = {
         {"127.0.0.1", "has no port"},
         {"127.0.0.1:70000", "above 65535"},
@@ -47,8 +46,8 @@ TEST(address, refuses_what_is_none_by_name)
         {"[127.0.0.1]:9193", "neither a name nor a number"},
         {"a b:9193", "neither a name nor a number"},
         {"tcp://a:9193", "neither a name nor a number"},
-        {"ipc://relative", "write ipc:///folder/name"},
-        {"inproc://", "write ipc:///folder/name"},
+        {"ipc://relative", "use ipc:///absolute/path"},
+        {"inproc://", "use ipc:///absolute/path"},
         {"", "has no port"},
     };
 
@@ -63,7 +62,6 @@ TEST(address, refuses_what_is_none_by_name)
     }
 }
 
-/* An address may come from a file of any length. */
 TEST(address, refuses_what_is_too_long)
 {
     char text[TRANSPORT_ADDRESS_BYTES_MAX + 8];
@@ -76,7 +74,6 @@ TEST(address, refuses_what_is_too_long)
     CHECK_INT(address_read(text, &address, NULL), PYR_ERR_INVALID);
 }
 
-/* Port 0 is any; who asked for it wants to know which it became. */
 TEST(address, takes_the_port_that_a_listener_got)
 {
     struct address address;

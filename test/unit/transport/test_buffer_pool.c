@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/test_pool - buffers are used again, counted, and bounded.
+ * Tests transport/buffer_pool.c: reuse, reference counts and limits.
  */
 #include "io/testing.h"
 #include "lib/case.h"
 #include "raw_socket.h"
 
-/* The hot path takes no memory from the heap. */
+/* The hot path must not allocate. */
 TEST(pool, gives_the_same_buffer_again)
 {
     struct transport *transport = bare_create(1 << 20);
@@ -24,7 +24,6 @@ TEST(pool, gives_the_same_buffer_again)
     bare_destroy(transport);
 }
 
-/* One frame on its way to three followers is gone when the last has it. */
 TEST(pool, keeps_a_buffer_until_its_last_holder_lets_go)
 {
     struct transport *transport = bare_create(1 << 20);
@@ -38,8 +37,7 @@ TEST(pool, keeps_a_buffer_until_its_last_holder_lets_go)
     bare_destroy(transport);
 }
 
-/* Too much is refused, not taken from the machine; and what is kept for reuse stands in nobody's
- * way. */
+/* Allocations beyond the limit fail, and cached buffers are evicted to make space. */
 TEST(pool, never_holds_more_than_its_most)
 {
     struct transport *transport = bare_create(1 << 20);
@@ -64,7 +62,6 @@ TEST(pool, never_holds_more_than_its_most)
     bare_destroy(transport);
 }
 
-/* A quiet node gives its memory back. */
 TEST(pool, keeps_little_for_reuse)
 {
     struct transport *transport = bare_create(64 << 20);
@@ -82,7 +79,7 @@ TEST(pool, keeps_little_for_reuse)
     bare_destroy(transport);
 }
 
-/* When the heap fails, nothing is counted that is not there. */
+/* A failed allocation must not be counted. */
 TEST(pool, refuses_when_the_heap_does)
 {
     struct transport *transport = bare_create(1 << 20);

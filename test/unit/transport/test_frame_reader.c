@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/test_inbox - frames come out of a stream however it is cut.
+ * Tests transport/frame_reader.c: frames are reassembled however the stream is split.
  */
 #include "base/endian.h"
 #include "lib/case.h"
@@ -18,7 +18,7 @@ static size_t stream_put(uint8_t *stream, size_t end, uint32_t count, uint8_t le
     return end + count;
 }
 
-/* Read at most @count bytes of @stream into @inbox, as a kernel would. Return how many. */
+/* Simulate a read of up to @count bytes of @stream, and return the bytes read. */
 static size_t stream_read_into(struct inbox *inbox, const uint8_t *stream, size_t count)
 {
     struct bytes_mut spans[INBOX_SPANS_MAX];
@@ -34,7 +34,7 @@ static size_t stream_read_into(struct inbox *inbox, const uint8_t *stream, size_
     return done;
 }
 
-/* Make a stream of up to a hundred frames and beats; return its end. */
+/* Generate up to 100 frames and heartbeats, and return their total size. */
 static size_t stream_make(struct prng *prng, uint8_t *stream)
 {
     size_t end = 0;
@@ -48,7 +48,7 @@ static size_t stream_make(struct prng *prng, uint8_t *stream)
     return end;
 }
 
-/* Return where the next frame of @stream begins, at @position or behind the beats there. */
+/* Skip the heartbeats at @position, and return the start of the next frame. */
 static size_t stream_skip(const uint8_t *stream, size_t position, size_t end)
 {
     while (position < end && get_le32(stream + position) == 0) {
@@ -57,8 +57,7 @@ static size_t stream_skip(const uint8_t *stream, size_t position, size_t end)
     return position;
 }
 
-/* Take all frames out of @inbox, which must be those of @stream from @position on; return their
- * end. */
+/* Drain @inbox, comparing its frames with @stream from @position. Return the new position. */
 static size_t inbox_empty(struct inbox *inbox, const uint8_t *stream, size_t position, size_t end)
 {
     struct transport_buffer *frame = NULL;
@@ -73,8 +72,8 @@ static size_t inbox_empty(struct inbox *inbox, const uint8_t *stream, size_t pos
     return position;
 }
 
-/* A network cuts where it likes: within lengths, within frames, or many frames at once. */
-TEST(inbox, gives_the_frames_that_were_sent_however_the_stream_is_cut)
+/* Reads may end inside a length prefix or a frame, or span many frames. */
+TEST(frame_reader, gives_the_frames_that_were_sent_however_the_stream_is_cut)
 {
     struct transport *transport = bare_create(64 << 20);
     struct prng prng = prng_of(11, 0);
@@ -100,8 +99,8 @@ TEST(inbox, gives_the_frames_that_were_sent_however_the_stream_is_cut)
     bare_destroy(transport);
 }
 
-/* Ten bytes must not make us take gigabytes. */
-TEST(inbox, judges_a_length_before_it_takes_memory)
+/* A few bytes of input must not cause a huge allocation. */
+TEST(frame_reader, judges_a_length_before_it_takes_memory)
 {
     struct transport *transport = bare_create(1 << 20);
     static const uint32_t lengths[] = {LONGEST_BYTES - 3, 1U << 31, UINT32_MAX};
@@ -122,8 +121,7 @@ TEST(inbox, judges_a_length_before_it_takes_memory)
     bare_destroy(transport);
 }
 
-/* Without memory a frame waits; it is not lost, and what follows it stays behind it. */
-TEST(inbox, goes_on_where_memory_was_missing)
+TEST(frame_reader, goes_on_where_memory_was_missing)
 {
     struct transport *transport = bare_create(8 << 10);
     static uint8_t stream[STREAM_BYTES_MAX];
@@ -153,8 +151,7 @@ TEST(inbox, goes_on_where_memory_was_missing)
     bare_destroy(transport);
 }
 
-/* A thousand idle clients must not cost a thousand large buffers. */
-TEST(inbox, has_a_large_basin_only_while_reads_are_large)
+TEST(frame_reader, has_a_large_basin_only_while_reads_are_large)
 {
     struct transport *transport = bare_create(1 << 20);
     static uint8_t stream[STREAM_BYTES_MAX];

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/test_nodes - three nodes in one process, each with a connection to each other one, by
- * TCP, by sockets in a folder, and by names that only this process knows.
+ * Tests a full mesh of three transports in one process, over TCP, Unix socket files and inproc
+ * addresses.
  */
 #include <stdio.h>
 #include <string.h>
@@ -14,13 +14,13 @@
 
 #define NODES 3
 
-/* The nodes 1 to 3, and where they listen. */
+/* Nodes 1 to 3 and their listen addresses. */
 struct nodes {
     struct side *sides[NODES];
     char addresses[NODES][300];
 };
 
-/* Start node @index at its address, which becomes the one that it got. */
+/* Start node @index, and replace its address with the one that it bound. */
 static void nodes_start(struct nodes *nodes, uint32_t index)
 {
     const struct transport_limits quick = {.retry_ms_max = 50};
@@ -38,7 +38,7 @@ static void nodes_start(struct nodes *nodes, uint32_t index)
                    transport_address(transport, TRANSPORT_PEER_IN));
 }
 
-/* Let node @index keep connections to the others. */
+/* Add the other nodes as peers of node @index. */
 static void nodes_introduce(struct nodes *nodes, uint32_t index)
 {
     struct side *side = nodes->sides[index];
@@ -55,8 +55,8 @@ static void nodes_introduce(struct nodes *nodes, uint32_t index)
     transport_buffer_release(greeting);
 }
 
-/* Send a frame with @number from node @index to each other one. A node has its own priority, so
- * that each receiver sees the order in which every sender sent. */
+/* Send frame @number from node @index to the others. Each sender uses its own priority, so
+ * receivers can check order per sender. */
 static void nodes_tell(struct nodes *nodes, uint32_t index, uint64_t number)
 {
     struct side *side = nodes->sides[index];
@@ -84,8 +84,7 @@ static void nodes_talk(struct nodes *nodes, uint64_t first, uint64_t count)
     }
 }
 
-/* Nodes of one process find each other whatever the address says, also after one was away: its name
- * is free again then. */
+/* Exchange frames, restart one node at the same address, and exchange frames again. */
 static void nodes_meet(struct nodes *nodes)
 {
     const uint64_t count = case_scale(500);
@@ -130,7 +129,6 @@ TEST(nodes, of_one_process_talk_by_tcp)
     nodes_meet(&nodes);
 }
 
-/* No port, and nothing that another process could reach. */
 TEST(nodes, of_one_process_talk_by_names)
 {
     struct nodes nodes = {.addresses = {"inproc://node-1", "inproc://node-2", "inproc://node-3"}};
@@ -147,8 +145,8 @@ TEST(nodes, of_one_machine_talk_by_sockets_in_a_folder)
     nodes_meet(&nodes);
 }
 
-/* A process that was killed leaves its socket in the folder: the next one listens there all the
- * same, but not where somebody lives. */
+/* A killed process leaves its socket file behind. A new listener replaces it, but not the file of a
+ * live listener. */
 TEST(nodes, listen_where_a_dead_process_left_its_socket)
 {
     const struct transport_limits defaults = {0};

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/test_poller - no edge of a socket is lost, whoever wants what at which moment.
+ * Tests transport/poller.c: no readiness edge is lost under any interleaving.
  */
 #include <pthread.h>
 #include <sched.h>
@@ -11,7 +11,7 @@
 #include "lib/case.h"
 #include "transport/poller.h"
 
-/* One end of a pair of sockets, which takes a byte at a time. */
+/* One end of a socket pair, which reads one byte at a time. */
 struct taker {
     struct watch watch;
     _Atomic uint64_t taken;
@@ -33,13 +33,13 @@ static void taker_ready(struct watch *watch, enum watch_what what)
     }
     taker->inside--;
     if (count == 1) {
-        taker->taken++; /* Now another thread may want the next. */
+        taker->taken++; /* Another thread may now request the next byte. */
     } else {
         watch_want(watch, WATCH_IN);
     }
 }
 
-/* Send bytes one by one, and now and then some at once. */
+/* Send bytes in groups of one to three. */
 static void *giver_run(void *arg)
 {
     const int *fd = arg;
@@ -50,8 +50,8 @@ static void *giver_run(void *arg)
     return NULL;
 }
 
-/* One thread sends and another wants, each at its own pace, so that every order of edge, want and
- * try comes up. A byte that nobody is told of would let this wait for ever. */
+/* The two threads race, so edges, requests and reads occur in every order. A lost edge would hang
+ * the test. */
 TEST(poller, loses_no_edge)
 {
     struct io *io = NULL;
@@ -86,7 +86,7 @@ TEST(poller, loses_no_edge)
     (void)close(fds[1]);
 }
 
-/* After it nothing runs, though there is something to read and somebody wanted it. */
+/* No callback runs after watch_stop, even if a requested read is ready. */
 TEST(poller, leaves_a_stopped_watch_alone)
 {
     struct io *io = NULL;

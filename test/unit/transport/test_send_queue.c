@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/test_outbox - what goes first, what fits, and that every byte leaves once.
+ * Tests transport/send_queue.c: priorities, limits and partial writes.
  */
 #include <stdio.h>
 
@@ -13,7 +13,7 @@
 static const struct outbox outbox_empty;
 static const struct batch batch_empty;
 
-/* Put a frame of @count bytes, all of them @letter, into @outbox. */
+/* Queue a frame of @count bytes, filled with @letter. */
 static enum pyr_err push(struct transport *transport,
                          struct outbox *outbox,
                          enum transport_priority priority,
@@ -29,7 +29,7 @@ static enum pyr_err push(struct transport *transport,
     return err;
 }
 
-/* Write the spans of @batch to @sent, at most @step bytes at a time; return how many there were. */
+/* Write the spans of @batch to @sent in chunks of up to @step bytes, and return the total. */
 static size_t write_spans(struct batch *batch, size_t step, uint8_t *sent)
 {
     size_t count = 0;
@@ -45,7 +45,7 @@ static size_t write_spans(struct batch *batch, size_t step, uint8_t *sent)
     return count;
 }
 
-/* Write all of @outbox to @sent, at most @step bytes at a time; return how many there were. */
+/* Drain @outbox to @sent in chunks of up to @step bytes, and return the total. */
 static size_t write_all(struct transport *transport,
                         struct outbox *outbox,
                         size_t step,
@@ -62,8 +62,8 @@ static size_t write_all(struct transport *transport,
     return count;
 }
 
-/* A vote that waits for a batch may cost a leader its office. */
-TEST(outbox, sends_the_urgent_first_and_each_kind_in_its_order)
+/* A vote that is delayed behind bulk data can cause an election. */
+TEST(send_queue, sends_the_urgent_first_and_each_kind_in_its_order)
 {
     struct transport *transport = bare_create(1 << 20);
     struct outbox outbox = outbox_empty;
@@ -85,8 +85,8 @@ TEST(outbox, sends_the_urgent_first_and_each_kind_in_its_order)
     bare_destroy(transport);
 }
 
-/* The kernel takes what it likes, at any point of a span. */
-TEST(outbox, sends_every_byte_once_however_little_is_taken)
+/* A partial write can end anywhere in a span. */
+TEST(send_queue, sends_every_byte_once_however_little_is_taken)
 {
     struct transport *transport = bare_create(32 << 20);
     struct prng prng = prng_of(7, 0);
@@ -98,7 +98,7 @@ TEST(outbox, sends_every_byte_once_however_little_is_taken)
         size_t count = 0;
         uint64_t frame_count = prng_below(&prng, 400);
         for (uint64_t i = 0; i < frame_count; i++) {
-            /* Mostly small ones, to be gathered. */
+            /* Mostly small frames, which get coalesced. */
             size_t bytes = 1 + prng_below(&prng, prng_chance(&prng, 1, 20) ? 40000 : 200);
             char letter = (char)('a' + i % 26);
             CHECK_INT(push(transport, &outbox, TRANSPORT_BULK, bytes, letter, 16 << 20), PYR_OK);
@@ -113,14 +113,15 @@ TEST(outbox, sends_every_byte_once_however_little_is_taken)
     bare_destroy(transport);
 }
 
-/* A follower that hangs must not fill the memory; its heartbeats must not be refused for that. */
-TEST(outbox, refuses_bulk_before_what_is_urgent)
+/* A stalled follower must not exhaust memory, but its heartbeats must still be accepted. */
+TEST(send_queue, refuses_bulk_before_what_is_urgent)
 {
     struct transport *transport = bare_create(1 << 20);
     struct outbox outbox = outbox_empty;
     struct batch batch = batch_empty;
 
-    CHECK_INT(push(transport, &outbox, TRANSPORT_BULK, 1000, 'a', 800), PYR_OK); /* One, always. */
+    /* One frame always fits. */
+    CHECK_INT(push(transport, &outbox, TRANSPORT_BULK, 1000, 'a', 800), PYR_OK);
     CHECK_INT(push(transport, &outbox, TRANSPORT_BULK, 100, 'b', 1050), PYR_ERR_BUSY); /* OUT-2 */
     CHECK_INT(push(transport, &outbox, TRANSPORT_ACK, 100, 'c', 1050), PYR_OK);
     CHECK_INT(push(transport, &outbox, TRANSPORT_ACK, 100, 'd', 1050), PYR_ERR_BUSY);
@@ -132,8 +133,7 @@ TEST(outbox, refuses_bulk_before_what_is_urgent)
     bare_destroy(transport);
 }
 
-/* What is lost with a connection is counted, wherever it was. */
-TEST(outbox, drops_what_is_half_written_too)
+TEST(send_queue, drops_what_is_half_written_too)
 {
     struct transport *transport = bare_create(1 << 20);
     struct outbox outbox = outbox_empty;

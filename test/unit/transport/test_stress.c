@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/test_storm - what a network does, and what strangers do: plain sockets that send half
- * of something, break off, or say nothing, and many threads at once.
+ * Tests the transport against misbehaving sockets (partial frames, resets, silence) and heavy
+ * concurrency.
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -30,7 +30,7 @@ static void plain_connect_by(int fd, const char *address)
     CHECK_INT(connect(fd, (const struct sockaddr *)&to, sizeof to), 0);
 }
 
-/* Begin to connect to @address, and do not wait for it. */
+/* Start a nonblocking connect to @address. */
 static int plain_try(const char *address)
 {
     struct sockaddr_in to = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
@@ -48,7 +48,7 @@ static int plain_connect(const char *address)
     return fd;
 }
 
-/* Close @fd by a reset, as a machine does that forgot the connection. */
+/* Close @fd with a TCP reset. */
 static void plain_reset(int fd)
 {
     struct linger now = {.l_onoff = 1, .l_linger = 0};
@@ -56,7 +56,7 @@ static void plain_reset(int fd)
     (void)close(fd);
 }
 
-/* Return the length of a frame for @count bytes behind it. */
+/* Send only the length prefix of a frame of @count bytes. */
 static void plain_send_length(int fd, uint32_t count)
 {
     uint8_t length[4];
@@ -64,8 +64,8 @@ static void plain_send_length(int fd, uint32_t count)
     CHECK_INT(send(fd, length, sizeof length, MSG_NOSIGNAL), sizeof length);
 }
 
-/* nng's own sockets can be killed for ever by one connection that closes at the wrong moment. */
-TEST(storm, of_connections_that_break_off_does_not_end_a_listener)
+/* With nng's SP sockets, one badly timed disconnect can kill a listener permanently. */
+TEST(stress, of_connections_that_break_off_does_not_end_a_listener)
 {
     struct side *node = side_create(&defaults);
     struct side *client = side_create(&defaults);
@@ -91,14 +91,14 @@ TEST(storm, of_connections_that_break_off_does_not_end_a_listener)
     CHECK_INT(transport_answer(client->transport, id, TRANSPORT_BULK, frame), PYR_OK);
     transport_buffer_release(frame);
     side_wait(client, SIDE_FRAMES, 1);
-    side_wait(node, SIDE_FRAMES, 1); /* It notes a frame after it has sent it back. */
+    side_wait(node, SIDE_FRAMES, 1); /* The node counts a frame after echoing it. */
     CHECK_INT(side_count(node, SIDE_FRAMES), 1);
     side_destroy(client);
     side_destroy(node);
 }
 
-/* A process that has no file descriptor left takes connections again once it has, by itself. */
-TEST(storm, of_open_files_does_not_end_a_listener)
+/* Accepting resumes by itself once file descriptors are available again. */
+TEST(stress, of_open_files_does_not_end_a_listener)
 {
     const struct transport_limits quick = {.idle_ms = 400};
     struct side *node = side_create(&quick);
@@ -112,7 +112,7 @@ TEST(storm, of_open_files_does_not_end_a_listener)
     struct rlimit none = {.rlim_cur = 0, .rlim_max = before.rlim_max};
     CHECK_INT(setrlimit(RLIMIT_NOFILE, &none), 0);
     plain_connect_by(late, address);
-    side_wait(node, SIDE_CLOSED, 1); /* The first said nothing: so much time has passed. */
+    side_wait(node, SIDE_CLOSED, 1); /* Use the first connection's idle timeout as a delay. */
     uint64_t opened = side_count(node, SIDE_OPENED);
     CHECK_INT(setrlimit(RLIMIT_NOFILE, &before), 0);
 
@@ -123,8 +123,7 @@ TEST(storm, of_open_files_does_not_end_a_listener)
     side_destroy(node);
 }
 
-/* A length of gigabytes ends the connection, and takes no memory; others do not notice. */
-TEST(storm, of_bad_lengths_takes_no_memory)
+TEST(stress, of_bad_lengths_takes_no_memory)
 {
     struct side *node = side_create(&defaults);
     const char *address = side_listen(node, TRANSPORT_CLIENT);
@@ -141,8 +140,8 @@ TEST(storm, of_bad_lengths_takes_no_memory)
     side_destroy(node);
 }
 
-/* A stranger at the port of peers may not claim memory, nor stay without a word. */
-TEST(storm, of_strangers_at_the_port_of_peers)
+/* Before the handshake, a connection can neither allocate much memory nor stay open silently. */
+TEST(stress, of_strangers_at_the_port_of_peers)
 {
     const struct transport_limits impatient = {.idle_ms = 200};
     struct side *node = side_create(&impatient);
@@ -161,8 +160,8 @@ TEST(storm, of_strangers_at_the_port_of_peers)
     side_destroy(node);
 }
 
-/* Half a frame is none; and who sends nothing more is dropped, though its connection stands. */
-TEST(storm, of_half_frames_hands_out_none)
+/* A partial frame is never delivered, and a stalled sender is disconnected. */
+TEST(stress, of_half_frames_hands_out_none)
 {
     const struct transport_limits impatient = {.idle_ms = 200};
     struct side *node = side_create(&impatient);
@@ -175,21 +174,20 @@ TEST(storm, of_half_frames_hands_out_none)
     int silent = plain_connect(address);
     plain_send_length(silent, 1000);
     side_wait(node, SIDE_CLOSED, 2);
-    CHECK(strstr(side_reason(node), "nothing came"));
+    CHECK(strstr(side_reason(node), "idle timeout"));
     CHECK_INT(side_count(node, SIDE_FRAMES), 0);
     (void)close(silent);
     side_destroy(node);
 }
 
-/* A network that breaks off: a relay before a node, which forwards so many bytes and then cuts the
- * connection, wherever in a frame that is. */
+/* A proxy that cuts each connection after a random number of bytes. */
 struct relay {
     int listener;
     const char *target;
-    uint64_t cuts; /* The connection after these stays. */
+    uint64_t cuts; /* Connections to cut; the next one stays open. */
 };
 
-/* Forward what comes from either end, @bytes from the first at the most; until one closes. */
+/* Forward in both directions until one end closes or @first has sent @bytes. */
 static void relay_forward(int first, int second, uint64_t bytes)
 {
     uint8_t data[4096];
@@ -226,7 +224,7 @@ static void *relay_run(void *arg)
     return NULL;
 }
 
-/* Listen with a plain socket; write to @address where. */
+/* Listen on a plain socket, and write its address to @address. */
 static int plain_listen(char *address, size_t address_bytes)
 {
     struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
@@ -239,8 +237,8 @@ static int plain_listen(char *address, size_t address_bytes)
     return fd;
 }
 
-/* Connect to @address, where nobody is taken: the time that was given ends it. nng may take a
- * connection for made that is still under way, and loses it later. */
+/* Check that connecting to the unresponsive @address times out. nng may instead report a pending
+ * connection as established. */
 static void connect_in_vain(struct side *side, const char *address)
 {
     struct connection_id id;
@@ -248,9 +246,9 @@ static void connect_in_vain(struct side *side, const char *address)
     CHECK(err == PYR_ERR_TIMEOUT || (err == PYR_OK && side_carrier() == TRANSPORT_CARRIER_NNG));
 }
 
-/* A port whose listener takes nobody: whoever connects neither gets through nor is refused. The
- * time that was given ends it, and so does a peer that is removed, or the end of all. */
-TEST(storm, of_silence_at_a_port_holds_nobody_up)
+/* Connections to a listener with a full backlog neither succeed nor fail. A timeout, removing the
+ * peer, or shutdown must each end the attempt. */
+TEST(stress, of_silence_at_a_port_holds_nobody_up)
 {
     struct side *side = side_create(&defaults);
     char address[64];
@@ -279,7 +277,7 @@ TEST(storm, of_silence_at_a_port_holds_nobody_up)
     }
 }
 
-/* Send frames to node 2 until the connection is gone, @count_max at the most. */
+/* Send up to @count_max frames to node 2, stopping when the connection is lost. */
 static void send_until_cut(struct side *side, uint64_t count_max)
 {
     enum pyr_err err = PYR_OK;
@@ -293,9 +291,8 @@ static void send_until_cut(struct side *side, uint64_t count_max)
     }
 }
 
-/* What is cut off in the middle is not handed out, nor glued to what comes by the next connection.
- */
-TEST(storm, of_cuts_leaves_whole_frames)
+/* A truncated frame is neither delivered nor joined to the next connection's data. */
+TEST(stress, of_cuts_leaves_whole_frames)
 {
     const struct transport_limits quick = {.retry_ms_max = 50};
     struct side *one = side_create(&quick);
@@ -335,7 +332,7 @@ struct crowd {
     uint64_t seed;
 };
 
-/* Connect, ask something, and leave, again and again. */
+/* Repeatedly connect, send some frames and disconnect. */
 static void *crowd_run(void *arg)
 {
     const struct crowd *crowd = arg;
@@ -345,7 +342,7 @@ static void *crowd_run(void *arg)
     for (uint64_t i = 0; i < case_scale(200); i++) {
         struct connection_id id;
         if (transport_connect(transport, crowd->address, 60000, &id, NULL) != PYR_OK) {
-            continue; /* Too many at once: that is an answer. */
+            continue; /* Hitting the connection limit is acceptable. */
         }
         uint64_t frame_count = prng_below(&prng, 5);
         for (uint64_t j = 0; j < frame_count; j++) {
@@ -360,8 +357,8 @@ static void *crowd_run(void *arg)
     return NULL;
 }
 
-/* Everything at once, and then the end in the midst of it: nothing hangs, nothing is left. */
-TEST(storm, of_clients_ends_with_every_open_closed)
+/* After concurrent connects and a stop, every on_open has a matching on_closed. */
+TEST(stress, of_clients_ends_with_every_open_closed)
 {
     struct side *node = side_create(&defaults);
     struct side *client = side_create(&defaults);
@@ -401,8 +398,7 @@ static void *sender_run(void *arg)
     return NULL;
 }
 
-/* A stop does not wait for those who send, and they find out. */
-TEST(storm, of_senders_does_not_hold_up_a_stop)
+TEST(stress, of_senders_does_not_hold_up_a_stop)
 {
     struct side *one = side_create(&defaults);
     struct side *two = side_create(&defaults);

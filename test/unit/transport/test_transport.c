@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * transport/test_transport - whole transports that talk to each other, over the loopback and inside
- * the process: transport/transport.c, transport/connection.c, transport/listener.c,
- * transport/stream.c with both of its carriers (transport/nng_stream.c; transport/socket_stream.c,
- * transport/socket_dial.c and transport/socket_address.c), transport/peers.c
- * and transport/housekeeper.c.
+ * Tests complete transports connected over loopback and in-process addresses.
+ *
+ * Covers transport/transport.c, transport/connection.c, transport/listener.c, transport/stream.c,
+ * transport/nng_stream.c, transport/socket_stream.c, transport/socket_dial.c,
+ * transport/socket_address.c, transport/peers.c and transport/housekeeper.c.
  */
 #include <poll.h>
 #include <sched.h>
@@ -19,7 +19,7 @@ static const struct transport_limits defaults = {0};
 
 static const struct node_id node_two = {2};
 
-/* Send a frame of @count bytes with @number by @id, and expect @expected. */
+/* Send a test frame on connection @id, and check that the result is @expected. */
 static void answer(struct side *side,
                    struct connection_id id,
                    size_t count,
@@ -32,7 +32,7 @@ static void answer(struct side *side,
     transport_buffer_release(frame);
 }
 
-/* Leave a frame of @count bytes with @number to be sent by @id. */
+/* Queue a deferred test frame on connection @id. */
 static void answer_soon(struct side *side, struct connection_id id, size_t count, uint64_t number)
 {
     struct transport_buffer *frame = side_frame(side, count, TRANSPORT_BULK, number);
@@ -40,7 +40,7 @@ static void answer_soon(struct side *side, struct connection_id id, size_t count
     transport_buffer_release(frame);
 }
 
-/* Let @side keep a connection to @node at @address, as node @self. */
+/* Add @node at @address as a peer, identifying as node @self. */
 static void add_peer_as(struct side *side, uint64_t self, struct node_id node, const char *address)
 {
     struct transport_buffer *greeting = side_frame(side, 64, TRANSPORT_URGENT, self);
@@ -50,7 +50,7 @@ static void add_peer_as(struct side *side, uint64_t self, struct node_id node, c
     CHECK_INT(err, PYR_OK);
 }
 
-/* Let @side keep a connection to node 2 at @address, as node 1. */
+/* Add node 2 at @address as a peer, identifying as node 1. */
 static void add_peer(struct side *side, const char *address)
 {
     add_peer_as(side, 1, node_two, address);
@@ -58,7 +58,6 @@ static void add_peer(struct side *side, const char *address)
 
 /* -- Clients -- */
 
-/* The way of every request: a client asks, a node answers by the same connection. */
 TEST(transport, carries_a_request_and_its_answer)
 {
     struct side *node = side_create(&defaults);
@@ -78,7 +77,6 @@ TEST(transport, carries_a_request_and_its_answer)
     side_destroy(node);
 }
 
-/* Frames of every length, many at once: each comes back whole and in its place. */
 TEST(transport, keeps_every_frame_whole_and_in_order)
 {
     struct side *node = side_create(&defaults);
@@ -108,7 +106,6 @@ TEST(transport, keeps_every_frame_whole_and_in_order)
     side_destroy(node);
 }
 
-/* Tests and tools talk without a port. */
 TEST(transport, connects_within_the_process_and_the_machine)
 {
     char address[300];
@@ -129,7 +126,7 @@ TEST(transport, connects_within_the_process_and_the_machine)
     }
 }
 
-/* A name may stand for several addresses, and not at all of them somebody listens. */
+/* A name can resolve to several addresses, and only one may have a listener. */
 TEST(transport, tries_each_address_of_a_name)
 {
     struct side *node = side_create(&defaults);
@@ -155,7 +152,6 @@ TEST(transport, tries_each_address_of_a_name)
     }
 }
 
-/* Who starts a second node at a port wants to read which. */
 TEST(transport, names_the_address_that_is_in_use)
 {
     struct side *one = side_create(&defaults);
@@ -171,7 +167,6 @@ TEST(transport, names_the_address_that_is_in_use)
     side_destroy(one);
 }
 
-/* Nobody there is an answer, too, and comes at once. */
 TEST(transport, says_that_nobody_listens)
 {
     struct side *node = side_create(&defaults);
@@ -189,7 +184,6 @@ TEST(transport, says_that_nobody_listens)
     side_destroy(client);
 }
 
-/* What was answered before a connection is closed still arrives. */
 TEST(transport, sends_what_waits_before_it_closes)
 {
     struct side *node = side_create(&defaults);
@@ -213,9 +207,8 @@ TEST(transport, sends_what_waits_before_it_closes)
     side_destroy(node);
 }
 
-/* -- Back-pressure -- */
+/* -- Backpressure -- */
 
-/* A node that is busy must not drown in what its clients ask. */
 TEST(transport, does_not_read_past_the_window)
 {
     const struct transport_limits limits = {.window_bytes = 1 << 20};
@@ -229,7 +222,7 @@ TEST(transport, does_not_read_past_the_window)
     }
     uint64_t released = 0;
     while (released < 200) {
-        /* One of 100,000 bytes takes 128 KiB and a little of the window. */
+        /* Each frame uses slightly more than 128 KiB of the window. */
         side_wait(node, SIDE_FRAMES, released + 1);
         CHECK(side_count(node, SIDE_FRAMES) <= released + 8);
         released += side_let_go(node);
@@ -239,7 +232,6 @@ TEST(transport, does_not_read_past_the_window)
     side_destroy(node);
 }
 
-/* Who asks for much and reads nothing is not fed for ever. */
 TEST(transport, closes_a_client_that_does_not_read)
 {
     const struct transport_limits small = {.window_bytes = 1 << 16, .pending_bytes_max = 4 << 20};
@@ -262,7 +254,7 @@ TEST(transport, closes_a_client_that_does_not_read)
     side_destroy(node);
 }
 
-/* Where all memory is taken by what arrived, it goes on once some is free. */
+/* Reading resumes once received buffers are released. */
 TEST(transport, waits_for_memory)
 {
     const struct transport_limits small = {
@@ -288,7 +280,6 @@ TEST(transport, waits_for_memory)
     side_destroy(node);
 }
 
-/* A client too many is turned away; the others stay. */
 TEST(transport, takes_no_more_connections_than_allowed)
 {
     const struct transport_limits two = {.connections_max = 2};
@@ -304,7 +295,7 @@ TEST(transport, takes_no_more_connections_than_allowed)
     CHECK_INT(side_count(node, SIDE_OPENED), 2);
     CHECK_INT(transport_count(node->transport).refused, 1);
 
-    transport_close(client->transport, first, "make room");
+    transport_close(client->transport, first, "free a slot");
     side_wait(node, SIDE_CLOSED, 1);
     (void)side_connect(client, address);
     side_wait(node, SIDE_OPENED, 3);
@@ -312,10 +303,10 @@ TEST(transport, takes_no_more_connections_than_allowed)
     side_destroy(node);
 }
 
-/* -- Many frames at once -- */
+/* -- Coalescing writes -- */
 
-/* Small frames of a row wait for each other; a large one goes by itself, and takes along what came
- * before it. */
+/* Small frames wait for a flush. A large frame is written at once, together with those before
+ * it. */
 TEST(flush, sends_what_was_left_in_its_order)
 {
     struct side *node = side_create(&defaults);
@@ -340,11 +331,11 @@ TEST(flush, sends_what_was_left_in_its_order)
     side_destroy(node);
 }
 
-/* Of many that are answered in a row nobody is always the last. */
+/* Connections are flushed in order, so that the same one is not always last. */
 TEST(flush, begins_with_whom_was_left_first)
 {
     if (side_carrier() == TRANSPORT_CARRIER_NNG) {
-        case_skip("nng's threads hand out in any order");
+        case_skip("nng's threads deliver in any order");
     }
     struct side *node = side_create(&defaults);
     struct side *client = side_create(&defaults);
@@ -362,7 +353,7 @@ TEST(flush, begins_with_whom_was_left_first)
         }
     }
     CHECK_INT(node->damages, 0);
-    CHECK(node->order_breaks < 350); /* The wrong way round it is 700; the kernel may swap some. */
+    CHECK(node->order_breaks < 350); /* Reverse order would give 700; the kernel may swap a few. */
     side_destroy(client);
     side_destroy(node);
 }
@@ -374,7 +365,7 @@ struct rower {
     pthread_barrier_t *start;
 };
 
-/* Leave a frame and flush, at the same time as the other thread, and wait until both arrived. */
+/* Defer a frame and flush concurrently with the other thread, then wait for both frames. */
 static void *rower_run(void *arg)
 {
     const struct rower *rower = arg;
@@ -388,7 +379,6 @@ static void *rower_run(void *arg)
     return NULL;
 }
 
-/* A thread may flush what another left, but no frame is forgotten between the two. */
 TEST(flush, by_two_threads_forgets_no_frame)
 {
     struct side *node = side_create(&defaults);
@@ -413,7 +403,7 @@ struct reader {
     pthread_barrier_t borrowed;
 };
 
-/* A thread that reads for a transport, as that of a node's only shard does. */
+/* Poll a transport inline, as the worker of a single-shard node does. */
 static void *reader_run(void *ctx)
 {
     struct reader *reader = ctx;
@@ -422,12 +412,12 @@ static void *reader_run(void *ctx)
 
     (void)pthread_barrier_wait(&reader->borrowed);
     while (row.fd >= 0 && transport_turn(transport)) {
-        CHECK(poll(&row, 1, 100) >= 0); /* That it is no reader any more it hears at a turn. */
+        CHECK(poll(&row, 1, 100) >= 0); /* Time out, so that the next call notices a stop. */
     }
     return NULL;
 }
 
-/* Whoever reads, nothing is lost, and a stop does not wait for a reader that is busy elsewhere. */
+/* No frame is lost when polling changes threads, and a stop does not wait for the inline poller. */
 TEST(transport, is_read_by_a_thread_that_borrows_the_work)
 {
     struct side *node = side_create(&defaults);
@@ -458,7 +448,7 @@ TEST(transport, is_read_by_a_thread_that_borrows_the_work)
     side_destroy(node);
 }
 
-/* A thread may get its first turn so late that another has given up waiting for it. */
+/* A worker thread may start only after the transport has been stopped. */
 TEST(transport, lends_no_work_once_it_stops)
 {
     struct side *node = side_create(&defaults);
@@ -471,7 +461,6 @@ TEST(transport, lends_no_work_once_it_stops)
 
 /* -- Peers -- */
 
-/* Nodes find each other by what the greeting says. */
 TEST(transport, connects_to_a_peer_and_greets_it)
 {
     struct side *one = side_create(&defaults);
@@ -495,7 +484,6 @@ TEST(transport, connects_to_a_peer_and_greets_it)
     side_destroy(two);
 }
 
-/* A node that was restarted is found again by itself. */
 TEST(transport, opens_a_connection_anew_when_the_peer_comes_back)
 {
     const struct transport_limits quick = {.retry_ms_max = 50};
@@ -511,7 +499,7 @@ TEST(transport, opens_a_connection_anew_when_the_peer_comes_back)
         side_wait(two, SIDE_OPENED, 1);
         side_destroy(two);
         side_wait(one, SIDE_CLOSED, round);
-        side_wait(one, SIDE_TROUBLES, round); /* Told once, however often it is tried. */
+        side_wait(one, SIDE_TROUBLES, round); /* Reported once per outage. */
         CHECK(transport_peer_is_gone(one->transport, node_two));
         two = side_create(&defaults);
         CHECK_INT(transport_listen(two->transport, TRANSPORT_PEER_IN, address, NULL), PYR_OK);
@@ -528,8 +516,7 @@ TEST(transport, opens_a_connection_anew_when_the_peer_comes_back)
     side_destroy(two);
 }
 
-/* A node that is back is not kept waiting for what it missed: the others' patience is over as soon
- * as it speaks to them. */
+/* An incoming connection from the peer cancels the backoff. */
 TEST(transport, reaches_a_peer_that_speaks_to_it_at_once)
 {
     const struct transport_limits patient = {.retry_ms_min = 3600000, .retry_ms_max = 3600000};
@@ -544,13 +531,13 @@ TEST(transport, reaches_a_peer_that_speaks_to_it_at_once)
     two = side_create(&defaults);
     CHECK_INT(transport_listen(two->transport, TRANSPORT_PEER_IN, address, NULL), PYR_OK);
     add_peer_as(two, 2, (struct node_id){1}, side_listen(one, TRANSPORT_PEER_IN));
-    side_wait(one, SIDE_OPENED, 2); /* From two, and back to it. */
+    side_wait(one, SIDE_OPENED, 2); /* One in each direction. */
     side_wait(two, SIDE_OPENED, 2);
     side_destroy(one);
     side_destroy(two);
 }
 
-/* A stranger learns why, and does not get through by trying again. */
+/* The rejection reason is reported, and retries are rejected too. */
 TEST(transport, refuses_a_greeting_with_a_reason)
 {
     const struct transport_limits quick = {.retry_ms_max = 50};
@@ -568,7 +555,6 @@ TEST(transport, refuses_a_greeting_with_a_reason)
     side_destroy(two);
 }
 
-/* A node that moved is reached at its new address, with what is to be said to it now. */
 TEST(transport, forgets_a_peer_and_takes_it_again_elsewhere)
 {
     struct side *one = side_create(&defaults);
@@ -595,9 +581,8 @@ TEST(transport, forgets_a_peer_and_takes_it_again_elsewhere)
     side_destroy(new_two);
 }
 
-/* -- Silence -- */
+/* -- Idle timeout -- */
 
-/* Quiet is not dead: beats tell the difference. */
 TEST(transport, keeps_a_quiet_connection)
 {
     const struct transport_limits impatient = {.idle_ms = 1000};
@@ -606,7 +591,7 @@ TEST(transport, keeps_a_quiet_connection)
     (void)side_connect(client, side_listen(node, TRANSPORT_CLIENT));
     side_wait(node, SIDE_OPENED, 1);
 
-    /* Five beats of four bytes are more than the time after which silence counts. */
+    /* Five 4-byte heartbeats take longer than the idle timeout. */
     while (transport_count(node->transport).bytes_received < 20) {
         (void)sched_yield();
     }
@@ -617,9 +602,8 @@ TEST(transport, keeps_a_quiet_connection)
     side_destroy(node);
 }
 
-/* -- The end -- */
+/* -- Creation -- */
 
-/* When the heap fails, creating says so and leaves nothing behind. */
 TEST(transport, is_created_whole_or_not_at_all)
 {
     struct io *io = NULL;
