@@ -113,7 +113,7 @@ TEST(frame_reader, judges_a_length_before_it_takes_memory)
         put_le32(stream, lengths[i]);
         inbox_init(&inbox, &transport->pool);
         CHECK_INT(stream_read_into(&inbox, stream, sizeof stream), 4);
-        CHECK_INT(inbox_next(&inbox, LONGEST_BYTES, &frame, &bytes), INBOX_BAD); /* TRP-2 */
+        CHECK_INT(inbox_next(&inbox, LONGEST_BYTES, &frame, &bytes), INBOX_BAD); /* INB-2 TRP-2 */
         CHECK_INT(bytes, (uint64_t)lengths[i] + 4);
         CHECK_INT(transport->pool.bytes, 0);
         inbox_deinit(&inbox);
