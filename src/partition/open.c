@@ -259,7 +259,7 @@ enum pyr_err shard_partition_open(struct shard *shard,
     }
     if (!name_is_good(name)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "invalid log name '%s': use letters, digits, '.', '_' and '-', followed by "
+                       "invalid log name '%s': use a-z, A-Z, digits, '.', '_' and '-', followed by "
                        "'-' and a number",
                        name);
     }

@@ -7,7 +7,7 @@
 #include "base/limits.h"
 #include "io/full_io.h"
 
-/* Read the part of the last block below the synced end, for the checkpoint (checkpoint_format.h). */
+/* Read the part of the last block below the synced end, for the checkpoint. */
 static void work_tail_read(struct work *work)
 {
     ASSERT(work->kind == WORK_SYNC);
