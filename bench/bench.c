@@ -42,7 +42,7 @@ static const char *option_value(const char *argument, const char *name)
 
 static int usage(const char *program)
 {
-    (void)fprintf(stderr, "usage: %s [--case=NAME] [--folder=PATH] [--seconds=N] [--list]\n",
+    (void)fprintf(stderr, "usage: %s [--case=NAME] [--dir=PATH] [--seconds=N] [--list]\n",
                   program);
     return EXIT_USAGE;
 }
@@ -83,7 +83,7 @@ static bool read_argument(const char *argument, struct bench_options *options, c
         *wanted = value;
         return true;
     }
-    value = option_value(argument, "--folder");
+    value = option_value(argument, "--dir");
     if (value) {
         options->folder = value;
         return true;
@@ -260,7 +260,7 @@ void bench_path(const struct bench_options *options, const char *name, char *pat
 {
     int count = snprintf(path, bytes, "%s/%s", options->folder, name);
     if (count < 0 || (size_t)count >= bytes) {
-        bench_fail("--folder: '%s' is too long", options->folder);
+        bench_fail("--dir: '%s' is too long", options->folder);
     }
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures the embedded log's append throughput and latency under each sync policy.
+ * What are the embedded log's append throughput and latency under each sync policy?
  *
  * Records are 100 bytes. A single appender under `always` alternates with raw device writes, 64 at
  * a time, so that both see the same device conditions. bench/run alternates the other cases with

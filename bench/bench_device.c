@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures the cost of a durable write on the raw device, the reference for all durable appends.
+ * What does a durable write cost on the raw device? This is the reference for all durable appends.
  *
  * It writes four sizes to a preallocated file (device.h), with one write outstanding, or two
  * through io_uring. bench/run warns if the first result deviates from this machine's entry in

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures read throughput and single-record latency against a running node.
+ * What are the read throughput and single-record latency of a running node?
  *
  * The client library fills a log with a million records in batches of 1000, then reads it
  * repeatedly, verifying each batch's checksum and touching the last byte of each value. Single

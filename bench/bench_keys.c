@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures the effect of each store and log option.
+ * What is the effect of each store and log option?
  *
  * Each case runs on two new stores that differ only in that option (bench/trial.h). Cases are named
  * "<option> = <value>: <measurement>", from which bench/run --page builds the table in
@@ -226,7 +226,7 @@ static const struct key_case KEYS[] = {
     {"max_buffer_time_ms = 10: writes to segments, 1000 appends/s", "1000", "calls/s",
      trial_write_calls, always, buffer_time_short},
     {"max_buffer_time_ms = 10: append", "1000", "us", trial_append_us, always, buffer_time_short},
-    {"wal_file_bytes = 4 MiB: journal on the disk after 64 MiB", "64 MiB", "MiB", trial_journal_mib,
+    {"wal_file_bytes = 4 MiB: WAL on the disk after 64 MiB", "64 MiB", "MiB", trial_journal_mib,
      always_batches, journal_file_small},
     {"wal_file_bytes = 4 MiB: open an empty store", "64 MiB", "ms", trial_open_ms, always,
      journal_file_small},
@@ -244,7 +244,7 @@ static const struct key_case KEYS[] = {
      trial_scrub_passes, always, scrub_at_once},
     {"shards = 4: append by 64 threads, one log", "1", "records/s", trial_team_rate, always,
      shards_four},
-    {"shards = 4: journals on the disk after 64 MiB", "1", "MiB", trial_journal_mib, always_batches,
+    {"shards = 4: WALs on the disk after 64 MiB", "1", "MiB", trial_journal_mib, always_batches,
      shards_four},
     {"sync = batch: append", "always", "us", trial_append_us, always, batch},
     {"sync = os: append", "always", "us", trial_append_us, always, os},

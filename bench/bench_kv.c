@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures put, get and scan throughput of an embedded table, using the workloads of contender.h.
+ * What is the put, get and scan throughput of an embedded table under the workloads of contender.h?
  *
  * Every put is written to the log. The table is reopened before reads, so its contents come from
  * its snapshot and log. It is unordered for "get" and "put", and ordered for all other cases.

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures durable throughput with 1 MiB batches, and compares it with the hardware limit.
+ * How close is durable throughput with 1 MiB batches to the hardware limit?
  *
  * Each batch has 64 records of nearly 16 KiB, under `always`. A round appends 256 batches and
  * includes the time to write them to segments. Then, with the store idle, it times as many raw 1

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures memory bandwidth, which limits large appends.
+ * What is this machine's memory bandwidth, which limits large appends?
  *
  * The cases cover copies within and beyond the last-level cache, checksums, page cache reads and
  * overwrites, and the memory-copy budget (budget.h), all on pre-faulted memory. Some writeback runs

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures a node's throughput and latency as seen by its clients.
+ * What throughput and latency do a node's clients see?
  *
  * Connections to one log's leader each keep some batches in flight, and send another after each
  * response. One thread drives them all, to leave the CPU to the node. A single producer is compared

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Compares appends to 1,000 partitions with appends to one.
+ * Are appends to 1,000 partitions slower than appends to one?
  *
  * 64 threads append 100-byte records round-robin under `always`. The two stores alternate every few
  * hundred milliseconds. One case measures maximum throughput; the other measures median latency at

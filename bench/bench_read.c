@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures read throughput of the embedded log, including checksum verification.
+ * What is the embedded log's read throughput, including checksum verification?
  *
  * A 256 MiB log of 100-byte records in batches of 1000 is reopened, so that reads come from
  * segments in a warm page cache rather than from the write cache. Sequential cases read by record,

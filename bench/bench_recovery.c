@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures the time to open a store after a crash.
+ * How long does it take to open a store after a crash?
  *
  * A child process appends 512 MiB without a checkpoint and kills itself. The store is then opened
  * with its files either in the page cache or evicted from it. Throughput counts only the recovered
@@ -212,7 +212,7 @@ static double straight(const char *folder, int flags)
         char path[PATH_BYTES_MAX];
         int count = snprintf(path, sizeof path, "%s/wal/1.0/%08u.wal", folder, slot);
         if (count < 0 || (size_t)count >= sizeof path) {
-            bench_fail("--folder: '%s' is too long", folder);
+            bench_fail("--dir: '%s' is too long", folder);
         }
         done += straight_file(path, flags, piece, room + done, (size_t)RECOVERED_BYTES - done);
     }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures the CPU cost of the consensus state machine per append.
+ * How much CPU time does the consensus state machine use per append?
  *
  * Three replicas with W = 2 run in one thread, with no batches, WAL or network: messages are
  * delivered directly and writes are durable immediately. Each append is replicated, acknowledged

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures the effect of segment rolling on append latency.
+ * How does segment rolling affect append latency?
  *
  * Two stores alternate, 64 batches at a time. One rolls a segment every few hundred appends and the
  * other never does. Appends reach the segments within 20 ms, so rolls overlap with appends. The run

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures the effect of the background scrubber on median and p99.9 append latency.
+ * How does the background scrubber affect median and p99.9 append latency?
  *
  * One store with a 256 MiB log is reopened repeatedly, with the scrubber alternately on and off.
  * Two concurrent stores would not work, because they would share the device. The run fails if the

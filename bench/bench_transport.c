@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Compares the transport's latency and throughput with plain TCP.
+ * How do the transport's latency and throughput compare with plain TCP?
  *
  * A second process responds over loopback, both through the transport and through a blocking
  * socket. The two alternate every few milliseconds, with the same frames and with Nagle's algorithm

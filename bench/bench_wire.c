@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Measures the cost of encoding and decoding a message, in one thread without a network.
+ * What does it cost to encode and decode a message, in one thread without a network?
  *
  * The cases are the hot-path messages with a 1 KiB payload, which is not read, and a heartbeat for
  * 1,000 logs. The data stays in the CPU cache, so the results are better than a node would see.
@@ -78,7 +78,7 @@ int main(int argument_count, char **arguments)
     static const struct bench_case cases[] = {
         {"produce, encoded and decoded", produce},
         {"append, encoded and decoded", append},
-        {"beat of 1000 logs, encoded and decoded", beat},
+        {"heartbeat of 1000 logs, encoded and decoded", beat},
     };
     return bench_main(argument_count, arguments, cases, sizeof cases / sizeof cases[0]);
 }

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * bench/contender - fill, read, mix, scan.
- */
 #include "contender.h"
 
 #include <inttypes.h>
@@ -20,15 +17,15 @@ enum { THREADS = 2, CROWD = 64, SLICE = 12800, MIXED = 5 };
 
 #define ZIPF 0.99
 
-/* A prime: the most wanted keys were not put side by side. */
+/* A prime multiplier, so that the most popular keys were not inserted consecutively. */
 #define SCATTER UINT64_C(2654435761)
 
-/* The mix of values of many sizes: 250 MB; and large values, as many. */
+/* The mixed-size and large-value data sets are each 200 to 250 MB. */
 enum { SIZE_MIN = 100, SIZE_MAX_MIXED = 10000, MIXED_KEYS = 50000, SCANNED_MAX = 100 };
 
 enum { LARGE_KEYS = 200, LARGE_BYTES = 1 << 20 };
 
-/* Spreads numbers over all keys, so that neighbours are far apart. */
+/* Multiplier that spreads consecutive numbers across the key space. */
 #define SPREAD  UINT64_C(0x9e3779b97f4a7c15)
 #define MILLION UINT64_C(1000000)
 
@@ -42,8 +39,8 @@ static void key_of(uint64_t number, uint8_t key[CONTENDER_KEY_BYTES])
     put_be64(key + sizeof number, number);
 }
 
-/* Return the next number of a cheap generator below @end; a good one would cost as much as a get.
- */
+/* Return a random number below @end. Uses xorshift, since a better generator would cost as much as
+ * a get. */
 static uint64_t draw(uint64_t *state, uint64_t end)
 {
     *state ^= *state << 13;
@@ -59,7 +56,7 @@ static uint64_t processor_ns(void)
     return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
 }
 
-/* Print a rate; @single is that of one thread, where there are more, or 0. */
+/* Print a rate. @single is the single-threaded rate to compare with, or 0. */
 static void print(const char *name, double rate, double single, const char *sync)
 {
     bench_print(&(struct bench_figure){.name = name,
@@ -70,16 +67,16 @@ static void print(const char *name, double rate, double single, const char *sync
                                        .against_value = single});
 }
 
-/* -- Draws -- */
+/* -- Key sequences -- */
 
-/* Numbers of keys, in the order in which they are asked for; round and round. */
+/* Key numbers in access order, used cyclically. */
 struct draws {
     uint32_t *numbers;
-    uint64_t count; /* A multiple of THREADS slices. */
+    uint64_t count; /* A multiple of THREADS * SLICE. */
 };
 
-/* Return draws in which the n-th of @keys comes 1/n^@skew times as often as the first. Gives: free.
- */
+/* Return a shuffled sequence in which the n-th key is 1/n^@skew times as frequent as the first. The
+ * caller must free() its numbers. */
 static struct draws draws_make(uint64_t keys, double skew)
 {
     struct draws draws = {.count = (keys / SLICE + 1) * SLICE * THREADS};
@@ -102,9 +99,9 @@ static struct draws draws_make(uint64_t keys, double skew)
     return draws;
 }
 
-/* -- Threads that ask -- */
+/* -- Reader threads -- */
 
-/* Do something with each of a SLICE of @numbers, and return with how many. */
+/* Process SLICE key numbers and return the number of operations. */
 typedef uint64_t (*slice_fn)(void *store, void *reader, const uint32_t *numbers);
 
 struct asker {
@@ -113,8 +110,8 @@ struct asker {
     double seconds;
     slice_fn slice;
     uint64_t (*now_ns)(void);
-    uint64_t first; /* Of its draws. */
-    double rate;    /* Result: keys a second. */
+    uint64_t first; /* Starting index in the key sequence. */
+    double rate;    /* Result, in keys per second. */
 };
 
 /* Return the first byte of the value of the key @number, which is 1. */
@@ -124,7 +121,7 @@ static inline uint64_t get_one(void *reader, uint64_t number)
     key_of(number, key);
     const uint8_t *found = contender->get(reader, key);
     if (!found) {
-        bench_fail("a key that was put is not there");
+        bench_fail("a stored key was not found");
     }
     return *found;
 }
@@ -153,7 +150,7 @@ static uint64_t get_by_batches(void *store, void *reader, const uint32_t *number
     return sum;
 }
 
-/* Put one key anew, by itself, and get four from what is there then. */
+/* Repeatedly overwrite one key, then get four. */
 static uint64_t mix(void *store, void *reader, const uint32_t *numbers)
 {
     for (int at = 0; at < SLICE; at += MIXED) {
@@ -186,7 +183,7 @@ static void *ask(void *ctx)
     return NULL;
 }
 
-/* Return the rate of @threads like @asker that do @slice at once, together. */
+/* Run @slice on @threads copies of @asker and return their total rate. */
 static double rate_of(struct asker asker, slice_fn slice, uint64_t threads)
 {
     struct asker askers[THREADS];
@@ -199,7 +196,7 @@ static double rate_of(struct asker asker, slice_fn slice, uint64_t threads)
         askers[index] = asker;
         askers[index].first = index * asker.draws.count / THREADS;
         if (pthread_create(&running[index], NULL, ask, &askers[index]) != 0) {
-            bench_fail("no thread");
+            bench_fail("cannot create a thread");
         }
     }
     for (uint64_t index = 0; index < threads; index++) {
@@ -210,7 +207,7 @@ static double rate_of(struct asker asker, slice_fn slice, uint64_t threads)
     return rate;
 }
 
-/* Go through all keys, and return how many a second of processor time. */
+/* Scan all keys and return keys per second of CPU time. */
 static double scan_rate(void *store, uint64_t keys, bool is_back)
 {
     void *reader = contender->reader_open(store);
@@ -226,7 +223,7 @@ static double scan_rate(void *store, uint64_t keys, bool is_back)
 
 /* -- Writes -- */
 
-/* Put all keys once, and return how many a second of the clock. */
+/* Put all keys once and return keys per second of wall time. */
 static double fill(void *store, uint64_t keys)
 {
     uint64_t begin_ns = bench_begin();
@@ -240,7 +237,7 @@ static double fill(void *store, uint64_t keys)
     return rate;
 }
 
-/* Put one of a million keys, by itself. */
+/* Put one of a million keys in its own transaction. */
 static void put_step(void *store, uint64_t member, uint64_t round)
 {
     uint8_t key[CONTENDER_KEY_BYTES];
@@ -291,7 +288,7 @@ static void *open_unsynced(const struct bench_options *options, uint64_t keys, b
         (struct contender_plan){.keys = keys, .is_ordered = is_ordered, .sync = PYR_SYNC_OS});
 }
 
-/* Say how long opening @store again takes, and how much memory it has then. */
+/* Report the time to reopen @store and its memory overhead per key. */
 static void weigh(void *store, const struct bench_options *options, uint64_t keys)
 {
     if (contender->reopen) {
@@ -322,7 +319,7 @@ static void run(const struct bench_options *options, uint64_t keys)
     struct asker zipf = even;
     zipf.draws = draws_make(keys, ZIPF);
 
-    (void)rate_of(even, get_singly, THREADS); /* Who has a cache fills it. */
+    (void)rate_of(even, get_singly, THREADS); /* Warm the store's cache, if it has one. */
     double single = rate_of(even, get_singly, 1);
     print("get", single, 0, NULL);
     print("get, 2 threads", rate_of(even, get_singly, THREADS), single, NULL);
@@ -357,7 +354,7 @@ static void run_in_order(const struct bench_options *options, uint64_t keys)
 
 /* -- Values of other sizes -- */
 
-/* One thread of the mix. */
+/* One thread of the mixed workload. */
 struct mixer {
     void *store;
     const uint8_t *value;
@@ -419,7 +416,7 @@ static void mix_sizes(const char *name, const struct bench_options *options)
                                        .seed = SPREAD + (uint64_t)index,
                                        .stop_ns = begin_ns + (uint64_t)(options->seconds * 1e9)};
         if (pthread_create(&running[index], NULL, mix_all, &mixers[index]) != 0) {
-            bench_fail("no thread");
+            bench_fail("cannot create a thread");
         }
     }
     for (int index = 0; index < THREADS; index++) {
@@ -434,7 +431,7 @@ static void mix_sizes(const char *name, const struct bench_options *options)
     free(values);
 }
 
-/* Read every byte of values of 1 MiB, one after the other, where they lie. */
+/* Read every byte of 1 MiB values in place. */
 static void large_values(const char *name, const struct bench_options *options)
 {
     void *store =

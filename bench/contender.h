@@ -1,21 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/contender - the same questions to each store of keys and values, ours and its rivals.
+ * Key-value workloads shared by Pyralog's table and the stores it is compared with.
  *
- * Each contender is a program that tells how it opens, puts, gets and scans; the cases are here:
- * the same keys (16 bytes), values (100 bytes), order and clocks for all. bench/run starts the
- * programs in turns. The case "mix" has values of 100 B to 10 KB and two threads that get, put and
- * scan, "large values" some of 1 MiB whose bytes are all read.
+ * Each store's program supplies open, put, get and scan callbacks. All use the same 16-byte keys,
+ * 100-byte values and access order, except that the "mix" case uses values of 100 B to 10 KB and
+ * one case reads 1 MiB values.
  *
- * Keys are asked for all alike, or by "zipf": the n-th most wanted one 1/n^0.99 times as often as
- * the first. The draws are made before the clock runs.
- *
- * Reads are counted by the processor time of the reading thread, so that others on the machine are
- * not measured with it; writes by the clock, since other threads and the disk work for them.
- *
- * What would make a figure a lie: keys that are asked for in the order in which they were put (it
- * is a random one), a value that nobody looks at (its first byte is), a store that is still at work
- * with what was put (settle waits for it), keys that are not found (that ends the program).
+ * Keys are drawn before timing starts, either uniformly or from a Zipf distribution with exponent
+ * 0.99. Reads start after background work has finished, touch each value, and fail on a missing
+ * key. Reads are timed by thread CPU time, to exclude other load; writes by wall time, since they
+ * involve other threads and the disk.
  */
 #ifndef BENCH_CONTENDER_H
 #define BENCH_CONTENDER_H
@@ -26,38 +20,39 @@
 
 #define CONTENDER_KEY_BYTES   ((size_t)16)
 #define CONTENDER_VALUE_BYTES ((size_t)100)
-#define CONTENDER_BATCH       64 /* Keys that are asked for at once. */
+#define CONTENDER_BATCH       64 /* Keys per batched get. */
 
-/* What a store is opened for. */
+/* Parameters for opening a store. */
 struct contender_plan {
     uint64_t keys;
     bool is_ordered;
-    enum pyr_sync sync; /* Rivals know no `batch`: they sync under `always` alone. */
+    enum pyr_sync sync; /* The other stores have no `batch` policy and sync only under `always`. */
 };
 
-/* A store of keys and values. What it has not is NULL. */
+/* The operations of a key-value store. Unsupported ones are NULL. */
 struct contender {
     void *(*open)(const struct bench_options *options, struct contender_plan plan);
     void (*close)(void *store, const struct bench_options *options);
     void (*put)(void *store, const uint8_t *key, const uint8_t *value);
-    void (*settle)(void *store); /* After the last put: wait for what still works on them. */
-    void (*shut)(void *store);   /* Stop, and */
-    void (*reopen)(void *store, const struct bench_options *options); /* start again. */
-    uint64_t (*bytes)(void *store);                                   /* Of memory. */
+    void (*settle)(void *store); /* Wait for background work after the last put. */
+    void (*shut)(void *store);   /* Close the store but keep its files. */
+    void (*reopen)(void *store, const struct bench_options *options); /* Open it again. */
+    uint64_t (*bytes)(void *store); /* Return the memory in use. */
     void *(*reader_open)(void *store);
     void (*reader_close)(void *reader);
-    const uint8_t *(*get)(void *reader, const uint8_t *key); /* NULL: it is not there. */
+    /* Return NULL if the key is missing. */
+    const uint8_t *(*get)(void *reader, const uint8_t *key);
     /* Return the sum of the first bytes of CONTENDER_BATCH values. */
     uint64_t (*get_batch)(void *reader, const uint8_t (*keys)[CONTENDER_KEY_BYTES]);
-    uint64_t (*scan)(void *reader, bool is_back); /* All keys; return how many. */
-    /* For many threads and values of any size: a put by itself; letting a reader see what is new;
-     * up to @count keys from @key on, whose number is returned. */
+    uint64_t (*scan)(void *reader, bool is_back); /* Scan all keys and return the count. */
+    /* For multithreaded cases and any value size: put in its own transaction; make new writes
+     * visible to a reader; scan up to @count keys from @key and return the count. */
     void (*put_alone)(void *store, const uint8_t *key, const uint8_t *value, size_t value_bytes);
     void (*refresh)(void *reader);
     uint64_t (*scan_some)(void *reader, const uint8_t *key, uint64_t count);
 };
 
-/** Run the cases that the command line asks for with @chosen, and return the exit status. */
+/** Run the cases selected on the command line against @chosen, and return the exit status. */
 int contender_main(int argument_count, char **arguments, const struct contender *chosen);
 
 #endif /* BENCH_CONTENDER_H */

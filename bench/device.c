@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * bench/device - making, writing and removing the file.
- */
 #include "device.h"
 
 #include <errno.h>
@@ -22,7 +19,7 @@ void device_open(struct device *device, const struct bench_options *options)
     bench_path(options, DEVICE_NAME, path, sizeof path);
     int fd = open(path, O_CREAT | O_TRUNC | O_RDWR | O_DIRECT | O_CLOEXEC, 0600);
     if (fd < 0) {
-        bench_fail("open '%s' around the page cache: %s: use a --folder on a disk", path,
+        bench_fail("cannot open '%s' with O_DIRECT: %s; use a --dir on a disk", path,
                    strerror(errno));
     }
     uint8_t *buffer = bench_memory(DEVICE_WRITE_BYTES_MAX);
@@ -55,7 +52,7 @@ uint64_t device_advance(struct device *device, size_t bytes_count)
     return position;
 }
 
-/* Write the next @bytes_count bytes to @fd, as @flags say; return the nanoseconds. */
+/* Write the next @bytes_count bytes to @fd with @flags, and return the nanoseconds it took. */
 static uint64_t write_next(struct device *device, int fd, size_t bytes_count, int flags)
 {
     ASSERT(fd >= 0);

@@ -1,15 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/device - the raw device under a file: what a durable write costs with nothing above it.
+ * Raw device writes: the lower bound for the latency of a durable write.
  *
- * The best that any log on this machine could do with one write outstanding: an aligned write from
- * aligned memory, around the page cache (O_DIRECT), durable when it returns (RWF_DSYNC), into a
- * file whose blocks were all written before. A block that is only allocated, or a file that grows,
- * costs a commit of the file system's journal with each write, and would make the device look slow
- * and us fast.
- *
- *   written before:  |####|####|####|####| ... round and round
- *                     ^ next write
+ * Writes are aligned, use O_DIRECT and RWF_DSYNC, and cycle through a file whose blocks have all
+ * been written before. Writing to unwritten blocks or extending the file would add a file system
+ * metadata commit to each write and make the device look slower than it is.
  *
  * Threads: one owner.
  */
@@ -21,31 +16,30 @@
 
 #include "bench.h"
 
-/* The file is larger than what devices take for the same place, and small enough to fill fast. */
+/* Large enough to avoid rewriting the same device blocks, and small enough to fill quickly. */
 #define DEVICE_FILE_BYTES (UINT64_C(256) << 20)
 /* The largest single write. */
 #define DEVICE_WRITE_BYTES_MAX ((size_t)1 << 20)
 
 /* An open file on the device. */
 struct device {
-    int fd;            /* Around the page cache. */
-    int fd_cached;     /* Through it. */
-    uint64_t position; /* Of the next write. */
-    uint8_t *buffer;   /* DEVICE_WRITE_BYTES_MAX of noise. */
+    int fd;            /* Opened with O_DIRECT. */
+    int fd_cached;     /* Opened without O_DIRECT. */
+    uint64_t position; /* Position of the next write. */
+    uint8_t *buffer;   /* DEVICE_WRITE_BYTES_MAX random bytes. */
 };
 
-/** Create the file "<folder>/device" of @options, fully written, and open it around the page cache.
- * Ends the program if the file system cannot. Gives: device_close. */
+/** Create and fill "<dir>/device" and open it with O_DIRECT, or exit. Release it with
+ * device_close(). */
 void device_open(struct device *device, const struct bench_options *options);
 
-/** Return the position for the next write of @bytes_count bytes, and go past it. */
+/** Return the position for the next write of @bytes_count bytes, and advance past it. */
 uint64_t device_advance(struct device *device, size_t bytes_count);
 
 /** Write @bytes_count bytes, a multiple of the block, durably. Return the nanoseconds it took. */
 uint64_t device_write(struct device *device, size_t bytes_count);
 
-/** Write @bytes_count bytes through the page cache, and leave it at that. Return the nanoseconds.
- */
+/** Write @bytes_count bytes to the page cache without syncing. Return the nanoseconds it took. */
 uint64_t device_write_cached(struct device *device, size_t bytes_count);
 
 /** Close and remove the file. */

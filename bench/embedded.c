@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * bench/embedded - opening and filling our own log.
- */
 #include "embedded.h"
 
 #include <stdlib.h>
@@ -9,11 +6,11 @@
 
 #include "base/limits.h"
 
-/* A case of a few seconds may write gigabytes; it keeps the newest of them. */
+/* Limits disk use, since a case can write gigabytes in seconds. */
 #define RETENTION_BYTES (UINT64_C(2) << 30)
 
-/* Half as much again as the default cache, in batches of 512 KiB, or of the case's own size if that
- * is larger: memory is warm for batches of about one size. */
+/* Warm up with 1.5 times the default cache size, in batches of 512 KiB or the case's batch size if
+ * larger, because cache memory is reused only for batches of similar size. */
 enum { WARM_BATCH_RECORDS = 32, WARM_REST_SECONDS = 1 };
 
 #define WARM_BYTES        ((size_t)384 << 20)
@@ -62,7 +59,7 @@ void embedded_again(struct embedded *embedded,
     }
 }
 
-/* Wait until the log's appends are in its segments, at most a few seconds. */
+/* Sync the log, then allow a second for the segment writes. */
 static void wait_until_written(struct embedded *embedded)
 {
     struct pyr_error error;

@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/embedded - our own log as the cases use it: a fresh store, records of one size.
+ * A temporary embedded store with one log and fixed-size records, for benchmarks. It uses only the
+ * public API.
  *
- * Only what a user of include/pyralog.h has. A case gets a store with the library's defaults, but
- * for what its question is about.
- *
- * Threads: as the calls of include/pyralog.h.
+ * Threads: the same rules as include/pyralog.h.
  */
 #ifndef BENCH_EMBEDDED_H
 #define BENCH_EMBEDDED_H
@@ -16,7 +14,7 @@
 
 #include "bench.h"
 
-/* The record that the promises speak of. */
+/* Default value size, which the performance targets assume. */
 #define EMBEDDED_RECORD_BYTES ((size_t)100)
 
 /* A fresh store with one log, and records to append to it. */
@@ -24,68 +22,63 @@ struct embedded {
     struct pyr_store *store;
     struct pyr_log *log;
     struct pyr_record *records;
-    size_t record_count; /* Of a batch. */
-    size_t record_bytes; /* Of each value. */
+    size_t record_count; /* Records per batch. */
+    size_t record_bytes; /* Bytes per value. */
     uint8_t *values;
 };
 
-/* What a case asks for. */
+/* Settings for a benchmark store. */
 struct embedded_options {
-    const char *name;               /* The store's folder below the bench's. */
-    struct pyr_store_options store; /* After pyr_store_options_init(). */
-    struct pyr_log_options log;     /* After pyr_log_options_init(). */
-    size_t record_count;            /* Records of a batch. */
-    size_t record_bytes;            /* Of each value. */
+    const char *name;               /* Name of the store's directory under --dir. */
+    struct pyr_store_options store; /* Initialized by pyr_store_options_init(). */
+    struct pyr_log_options log;     /* Initialized by pyr_log_options_init(). */
+    size_t record_count;            /* Records per batch. */
+    size_t record_bytes;            /* Bytes per value. */
 };
 
-/** Return options with the library's defaults: one record of EMBEDDED_RECORD_BYTES, @sync, and
- * retention that bounds the disk that a case takes. */
+/** Return the library's defaults with policy @sync, one record of EMBEDDED_RECORD_BYTES per batch,
+ * and a retention limit that bounds disk use. */
 struct embedded_options embedded_defaults(enum pyr_sync sync);
 
-/** Remove what an earlier run left, then open the store and its log and make the records. Ends the
- * program if it cannot. Gives: embedded_close. */
+/** Create a new store, log and records, replacing any earlier store, or exit. Release them with
+ * embedded_close(). */
 void embedded_open(struct embedded *embedded,
                    const struct bench_options *options,
                    const struct embedded_options *wanted);
 
-/** Open the store of @wanted, which is there, and its log; else as embedded_open. Gives:
- * embedded_leave, or embedded_close. */
+/** Open like embedded_open(), but keep the existing data. Release with embedded_leave() or
+ * embedded_close(). */
 void embedded_again(struct embedded *embedded,
                     const struct bench_options *options,
                     const struct embedded_options *wanted);
 
-/**
- * Append until the log has used all the memory that it will use, and wait until it is written; then
- * warm the machine's memory for @bytes_expected bytes of segments.
- *
- * What is measured after it is the steady state: a log's cache and journal are not fresh but for
- * its first second.
- */
+/** Bring the log to a steady state: append until its cache and WAL are fully allocated, wait for
+ * the writes, then warm memory for @bytes_expected bytes of segments. */
 void embedded_warm(struct embedded *embedded,
                    const struct bench_options *options,
                    size_t bytes_expected);
 
-/** Append all records as one batch and wait for the policy. Ends the program if it fails. */
+/** Append all records as one batch and wait for the acknowledgement. Exit on failure. */
 void embedded_append(struct embedded *embedded);
 
-/** Return a reader of the log from @offset on. Gives: pyr_reader_close. */
+/** Open a reader at @offset. The caller must close it with pyr_reader_close(). */
 struct pyr_reader *embedded_reader(struct embedded *embedded, int64_t offset);
 
-/** Return one past the last offset of the log. */
+/** Return the log end offset. */
 int64_t embedded_end(struct embedded *embedded);
 
 /** Read every batch once; return how many bytes there were. */
 uint64_t embedded_pass_bytes(struct embedded *embedded);
 
-/** Close the store and remove its folder. */
+/** Close the store and remove its directory. */
 void embedded_close(struct embedded *embedded,
                     const struct bench_options *options,
                     const struct embedded_options *wanted);
 
-/** Close the store and leave its folder. */
+/** Close the store and keep its directory. */
 void embedded_leave(struct embedded *embedded);
 
-/** Return the word for @sync. */
+/** Return the name of the sync policy @sync. */
 const char *embedded_sync_name(enum pyr_sync sync);
 
 #endif /* BENCH_EMBEDDED_H */

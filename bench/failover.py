@@ -1,16 +1,15 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""bench/failover.py - how long real nodes pause without a leader, how fast one catches up, what they cost when idle.
+"""Measure failover time, catch-up speed and idle cost with real node processes.
 
-    failover.py                             everything, a row each; some minutes
-    failover.py kill pause --rounds 20      these rows only
-    failover.py --results failover.md
+    failover.py                             run every scenario; takes several minutes
+    failover.py kill pause --rounds 20      run only these scenarios
+    failover.py --results FILE              also write the results as Markdown
 
-Real processes, default settings, sync always, W = 2 of 3. One prober a node keeps asking its node to
-append a record of 100 bytes: a node that does not lead refuses, the leader acknowledges. So the pause
-is that of the cluster and not of a client's patience: from the moment before the blow to the first
-acknowledgement of a later epoch. What would make it a lie: probers that sleep (2 ms here), and another
-load on the machine, which the page names.
+Nodes use default settings, sync always, and W = 2 of 3. One prober per node continuously appends
+100-byte records, retrying 2 ms after a rejection, so the results do not depend on client timeouts.
+Failover time runs from just before the fault to the first acknowledgement in a later epoch. Other
+load on the machine distorts the results; the report includes the load average.
 """
 import argparse
 import contextlib
@@ -37,22 +36,22 @@ TOPIC = "failover"
 RECORD = b"x" * 100
 REFUSED_S = 0.002
 CONNECT_TIMEOUT_S = 1
-STRANGE_S = 5  # A pause that wants an explanation.
-QUIET_S = 0.5  # Between the return of a node and the next blow.
+SLOW_FAILOVER_S = 5  # Print diagnostics for a failover longer than this.
+QUIET_S = 0.5  # Delay between a node's recovery and the next fault.
 IDLE_SECONDS = 20
 CALM_SECONDS = 600
 MANY_PARTITIONS = 1000
 SECONDS_MAX = 60
 GIB, RECORD_BYTES = 1 << 30, 110
 LOADED_SECONDS = 10
-LOOK_SECONDS = 0.2
-SETTLE_SECONDS = 10  # For the disk, and for what the leader takes for usual, to get over the gibibyte.
+POLL_SECONDS = 0.2
+SETTLE_SECONDS = 10  # Lets the disk and the leader's latency baseline recover after writing 1 GiB.
 PIECE_BYTES = 256 << 10
 BUILD = harness.program().parent.parent.parent
 
 
 class Prober(threading.Thread):
-    """Asks one node to append, again and again; keeps (time, epoch) of the newest acknowledgements."""
+    """Appends to one node in a loop, and records the (time, epoch) of each acknowledgement."""
 
     def __init__(self, cluster, number, log):
         super().__init__(daemon=True)
@@ -78,7 +77,7 @@ class Prober(threading.Thread):
             time.sleep(REFUSED_S)
 
 
-class Stage:
+class Testbed:
     """Three nodes, a topic of one partition, and a prober for each node."""
 
     def __init__(self, options, with_proxy=False):
@@ -113,12 +112,12 @@ class Stage:
                    default=None)
 
     def gap(self, epoch):
-        """Return the seconds between the last acknowledgement up to @epoch and the first one after it."""
-        after = harness.wait_for("the next leads", lambda: self.first_after(epoch), SECONDS_MAX)
+        """Return the seconds between the last acknowledgement up to @epoch and the first in a later epoch."""
+        after = harness.wait_for("a new leader is elected", lambda: self.first_after(epoch), SECONDS_MAX)
         return after - max(at for prober in self.probers for at, old in prober.acknowledged[-1000:] if old <= epoch)
 
-    def is_level(self, number):
-        """Return whether node @number has all that is committed."""
+    def is_caught_up(self, number):
+        """Return whether node @number has caught up with the leader."""
         try:
             ends = []
             for node, level in ((self.newest()[2], "leader"), (number, "local")):
@@ -129,39 +128,39 @@ class Stage:
         except (OSError, wire.WireError):
             return False
 
-    def pause(self, strike, mend):
-        """Return the seconds from the blow at the leader to the next acknowledged write."""
-        begun = time.monotonic()
-        harness.wait_for("writes go on", lambda: self.newest()[1] > begun, SECONDS_MAX)
+    def pause(self, inject, recover):
+        """Inject a fault at the leader and return the seconds until the next acknowledged write."""
+        started = time.monotonic()
+        harness.wait_for("writes are acknowledged", lambda: self.newest()[1] > started, SECONDS_MAX)
         epoch, _, leader = self.newest()
-        struck = time.monotonic()
-        strike(leader)
+        injected_at = time.monotonic()
+        inject(leader)
         at = harness.wait_for("a new leader takes writes", lambda: self.first_after(epoch), SECONDS_MAX)
-        if at - struck > STRANGE_S:
-            print(f"{at - struck:.1f} s without node {leader}, epoch {epoch}; the last refusals: "
+        if at - injected_at > SLOW_FAILOVER_S:
+            print(f"{at - injected_at:.1f} s without node {leader}, epoch {epoch}; the last refusals: "
                   f"{[(prober.number, prober.is_alive(), prober.trouble) for prober in self.probers]}\n"
                   f"{self.cluster.log_tail()}", file=sys.stderr)
-        mend(leader)
-        harness.wait_for(f"node {leader} is level", lambda: self.is_level(leader), SECONDS_MAX)
+        recover(leader)
+        harness.wait_for(f"node {leader} has caught up", lambda: self.is_caught_up(leader), SECONDS_MAX)
         time.sleep(QUIET_S)
-        return at - struck
+        return at - injected_at
 
 
-def share(values, part):
-    """Return the value below which @part of @values lie."""
+def quantile(values, part):
+    """Return the quantile @part of @values."""
     ordered = sorted(values)
     return ordered[min(len(ordered) - 1, int(part * len(ordered)))]
 
 
-def told(found):
-    return (f"p50 {1000 * share(found, 0.5):.0f} ms, p99 {1000 * share(found, 0.99):.0f} ms, "
+def summarize(found):
+    return (f"p50 {1000 * quantile(found, 0.5):.0f} ms, p99 {1000 * quantile(found, 0.99):.0f} ms, "
             f"longest {1000 * max(found):.0f} ms, of {len(found)}")
 
 
-def pauses(strike, mend, options, with_proxy=False):
-    """Strike leaders, one after the other; return the figures."""
-    with Stage(options, with_proxy) as stage:
-        return told([stage.pause(lambda leader: strike(stage.cluster, leader), lambda leader: mend(stage.cluster, leader))
+def pauses(inject, recover, options, with_proxy=False):
+    """Inject a fault at each successive leader, and return a summary of the failover times."""
+    with Testbed(options, with_proxy) as testbed:
+        return summarize([testbed.pause(lambda leader: inject(testbed.cluster, leader), lambda leader: recover(testbed.cluster, leader))
                      for _ in range(options.rounds)])
 
 
@@ -176,54 +175,54 @@ def pause(options):
 
 
 def cut(options):
-    """the leader's links swallow everything, to the next acknowledged write | p99 < 1500 ms"""
+    """network partition of the leader to the next acknowledged write | p99 < 1500 ms"""
     return pauses(lambda cluster, leader: cluster.network.between([leader], cluster.nodes, "swallow"),
                   lambda cluster, leader: cluster.network.heal(), options, with_proxy=True)
 
 
 def move(options):
-    """pause of writes when the leader hands over | < 50 ms"""
+    """write pause during a leadership transfer | < 50 ms"""
     found = []
-    with Stage(options) as stage:
+    with Testbed(options) as testbed:
         for _ in range(options.rounds):
-            begun = time.monotonic()
-            harness.wait_for("writes go on", lambda: stage.newest()[1] > begun, SECONDS_MAX)
-            epoch, _, leader = stage.newest()
-            with stage.cluster.connect(leader) as client:
-                client.call("LEADER_MOVE", log=stage.probers[0].log, node=leader % 3 + 1)
-            found.append(stage.gap(epoch))
+            started = time.monotonic()
+            harness.wait_for("writes are acknowledged", lambda: testbed.newest()[1] > started, SECONDS_MAX)
+            epoch, _, leader = testbed.newest()
+            with testbed.cluster.connect(leader) as client:
+                client.call("LEADER_MOVE", log=testbed.probers[0].log, node=leader % 3 + 1)
+            found.append(testbed.gap(epoch))
             time.sleep(QUIET_S)
-    return told(found)
+    return summarize(found)
 
 
 def stop(options):
-    """pause of writes when the leader is stopped in order | < 50 ms"""
+    """write pause during a clean shutdown of the leader | < 50 ms"""
     found = []
-    with Stage(options) as stage:
+    with Testbed(options) as testbed:
         for _ in range(options.rounds):
-            begun = time.monotonic()
-            harness.wait_for("writes go on", lambda: stage.newest()[1] > begun, SECONDS_MAX)
-            epoch, _, leader = stage.newest()
-            stage.cluster.stop(leader)
-            found.append(stage.gap(epoch))
-            stage.cluster.launch(leader)
-            harness.wait_for(f"node {leader} is level", lambda: stage.is_level(leader), SECONDS_MAX)
+            started = time.monotonic()
+            harness.wait_for("writes are acknowledged", lambda: testbed.newest()[1] > started, SECONDS_MAX)
+            epoch, _, leader = testbed.newest()
+            testbed.cluster.stop(leader)
+            found.append(testbed.gap(epoch))
+            testbed.cluster.launch(leader)
+            harness.wait_for(f"node {leader} has caught up", lambda: testbed.is_caught_up(leader), SECONDS_MAX)
             time.sleep(QUIET_S)
-    return told(found)
+    return summarize(found)
 
 
 def ticks():
-    """Return how long all processors have been idle, taken by a host, and there."""
+    """Return the idle, stolen and total CPU ticks."""
     fields = list(map(int, Path("/proc/stat").read_text().split()[1:9]))
     return fields[3] + fields[4], fields[7], sum(fields)
 
 
 def calm(options):
-    """failovers in ten minutes with both cores burning, and synced appends | 0"""
-    with Stage(options) as stage, contextlib.ExitStack() as burning:
-        chosen = lead_move(stage.cluster, TOPIC)["leader"]  # Balance would do that at some time, which is no failover.
-        harness.wait_for("the first replica takes writes", lambda: stage.newest()[2] == chosen, SECONDS_MAX)
-        begun = time.monotonic()
+    """failovers in ten minutes of synced appends with all cores saturated | 0"""
+    with Testbed(options) as testbed, contextlib.ExitStack() as burning:
+        chosen = transfer_leadership(testbed.cluster, TOPIC)["leader"]  # Otherwise leader balancing would count as a failover.
+        harness.wait_for("the first replica takes writes", lambda: testbed.newest()[2] == chosen, SECONDS_MAX)
+        started = time.monotonic()
         for _ in range(options.burners):
             burner = subprocess.Popen([sys.executable, "-c", "while True: pass"])
             burning.callback(burner.wait)
@@ -231,8 +230,8 @@ def calm(options):
         first = ticks()
         time.sleep(CALM_SECONDS)
         idled, _, whole = (now - then for now, then in zip(ticks(), first))
-        acknowledged = sorted(row for prober in stage.probers for row in prober.acknowledged if row[0] > begun)
-    firsts = {epoch: at - begun for at, epoch in reversed(acknowledged)}
+        acknowledged = sorted(row for prober in testbed.probers for row in prober.acknowledged if row[0] > started)
+    firsts = {epoch: at - started for at, epoch in reversed(acknowledged)}
     later = sorted(firsts.values())[1:]
     epochs = f"{len(later)}" + "".join(f", after {at:.0f} s" for at in later)
     longest = max(after[0] - before[0] for before, after in zip(acknowledged, acknowledged[1:]))
@@ -241,14 +240,14 @@ def calm(options):
 
 
 def end_at(cluster, number, log):
-    """Return where @log ends at node @number; 0 while it does not say."""
+    """Return the end offset of @log on node @number, or 0 if the node does not respond."""
     with contextlib.suppress(OSError, wire.WireError), cluster.connect(number, CONNECT_TIMEOUT_S) as client:
         return client.ask("FETCH", log=log, offset=0, bytes_max=1, level=clients.LEVELS["local"])[0]["offset_end"]
     return 0
 
 
-def lead_move(cluster, topic):
-    """Ask that the first partition of @topic be led by its first replica, where balance leaves it; return its row."""
+def transfer_leadership(cluster, topic):
+    """Transfer leadership of partition 0 of @topic to its preferred replica, and return its metadata."""
     row = clients.find_partition(cluster, topic, 0)
     first = row["replicas"][0]["node"]
     with cluster.connect(row["leader"]) as client:
@@ -257,114 +256,115 @@ def lead_move(cluster, topic):
 
 
 def first_segment(cluster, row):
-    """Return the path of the oldest .log that the leader of @row has."""
+    """Return the path of the leader's oldest segment."""
     return min(cluster.nodes[row["leader"]].data.glob(f"{nodes.TOPIC}-0/*.log"))
 
 
 @contextlib.contextmanager
 def behind(options):
-    """Yield (cluster, the partition's row, a node that is stopped and lacks 1 GiB of it, the speed of a synced copy)."""
+    """Yield (cluster, partition metadata, a stopped node that is 1 GiB behind, the speed of a synced file copy)."""
     with harness.Cluster(3, options.settings, with_proxy=False) as cluster:
         cluster.start()
         clients.create_topic(cluster, nodes.TOPIC, 1)
-        row = lead_move(cluster, nodes.TOPIC)
+        row = transfer_leadership(cluster, nodes.TOPIC)
         harness.wait_for("the first replica leads", lambda: (nodes.led(cluster) or {}).get("leader") == row["leader"])
-        leader, away = cluster.nodes[row["leader"]], row["leader"] % 3 + 1
-        nodes.run_in(BUILD, nodes.environment_of(cluster, row))
-        cluster.stop(away)
+        leader, lagging = cluster.nodes[row["leader"]], row["leader"] % 3 + 1
+        nodes.warm_up(BUILD, nodes.environment_of(cluster, row))
+        cluster.stop(lagging)
         nodes.append(BUILD, leader.client, GIB // RECORD_BYTES)
         os.sync()
-        begun = time.monotonic()
+        started = time.monotonic()
         with open(shutil.copy(first_segment(cluster, row), cluster.directory), "rb") as copy:
             os.fsync(copy.fileno())
-            copied = os.fstat(copy.fileno()).st_size / (time.monotonic() - begun)
-        yield cluster, row, away, copied
+            copied = os.fstat(copy.fileno()).st_size / (time.monotonic() - started)
+        yield cluster, row, lagging, copied
 
 
-def fed(cluster, row, away, copied, goes_on=lambda: True):
-    """Start node @away; return how fast it is fed until it has what there is now, or as long as @goes_on says."""
+def measure_catch_up(cluster, row, lagging, copied, should_continue=lambda: True):
+    """Start node @lagging and report its speed until it reaches the current log end or @should_continue returns false."""
     end = end_at(cluster, row["leader"], row["log"])
-    cluster.launch(away)
-    first = harness.wait_for("it has its log", lambda: end_at(cluster, away, row["log"]))
-    begun, reached = time.monotonic(), first
-    while reached < end and goes_on():
-        time.sleep(LOOK_SECONDS)
-        reached = end_at(cluster, away, row["log"])
-    speed = (reached - first) * RECORD_BYTES / (time.monotonic() - begun)
-    return share(speed, copied)
+    cluster.launch(lagging)
+    first = harness.wait_for("it has its log", lambda: end_at(cluster, lagging, row["log"]))
+    started, reached = time.monotonic(), first
+    while reached < end and should_continue():
+        time.sleep(POLL_SECONDS)
+        reached = end_at(cluster, lagging, row["log"])
+    speed = (reached - first) * RECORD_BYTES / (time.monotonic() - started)
+    return format_speed(speed, copied)
 
 
-def share(speed, copied):
-    """Return words for @speed beside that of a copy."""
+def format_speed(speed, copied):
+    """Format @speed relative to the speed of a file copy."""
     return f"{speed / 1e6:.0f} MB/s, {speed / copied:.2f} of a synced copy's {copied / 1e6:.0f}"
 
 
 def catch_up(options):
-    """a follower that is 1 GiB behind, while nobody appends | half the speed of a copy"""
-    with behind(options) as stage:
-        return fed(*stage)
+    """catch-up of a follower 1 GiB behind, without load | half the speed of a file copy"""
+    with behind(options) as testbed:
+        return measure_catch_up(*testbed)
 
 
 def catch_up_loaded(options):
-    """the same, while 100,000 records/s go on | half the speed of a copy, p99 up by a quarter at most"""
-    with behind(options) as stage:
-        return under_load(stage, fed)
+    """the same, under 100,000 records/s | half the speed of a file copy, p99 up by at most 25%"""
+    with behind(options) as testbed:
+        return under_load(testbed, measure_catch_up)
 
 
 def catch_up_apart(options):
-    """the same, and the follower's files lie in memory, for a disk of its own | likewise"""
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as folder, behind(options) as stage:
-        cluster, _, away, _ = stage
-        data = cluster.nodes[away].data
-        data.symlink_to(shutil.move(data, folder))
+    """the same, with the follower on tmpfs to model a separate disk | the same"""
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory, behind(options) as testbed:
+        cluster, _, lagging, _ = testbed
+        data = cluster.nodes[lagging].data
+        data.symlink_to(shutil.move(data, directory))
         os.sync()
-        return under_load(stage, fed)
+        return under_load(testbed, measure_catch_up)
 
 
 def catch_up_bare(options):
-    """nobody catches up, and a plain program copies beside that load at half the speed of a copy | what one disk allows"""
-    with behind(options) as stage:
-        return under_load(stage, copied_plainly)
+    """a plain file copy at half speed under the same load, instead of a catch-up | reference only"""
+    with behind(options) as testbed:
+        return under_load(testbed, copied_plainly)
 
 
-def copied_plainly(cluster, row, _, copied, goes_on):
-    """Do the least that catching up takes, at half of @copied: read the leader's segment in pieces, and write each once, durably."""
-    piece, begun, count = mmap.mmap(-1, PIECE_BYTES), time.monotonic(), 0
-    looks = 0
+def copied_plainly(cluster, row, _, copied, should_continue):
+    """Do the minimum I/O of a catch-up at half the speed @copied: read the leader's segment and write it durably."""
+    piece, started, count = mmap.mmap(-1, PIECE_BYTES), time.monotonic(), 0
+    polls = 0
     with open(os.open(first_segment(cluster, row), os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as source, \
             open(os.open(cluster.directory / "bare", os.O_WRONLY | os.O_CREAT | os.O_DIRECT | os.O_DSYNC), "wb", buffering=0) as file:
-        while goes_on() and source.readinto(piece) == PIECE_BYTES:
+        while should_continue() and source.readinto(piece) == PIECE_BYTES:
             count += file.write(piece)
-            if time.monotonic() > begun + looks * LOOK_SECONDS:
-                looks += 1
+            if time.monotonic() > started + polls * POLL_SECONDS:
+                polls += 1
                 end_at(cluster, row["leader"], row["log"])
-            time.sleep(max(0, begun + 2 * count / copied - time.monotonic()))
-    return share(count / (time.monotonic() - begun), copied)
+            time.sleep(max(0, started + 2 * count / copied - time.monotonic()))
+    return format_speed(count / (time.monotonic() - started), copied)
 
 
-def under_load(stage, work):
-    """Return what @work says of @stage while 100,000 records/s go on; and how long these take, before and meanwhile.
+def under_load(testbed, work):
+    """Run @work under a load of 100,000 records/s; report its result and the append latency before and during it.
 
-    Each second has its 99th percentile. Their median is the figure, since a disk that stands still once decides that of
-    all together, with or without @work; the worst is told beside it.
+        The latency is the median of the per-second p99 values, because a single disk stall would dominate an
+        overall p99.
+        The worst second is reported too.
     """
-    cluster, row, *_ = stage
+    cluster, row, *_ = testbed
     report = cluster.directory / "load.json"
     with subprocess.Popen([harness.program().with_name("pyralog-load"), f"--cluster={cluster.nodes[row['leader']].client}",
                            f"--topic={nodes.TOPIC}", "--rate=100000", "--batch=100", "--threads=4", f"--report={report}",
                            f"--duration={SETTLE_SECONDS + 2 * LOADED_SECONDS}s"], stdout=subprocess.DEVNULL) as load:
-        begun = SETTLE_SECONDS + LOADED_SECONDS
-        until = time.monotonic() + begun
-        while time.monotonic() < until:  # As while somebody is fed: to look takes a processor, too.
-            time.sleep(LOOK_SECONDS)
+        started = SETTLE_SECONDS + LOADED_SECONDS
+        until = time.monotonic() + started
+        while time.monotonic() < until:  # Poll as during the catch-up, since polling also uses CPU.
+            time.sleep(POLL_SECONDS)
             end_at(cluster, row["leader"], row["log"])
         since = time.monotonic()
-        speed = work(*stage, lambda: load.poll() is None)
-        ended = begun + max(1, round(time.monotonic() - since))
+        speed = work(*testbed, lambda: load.poll() is None)
+        ended = started + max(1, round(time.monotonic() - since))
     if load.returncode != 0:
         raise harness.ClusterError(f"pyralog-load ended with {load.returncode}")
     seconds = [second["p99_ns"] / 1e6 for second in json.loads(report.read_text())["append"]["over_time"]]
-    before, during = seconds[SETTLE_SECONDS:begun], seconds[begun:ended]
+    before, during = seconds[SETTLE_SECONDS:started], seconds[started:ended]
     usual, now = statistics.median(before), statistics.median(during)
     return (f"{speed}; p99 {usual:.2f} ms before and {now:.2f} meanwhile, {now / usual:.2f} times; "
             f"in the worst second {max(before):.1f} and {max(during):.1f}")
@@ -376,7 +376,7 @@ def cpu_seconds(process):
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def resident_mb(process):
+def rss_mb(process):
     """Return the memory of @process, in MB."""
     for line in Path(f"/proc/{process.pid}/status").read_text().splitlines():
         if line.startswith("VmRSS"):
@@ -385,7 +385,7 @@ def resident_mb(process):
 
 
 def idle_cost(options, count, partitions):
-    """Return what each of @count nodes costs while nobody asks for anything."""
+    """Report the highest memory and CPU use among @count idle nodes."""
     with harness.Cluster(count, options.settings, with_proxy=False) as cluster:
         cluster.start()
         if partitions:
@@ -395,22 +395,22 @@ def idle_cost(options, count, partitions):
         before = [cpu_seconds(process) for process in processes]
         time.sleep(IDLE_SECONDS)
         shares = [(cpu_seconds(process) - old) / IDLE_SECONDS for process, old in zip(processes, before)]
-        return (f"{max(map(resident_mb, processes)):.1f} MB resident, {100 * max(shares):.2f} % of a core "
+        return (f"{max(map(rss_mb, processes)):.1f} MB RSS, {100 * max(shares):.2f} % of a core "
                 f"(the most of {count} nodes)")
 
 
 def idle(options):
-    """an idle node, alone | < 30 MB"""
+    """an idle single node | < 30 MB"""
     return idle_cost(options, 1, 0)
 
 
 def idle_three(options):
-    """an idle node of three | < 30 MB"""
+    """an idle node in a cluster of three | < 30 MB"""
     return idle_cost(options, 3, 0)
 
 
 def idle_many(options):
-    """a node of three with 1,000 idle partitions | < 1 % of a core"""
+    """a node in a cluster of three with 1,000 idle partitions | < 1 % of a core"""
     return idle_cost(options, 3, MANY_PARTITIONS)
 
 
@@ -420,14 +420,14 @@ ROWS = {function.__name__: function
 
 
 def page(rows, command):
-    """Return the page of results."""
+    """Return the results as Markdown."""
     version = subprocess.run([harness.program(), "--version"], stdout=subprocess.PIPE, text=True, check=False)
     lines = ["# Failover and idle cost of real processes", "",
-             "Made by `bench/failover.py`, which says how: three nodes on one machine, sync always, W = 2.", "",
+             "Generated by `bench/failover.py`: three nodes on one machine, sync always, W = 2.", "",
              "| | |", "|---|---|", f"| command | `{command}` |",
              f"| build | {version.stdout.splitlines()[0] if version.stdout else 'unknown'} |",
              f"| machine | {os.cpu_count()} cores, load average {os.getloadavg()[1]:.1f} over five minutes |", "",
-             "| what | aim | measured |", "|---|---|---|"]
+             "| scenario | target | measured |", "|---|---|---|"]
     for name, text in rows.items():
         what, _, aim = ROWS[name].__doc__.partition(" | ")
         lines.append(f"| {what} | {aim} | {text} |")
@@ -437,10 +437,10 @@ def page(rows, command):
 def main(arguments):
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("rows", nargs="*", metavar="ROW", help=f"of {', '.join(ROWS)}; default: all")
-    parser.add_argument("--rounds", type=int, default=100, help="blows a row (100)")
-    parser.add_argument("--results", type=Path, help="write a page")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=JSON", help="a setting of all nodes")
-    parser.add_argument("--burners", type=int, default=os.cpu_count(), help="of calm; 0 where other work fills the machine")
+    parser.add_argument("--rounds", type=int, default=100, help="faults per scenario (100)")
+    parser.add_argument("--results", type=Path, help="write the results to this Markdown file")
+    parser.add_argument("--set", action="append", default=[], metavar="KEY=JSON", help="override a setting on all nodes")
+    parser.add_argument("--burners", type=int, default=os.cpu_count(), help="busy-loop processes for the calm scenario; 0 if the machine is already loaded")
     options = parser.parse_args(arguments)
     options.settings = {key: json.loads(value) for key, value in (pair.split("=", 1) for pair in options.set)}
     if unknown := set(options.rows) - set(ROWS):

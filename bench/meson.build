@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-# One program a question (bench/README.md). They are started by bench/run, which takes the medians.
+# The benchmark programs, which bench/run starts. See bench/README.md.
 dep_rocksdb = dependency('rocksdb', required: get_option('rocksdb'))
 
 bench_lib = static_library('bench', 'bench.c', 'budget.c', 'device.c', 'team.c',
   dependencies: [base_dep, dep_threads])
 bench_dep = declare_dependency(link_with: bench_lib, dependencies: [base_dep, dep_threads])
 
-executable('paper', 'paper.c', dependencies: [bench_dep, metadata_dep])
+executable('bench_placement', 'bench_placement.c', dependencies: [bench_dep, metadata_dep])
 executable('bench_device', 'bench_device.c', dependencies: [bench_dep, dep_uring])
 executable('bench_memory', 'bench_memory.c', dependencies: bench_dep)
 executable('bench_transport', 'bench_transport.c', dependencies: [bench_dep, io_dep, transport_dep])
@@ -28,7 +28,7 @@ if dep_rocksdb.found()
   executable('peer_rocksdb', 'peer_rocksdb.c', dependencies: [bench_dep, dep_rocksdb])
 endif
 
-# The embedded log's own questions, as soon as there is one.
+# Benchmarks of the embedded log.
 if is_variable('embed_dep')
   embedded_lib = static_library('bench_embedded', 'embedded.c', dependencies: [bench_dep, embed_dep])
   embedded_dep = declare_dependency(link_with: embedded_lib, dependencies: [bench_dep, embed_dep])
@@ -39,5 +39,5 @@ if is_variable('embed_dep')
   executable('bench_keys', 'bench_keys.c', 'trial.c', dependencies: embedded_dep)
 endif
 
-# `meson test --benchmark` measures everything, one figure after the other.
+# `meson test --benchmark` runs all benchmarks in sequence.
 benchmark('all', find_program('run'), args: ['--all'], timeout: 0)

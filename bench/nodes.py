@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""bench/nodes - real nodes for a program that measures them.
+"""Start real nodes for a benchmark.
 
-    with nodes.up(3, build, folder) as environment:
-        ...run bench_node with it...
+    with nodes.up(3, build, directory) as environment:
+        ...run bench_node with this environment...
 
-Their files lie in a folder of their own below @folder, on the device to be measured, and go with them.
+The nodes keep their files in a subdirectory that is removed afterward.
 """
 import contextlib
 import json
@@ -19,13 +19,13 @@ import clients  # noqa: E402
 import harness  # noqa: E402
 
 TOPIC = "bench"
-RUN_IN_RECORDS = 8_000_000  # Of 110 bytes: 13 journal files.
+RUN_IN_RECORDS = 8_000_000  # At 110 bytes each, these fill 13 WAL files.
 SYNCS = ["always", "batch", "os", "as configured"]
 CONFIGS = Path(__file__).resolve().parent.parent / "configs"
 
 
 def preset(name):
-    """Return the settings of configs/@name.json, but for who the nodes are, by their whole names."""
+    """Return the settings of configs/@name.json as dotted keys, without the node's identity."""
     text = "".join(line for line in (CONFIGS / f"{name}.json").open(encoding="utf-8")
                    if not line.startswith("//"))
     settings = {}
@@ -42,12 +42,11 @@ def preset(name):
 
 
 @contextlib.contextmanager
-def up(count, build, folder, sync="always", config=None, more=None):
-    """Start @count nodes of @build with default settings, or those of the preset @config and @more, and a topic of one
-    partition that @count of them hold, with the policy @sync; yield the environment that names its leader
-    and its log."""
+def up(count, build, directory, sync="always", config=None, more=None):
+    """Start @count nodes with the preset @config and the settings @more, and create a topic with one partition,
+        @count replicas and policy @sync. Yield the environment that identifies its leader and log."""
     os.environ["PYRALOG_BUILD"] = str(build)
-    place = Path(folder) / f"nodes-{os.getpid()}"
+    place = Path(directory) / f"nodes-{os.getpid()}"
     settings = {**(preset(config) if config else {}), **(more or {})}
     with contextlib.ExitStack() as closing:
         closing.callback(shutil.rmtree, place, ignore_errors=True)
@@ -59,25 +58,25 @@ def up(count, build, folder, sync="always", config=None, more=None):
 
 
 def led(cluster):
-    """Return the partition's row if the node that it names does lead: bench_node asks no other, and not twice."""
+    """Return the partition's metadata once its listed leader really leads; bench_node does not retry."""
     row = clients.find_partition(cluster, TOPIC, 0)
     own = cluster.nodes[row["leader"]].status()["partitions"]
     return row if any(one["topic"] == TOPIC and one["role"] == "leader" for one in own) else None
 
 
 def environment_of(cluster, row, sync="always", acks="all"):
-    """Return what tells bench_node of the partition of @row."""
+    """Return the environment that points bench_node at the partition @row."""
     return {"PYRALOG_NODE": str(cluster.nodes[row["leader"]].client), "PYRALOG_LOG": row["log"].hex(), "PYRALOG_SYNC": sync,
             "PYRALOG_ACKS": acks, "PYRALOG_COPIES": str(len(cluster.nodes)),
             "PYRALOG_PROCESSES": ",".join(str(node.process.pid) for node in cluster.nodes.values() if node.process)}
 
 
-def run_in(build, environment):
-    """Load the nodes until their journals have all their files: until then each byte is written a third time, as zeros."""
+def warm_up(build, environment):
+    """Append until all WAL files exist. Until then, zero-filling new files adds a third write per byte."""
     append(build, environment["PYRALOG_NODE"], RUN_IN_RECORDS)
 
 
 def append(build, server, records):
-    """Append so many @records of 100 bytes, as fast as they are taken."""
+    """Append @records records of 100 bytes as fast as possible."""
     subprocess.run([Path(build) / "src" / "cli" / "pyralog-load", f"--cluster={server}", f"--topic={TOPIC}", f"--count={records}",
                     "--size=100B", "--batch=1000", "--async=8"], capture_output=True, check=True)

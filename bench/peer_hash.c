@@ -1,12 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/peer_hash - how fast would gets be if there were nothing but a hash table?
+ * A plain hash table, as an upper bound for the key-value workloads of contender.h.
  *
- * The bare minimum that finds a value by its key: an open table of hash and pointer, half full at
- * the most, and key and value side by side, both in large pages. It cannot grow, delete, or be read
- * while it is written; nothing is stored.
- *
- * What would make it a lie: see bench/contender.h. It is built as we are, and called as we are.
+ * It uses open addressing, is at most half full, and stores keys next to their values in huge
+ * pages. It has no resizing, deletion, concurrent writes or persistence.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -17,7 +14,7 @@
 struct pair {
     uint8_t key[CONTENDER_KEY_BYTES];
     uint8_t value[CONTENDER_VALUE_BYTES];
-    uint8_t rest[12]; /* To two lines of the cache. */
+    uint8_t rest[12]; /* Pads the pair to two cache lines. */
 };
 
 struct slot {

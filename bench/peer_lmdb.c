@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/peer_lmdb - how many keys a second does LMDB take, find and go through?
+ * Runs the key-value workloads of contender.h against LMDB.
  *
- * The nearest rival for reading: a tree in a mapping, read without locks and without a copy.
- *
- * Method: as bench/contender.h has it. Puts go in transactions of 1000 that are not synced
- * (MDB_NOSYNC, and a writable mapping), which is LMDB at its fastest; a reader keeps one
- * transaction. With several threads, and where policies are compared, each put is a transaction.
+ * Bulk puts use unsynced transactions of 1000 (MDB_NOSYNC and a writable map), LMDB's fastest mode,
+ * and a reader keeps one transaction open. In the multithreaded and sync policy cases, each put is
+ * its own transaction.
  */
 #include <lmdb.h>
 #include <stdlib.h>
@@ -19,14 +17,14 @@ enum { PUTS_A_TRANSACTION = 1000 };
 
 #define FOLDER_NAME "lmdb"
 
-/* A reader beside the writer keeps old pages; it is a sparse file. */
+/* Generous, because a concurrent reader pins old pages. The file is sparse. */
 #define MAP_BYTES_A_KEY 16000
 #define MAP_BYTES_MIN   ((size_t)64 << 20)
 
 struct lmdb {
     MDB_env *env;
     MDB_dbi table;
-    MDB_txn *writing; /* Or NULL. */
+    MDB_txn *writing; /* The open write transaction, or NULL. */
     int puts;
 };
 
@@ -142,7 +140,7 @@ static void lmdb_put_alone(void *store,
     must(mdb_txn_commit(txn));
 }
 
-/* Begin a new transaction: an old one keeps all pages that were replaced since. */
+/* Renew the read transaction, since an old one pins all pages replaced after it started. */
 static void lmdb_refresh(void *opened)
 {
     const struct lmdb_reader *reader = opened;

@@ -1,15 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/peer_rocksdb - how many records a second does RocksDB's write-ahead log make durable here?
+ * Measures durable write throughput of RocksDB's WAL, for comparison with the embedded log.
  *
- * The nearest rival inside a process: a C library whose log groups the commits of many threads.
- *
- * Method: records of 100 bytes, 8 of them a sequential key; each write waits for the log's sync.
- * RocksDB gets a memtable that is never full during a case and no compression, so that only its log
- * is compared; the log itself is as RocksDB sets it up.
- *
- * What would make it a lie: a sync that is off (it is set for each write), a stall by compaction
- * (there is none), a value that RocksDB could compress (noise, and compression is off).
+ * Records are 100 bytes, including an 8-byte sequential key, and every write is synced. Compression
+ * is off and the memtable never fills, so only the WAL is measured, with its default settings.
  */
 #include <rocksdb/c.h>
 #include <stdatomic.h>

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/peer_rocksdb_kv - how many keys a second does RocksDB take, find and go through?
+ * Runs the key-value workloads of contender.h against RocksDB.
  *
- * Method: as bench/contender.h has it. No compression, a filter of 10 bits a key, and a cache that
- * holds everything; after the puts all is flushed and compacted before it is read. Its log is
- * written, and synced under `always` alone.
+ * It uses no compression, a Bloom filter of 10 bits per key, and a block cache that holds all data.
+ * Data is flushed and compacted before reads. The WAL is enabled, and synced only under `always`.
  */
 #include <rocksdb/c.h>
 #include <stdlib.h>
@@ -27,7 +26,7 @@ struct rocks {
 
 struct rocks_reader {
     const struct rocks *rocks;
-    rocksdb_pinnableslice_t *slice; /* What the last get has found. */
+    rocksdb_pinnableslice_t *slice; /* Result of the last get. */
 };
 
 static void must(const char *message)

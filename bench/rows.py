@@ -1,28 +1,27 @@
 # SPDX-License-Identifier: Apache-2.0
-"""bench/rows - the figures that bench/run knows: which program measures which promise.
+"""The measurements that bench/run performs, and their targets.
 
-A row is one target of docs/benchmarks.md; an entry is one figure of it. Fields of an entry:
+A row is a group of related entries; an entry is one result, with these fields:
 
-    row       the promise, or "machine" and "peers" for what the others are read against, or "scrub"
-              and "core" (the decisions of replication), "wire" (messages) and "transport" (frames)
-              for what they cost
-    case      the figure's name, as printed
-    program   bench/<program>.c; its case has the same name, unless program_case says another
-    figure    the line to take when the case prints several; the case's name if left out
-    peer      (program, case) run in turns with it; its value becomes the one to compare with. A third
-              word names the figure, if the case prints several
-    nodes     how many real nodes the program measures; they are started for each run (nodes.py)
-    config    the preset of configs/ that they have
-    settings  what else they are configured with; then the peer gets nodes without that
-    is_run_in their journals have all their files, as after the first minutes of a node's life; they stay for all runs
-    seconds   how long it measures, whatever the command line says
-    peer_field  the number of the peer's line to compare with, if not its value
-    against   what to call that; the program itself may also name something it measured in turns
-    aim       the promise's words as conditions; empty where there is only something to know
+    row           the group's id: a target such as N2, reference data ("machine", "peers"), or a component
+    case          the result's name, as printed
+    program       bench/<program>.c
+    program_case  the program's case, if its name differs
+    figure        the output line to use if the case prints several; defaults to the case's name
+    peer          (program, case[, output line]) to run alternately, as the reference
+    peer_field    the field of the peer's line to compare with; defaults to its value
+    against       the reference's name; a program can also report its own reference
+    nodes         the number of real nodes to start (nodes.py)
+    config        their preset in configs/
+    settings      additional node settings; the peer then runs on nodes without them
+    is_warmed_up     warm the nodes up until all WAL files exist, and reuse them for all runs
+    seconds       the measurement time, overriding the command line
+    aim           the target; empty for informational results
 
-An aim is conditions joined by " and ": a name (value, ratio, p50, p99, p999, worst), a comparison
-and a number. Without a name it is about the ratio where there is one, and else about the value.
-Latencies are in microseconds.
+A target is a list of conditions joined by " and ", each with a name (value, ratio, p50, p99, p999, worst), a
+comparison
+and a number. Without a name, it applies to the ratio if there is one, otherwise to the value. Latencies are in
+microseconds.
 """
 
 
@@ -31,9 +30,9 @@ def entry(row, case, program, aim="", **more):
 
 
 def served(row, count, name, case, aim="", **more):
-    """A figure of @count real nodes."""
+    """Return an entry measured on @count real nodes."""
     nodes = "one node" if count == 1 else "three nodes, W = 2"
-    return entry(row, f"{nodes}, {name or case}", "bench_node", aim, **{"program_case": case, "nodes": count, "is_run_in": True, **more})
+    return entry(row, f"{nodes}, {name or case}", "bench_node", aim, **{"program_case": case, "nodes": count, "is_warmed_up": True, **more})
 
 
 HUNDREDS, THOUSANDS = "batches of 100, 8 in flight", "batches of 1000, 8 in flight"
@@ -43,7 +42,7 @@ ROCKSDB_1 = ("peer_rocksdb", "always, 1 thread, 100 B")
 ROCKSDB_64 = ("peer_rocksdb", "always, 64 threads, 100 B")
 ROCKSDB_BATCHES = ("peer_rocksdb", "always, batches of 1000, 100 B")
 
-# What each option does (docs/guides/tuning.md): "<option> = <value>: <what is measured>".
+# The effect of each option (docs/guides/tuning.md), as "<option> = <value>: <measurement>".
 KEYS = [
     "backend = posix: append",
     "backend = posix: append by 64 threads",
@@ -53,7 +52,7 @@ KEYS = [
     "cache_max_size = 4 MiB: burst of 256 MiB, os",
     "max_buffer_time_ms = 10: writes to segments, 1000 appends/s",
     "max_buffer_time_ms = 10: append",
-    "wal_file_bytes = 4 MiB: journal on the disk after 64 MiB",
+    "wal_file_bytes = 4 MiB: WAL on the disk after 64 MiB",
     "wal_file_bytes = 4 MiB: open an empty store",
     "wal_file_bytes = 4 MiB: open after a kill, 256 MiB appended",
     "wal_files_max = 2: burst of 256 MiB, files of 8 MiB",
@@ -62,7 +61,7 @@ KEYS = [
     "scrub_bytes_per_s = 0: read by the scrub",
     "scrub_interval_ms = 0: passes over a small log in a second",
     "shards = 4: append by 64 threads, one log",
-    "shards = 4: journals on the disk after 64 MiB",
+    "shards = 4: WALs on the disk after 64 MiB",
     "sync = batch: append",
     "sync = os: append",
     "sync_interval_ms = 50: at risk, 1000 appends/s",
@@ -156,7 +155,7 @@ ROWS = [
     entry("core", "append to commit, 3 replicas, no I/O", "bench_replica", ">=5000000"),
     entry("wire", "produce, encoded and decoded", "bench_wire"),
     entry("wire", "append, encoded and decoded", "bench_wire"),
-    entry("wire", "beat of 1000 logs, encoded and decoded", "bench_wire"),
+    entry("wire", "heartbeat of 1000 logs, encoded and decoded", "bench_wire"),
     entry("transport", "round trip, 64 B", "bench_transport", "ratio<=1.3"),
     entry("transport", "round trip, 64 B, by nng", "bench_transport"),
     entry("transport", "round trip, 4 KiB", "bench_transport", "ratio<=1.3"),
@@ -173,11 +172,11 @@ ROWS = [
     served("P1", 3, "1 producer, p50", "1 producer", "p50<350", figure="1 producer, p50"),
     served("P1", 3, "", "64 producers", "value>60000"),
     served("P2", 1, "", HUNDREDS, "value>1000000 and p50<=800 and p99<=1200"),
-    served("P2", 1, f"{HUNDREDS}, new journal", HUNDREDS, is_run_in=False),
+    served("P2", 1, f"{HUNDREDS}, new WAL", HUNDREDS, is_warmed_up=False),
     served("P2", 3, "", HUNDREDS, "value>500000"),
-    served("P2", 3, f"{HUNDREDS}, new journals", HUNDREDS, is_run_in=False),
+    served("P2", 3, f"{HUNDREDS}, new WALs", HUNDREDS, is_warmed_up=False),
     served("P3", 1, "", "a burst of batches of 1000", "value>5000000"),
-    served("P3", 1, f"{THOUSANDS}, for 60 s", THOUSANDS, "value>3000000 and p50<=2000 and p99<=5000", seconds=60, is_run_in=False),
+    served("P3", 1, f"{THOUSANDS}, for 60 s", THOUSANDS, "value>3000000 and p50<=2000 and p99<=5000", seconds=60, is_warmed_up=False),
     served("P3", 3, "", THOUSANDS, "value>1000000"),
     entry("P4", "one node, one record at a random place", "bench_fetch", "<=1.15", program_case="single read", nodes=1),
     served("P4", 1, "", "single reads, 16 in flight", "value>200000 and p50<=100"),
@@ -200,7 +199,7 @@ ROWS += [entry("P7", case, "bench_keys") for case in KEYS]
 
 
 def setting(name, default, count, case, settings):
-    """What a key of a node does, beside nodes that have its @default."""
+    """Return an entry that compares a node setting with its @default."""
     figure = "1 producer, p50" if case == "1 producer" else case
     return entry("P7", f"{name}: {count} node{'s' * (count > 1)}, {figure}", "bench_node", program_case=case, figure=figure, nodes=count,
                  settings=settings, peer=("bench_node", case, figure), against=default)
@@ -229,7 +228,7 @@ MIX = "80 % get, 20 % put"
 
 
 def table(row, case, figure, rivals, aim="", theirs=None):
-    """A figure of an embedded table: by itself where it has an @aim, and beside each of the @rivals."""
+    """Return the entries for a table result: one alone if it has a target, and one for each of @rivals."""
     name = figure if figure == case else f"{figure}, {case.removesuffix(' in order')}"
     ours = {"program_case": case, "figure": figure}
     return [entry(row, name, "bench_kv", aim, **ours)] * bool(aim) + [

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/team - starting the threads together, and their loop.
- *
- * A paced member reckons each step's latency from when it was due, not from when it got round to
- * it: otherwise one long step would hide the wait of all steps behind it (coordinated omission).
+ * With a fixed rate, latency is measured from each step's scheduled time. Otherwise one slow step
+ * would hide the delay of later ones (coordinated omission).
  */
 #include "team.h"
 
@@ -16,7 +14,6 @@
 
 #define NS_A_SECOND UINT64_C(1000000000)
 
-/* What the members share. */
 struct team {
     const struct team_options *options;
     pthread_barrier_t start;
@@ -30,7 +27,7 @@ struct member {
     uint64_t end_ns;
 };
 
-/* Sleep until @due_ns, unless it is past; return when the step begins to count: when it was due. */
+/* Sleep until @due_ns if it is in the future, and return @due_ns. */
 static uint64_t wait_until(uint64_t due_ns, uint64_t now_ns)
 {
     if (now_ns < due_ns) {
@@ -50,12 +47,12 @@ static void *member_run(void *ctx)
     uint64_t limit_ns = start_ns + (uint64_t)(options->seconds * 1e9);
     bool is_paced = options->steps_a_second > 0;
     uint64_t pace_ns = is_paced ? NS_A_SECOND * options->members / options->steps_a_second : 0;
-    /* The members of a paced team take turns within the first pace. */
+    /* Stagger the workers across the first interval. */
     uint64_t due_ns = start_ns + pace_ns * member->number / options->members;
 
     uint64_t now_ns = start_ns;
     for (uint64_t round = 0; now_ns < limit_ns; round++) {
-        /* Without a pace the end of a step is the beginning of the next: one look at the clock. */
+        /* Without a rate limit, reuse the previous step's end time to save a clock read. */
         uint64_t begin_ns = is_paced ? wait_until(due_ns, now_ns) : now_ns;
         options->step(options->ctx, member->number, round);
         now_ns = bench_now_ns();
@@ -74,7 +71,7 @@ uint64_t team_run(const struct team_options *options, struct histogram *ret_late
     struct team team = {.options = options};
     struct member *members = calloc(options->members, sizeof *members);
     if (!members || pthread_barrier_init(&team.start, NULL, (unsigned)options->members + 1) != 0) {
-        bench_fail("no memory for a team");
+        bench_fail("no memory for the worker threads");
     }
     for (uint64_t number = 0; number < options->members; number++) {
         members[number] =

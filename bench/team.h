@@ -1,11 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/team - many threads that do the same thing for a while, each waiting for its own.
+ * Runs a function repeatedly on several threads for a fixed time, and records each call's latency.
  *
- * A member calls the step again and again, one at a time, and counts how long each took. All begin
- * together, and all stop when the time is over.
- *
- * Threads: team_run() starts and ends them; the step runs on them.
+ * Threads: team_run() starts and joins the workers, which all start together.
  */
 #ifndef BENCH_TEAM_H
 #define BENCH_TEAM_H
@@ -14,24 +11,24 @@
 
 #include "bench.h"
 
-/* The most members of a team. */
+/* Maximum number of worker threads. */
 #define TEAM_MEMBERS_MAX 256
 
-/* One step of one member: @member from 0, @round counts its steps. */
+/* One operation. @member is the worker's index and @round counts its calls, both from 0. */
 typedef void (*team_step)(void *ctx, uint64_t member, uint64_t round);
 
-/* What a team does. */
+/* The workload. */
 struct team_options {
     uint64_t members;
     double seconds;
     team_step step;
     void *ctx;
-    uint64_t steps_a_second; /* Of the whole team, evenly; latency counts from the intended start.
-                                0: as fast as it can. */
+    /* Total rate, with latency measured from the scheduled start; 0 is unlimited. */
+    uint64_t steps_a_second;
 };
 
-/** Run the team, and fill @ret_latency with the nanoseconds of all steps. Return the nanoseconds
- * from the first step to the last. */
+/** Run the workers, add each step's nanoseconds to @ret_latency, and return the elapsed
+ * nanoseconds. */
 uint64_t team_run(const struct team_options *options, struct histogram *ret_latency);
 
 #endif /* BENCH_TEAM_H */

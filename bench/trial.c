@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * bench/trial - the questions: appending and reading for a while, and counting.
- */
 #include "trial.h"
 
 #include <errno.h>
@@ -48,7 +45,6 @@ enum {
 
 /* -- Opening -- */
 
-/* Sleep for @ns. */
 static void rest(uint64_t ns)
 {
     struct timespec time = {.tv_sec = (time_t)(ns / UINT64_C(1000000000)),
@@ -56,7 +52,7 @@ static void rest(uint64_t ns)
     (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &time, NULL);
 }
 
-/* Turn noise into lines that look like those of a server's log, each a little different. */
+/* Replace the random values with text that resembles server log lines. */
 static void values_of_text(struct embedded *embedded, size_t bytes_count)
 {
     const size_t line_bytes = sizeof LINE_OF_A_LOG - 1;
@@ -91,7 +87,7 @@ static void trial_open(struct trial *trial)
     }
 }
 
-/* Close the store, and open what it left; return how long that took. */
+/* Close and reopen the store, and return the time that opening took. */
 static uint64_t trial_reopen(struct trial *trial)
 {
     struct embedded *embedded = &trial->embedded;
@@ -122,7 +118,7 @@ double trial_ask(struct trial *trial, trial_question question)
 
 /* -- Appending -- */
 
-/* Append for @ns, counting each append's time; return how long it was. */
+/* Append for @ns, recording each latency, and return the elapsed time. */
 static uint64_t append_for(struct trial *trial, uint64_t ns)
 {
     uint64_t begin_ns = bench_now_ns();
@@ -136,7 +132,7 @@ static uint64_t append_for(struct trial *trial, uint64_t ns)
     return now_ns - begin_ns;
 }
 
-/* Append for the question's time, after a warm-up. */
+/* Warm up, then append for the measurement time. */
 static uint64_t append_measured(struct trial *trial)
 {
     (void)append_for(trial, WARM_NS);
@@ -147,7 +143,7 @@ static uint64_t append_measured(struct trial *trial)
     return spent_ns;
 }
 
-/* Append values of @bytes_count bytes together. */
+/* Append a total of @bytes_count value bytes. */
 static void append_bytes(struct trial *trial, uint64_t bytes_count)
 {
     uint64_t batch_bytes = trial->wanted.record_count * trial->wanted.record_bytes;
@@ -156,7 +152,7 @@ static void append_bytes(struct trial *trial, uint64_t bytes_count)
     }
 }
 
-/* Append and wait until it is on stable storage and, but for the last second's, in segments. */
+/* Append FILL_BYTES and sync. The last second's data may not be in segments yet. */
 static void fill(struct trial *trial)
 {
     struct pyr_error error;
@@ -164,7 +160,8 @@ static void fill(struct trial *trial)
     bench_must(pyr_log_sync(trial->embedded.log, &error), &error, "sync");
 }
 
-/* Append one record a millisecond, @count times; return the most records that were not durable. */
+/* Append @count records, one per millisecond, and return the maximum number unsynced at any
+ * time. */
 static uint64_t append_paced(struct trial *trial, int count)
 {
     uint64_t at_risk_max = 0;
@@ -222,7 +219,7 @@ double trial_burst_mib_s(struct trial *trial)
     return (double)BURST_BYTES / BYTES_A_MIB / ((double)bench_end(begin_ns) / NS_A_SECOND);
 }
 
-/* -- What it leaves in memory and on disk -- */
+/* -- Memory and disk use -- */
 
 double trial_memory_mib(struct trial *trial)
 {
@@ -232,7 +229,7 @@ double trial_memory_mib(struct trial *trial)
     return (double)stat.cache_bytes / BYTES_A_MIB;
 }
 
-/* Return the counter @name of this process's input and output. */
+/* Return the counter @name from /proc/self/io. */
 static double io_counter(const char *name)
 {
     FILE *file = fopen(COUNTERS, "re");
@@ -254,7 +251,7 @@ static double io_counter(const char *name)
     return value;
 }
 
-/* Return by how much the counter @name grows in a second of paced appends. */
+/* Return the increase per second of the counter @name during rate-limited appends. */
 static double counted_a_second(struct trial *trial, const char *name)
 {
     (void)append_paced(trial, PACED_WARM_APPENDS);
@@ -276,7 +273,7 @@ double trial_at_risk(struct trial *trial)
     return (double)append_paced(trial, PACED_APPENDS);
 }
 
-/* Return the bytes of the disk that the files below @path take. */
+/* Return the disk space used by the files under @path. */
 static uint64_t disk_bytes(char *path)
 {
     char *paths[] = {path, NULL};
@@ -362,10 +359,9 @@ double trial_recovery_ms(struct trial *trial)
     int status = 0;
     if (waitpid(child, &status, 0) != child || !WIFSIGNALED(status) ||
         WTERMSIG(status) != SIGKILL) {
-        bench_fail("the child that was to be killed ended by itself");
+        bench_fail("the child process exited before it was killed");
     }
-    uint64_t open_ns =
-        trial_reopen(trial); /* The handles are NULL, and closing those is nothing. */
+    uint64_t open_ns = trial_reopen(trial); /* The handles are NULL, so closing them is a no-op. */
     return (double)open_ns / NS_A_MS;
 }
 
@@ -393,8 +389,8 @@ static uint64_t pass_bytes(struct trial *trial)
     return embedded_pass_bytes(&trial->embedded);
 }
 
-/* Fill the log, open it again so that its segments are read, and pass through it for a while.
- * Return how much of it a second. */
+/* Fill and reopen the log so that reads use segments, then repeat @pass and return its rate per
+ * second. */
 static double passes_a_second(struct trial *trial, uint64_t (*pass)(struct trial *trial))
 {
     fill(trial);

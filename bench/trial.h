@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/trial - one store with given options, and what may be asked about it.
+ * Measurements of one store with given options, used by bench_keys.c.
  *
- * Part of the path:  bench_keys.c (which option, which question) -> [trial] -> the library
+ * Each measurement runs on a new store for about half a second, or for a fixed amount of data, and
+ * returns one number.
  *
- * Each question works a fresh store for half a second or so, or appends so many bytes to it, and
- * answers with one number. It is asked twice in a run: of a store with the defaults, and of one
- * with a single option changed.
- *
- * Threads: as the calls of include/pyralog.h.
+ * Threads: the same rules as include/pyralog.h.
  */
 #ifndef BENCH_TRIAL_H
 #define BENCH_TRIAL_H
@@ -22,73 +19,73 @@ struct trial {
     const struct bench_options *options;
     struct embedded_options wanted;
     struct embedded embedded;
-    bool is_text;              /* Values are lines of a log, rather than noise. */
-    bool has_keys;             /* Each record of the batch has a key of its own. */
-    double seconds;            /* How long a question measures. */
+    bool is_text;              /* Values resemble server log lines instead of random bytes. */
+    bool has_keys;             /* Each record in the batch has a distinct key. */
+    double seconds;            /* Measurement time. */
     uint64_t open_ns;          /* How long opening took. */
-    struct histogram *latency; /* Of the question's appends or reads, if it has any. */
+    struct histogram *latency; /* Latency of the measured appends or reads, if any. */
 };
 
-/* Ask a store; the answer's unit is the question's. */
+/* Measure a store and return the result. */
 typedef double (*trial_question)(struct trial *trial);
 
-/** Return the answer to @question of a fresh store. The rest of @trial but options, wanted, is_text
- * and has_keys is filled here. Gives: free() of latency. */
+/** Run @question on a new store and return its result. The caller sets options, wanted, is_text and
+ * has_keys in @trial, and must free() its latency afterward. */
 double trial_ask(struct trial *trial, trial_question question);
 
 /** Return the median time of an append, in microseconds. */
 double trial_append_us(struct trial *trial);
 
-/** Return the records appended a second, by one thread. */
+/** Return the records per second that one thread appends. */
 double trial_append_rate(struct trial *trial);
 
-/** Return the records appended a second, by 64 threads. */
+/** Return the records per second that 64 threads append. */
 double trial_team_rate(struct trial *trial);
 
-/** Return the MiB a second at which 256 MiB are taken. */
+/** Return the throughput of a 256 MiB burst, in MiB/s. */
 double trial_burst_mib_s(struct trial *trial);
 
-/** Return the MiB of appends that are held in memory after 64 MiB were appended and written. */
+/** Return the write cache's size in MiB after appending and syncing 64 MiB. */
 double trial_memory_mib(struct trial *trial);
 
-/** Return the write calls a second that 1,000 appends a second lead to, io_uring's not among them:
- * those are the journal's. */
+/** Return the write system calls per second at 1,000 appends per second, excluding the WAL's
+ * io_uring writes. */
 double trial_write_calls(struct trial *trial);
 
-/** Return the most records that a crash would have taken, at 1,000 appends a second. */
+/** Return the maximum number of unsynced records at 1,000 appends per second. */
 double trial_at_risk(struct trial *trial);
 
-/** Return the MiB that the journal takes on the disk. */
+/** Return the WAL's disk use in MiB. */
 double trial_journal_mib(struct trial *trial);
 
 /** Return the milliseconds that opening an empty store took. */
 double trial_open_ms(struct trial *trial);
 
-/** Return the milliseconds of opening a store after a kill in the middle of 256 MiB of appends. */
+/** Return the milliseconds to open a store that was killed after 256 MiB of appends. */
 double trial_recovery_ms(struct trial *trial);
 
-/** Return the segments of a log of 64 MiB. */
+/** Return the number of segments in a 64 MiB log. */
 double trial_segments(struct trial *trial);
 
-/** Return the segments after 2,000 appends of a millisecond each. */
+/** Return the number of segments after 2,000 appends, one per millisecond. */
 double trial_segments_in_time(struct trial *trial);
 
-/** Return the MiB of segments left of 64 MiB, 2,000 appends of a millisecond each later. */
+/** Return the MiB that remain of a 64 MiB log after 2,000 more appends, one per millisecond. */
 double trial_kept_mib(struct trial *trial);
 
-/** Return the records a second of a reader that goes through 64 MiB again and again. */
+/** Return the records per second of repeated sequential reads of 64 MiB. */
 double trial_read_rate(struct trial *trial);
 
-/** Return the MiB a second of a reader of whole batches. */
+/** Return the throughput of reading whole batches, in MiB/s. */
 double trial_read_mib_s(struct trial *trial);
 
 /** Return the median time of reading one record at a random offset, in microseconds. */
 double trial_read_random_us(struct trial *trial);
 
-/** Return the MiB a second that the scrub reads of a log of 64 MiB. */
+/** Return the scrubber's read rate on a 64 MiB log, in MiB/s. */
 double trial_scrub_mib_s(struct trial *trial);
 
-/** Return the passes that the scrub made over a small log in a second. */
+/** Return the number of scrub passes over a small log in one second. */
 double trial_scrub_passes(struct trial *trial);
 
 #endif /* BENCH_TRIAL_H */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/peers/nats - NATS JetStream: publish and wait for each acknowledgement, read by a push
- * consumer that acknowledges nothing.
+ * NATS JetStream client: publishes with acknowledgements, and reads with a push consumer that sends
+ * none.
  *
  * Reference: https://docs.nats.io/reference/reference-protocols/nats-protocol
  */
@@ -14,16 +14,16 @@
 
 enum { WORDS_MAX = 6 };
 
-/* What the server sent: MSG subject id [reply] bytes, HMSG subject id [reply] head bytes. */
+/* A parsed control line: "MSG subject id [reply] bytes" or "HMSG subject id [reply] head bytes". */
 struct message {
     bool is_message;
     size_t head;    /* Bytes of the line. */
-    size_t headers; /* Bytes of them, before the body. */
+    size_t headers; /* Bytes of the headers before the body. */
     size_t bytes;   /* Headers and body. */
     struct bytes reply;
 };
 
-/* Read the line that @heard begins with; false: it is not whole. */
+/* Parse the first line of @heard; return false if it is incomplete. */
 static bool line_read(struct bytes heard, struct message *ret_message)
 {
     const uint8_t *end = heard.count > 0 ? memchr(heard.data, '\n', heard.count) : NULL;
@@ -65,7 +65,7 @@ static void greet(struct stream_link *link)
     stream_say(link, "SUB _I.%u 1\r\n", link->number);
 }
 
-/* Take an answer to a request, and see that it is none of an error. */
+/* Consume the response to a request, and exit if it is an error. */
 static void answer_take(struct stream_link *link)
 {
     struct message message = {.is_message = false};
@@ -131,8 +131,8 @@ static size_t take(struct stream_link *link, struct bytes answers, uint32_t *ret
     return bytes;
 }
 
-/* Answer a server that wants to know whether its reader keeps up: it asks by a reply, and later
- * by a header that names where to. */
+/* Respond to a flow control request, whose subject is in the reply field or the
+ * Nats-Consumer-Stalled header. */
 static void flow_answer(const struct stream_link *link,
                         const struct message *message,
                         struct bytes headers)
@@ -168,7 +168,7 @@ static uint64_t stream_read(struct stream_link *link, uint64_t count)
         }
         size_t whole = message.head + (message.is_message ? message.bytes + 2 : 0);
         struct bytes heard = stream_need(link, whole);
-        (void)line_read(heard, &message); /* It may have moved. */
+        (void)line_read(heard, &message); /* The buffer may have moved. */
         bool is_record = message.is_message && message.headers == 0 && heard.data[4] == 's';
         if (is_record) {
             bench_use(heard.data[message.head + message.bytes - 1]);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/peers/rabbit - RabbitMQ's streams by their own protocol: publish by frames and wait for the
- * confirmation of each record, read whole chunks and look at each record.
+ * RabbitMQ stream protocol client: publishes with a confirmation per record, and reads whole
+ * chunks, touching each record.
  *
  * Reference: https://github.com/rabbitmq/rabbitmq-server, deps/rabbitmq_stream/docs/PROTOCOL.adoc
  */
@@ -29,13 +29,13 @@ enum {
     CODE_OK = 1,
     FRAME_BYTES_MAX = 1 << 20,
     FRAME_RECORDS = 100,
-    CREDIT = 10, /* Chunks under way. */
+    CREDIT = 10, /* Chunks in flight. */
     CHUNK_HEAD = 48,
     CHUNK_RECORDS_AT = 2,
     SMALL_BYTES = 256,
 };
 
-/* A small frame in the making. */
+/* A small frame being built. */
 struct frame {
     uint8_t data[SMALL_BYTES];
     size_t bytes;
@@ -70,7 +70,7 @@ static void put_text(struct frame *frame, const char *text)
     frame->bytes += bytes;
 }
 
-/* Begin a frame; requests have a number that is not looked at. */
+/* Start a frame. Requests get a constant correlation id. */
 static struct frame frame_of(uint16_t key, bool is_request)
 {
     struct frame frame = {.bytes = sizeof(uint32_t)};
@@ -89,7 +89,7 @@ static void frame_send(const struct stream_link *link, struct frame *frame)
     stream_send(link, frame->data, frame->bytes);
 }
 
-/* Take the next whole frame, and return it from its key on; it lies there until more is heard. */
+/* Consume the next frame and return it without its length. It is valid until the next receive. */
 static struct bytes frame_take(struct stream_link *link)
 {
     size_t bytes = get_be32(stream_need(link, sizeof(uint32_t)).data);
@@ -99,7 +99,7 @@ static struct bytes frame_take(struct stream_link *link)
     return (struct bytes){heard.data + sizeof(uint32_t), bytes};
 }
 
-/* Wait for the answer to @key, which must be yes. */
+/* Wait for the response to @key, and exit unless it is OK. */
 static void expect(struct stream_link *link, uint16_t key)
 {
     struct bytes frame = frame_take(link);
@@ -133,7 +133,7 @@ static void greet(struct stream_link *link)
     }
     frame = frame_of(KEY_TUNE, false);
     put32(&frame, FRAME_BYTES_MAX);
-    put32(&frame, 0); /* No sign of life is wanted. */
+    put32(&frame, 0); /* Disable heartbeats. */
     frame_send(link, &frame);
     frame = frame_of(KEY_OPEN, true);
     put_text(&frame, "/");
@@ -204,7 +204,7 @@ static size_t take(struct stream_link *link, struct bytes answers, uint32_t *ret
     return bytes;
 }
 
-/* Look at each record of @chunk, whose head says how many there are; return the values' bytes. */
+/* Touch each record in @chunk, and return the total size of the values. */
 static uint64_t chunk_read(struct bytes chunk, uint64_t *ret_records)
 {
     uint64_t bytes = 0;
@@ -226,7 +226,7 @@ static uint64_t stream_read(struct stream_link *link, uint64_t count)
     struct frame frame = frame_of(KEY_SUBSCRIBE, true);
     put8(&frame, 1);
     put_text(&frame, "s");
-    put16(&frame, 1); /* From the first record on. */
+    put16(&frame, 1); /* Start at the first record. */
     put16(&frame, CREDIT);
     put32(&frame, 0);
     frame_send(link, &frame);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/peers/redis - Redis and Valkey: XADD to one stream, XRANGE from it.
+ * Redis and Valkey client: XADD to one stream, and XRANGE from it.
  *
  * Reference: https://redis.io/docs/latest/develop/reference/protocol-spec/
  */
@@ -17,7 +17,7 @@ enum { ENTRIES = 10000, ID_BYTES = 64 };
 
 static void greet(struct stream_link *link)
 {
-    ASSERT(link->fd >= 0); /* Nothing to say. */
+    ASSERT(link->fd >= 0); /* No handshake is needed. */
 }
 
 static size_t put(struct stream_link *link, uint8_t *out, uint64_t first, uint32_t count)
@@ -33,7 +33,7 @@ static size_t put(struct stream_link *link, uint8_t *out, uint64_t first, uint32
     return (size_t)(at - out);
 }
 
-/* The answer to an XADD is "$15\r\n<id>\r\n". */
+/* The response to XADD is "$15\r\n<id>\r\n". */
 static size_t take(struct stream_link *link, struct bytes answers, uint32_t *ret_acked)
 {
     const uint8_t *end =
@@ -54,7 +54,7 @@ static size_t take(struct stream_link *link, struct bytes answers, uint32_t *ret
     return bytes;
 }
 
-/* Take "<mark><number>\r\n" and return the number. */
+/* Consume "<mark><number>\r\n" and return the number. */
 static uint64_t expect(struct stream_link *link, char mark)
 {
     struct bytes line = stream_line(link);
@@ -65,8 +65,8 @@ static uint64_t expect(struct stream_link *link, char mark)
     return stream_number((struct bytes){line.data + 1, line.count - 1});
 }
 
-/* Take an entry, *2 $<id> *2 $v $<value>; return the bytes of its value, and write what asks for
- * those behind it to @next. */
+/* Consume one entry (*2 $<id> *2 $v $<value>) and return its value's size. Write the next XRANGE
+ * start to @next. */
 static uint64_t entry_take(struct stream_link *link, char *next)
 {
     (void)expect(link, '*');

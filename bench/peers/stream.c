@@ -1,17 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * bench/peers/stream - how many records a second does another system's stream take, and how long
- * does one wait?
+ * Measures the throughput and latency of another streaming system.
  *
- * Method: connections with records under way; whatever is acknowledged makes room for as many
- * more. bench/peers/run starts the server with the durability to be compared, and names it:
+ * Each connection keeps a window of records in flight. Only acknowledged records count, and the
+ * first second is excluded. bench/peers/run starts the server and sets these variables:
  *
- *      PYRALOG_PEER=redis    or nats, rabbit
- *      PYRALOG_PEER_PORT=6379
- *
- * What would make it a lie: acknowledgements of less than the record (each is looked at), a client
- * that is slower than the server (it encodes and decodes by hand), a first second in which files
- * are made (it is not counted).
+ *   PYRALOG_PEER=redis    or nats, rabbit
+ *   PYRALOG_PEER_PORT=6379
  */
 #include "peers/stream.h"
 
@@ -33,7 +28,7 @@
 enum {
     LINKS_MAX = 64,
     PATIENCE_MS = 60000,
-    PIECE = 100, /* Bulk goes out by so many records. */
+    PIECE = 100, /* Records per send in the bulk case. */
     READ_RECORDS = 1000000,
 };
 
@@ -42,8 +37,8 @@ enum {
 
 struct load {
     uint32_t links;
-    uint32_t window; /* Records under way on each. */
-    uint32_t piece;  /* So many are sent together. */
+    uint32_t window; /* Records in flight per connection. */
+    uint32_t piece;  /* Records per send. */
 };
 
 struct run {
@@ -51,7 +46,7 @@ struct run {
     struct load load;
     struct histogram *latency;
     uint64_t counted_from_ns;
-    uint64_t acked; /* Since then. */
+    uint64_t acked; /* Records acknowledged since counted_from_ns. */
     struct stream_link links[LINKS_MAX];
     uint64_t sent_ns[LINKS_MAX][STREAM_WINDOW_MAX];
 };
@@ -104,11 +99,11 @@ struct bytes stream_hear(struct stream_link *link)
         link->used = 0;
     }
     if (link->heard == ANSWER_ROOM) {
-        bench_fail("an answer is larger than %zu bytes", ANSWER_ROOM);
+        bench_fail("a response is larger than %zu bytes", ANSWER_ROOM);
     }
     ssize_t count = recv(link->fd, link->answers + link->heard, ANSWER_ROOM - link->heard, 0);
     if (count <= 0) {
-        bench_fail("no answer: %s",
+        bench_fail("no response: %s",
                    count == 0 ? "the server has closed the connection" : strerror(errno));
     }
     link->heard += (size_t)count;
@@ -182,7 +177,7 @@ static void link_close(struct stream_link *link)
 
 /* -- Appending -- */
 
-/* Send as many records as there is room for, by whole pieces. */
+/* Fill the window, in multiples of the send size. */
 static void send_more(struct run *run, struct stream_link *link)
 {
     uint64_t room = run->load.window - (link->sent - link->acked);
@@ -200,7 +195,7 @@ static void send_more(struct run *run, struct stream_link *link)
     stream_send(link, link->out, bytes);
 }
 
-/* The next @count records of @link were acknowledged at @now_ns. */
+/* Record that the next @count records of @link were acknowledged at @now_ns. */
 static void ack_note(struct run *run, struct stream_link *link, uint32_t count, uint64_t now_ns)
 {
     bool is_counted = now_ns >= run->counted_from_ns;
@@ -213,7 +208,7 @@ static void ack_note(struct run *run, struct stream_link *link, uint32_t count, 
     ASSERT(link->acked <= link->sent);
 }
 
-/* Take all whole answers that have come. */
+/* Receive and handle all complete responses. */
 static void take_all(struct run *run, struct stream_link *link)
 {
     struct bytes heard = stream_hear(link);
@@ -228,7 +223,7 @@ static void take_all(struct run *run, struct stream_link *link)
     } while (bytes > 0);
 }
 
-/* Take what came on each connection, and send as much again. */
+/* Handle the responses on each readable connection, and refill its window. */
 static void links_hear(struct run *run, const struct pollfd *pollers)
 {
     for (uint32_t index = 0; index < run->load.links; index++) {
@@ -248,7 +243,7 @@ static void links_serve(struct run *run, uint64_t end_ns, uint64_t records_max)
     }
     while (bench_now_ns() < end_ns && run->links[0].acked < records_max) {
         if (poll(pollers, run->load.links, PATIENCE_MS) <= 0) {
-            bench_fail("no answer within %d ms", PATIENCE_MS);
+            bench_fail("no response within %d ms", PATIENCE_MS);
         }
         links_hear(run, pollers);
     }
@@ -268,7 +263,7 @@ static const struct stream_peer *peer_chosen(void)
     bench_fail("PYRALOG_PEER is not redis, nats or rabbit: bench/peers/run sets it");
 }
 
-/* Open all connections of @load, and make the stream. */
+/* Open all connections of @load and create the stream. */
 static struct run *run_open(struct load load)
 {
     static struct run run;
