@@ -151,5 +151,5 @@ class TestBench(unittest.TestCase):
         words = [str(ROOT / "bench" / "run"), "--row=Z9"]
         done = subprocess.run(words, capture_output=True, text=True, check=False)
         self.assertEqual(done.returncode, 2)
-        self.assertIn("'Z9' is none of", done.stderr)
+        self.assertIn("'Z9' is not one of", done.stderr)
         self.assertEqual(done.stdout, "")
