@@ -250,7 +250,7 @@ TEST(delete_log, leaves_the_name_to_a_new_log)
 
     CHECK_ERR(pyr_store_restore_log(store, "orders", 0, NULL, &error), PYR_ERR_EXISTS, error);
 
-    CHECK(strstr(error.message, "taken again"));
+    CHECK(strstr(error.message, "already exists"));
     CHECK_ERR(pyr_store_restore_log(store, "orders", 0, "12", &error), PYR_ERR_INVALID, error);
     CHECK_ERR(pyr_store_restore_log(store, "none", 0, NULL, &error), PYR_ERR_NOT_FOUND, error);
     embed_expect_numbered(fresh, 0, 10);

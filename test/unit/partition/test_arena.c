@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Arenas: blocks that are split and merged, against a map of units that knows nothing of buddies.
+ * Tests partition/cache/arena.c against a model that tracks single units and has no buddy logic.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,20 +22,20 @@ static struct io *world_open(void)
     return io;
 }
 
-/* -- The model: what each unit of each arena is -- */
+/* -- The model -- */
 
 struct model {
     struct arenas arenas;
     struct prng prng;
-    const struct arena *known[ARENAS_MAX]; /* NULL: none. */
+    const struct arena *known[ARENAS_MAX]; /* NULL for an unused slot. */
     bool is_used[ARENAS_MAX][ARENA_UNITS_MAX];
     bool is_touched[ARENAS_MAX][ARENA_UNITS_MAX];
     struct arena_block *taken[TAKEN_MAX];
     size_t taken_count;
-    struct arena_block *cold; /* Being touched. */
+    struct arena_block *cold; /* The block being prefaulted. */
 };
 
-/* The model's number of the arena of @block, which it learns here. */
+/* Return the model's index for the arena of @block, registering it if it is new. */
 static size_t model_arena(struct model *model, const struct arena_block *block)
 {
     size_t empty = ARENAS_MAX;
@@ -50,7 +50,6 @@ static size_t model_arena(struct model *model, const struct arena_block *block)
     return empty;
 }
 
-/* Note that the units of @block are used from now on, or no longer. */
 static void model_mark(struct model *model, const struct arena_block *block, bool is_used)
 {
     size_t number = model_arena(model, block);
@@ -71,7 +70,7 @@ static void model_touch(struct model *model, const struct arena_block *block, si
     }
 }
 
-/* Return whether @units in a row, at a multiple of that, are free, and touched if @is_touched. */
+/* Return whether an aligned run of @units is free, and also touched if @is_touched. */
 static bool model_has(const struct model *model, size_t units, bool is_touched)
 {
     bool has = false;
@@ -88,7 +87,7 @@ static bool model_has(const struct model *model, size_t units, bool is_touched)
     return has;
 }
 
-/* The bytes that a take should give; 0: it should find nothing. */
+/* Return the block size that an allocation should yield, or 0 if it should fail. */
 static size_t model_expects(const struct model *model, size_t least, size_t most)
 {
     size_t touched = 0;
@@ -122,7 +121,7 @@ static void model_check(const struct model *model)
     }
     CHECK_INT(arenas->bytes_used, used);
     CHECK_INT(arenas->bytes, bytes);
-    CHECK_INT(arenas->bytes_cold, cold); /* ARN-4: what is being touched is neither. */
+    CHECK_INT(arenas->bytes_cold, cold); /* ARN-4: a block being prefaulted counts as neither. */
 }
 
 static void model_take(struct model *model)
@@ -156,7 +155,7 @@ static void model_give(struct model *model)
     arena_give(&model->arenas, block, touched);
 }
 
-/* Begin or end touching ahead. */
+/* Start or finish prefaulting a block. */
 static void model_warm(struct model *model)
 {
     if (model->cold) {
@@ -175,7 +174,7 @@ static void model_warm(struct model *model)
     }
 }
 
-/* Add an arena, or give some back. */
+/* Add an arena, or release some. */
 static void model_resize(struct model *model, bool may_grow)
 {
     size_t count = model->arenas.bytes / CACHE_ARENA_BYTES_MAX;
@@ -199,9 +198,10 @@ static void model_resize(struct model *model, bool may_grow)
 
     uint64_t after = arena_free_bytes(&model->arenas);
     uint64_t dropped = (before - after) / CACHE_ARENA_BYTES_MAX;
-    CHECK(after <= kept || dropped == wholes);                   /* ARN-3 */
-    CHECK(dropped == 0 || after + CACHE_ARENA_BYTES_MAX > kept); /* No more than that. */
-    /* Which they were is seen in the lists: what is left of the wholly free ones. */
+    CHECK(after <= kept || dropped == wholes); /* ARN-3 */
+    /* No more than necessary was released. */
+    CHECK(dropped == 0 || after + CACHE_ARENA_BYTES_MAX > kept);
+    /* Find the released arenas: they are missing from the free list. */
     for (size_t number = 0; dropped > 0 && number < ARENAS_MAX; number++) {
         bool is_left = false;
         struct arena_block *block = model->arenas.free_first[ARENA_LISTS - 2];
@@ -236,8 +236,8 @@ static void model_step(struct model *model)
 
 /* -- Cases -- */
 
-/* ARN-1, ARN-2, ARN-4: whatever is taken and given in whatever order, a block is found exactly if
- * a map of units has room for one, what was touched first, and at the end all is whole again. */
+/* ARN-1, ARN-2, ARN-4: after any sequence of operations, allocation succeeds exactly when the model
+ * has space, prefers touched memory, and all blocks merge again at the end. */
 TEST(arena, does_as_a_map_of_units_does)
 {
     for (uint64_t seed = 1; seed <= 8; seed++) {
@@ -270,7 +270,7 @@ TEST(arena, does_as_a_map_of_units_does)
     }
 }
 
-/* What was given back last is in the processor's caches. */
+/* The most recently freed block is likely to be in the CPU cache. */
 TEST(arena_take, prefers_what_was_given_back_last)
 {
     struct io *io = world_open();
@@ -298,7 +298,7 @@ TEST(arena_take, prefers_what_was_given_back_last)
     io_destroy(io);
 }
 
-/* Memory that fits no arena is kept too, and used for what it fits, the closest first. */
+/* Allocations that fit no arena are kept too, and reused best fit first. */
 TEST(arena_take, uses_memory_that_is_never_split)
 {
     struct io *io = world_open();
@@ -321,14 +321,14 @@ TEST(arena_take, uses_memory_that_is_never_split)
     arena_give(&arenas, five, UNIT);
     arena_give(&arenas, nine, UNIT);
     arena_trim(&arenas, 14 * UNIT);
-    CHECK_INT(arena_free_bytes(&arenas), 14 * UNIT); /* ARN-3: the one that was free for longest. */
+    /* ARN-3: the longest-free arena was released. */
+    CHECK_INT(arena_free_bytes(&arenas), 14 * UNIT);
     CHECK_INT(io_testing_allocations(io), allocations);
     arena_deinit(&arenas);
     CHECK_INT(io_testing_allocations_live(io), 0);
     io_destroy(io);
 }
 
-/* Without memory nothing has changed, whichever of the two allocations it was. */
 TEST(arena_grow, changes_nothing_where_there_is_no_memory)
 {
     struct io *io = world_open();

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What followers take of logs whose leaders were cut off: partition/shard/backpressure.c.
+ * Tests how a follower admits uncommitted batches of earlier epochs:
+ * partition/shard/backpressure.c.
  */
 #include "fault/shard_case.h"
 #include "lib/case.h"
@@ -10,7 +11,7 @@
 enum {
     LOGS = 5,
     BATCHES = 32,
-    BATCH_BYTES = 8 << 10, /* A log has what its leader may leave; half of them have room. */
+    BATCH_BYTES = 8 << 10, /* Sized so that only about half of the logs fit in the cache. */
     CACHE_BYTES = 1 << 20,
     EPOCH = 1025,
     PROMISE = 2050,
@@ -19,7 +20,7 @@ enum {
 
 static struct shard_life life;
 
-/* Open log @number, whose id is the lower the higher that is. */
+/* Open log @number. Higher numbers get lower log ids. */
 static struct partition *replica_open(int number)
 {
     const char name[] = {'l', 'o', 'g', '-', (char)('0' + number), 0};
@@ -34,8 +35,8 @@ static struct partition *replica_open(int number)
     return replica;
 }
 
-/* Give @replica the next of the batches that an older epoch left, or at last the one with which its
- * leader opens its own. Return whether it has room. */
+/* Append the next old-epoch batch to @replica or, last, the new leader's epoch start batch. Returns
+ * whether it was admitted. */
 static bool follow(struct partition *replica)
 {
     static uint8_t memory[BATCH_BYTES];
@@ -54,9 +55,8 @@ static bool follow(struct partition *replica)
     return err == PYR_OK;
 }
 
-/* Give @replica its next batch, and commit what it has once it is level. Return whether that is
- * now.
- */
+/* Append the next batch, and commit the log once it has all of them. Returns whether it just
+ * did. */
 static bool level(struct partition *replica)
 {
     if (replica->offset_end == BATCHES || !follow(replica) || replica->offset_end < BATCHES) {
@@ -66,8 +66,8 @@ static bool level(struct partition *replica)
     return true;
 }
 
-/* Nothing of a log is committed before all that older epochs left is there. If a shard took some of
- * each until it is full, none of its logs would ever be committed again. */
+/* A log commits only after it has all old-epoch batches. If the cache filled with a part of each
+ * log, none would ever commit. */
 TEST(uncommitted, brings_one_log_after_the_other_level)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -92,7 +92,7 @@ TEST(uncommitted, brings_one_log_after_the_other_level)
     }
 
     CHECK_INT(levels, LOGS);
-    CHECK_INT(first, LOGS - 1); /* On all nodes the one with the lowest id. */
+    CHECK_INT(first, LOGS - 1); /* The log with the lowest id goes first. */
     shard_case_end(&life);
     CHECK_INT(life.allocations_live, 0);
     sim_disk_destroy(disk);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The write cache: what may be evicted, what may not, and what readers keep.
+ * Tests eviction, reader references and cursors of the write cache: partition/cache/cache.c.
  */
 #include "base/endian.h"
 #include "base/limits.h"
@@ -17,7 +17,7 @@ static struct io *world_open(void)
     return io;
 }
 
-/* Append one batch of @bytes and one record at @offset; returns false if there was no room. */
+/* Append a one-record batch of @bytes at @offset. Returns false if the cache is full. */
 static bool batch_put(struct cache *cache, struct cache_log *log, size_t bytes, int64_t offset)
 {
     size_t room_bytes = 0;
@@ -35,7 +35,7 @@ static bool batch_put(struct cache *cache, struct cache_log *log, size_t bytes, 
     return true;
 }
 
-/* CCH-2: an append that is nowhere else must stay, whoever asks for room. */
+/* CCH-2: unflushed data is never evicted. */
 TEST(cache_reserve, refuses_rather_than_drop_what_is_not_written)
 {
     struct io *io = world_open();
@@ -59,8 +59,8 @@ TEST(cache_reserve, refuses_rather_than_drop_what_is_not_written)
     io_destroy(io);
 }
 
-/* CCH-2: an append that was refused after it had got a fresh chunk leaves it empty, behind chunks
- * that are not written. Whoever asks for room next must not take it for the log's oldest. */
+/* CCH-2: a rejected append can leave an empty chunk after unflushed ones. Eviction must not treat
+ * it as the log's oldest chunk. */
 TEST(cache_reserve, keeps_an_empty_chunk_behind_unwritten_ones)
 {
     struct io *io = world_open();
@@ -89,15 +89,15 @@ TEST(cache_reserve, keeps_an_empty_chunk_behind_unwritten_ones)
     while (batch_put(&cache, &other, 4096, other_offset)) {
         other_offset++;
     }
-    CHECK_INT(cache.evictions, 2); /* The written one, and then the empty one. */
+    CHECK_INT(cache.evictions, 2); /* The flushed chunk, then the empty one. */
     CHECK_INT(log.bytes, 0);
     cache_clear(&cache, &other);
     cache_deinit(&cache);
     io_destroy(io);
 }
 
-/* CCH-7: a batch that needs more than the empty chunk of a refused one takes its place. Behind it,
- * it would be written and evictable while the empty one, in front of it, is not. */
+/* CCH-7: a batch too large for a leftover empty chunk replaces it. Otherwise the new chunk could
+ * become evictable before the empty one that precedes it. */
 TEST(cache_reserve, leaves_no_empty_chunk_between_others)
 {
     struct io *io = world_open();
@@ -125,8 +125,6 @@ TEST(cache_reserve, leaves_no_empty_chunk_between_others)
     io_destroy(io);
 }
 
-/* What stands in a segment gives way, oldest first, and the newest stays for readers of the tail.
- */
 TEST(cache_reserve, evicts_the_oldest_written_chunk_first)
 {
     struct io *io = world_open();
@@ -154,7 +152,7 @@ TEST(cache_reserve, evicts_the_oldest_written_chunk_first)
     io_destroy(io);
 }
 
-/* CCH-3: a reader's bytes stay as they are after the chunk has left the cache. */
+/* CCH-3: a referenced chunk stays intact after it leaves the cache. */
 TEST(cache_chunk, outlives_its_eviction_while_a_reader_holds_it)
 {
     struct io *io = world_open();
@@ -179,7 +177,7 @@ TEST(cache_chunk, outlives_its_eviction_while_a_reader_holds_it)
     io_destroy(io);
 }
 
-/* A batch that is being built at the tail pins its chunk, even if all before it is written. */
+/* A reservation pins its chunk, even if the chunk is fully flushed. */
 TEST(cache_reserve, keeps_the_chunk_in_which_a_batch_is_built)
 {
     struct io *io = world_open();
@@ -208,7 +206,6 @@ TEST(cache_reserve, keeps_the_chunk_in_which_a_batch_is_built)
     io_destroy(io);
 }
 
-/* A truncation takes whole batches off the end and leaves the rest readable. */
 TEST(cache_truncate, cuts_at_a_batch)
 {
     struct io *io = world_open();
@@ -233,11 +230,10 @@ TEST(cache_truncate, cuts_at_a_batch)
     io_destroy(io);
 }
 
-/* -- Places -- */
+/* -- Cursors -- */
 
-/* A reader of the tail begins where it ended, and not at the chunk's front: a chunk of small
- * batches has thousands before it. The front is made unreadable here, so that a walk from there
- * would be seen. */
+/* A sequential read resumes at its cursor. The start of the chunk is overwritten, so a rescan would
+ * fail. */
 TEST(cache_chunk_part, goes_on_where_the_last_one_ended)
 {
     struct io *io = world_open();
@@ -250,7 +246,7 @@ TEST(cache_chunk_part, goes_on_where_the_last_one_ended)
     }
     struct cache_chunk *chunk = cache_acquire(&log, 10);
 
-    struct bytes part = cache_chunk_part(chunk, 10, 20, &place); /* Up to the commit point. */
+    struct bytes part = cache_chunk_part(chunk, 10, 20, &place); /* Up to the commit offset. */
     CHECK(part.data == chunk->data + 700);
     CHECK_INT(part.count, 700);
     CHECK_INT(place.offset, 20);
@@ -272,7 +268,7 @@ TEST(cache_chunk_part, goes_on_where_the_last_one_ended)
     io_destroy(io);
 }
 
-/* A place behind the offset is of no use: the walk begins at the front. */
+/* A cursor past the requested offset is ignored. */
 TEST(cache_chunk_part, goes_back)
 {
     struct io *io = world_open();
@@ -297,8 +293,8 @@ TEST(cache_chunk_part, goes_back)
     io_destroy(io);
 }
 
-/* Whoever comes from nowhere does not walk over all batches of a chunk either, which may be
- * thousands: only from the last mark on. Everything before the last eighth is unreadable here. */
+/* A read without a cursor starts at the nearest index entry. The first seven eighths of the chunk
+ * are overwritten, so a full scan would fail. */
 TEST(cache_chunk_part, begins_near_what_is_wanted)
 {
     struct io *io = world_open();
@@ -328,7 +324,7 @@ TEST(cache_chunk_part, begins_near_what_is_wanted)
     io_destroy(io);
 }
 
-/* Marks go with the batches that a cut takes: what comes in their place begins elsewhere. */
+/* Batches appended after a truncation have different boundaries. */
 TEST(cache_truncate, forgets_the_marks_behind_the_cut)
 {
     struct io *io = world_open();
@@ -356,8 +352,7 @@ TEST(cache_truncate, forgets_the_marks_behind_the_cut)
     io_destroy(io);
 }
 
-/* CCH-5: after a cut other batches stand in the same chunk, and begin elsewhere. A chunk that was
- * dropped comes back as another one, with the same memory. */
+/* CCH-5: a cursor is invalid after its chunk is truncated, or freed and its memory reused. */
 TEST(cache_chunk_part, forgets_the_place_in_a_chunk_that_was_cut_or_dropped)
 {
     for (int dropped = 0; dropped < 2; dropped++) {

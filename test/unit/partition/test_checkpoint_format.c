@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The rows of a checkpoint body.
+ * Tests the encoding of checkpoint entries: partition/datadir/checkpoint_format.c.
  */
 #include "base/endian.h"
 #include "lib/case.h"
@@ -31,14 +31,14 @@ static struct log_state state_sample(void)
 
 static const uint8_t heard[3] = {7, 8, 9};
 
-/* Build a body of one row; return its bytes. */
+/* Encode a body with one entry and return its size. */
 static size_t body_build(uint8_t *body, const struct log_state *state)
 {
     state_header_put(body, 1);
     return state_header_bytes() + state_row_put(body + state_header_bytes(), state);
 }
 
-/* STA-1: recovery starts from exactly what the checkpoint claimed. */
+/* STA-1: decoding returns what was encoded. */
 TEST(state_row, comes_back_as_it_was_put)
 {
     uint8_t body[BODY_BYTES];
@@ -71,8 +71,8 @@ TEST(state_row, comes_back_as_it_was_put)
     CHECK_INT(state_epoch_get(&got, 1).offset_start, 700);
 }
 
-/* A claim that ends before its own tail begins would have recovery write before a file's beginning.
- */
+/* A tail longer than its segment position would make recovery write before the start of the
+ * file. */
 TEST(state_row, refuses_what_no_log_can_be)
 {
     static const uint8_t tail[100] = {1};
@@ -90,7 +90,7 @@ TEST(state_row, refuses_what_no_log_can_be)
     }
 }
 
-/* A body that ends early must give an error at every length, and never a read past its end. */
+/* A truncated body must fail at every length, without reading past its end. */
 TEST(state_row, refuses_every_truncation)
 {
     uint8_t body[BODY_BYTES];
@@ -110,7 +110,7 @@ TEST(state_row, refuses_every_truncation)
     }
 }
 
-/* PAR-9: what no segment may have yet is in the row, or a checkpoint would lose it. */
+/* PAR-9: uncommitted batches are in no segment, so the entry must hold them. */
 TEST(state_row, carries_the_batches_of_a_replica)
 {
     uint8_t body[BODY_BYTES];
@@ -137,7 +137,7 @@ TEST(state_row, carries_the_batches_of_a_replica)
     CHECK_INT(memcmp(got.cached.data, batch, sizeof batch), 0);
 }
 
-/* Folders of older versions are still opened: rows of the first end with the tail. */
+/* Version 1 entries end after the tail. */
 TEST(state_row, of_version_1_is_a_log_alone)
 {
     uint8_t body[BODY_BYTES];
@@ -156,7 +156,6 @@ TEST(state_row, of_version_1_is_a_log_alone)
     CHECK_INT(got.cached.count, 0);
 }
 
-/* Rows of the second version say nothing of deletions. */
 TEST(state_row, of_version_2_has_lost_no_deletions)
 {
     uint8_t body[BODY_BYTES];
@@ -175,7 +174,6 @@ TEST(state_row, of_version_2_has_lost_no_deletions)
     CHECK_INT(got.purged_to, 0);
 }
 
-/* Rows of the third version say nothing of others' disks, and carry their batches all the same. */
 TEST(state_row, of_version_3_has_heard_nothing)
 {
     uint8_t body[BODY_BYTES];
@@ -196,7 +194,6 @@ TEST(state_row, of_version_3_has_heard_nothing)
     CHECK_INT(got.cached.count, 1);
 }
 
-/* A folder written by a later version must not be half understood. */
 TEST(state_header, refuses_a_newer_version_by_number)
 {
     uint8_t body[BODY_BYTES];

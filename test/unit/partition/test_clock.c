@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The clock of a replica: partition/log/clock.c, partition/shard/flush.c. Two replicas with the same batches
- * have the same time, whatever their wall clocks say and whatever was cut.
- *
- * Also covers partition/state/clock_record.c.
+ * Tests that replicas with the same batches have the same log clock, regardless of wall clocks and
+ * truncations. Covers partition/log/clock.c, partition/shard/flush.c and
+ * partition/state/clock_record.c.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
@@ -33,7 +32,7 @@ static struct partition *replica_open(struct sim_disk *disk, uint64_t seed)
     return replica;
 }
 
-/* Let @replica take a stamp from the leader of @epoch. */
+/* Append a clock record from the leader of @epoch to @replica. */
 static void stamp_follow(struct partition *replica, int32_t epoch, int64_t clock_ms)
 {
     uint8_t data[CONTROL_BATCH_BYTES_MAX];
@@ -55,7 +54,7 @@ static void turn(int turns)
     }
 }
 
-/* Without this the replica would lead with its own wall clock, and everything expire at once. */
+/* Otherwise a new leader would use its own wall clock and could expire everything at once. */
 TEST(clock_replica, goes_by_the_stamps_of_its_leader_alone)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -70,7 +69,7 @@ TEST(clock_replica, goes_by_the_stamps_of_its_leader_alone)
     sim_disk_destroy(disk);
 }
 
-/* A stamp that nobody has committed may be of a leader whose clock was hours ahead. */
+/* An uncommitted clock record may come from a leader whose clock was hours ahead. */
 TEST(clock_replica, goes_back_with_a_cut)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -88,8 +87,8 @@ TEST(clock_replica, goes_back_with_a_cut)
     sim_disk_destroy(disk);
 }
 
-/* What others have committed may be in a segment, not synced, and be lost with the journal's end: a
- * clock ahead of the log that comes back would let things expire that others keep. */
+/* Flushed but unsynced batches can be lost in a crash. If the checkpoint kept their time, this
+ * replica would expire data that others keep. */
 TEST(clock_replica, is_claimed_as_far_as_the_log_is)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -115,7 +114,8 @@ TEST(clock_replica, is_claimed_as_far_as_the_log_is)
     sim_disk_destroy(disk);
 }
 
-/* What is left may be in segments, and the cut in the journal or in a checkpoint before it. */
+/* The remaining record is in a segment, and the truncated one in a checkpoint that precedes the
+ * truncation. */
 TEST(clock_replica, is_the_same_after_a_start)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -143,8 +143,8 @@ TEST(clock_replica, is_the_same_after_a_start)
     sim_disk_destroy(disk);
 }
 
-/* The newest segment may be damaged: then the log goes by what the one before it says, which must
- * not know of stamps that were in the other. */
+/* If the newest segment is lost, the log uses the previous segment's clock, which must not include
+ * later records. */
 TEST(clock_replica, is_in_each_segment_that_of_its_own_stamps)
 {
     enum { STAMPS = 250 };

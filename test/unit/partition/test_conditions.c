@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/state/conditions, held against a log that is an array of batches.
+ * Tests partition/state/conditions.c against a model log, an array of batches.
  */
 #include "base/prng.h"
 #include "lib/case.h"
@@ -57,7 +57,7 @@ static void check_equal(const struct fixture *fixture)
     if (fixture->conditions.undo_start <= fixture->conditions.committed) {
         CHECK_INT(conditions_start(&fixture->conditions), start);
     } else {
-        CHECK_INT(conditions_start(&fixture->conditions), 0); /* Too much is not committed. */
+        CHECK_INT(conditions_start(&fixture->conditions), 0); /* The undo ring has overflowed. */
     }
     for (int64_t expected = 0; expected <= end + 1; expected++) {
         struct condition_request request = {.token = CONDITION_NONE, .expected_end = expected};
@@ -88,7 +88,7 @@ static void cut(struct fixture *fixture, int64_t offset_end)
     }
 }
 
-/* A batch's end, at or past the commit end. */
+/* Return a random batch boundary at or past the commit offset. */
 static int64_t draw_place(struct prng *prng, const struct fixture *fixture)
 {
     int64_t committed = fixture->conditions.committed;
@@ -100,7 +100,6 @@ static int64_t draw_place(struct prng *prng, const struct fixture *fixture)
     return place > committed ? place : committed;
 }
 
-/* Commit, cut or append, as drawn. */
 static void happen(struct prng *prng, struct fixture *fixture)
 {
     int64_t place = draw_place(prng, fixture);
@@ -121,7 +120,7 @@ static void happen(struct prng *prng, struct fixture *fixture)
     conditions_append(&fixture->conditions, batch);
 }
 
-/* CND-3: whatever is appended, committed, cut and folded anew. */
+/* CND-3: random appends, commits, truncations and rebuilds. */
 TEST(conditions, are_what_the_log_says)
 {
     struct prng prng = prng_of(1, 1);
@@ -135,7 +134,8 @@ TEST(conditions, are_what_the_log_says)
     }
 }
 
-/* CND-1, CND-2: repeat, token, condition; a refusal takes its sequence, and is told again. */
+/* CND-1, CND-2: the order is duplicate, token, expected end. A refusal consumes its sequence
+ * number, and a retry gets the same refusal. */
 TEST(conditions, are_asked_in_their_order)
 {
     struct fixture fixture;
@@ -162,10 +162,10 @@ TEST(conditions, are_asked_in_their_order)
     struct condition_answer again = judge(&fixture, 1, 0, good);
     CHECK_INT(again.action, CONDITION_ANSWER);
     CHECK_INT(again.producer.verdict, PRODUCER_DUPLICATE);
-    CHECK_INT(again.reason, CONDITION_END); /* What the first try got. */
+    CHECK_INT(again.reason, CONDITION_END); /* The result of the first attempt. */
     CHECK_INT(judge(&fixture, 1, 1, good).action, CONDITION_APPEND);
 
-    /* Without a producer there is no sequence to take: the answer waits for what it rests on. */
+    /* Without a producer nothing is appended, and the response waits for the log end to commit. */
     struct condition_answer held = judge(&fixture, PRODUCER_NO_ID, 0, both);
     CHECK_INT(held.action, CONDITION_ANSWER);
     CHECK_INT(held.producer.offset_end, 3);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a log says of its members: partition/state/config_history.c, by itself.
+ * Tests partition/state/config_history.c in isolation.
  */
 #include "io/io.h"
 #include "io/testing.h"
@@ -25,7 +25,7 @@ static void end(struct membership *membership)
     io_destroy(io);
 }
 
-/* A configuration of @voters nodes, from node @first on. */
+/* Return a configuration with consecutive node ids, starting at @first. */
 static struct quorum_config config_of(int32_t first, int32_t voters, int32_t learners)
 {
     struct quorum_config config = {
@@ -43,7 +43,7 @@ static struct quorum_config config_of(int32_t first, int32_t voters, int32_t lea
     return config;
 }
 
-/* Let the log of @membership go on with the configuration of @first. */
+/* Append a configuration whose voters start at node @first. */
 static void append(struct membership *membership, int32_t first)
 {
     const struct membership_row row = {.config = config_of(first, 3, 0)};
@@ -67,8 +67,7 @@ static int32_t newest(const struct membership *membership)
     return row ? row->config.voters[0].node.value : 0;
 }
 
-/* The largest there can be, in the midst of a change, comes back as it was; the bytes of a small
- * one stand for ever. */
+/* Round-trips the largest joint configuration, and checks a small one against golden bytes. */
 TEST(membership, reads_what_it_wrote)
 {
     const struct membership_row rows[] = {
@@ -76,8 +75,8 @@ TEST(membership, reads_what_it_wrote)
         {.config = config_of(7, 1, 1)}};
     static const uint8_t golden[] = {
         1, 1, 1, 1,    0, 1,                                      /* N, W, R, flags, learners */
-        0, 7, 7, 0xee, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,  /* The voter, */
-        0, 8, 8, 0xee, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}; /* and the learner. */
+        0, 7, 7, 0xee, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,  /* The voter. */
+        0, 8, 8, 0xee, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}; /* The learner. */
     uint8_t text[CONTROL_CONFIG_BYTES_MAX];
     struct membership_row read;
 
@@ -96,8 +95,8 @@ TEST(membership, reads_what_it_wrote)
     CHECK(!membership_read((struct bytes){text, sizeof golden}, &read));
 }
 
-/* MBS-1: each cut brings back what was before, down to what is committed, and nothing is kept that
- * no cut can ask for. */
+/* MBS-1: truncation restores earlier configurations, and rows before the committed one are
+ * dropped. */
 TEST(membership, goes_back_and_forth_with_the_log)
 {
     struct membership membership;
@@ -120,7 +119,7 @@ TEST(membership, goes_back_and_forth_with_the_log)
     end(&membership);
 }
 
-/* Without a configuration of its own a log has what it was made with. */
+/* The log then falls back to its initial configuration. */
 TEST(membership, ends_where_the_log_has_none)
 {
     struct membership membership;

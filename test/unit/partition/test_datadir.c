@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Opening a data folder: what is refused, by which sentence, and that nothing was changed.
- *
- * Covers partition/datadir/datadir.c as well.
+ * Tests opening a data directory: the errors, their messages, and that a failed open changes
+ * nothing. Covers partition/datadir/datadir.c.
  */
 #include <stdio.h>
 #include <sys/stat.h>
@@ -55,8 +54,7 @@ static void file_write(const char *folder, const char *name, const char *text)
     (void)fclose(file);
 }
 
-/* The identity is drawn once and stays; everything else that carries it would be foreign otherwise.
- */
+/* If the storage id changed, every file that records it would look foreign. */
 TEST(folder_open, keeps_the_identity_that_it_drew)
 {
     struct fixture fixture = fixture_open();
@@ -76,7 +74,6 @@ TEST(folder_open, keeps_the_identity_that_it_drew)
     fixture_close(&fixture);
 }
 
-/* The folder holds other people's records: nobody else may read it, whatever the umask is. */
 TEST(folder_open, makes_private_files_whatever_the_umask)
 {
     struct fixture fixture = fixture_open();
@@ -98,7 +95,7 @@ TEST(folder_open, makes_private_files_whatever_the_umask)
     fixture_close(&fixture);
 }
 
-/* FLD-1: a typing mistake in a path must not litter somebody's home folder. */
+/* FLD-1: a mistyped path must not leave files in an unrelated directory. */
 TEST(folder_open, leaves_a_foreign_folder_as_it_is)
 {
     struct fixture fixture = fixture_open();
@@ -118,7 +115,7 @@ TEST(folder_open, leaves_a_foreign_folder_as_it_is)
     fixture_close(&fixture);
 }
 
-/* FLD-2: two writers on one journal would destroy it. */
+/* FLD-2: two writers would corrupt the WAL. */
 TEST(folder_open, refuses_a_second_holder_and_names_the_first)
 {
     struct fixture fixture = fixture_open();
@@ -139,8 +136,6 @@ TEST(folder_open, refuses_a_second_holder_and_names_the_first)
     fixture_close(&fixture);
 }
 
-/* Each byte of the marker counts: a flipped bit anywhere is noticed before anything is read by it.
- */
 TEST(folder_open, notices_every_flipped_bit_of_the_marker)
 {
     struct fixture fixture = fixture_open();
@@ -169,7 +164,7 @@ TEST(folder_open, notices_every_flipped_bit_of_the_marker)
     fixture_close(&fixture);
 }
 
-/* A crash between creating the folder and writing the marker leaves nothing that could be lost. */
+/* Simulates a crash between creating the directory and writing the marker file. */
 TEST(folder_open, finishes_an_interrupted_first_open)
 {
     struct fixture fixture = fixture_open();
@@ -186,7 +181,7 @@ TEST(folder_open, finishes_an_interrupted_first_open)
     fixture_close(&fixture);
 }
 
-/* FLD-3: what nothing explains is kept, under a name that tells where it came from. */
+/* FLD-3: quarantined entries keep their name, with a unique suffix. */
 TEST(folder_quarantine, moves_and_never_overwrites)
 {
     struct fixture fixture = fixture_open();
@@ -209,12 +204,12 @@ TEST(folder_quarantine, moves_and_never_overwrites)
     fixture_close(&fixture);
 }
 
-/* A data folder on a simulated disk. */
+/* A data directory on a simulated disk. */
 struct simulated {
     struct sim *sim;
     struct io_loop *loop;
     struct folder folder;
-    enum pyr_err err; /* Of opening it. */
+    enum pyr_err err; /* The result of opening it. */
 };
 
 static struct simulated simulated_open(struct sim_disk *disk, uint64_t seed)
@@ -241,7 +236,8 @@ static void simulated_close(struct simulated *one)
 
 enum left { LEFT_OLD, LEFT_REFUSED, LEFT_NEW, LEFT_END };
 
-/* Return what @image is, of a store with @storage_id that was being set aside. Takes: @image. */
+/* Classify @image, a crash image of the store @storage_id while it was being quarantined. Frees
+ * @image. */
 static enum left left_judge(struct sim_disk *image, const uint8_t *storage_id)
 {
     struct simulated one = simulated_open(image, 2);
@@ -256,8 +252,8 @@ static enum left left_judge(struct sim_disk *image, const uint8_t *storage_id)
     return left;
 }
 
-/* FLD-5: the old identity with a part of its files would vote as if it had them all; a new one with
- * some of them would take them for its own. */
+/* FLD-5: the old storage id with only some of its files would vote as if it had them all, and a new
+ * id must not adopt old files. */
 TEST(folder_set_aside, leaves_no_half_store_that_opens)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -285,7 +281,6 @@ TEST(folder_set_aside, leaves_no_half_store_that_opens)
     sim_disk_destroy(disk);
 }
 
-/* Clean-up code closes what it has, also what was never opened or is closed already. */
 TEST(folder_close, accepts_what_is_not_open)
 {
     struct fixture fixture = fixture_open();
@@ -301,7 +296,7 @@ TEST(folder_close, accepts_what_is_not_open)
     fixture_close(&fixture);
 }
 
-/* The rule is part of the format: under another one, no shard would know its own logs. */
+/* The mapping is part of the on-disk format and must never change. */
 TEST(folder_shard_of, keeps_to_its_rule)
 {
     static const struct {
@@ -316,7 +311,7 @@ TEST(folder_shard_of, keeps_to_its_rule)
         {"quarantine", 5, 0},
         {"orders-", 5, 0},
         {"orders-0.cafe-deleted", 5, 0},
-        {"__meta-0", 5, 0}, /* Where a node looks for it. */
+        {"__meta-0", 5, 0}, /* Always on shard 0. */
     };
 
     for (size_t index = 0; index < sizeof rows / sizeof *rows; index++) {
@@ -324,7 +319,7 @@ TEST(folder_shard_of, keeps_to_its_rule)
     }
 }
 
-/* A folder that a larger machine made is refused by number, not taken for damaged. */
+/* The error must name the shard count instead of reporting corruption. */
 TEST(folder_open, refuses_more_shards_than_it_can_open)
 {
     struct fixture fixture = fixture_open();

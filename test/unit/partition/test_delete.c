@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Deleting logs and restoring them, on a virtual disk, and with a power cut at every event:
- * partition/delete.c and partition/cleanup/trash.c.
+ * Tests deleting and restoring logs on a simulated disk, including a power failure after every I/O
+ * event: partition/delete.c and partition/cleanup/trash.c.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,7 +14,7 @@
 
 enum {
     TURNS_MAX = 20000,
-    LOG = 0, /* The one that is deleted, orders-0; */
+    LOG = 0, /* The log that is deleted, orders-0. */
     OTHER = 1,
     RECORDS = 200,
 };
@@ -56,14 +56,13 @@ static enum pyr_err restore_log(struct shard_life *life, const struct log_id *id
     return err;
 }
 
-/* Let go of the deleted log, as its holder does. */
 static void let_go(struct shard_life *life)
 {
     shard_partition_release(life->logs[LOG]);
     life->logs[LOG] = NULL;
 }
 
-/* Open log LOG again, or anew. */
+/* Open or create log LOG. */
 static void open_log(struct shard_life *life)
 {
     const struct partition_options options = {.is_cached = true, .segment_bytes = 16 << 10};
@@ -85,7 +84,6 @@ static bool folder_is_there(struct shard_life *life, const struct log_id *id)
 
 /* -- Names -- */
 
-/* What was put is got, and what is no name of a deleted folder is none. */
 TEST(deleted_name, goes_there_and_back)
 {
     const struct log_id id = {{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 0xab, 0xcd, 0xef, 13, 14, 255}};
@@ -112,7 +110,7 @@ TEST(deleted_name, goes_there_and_back)
     CHECK(deleted_name_get(entry, name, &found));
     CHECK_TEXT(name, longest);
 
-    /* A longer one is cut, and what is left of it names the same folder. */
+    /* A longer name is shortened, and the short form maps to the same directory. */
     longest[214] = 'x';
     longest[253] = '-';
     longest[254] = '7';
@@ -129,7 +127,7 @@ TEST(deleted_name, goes_there_and_back)
 
 /* -- Deleting -- */
 
-/* A deleted log is gone for its holder, at once; its name is free; the others go on. */
+/* Open handles fail at once, the name can be reused, and other logs are unaffected. */
 TEST(partition_delete, is_final_at_once)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -165,8 +163,8 @@ TEST(partition_delete, is_final_at_once)
     sim_disk_destroy(disk);
 }
 
-/* Delete log LOG with the @nth operation of @kind on the folder failing; return whether it was the
- * one that @text tells of. */
+/* Delete log LOG while the @nth directory operation of @kind fails. Returns whether the error
+ * message contains @text. */
 static bool delete_fails(struct shard_life *life,
                          enum sim_kind kind,
                          uint64_t nth,
@@ -183,8 +181,7 @@ static bool delete_fails(struct shard_life *life,
     return *ret_err != PYR_OK && strstr(life->error.message, text) != NULL;
 }
 
-/* A folder that cannot be renamed is a log that is not deleted: it goes on as if nothing was, and
- * the next try deletes it. */
+/* The log keeps working, and a retry deletes it. */
 TEST(partition_delete, leaves_the_log_as_it_was_if_the_rename_fails)
 {
     bool is_own = false;
@@ -211,8 +208,8 @@ TEST(partition_delete, leaves_the_log_as_it_was_if_the_rename_fails)
     }
 }
 
-/* After a failed sync nobody knows which name is on the disk: nothing goes on, and the next start
- * finds the whole log under one name or the other. */
+/* After a failed fsync either name may be on disk. The next startup finds the whole log under one
+ * of them. */
 TEST(partition_delete, ends_the_shard_if_the_sync_of_the_folder_fails)
 {
     bool is_own = false;
@@ -222,7 +219,8 @@ TEST(partition_delete, ends_the_shard_if_the_sync_of_the_folder_fails)
         life_begin(&life, disk);
         enum pyr_err err = PYR_OK;
 
-        is_own = delete_fails(&life, SIM_SYNC_FOLDER, nth, "'orders-0': sync folder '/data'", &err);
+        is_own =
+            delete_fails(&life, SIM_SYNC_FOLDER, nth, "'orders-0': sync directory '/data'", &err);
 
         CHECK(!is_own || shard_health(life.shard, &life.error) == PYR_ERR_FAILED);
         shard_case_end(&life);
@@ -237,8 +235,7 @@ TEST(partition_delete, ends_the_shard_if_the_sync_of_the_folder_fails)
     }
 }
 
-/* Everything that was appended comes back, what was in the cache only included, in this life or in
- * a later one; and the log goes on where it ended. */
+/* Includes records that were only cached, with and without a crash before the restore. */
 TEST(partition_restore, brings_every_record_back)
 {
     for (int round = 0; round < 3; round++) {
@@ -280,8 +277,7 @@ TEST(partition_restore, brings_every_record_back)
     }
 }
 
-/* A name that has been taken again is not taken from its new log; and of several deleted logs of
- * one name the id says which. */
+/* Also checks that the log id selects among deleted logs of the same name. */
 TEST(partition_restore, refuses_a_name_in_use)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -297,7 +293,7 @@ TEST(partition_restore, refuses_a_name_in_use)
 
     CHECK_INT(restore_log(&life, NULL), PYR_ERR_EXISTS);
 
-    CHECK(strstr(life.error.message, "taken"));
+    CHECK(strstr(life.error.message, "already exists"));
     CHECK_INT(delete_log(&life), PYR_OK);
     let_go(&life);
     CHECK_INT(restore_log(&life, NULL), PYR_ERR_CONDITION);
@@ -328,7 +324,7 @@ static struct shard *long_begin(struct shard_life *life,
     return life->shards[folder_shard_of(name, shards)];
 }
 
-/* Append to the log @name of @shard, which has @end records, and delete it. */
+/* Append to the log @name, which must have @end records, and delete it. */
 static void long_delete(struct shard_life *life, struct shard *shard, const char *name, int end)
 {
     const struct partition_options options = {.is_cached = true, .segment_bytes = 16 << 10};
@@ -346,13 +342,14 @@ static void long_delete(struct shard_life *life, struct shard *shard, const char
     let_go(life);
 }
 
-/* A log whose name leaves no room for its id is deleted and comes back like any other, in a later
- * life too, in a store of several shards; and when its grace is over, its folder goes. */
+/* A log whose directory name must be shortened can be deleted, restored across restarts and
+ * reshards, and finally removed. */
 TEST(partition_delete, takes_the_longest_names)
 {
     char name[256];
     memset(name, 'x', sizeof name);
-    int number = 4711; /* Of a shard that a cut name by itself would not be taken for. */
+    /* Pick a name that does not map to shard 0, the fallback for invalid names. */
+    int number = 4711;
     do {
         (void)snprintf(name + 250, sizeof name - 250, "-%d", number++);
     } while (folder_shard_of(name, 2) == 0 || folder_shard_of(name, 3) == 0);
@@ -379,8 +376,8 @@ TEST(partition_delete, takes_the_longest_names)
     sim_disk_destroy(disk);
 }
 
-/* Where the state with the whole name cannot be read just now, the start fails: with the cut name
- * the log could not be restored though all of it is there. The next one finds it. */
+/* With only the shortened name the log could not be restored, so a read error fails the startup.
+ * The next startup succeeds. */
 TEST(partition_delete, waits_for_a_long_name_that_cannot_be_read)
 {
     char name[256];
@@ -407,7 +404,6 @@ TEST(partition_delete, waits_for_a_long_name_that_cannot_be_read)
     sim_disk_destroy(disk);
 }
 
-/* The folder goes when its grace is over, and not before; nothing of it is found afterwards. */
 TEST(deleted, goes_after_the_grace)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -448,13 +444,13 @@ TEST(deleted, goes_after_the_grace)
 
 /* -- Crashes -- */
 
-/* What the program was told by the time of a mark. */
+/* The last outcome reported to the workload before a crash point. */
 enum told {
     TOLD_NOTHING,
     TOLD_LIVE,     /* The log has all its records. */
-    TOLD_DELETING, /* A call that deletes or restores it is under way. */
+    TOLD_DELETING, /* A delete or restore is in progress. */
     TOLD_DELETED,
-    TOLD_NEW, /* The name is another log's, with NEW_RECORDS. */
+    TOLD_NEW, /* The name belongs to a new log with NEW_RECORDS. */
     TOLD_END,
 };
 
@@ -465,7 +461,7 @@ static void told(struct shard_life *life, enum told what)
     sim_record_mark(life->disk, what);
 }
 
-/* Delete, restore, delete, take the name again; with a clean stop, and with the folder cleared. */
+/* Delete, restore, delete again, reuse the name, let the grace period expire, and shut down. */
 static void workload(struct sim_disk *disk)
 {
     struct shard_life life;
@@ -509,7 +505,7 @@ static void workload(struct sim_disk *disk)
     sim_record_stop(disk);
 }
 
-/* Judge the store on @image, whose program had been told @what. */
+/* Check that the store on @image is consistent with the reported outcome @what. */
 static bool judge(struct sim_disk *image, enum told what, uint64_t seed, struct pyr_error *error)
 {
     struct shard_life life;
@@ -521,7 +517,7 @@ static bool judge(struct sim_disk *image, enum told what, uint64_t seed, struct 
         is_good = log != NULL;
     }
     if (is_good && what == TOLD_DELETED && log) {
-        is_good = log->offset_end < RECORDS; /* It may be the new one, being made. */
+        is_good = log->offset_end < RECORDS; /* It may be the new log, being created. */
     }
     if (is_good && log) {
         open_log(&life);
@@ -538,7 +534,7 @@ static bool judge(struct sim_disk *image, enum told what, uint64_t seed, struct 
             is_good = life.logs[LOG]->offset_end == RECORDS && shard_case_check(&life, LOG, false);
         }
     }
-    /* A folder that was being made may hold nothing that says what it is. */
+    /* A partly created directory may lack its metadata and be quarantined. */
     bool is_making = what == TOLD_NOTHING || what == TOLD_DELETED;
     is_good = is_good && (is_making || life.report.quarantined == 0);
     is_good = is_good && shard_case_check(&life, OTHER, false);
@@ -547,7 +543,7 @@ static bool judge(struct sim_disk *image, enum told what, uint64_t seed, struct 
     return is_good;
 }
 
-/* Cut @disk after event @index, and see that the store opens and OTHER is whole. */
+/* Crash after event @index, and check that the store opens with OTHER intact. */
 static void cut_without(const struct sim_disk *disk, size_t index)
 {
     uint64_t mark = 0;
@@ -565,8 +561,8 @@ static void cut_without(const struct sim_disk *disk, size_t index)
     sim_disk_destroy(image);
 }
 
-/* DEL-2: without a grace the folder goes as soon as it may, while journal and checkpoint still
- * spoke of the log when it was deleted; no start may miss it. */
+/* DEL-2: even with no grace period, the directory outlives all references in the WAL and the
+ * checkpoint. */
 TEST(deleted, is_missed_by_no_start)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -594,7 +590,7 @@ TEST(deleted, is_missed_by_no_start)
     sim_disk_destroy(disk);
 }
 
-/* Cut @disk after event @index, and judge what is left. */
+/* Crash after event @index and check the result. */
 static void cut(const struct sim_disk *disk, size_t index, uint64_t seed)
 {
     uint64_t mark = 0;
@@ -603,14 +599,14 @@ static void cut(const struct sim_disk *disk, size_t index, uint64_t seed)
     struct pyr_error error = {0};
     CHECK(mark < TOLD_END);
     if (!judge(image, (enum told)mark, 9 + seed, &error)) {
-        fail_msg("event %zu '%s', seed %" PRIu64 ", told %d: %s", index,
+        fail_msg("event %zu '%s', seed %" PRIu64 ", outcome %d: %s", index,
                  sim_record_text(disk, index), seed, (int)mark, error.message);
     }
     sim_disk_destroy(image);
 }
 
-/* DEL-1, DEL-2: from any power cut the store opens, with the log or without it, as was told last,
- * and never with a part of it. */
+/* DEL-1, DEL-2: after any power failure the log is entirely present or absent, consistent with the
+ * last reported outcome. */
 TEST(partition_delete, survives_a_crash_at_every_event)
 {
     struct sim_disk *disk = sim_disk_create();

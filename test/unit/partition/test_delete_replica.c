@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Replicas are deleted and restored with what they have not committed: partition/delete.c.
+ * Tests deleting and restoring replicas that have uncommitted batches: partition/delete.c.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
@@ -35,7 +35,7 @@ static struct partition *replica_open(void)
     return replica;
 }
 
-/* Give @replica a batch of one record, as its leader does. */
+/* Append a one-record batch to @replica as a follower. */
 static void follow(struct partition *replica)
 {
     uint8_t data[CONTROL_BATCH_BYTES_MAX];
@@ -69,7 +69,7 @@ static void restore_now(void)
     CHECK_INT(err, PYR_OK);
 }
 
-/* Check that @replica is as it was deleted. */
+/* Check that @replica has the state in which it was deleted. */
 static void replica_check(const struct partition *replica)
 {
     CHECK_INT(replica->offset_end, BATCHES);
@@ -78,9 +78,8 @@ static void replica_check(const struct partition *replica)
     CHECK_INT(partition_promise_durable(replica), PROMISE);
 }
 
-/* A replica that has said that it has a batch may be what the batch was committed by: whoever
- * deletes and restores a topic must not lose it. And a topic whose leader is gone, so that nobody
- * commits what is left, can be deleted. */
+/* Other replicas may have committed a batch based on this one's acknowledgement, so a restore must
+ * bring it back. Deletion must also work when no leader is left to commit it. */
 TEST(replica_delete, keeps_what_is_not_committed)
 {
     for (int round = 0; round < 3; round++) {
@@ -117,8 +116,8 @@ TEST(replica_delete, keeps_what_is_not_committed)
     }
 }
 
-/* Which stay of a log at its node a copy is from stands in its folder, also while it is deleted:
- * what is said of an older one does not concern it. */
+/* The assignment epoch survives deletion, and a request to expire an older assignment is
+ * ignored. */
 TEST(replica_delete, goes_only_with_its_stay)
 {
     struct sim_disk *disk = sim_disk_create();

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Room for chunks: memory is used again whatever size it had, and both bounds hold whoever holds
- * what.
+ * Tests chunk allocation in partition/cache/cache.c: memory reuse across chunk sizes, and both
+ * memory limits.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,7 +14,7 @@
 #define KIBI ((size_t)1 << 10)
 #define MEBI ((size_t)1 << 20)
 
-/* A little above a chunk of 1 MiB: a batch of 1 MiB of records has a header besides. */
+/* Just over 1 MiB, like a batch with 1 MiB of records plus its header. */
 #define LARGE_BYTES (CACHE_CHUNK_BYTES_MAX + 100)
 
 struct hall {
@@ -43,7 +43,7 @@ static void hall_close(struct hall *hall)
     io_destroy(hall->io);
 }
 
-/* Append @bytes to @log that stay unwritten. Their content matters to nobody here. */
+/* Append @bytes of arbitrary, unflushed data to @log. */
 static enum pyr_err hall_put_to(struct hall *hall, struct cache_log *log, size_t bytes)
 {
     size_t room_bytes = 0;
@@ -70,7 +70,7 @@ static void hall_write(struct hall *hall, struct cache_log *log)
     cache_written(&hall->cache, log, log->bytes_unwritten);
 }
 
-/* Touch a step ahead, if there is one. */
+/* Prefault one block, if any is due. */
 static void hall_warm(struct hall *hall)
 {
     struct arena_block *block = cache_warm_begin(&hall->cache);
@@ -79,13 +79,13 @@ static void hall_warm(struct hall *hall)
     }
 }
 
-/* What is appended in one stretch: batches of @first to @last bytes. */
+/* A workload phase, with batches of @first to @last bytes. */
 struct stretch {
     size_t first;
     size_t last;
 };
 
-/* Append and write three times what the cache holds. */
+/* Append and flush three times the cache size. */
 static void hall_stretch(struct hall *hall, const struct stretch *stretch, bool is_warmed)
 {
     uint64_t limit = hall->cache.bytes_max + CACHE_FREE_BYTES_MAX;
@@ -104,10 +104,10 @@ static void hall_stretch(struct hall *hall, const struct stretch *stretch, bool 
     }
 }
 
-/* -- Memory is used again -- */
+/* -- Memory reuse -- */
 
-/* The point of it: small batches after large ones, large after small, and mixed ones, all find the
- * memory of those before them. Fresh memory costs as much as writing it to the device. */
+/* Once warm, no change of batch size allocates. Touching fresh memory costs as much as writing it
+ * to disk. */
 TEST(room, uses_memory_again_whatever_size_it_had)
 {
     static const struct stretch stretches[] = {{60 * KIBI, 70 * KIBI}, {LARGE_BYTES, LARGE_BYTES},
@@ -136,7 +136,7 @@ TEST(room, uses_memory_again_whatever_size_it_had)
     }
 }
 
-/* Batches that fit no arena use each other's memory, in a small cache and in a large one. */
+/* Batches that fit no arena reuse each other's memory, in small and large caches. */
 TEST(room, uses_memory_of_the_largest_batches_again)
 {
     for (int is_small = 0; is_small < 2; is_small++) {
@@ -148,13 +148,13 @@ TEST(room, uses_memory_of_the_largest_batches_again)
         hall_stretch(&hall, &(struct stretch){bytes, bytes + 200}, false);
         CHECK_INT(io_testing_allocations(hall.io), allocations);
 
-        /* Memory of another size does not keep out what is in use now. */
+        /* Pooled memory of the old size does not displace the new size. */
         hall_stretch(&hall, &(struct stretch){bytes + bytes / 2, bytes + bytes / 2}, false);
         allocations = io_testing_allocations(hall.io);
         hall_stretch(&hall, &(struct stretch){bytes + bytes / 2, bytes + bytes / 2}, false);
         CHECK_INT(io_testing_allocations(hall.io), allocations);
 
-        /* Sizes that never come twice use what is not much larger. */
+        /* Random sizes mostly reuse slightly larger blocks. */
         hall_stretch(&hall, &(struct stretch){bytes, 2 * bytes - 200}, false);
         allocations = io_testing_allocations(hall.io);
         int64_t batches = hall.offset;
@@ -165,10 +165,10 @@ TEST(room, uses_memory_of_the_largest_batches_again)
     }
 }
 
-/* -- What a log wishes -- */
+/* -- Preferred chunk sizes -- */
 
-/* A chunk of its own for each batch of little more than 1 MiB would waste half of it. Small batches
- * do not get such chunks: a reader would have to walk over thousands of them. */
+/* One chunk per batch of just over 1 MiB would waste half of it. Small batches do not get large
+ * chunks, which would be slow to scan. */
 TEST(room, gives_large_batches_chunks_that_hold_several)
 {
     static struct hall hall;
@@ -212,7 +212,8 @@ TEST(room, halves_the_wish_of_a_log_that_hardly_uses_its_chunk)
             hall_write(&hall, &busy);
         }
         CHECK_INT(hall.log.chunk_bytes, wish);
-        wish = wish > CACHE_CHUNK_BYTES_MAX ? CACHE_CHUNK_BYTES_MAX : wish; /* Small ones now. */
+        /* The batches are small from here on. */
+        wish = wish > CACHE_CHUNK_BYTES_MAX ? CACHE_CHUNK_BYTES_MAX : wish;
         wish = wish > CACHE_CHUNK_BYTES_MIN ? wish / 2 : wish;
     }
     CHECK_INT(hall.log.chunk_bytes, CACHE_CHUNK_BYTES_MIN);
@@ -222,7 +223,7 @@ TEST(room, halves_the_wish_of_a_log_that_hardly_uses_its_chunk)
     hall_close(&hall);
 }
 
-/* Memory of which a log was cut was touched all the same: it need not be touched ahead. */
+/* Truncated memory needs no prefaulting. */
 TEST(room, knows_that_what_was_cut_was_touched)
 {
     static struct hall hall;
@@ -240,9 +241,9 @@ TEST(room, knows_that_what_was_cut_was_touched)
     hall_close(&hall);
 }
 
-/* -- The bounds -- */
+/* -- Limits -- */
 
-/* What is wished is given up where the bound leaves only what is needed, to the last block. */
+/* Near the limit, the cache falls back from the preferred size to the minimum. */
 TEST(room, fills_the_cache_to_its_bound)
 {
     static struct hall hall;
@@ -252,7 +253,7 @@ TEST(room, fills_the_cache_to_its_bound)
         CHECK_INT(hall_put(&hall, CACHE_CHUNK_BYTES_MAX), PYR_OK);
     }
 
-    /* 6 MiB are left, and 8 would be a block. */
+    /* 6 MiB are left, but the next block size is 8 MiB. */
     CHECK_INT(hall_put(&hall, 6 * MEBI + 1), PYR_ERR_BUSY);
     CHECK_INT(hall_put(&hall, 5 * MEBI), PYR_OK);
     CHECK_INT(hall_put(&hall, 900 * KIBI), PYR_OK);
@@ -267,7 +268,7 @@ TEST(room, fills_the_cache_to_its_bound)
     hall_close(&hall);
 }
 
-/* Less than 1 MiB is left, and a log that wishes 1 MiB has a small batch. */
+/* Less than 1 MiB is left, and a log that prefers 1 MiB chunks appends a small batch. */
 TEST(room, gives_a_small_chunk_where_no_large_one_fits)
 {
     static struct hall hall;
@@ -285,7 +286,7 @@ TEST(room, gives_a_small_chunk_where_no_large_one_fits)
     hall_close(&hall);
 }
 
-/* The smallest caches hold one batch of any size, and have no arenas to be larger than they are. */
+/* The smallest caches have no arenas, and still admit one batch of any size. */
 TEST(room, takes_any_batch_into_a_tiny_cache)
 {
     static const uint64_t sizes[] = {CACHE_BYTES_MIN, UINT64_C(100000), MEBI, 8 * MEBI - 1,
@@ -308,8 +309,8 @@ TEST(room, takes_any_batch_into_a_tiny_cache)
     }
 }
 
-/* Readers that each hold a chunk keep every arena in pieces. Appends of batches that no piece is
- * large enough for go on, and what they take beyond the bound is one batch (CCH-6). */
+/* Readers fragment every arena. Larger batches are still admitted, exceeding the limit by at most
+ * one batch (CCH-6). */
 TEST(room, goes_on_between_chunks_that_readers_hold)
 {
     enum { HELD = 32, CHUNKS = 256, BATCH_BYTES = 5 * 1024 * 1024 };
@@ -347,8 +348,8 @@ TEST(room, goes_on_between_chunks_that_readers_hold)
     hall_close(&hall);
 }
 
-/* The whole cache is one reader's: it may be the one that appends, so that an append must not wait
- * for it. The next one does, until one of the two is gone. */
+/* The reader that holds the whole cache may itself be the appender, so one append must succeed. The
+ * next one waits. */
 TEST(room, takes_one_batch_into_a_cache_that_readers_hold)
 {
     static struct hall hall;
@@ -358,7 +359,7 @@ TEST(room, takes_one_batch_into_a_cache_that_readers_hold)
     struct cache_chunk *held = cache_acquire(&hall.log, 0);
 
     CHECK_INT(hall_put(&hall, 5000), PYR_OK);
-    CHECK_INT(hall.cache.bytes, CACHE_BYTES_MIN + 8192); /* CCH-1: no more than it needs. */
+    CHECK_INT(hall.cache.bytes, CACHE_BYTES_MIN + 8192); /* CCH-1: only the minimum size. */
     CHECK_INT(hall_put(&hall, 5000), PYR_ERR_BUSY);
     hall_write(&hall, &hall.log);
     CHECK_INT(hall_put(&hall, 5000), PYR_OK);
@@ -370,7 +371,7 @@ TEST(room, takes_one_batch_into_a_cache_that_readers_hold)
 
 enum { LOGS = 12, READERS = 6 };
 
-/* Some logs, and readers that hold a chunk each. */
+/* Several logs, and readers that each hold a chunk. */
 struct crowd {
     struct hall hall;
     struct cache_log logs[LOGS];
@@ -394,7 +395,7 @@ static void crowd_let_go(struct crowd *crowd)
     }
 }
 
-/* A reader lets its chunk go and takes the newest of @log. */
+/* Make a random reader release its chunk and acquire the newest one of @log. */
 static void crowd_read(struct crowd *crowd, struct cache_log *log)
 {
     size_t reader = prng_below(&crowd->hall.prng, READERS);
@@ -415,12 +416,12 @@ static void crowd_append(struct crowd *crowd, struct cache_log *log)
     size_t bytes = 1 + prng_below(&hall->prng, most);
     enum pyr_err err = hall_put_to(hall, log, bytes);
     if (err == PYR_ERR_BUSY) {
-        crowd_write_all(crowd); /* What the caller waits for. */
+        crowd_write_all(crowd); /* Flush, as a blocked caller would wait for. */
         uint64_t bytes_max = hall->cache.bytes_max;
         err = hall_put_to(hall, log, bytes);
         uint64_t readers = hall->cache.bytes;
         if (err == PYR_ERR_BUSY) {
-            /* Readers hold all there may be, and the one batch that goes beyond it. */
+            /* Readers hold the whole limit plus the one extra batch. */
             CHECK(readers > bytes_max ||
                   cache_footprint(&hall->cache) > bytes_max + CACHE_FREE_BYTES_MAX);
             crowd_let_go(crowd);
@@ -448,7 +449,7 @@ static void crowd_step(struct crowd *crowd)
     }
 }
 
-/* CCH-1, CCH-6: logs, readers and sizes of every kind, in caches of every size. */
+/* CCH-1, CCH-6: random appends, flushes and reads, for several cache sizes. */
 TEST(room, keeps_its_bounds_whoever_holds_what)
 {
     static const uint64_t sizes[] = {CACHE_BYTES_MIN, MEBI,      9 * MEBI,
@@ -477,8 +478,7 @@ TEST(room, keeps_its_bounds_whoever_holds_what)
     }
 }
 
-/* Every allocation that fails is a clean NO_MEMORY, and the next append is as if nothing had been.
- */
+/* Fails each allocation in turn and checks that nothing leaks. */
 TEST(room, is_clean_where_there_is_no_memory)
 {
     static const size_t sizes[] = {100, CACHE_CHUNK_BYTES_MAX, LARGE_BYTES,

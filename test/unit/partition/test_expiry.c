@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What leaves a log and when: partition/cleanup/retention.c, partition/log/clock.c and partition/cleanup/compaction.c.
+ * Tests retention and the log clock: partition/cleanup/retention.c, partition/log/clock.c and
+ * partition/cleanup/compaction.c.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
@@ -16,7 +17,7 @@ static struct shard_life life_begin(struct sim_disk *disk)
     return life;
 }
 
-/* Append until log 0 has several segments, all written. */
+/* Append @rounds batches to log 0 and wait until they are flushed. */
 static void fill(struct shard_life *life, int rounds)
 {
     for (int round = 0; round < rounds; round++) {
@@ -29,7 +30,7 @@ static void fill(struct shard_life *life, int rounds)
     }
 }
 
-/* Let virtual seconds pass, turning. */
+/* Run the event loop for @seconds of simulated time. */
 static void pass(struct shard_life *life, int seconds)
 {
     for (int second = 0; second < seconds; second++) {
@@ -40,8 +41,7 @@ static void pass(struct shard_life *life, int seconds)
     }
 }
 
-/* Delete-before is instant for readers, takes whole segments, and holds across a crash once it is
- * durable. */
+/* Reads fail at once, and the new start offset survives a crash once it is durable. */
 TEST(partition_delete_before, removes_whole_segments_after_the_start_is_durable)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -71,7 +71,6 @@ TEST(partition_delete_before, removes_whole_segments_after_the_start_is_durable)
     sim_disk_destroy(disk);
 }
 
-/* Past the end there is nothing to delete, and saying so beats guessing. */
 TEST(partition_delete_before, refuses_an_offset_past_the_committed_end)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -85,7 +84,6 @@ TEST(partition_delete_before, refuses_an_offset_past_the_committed_end)
     sim_disk_destroy(disk);
 }
 
-/* Retention by bytes keeps the newest segments. */
 TEST(retention, by_bytes_removes_the_oldest)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -105,8 +103,8 @@ TEST(retention, by_bytes_removes_the_oldest)
     sim_disk_destroy(disk);
 }
 
-/* A quiet log has many stamps behind the last point of its segment. If that is left as it is after
- * a start, it expires by the time that the start found for its end. */
+/* A quiet log has clock records after its segment's last digest entry. Recovery must find them, or
+ * the segment would expire early. */
 TEST(retention, takes_a_segment_for_as_young_after_a_start)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -127,7 +125,6 @@ TEST(retention, takes_a_segment_for_as_young_after_a_start)
     sim_disk_destroy(disk);
 }
 
-/* A wall clock at plus ten years, or at minus ten, deletes nothing: it is held back. */
 TEST(clock, that_jumps_by_years_deletes_nothing)
 {
     const int64_t steps_ms[] = {3650 * DAY_MS, -3650 * DAY_MS};
@@ -153,7 +150,7 @@ TEST(clock, that_jumps_by_years_deletes_nothing)
     }
 }
 
-/* A small step of the wall clock is followed, as ntp makes them. */
+/* Small steps, such as NTP makes, are followed. */
 TEST(clock, follows_small_steps_and_never_goes_back)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -174,8 +171,7 @@ TEST(clock, follows_small_steps_and_never_goes_back)
     sim_disk_destroy(disk);
 }
 
-/* Time in the log comes from its own stamps; a log that expires by time gets them ahead of its
- * appends, and they survive a restart. */
+/* The clock record precedes the append and survives a restart. */
 TEST(clock, stamps_a_log_that_expires_by_time)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -187,7 +183,7 @@ TEST(clock, stamps_a_log_that_expires_by_time)
     CHECK_INT(partition_reserve(log, 100, &room, NULL), PYR_OK);
 
     partition_unreserve(log);
-    CHECK_INT(log->offset_end, 1); /* The stamp is a control batch of one offset. */
+    CHECK_INT(log->offset_end, 1); /* The clock record takes one offset. */
     int64_t stamp_ms = log->clock_ms;
     CHECK(stamp_ms > 0);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
@@ -198,8 +194,7 @@ TEST(clock, stamps_a_log_that_expires_by_time)
     sim_disk_destroy(disk);
 }
 
-/* A log that was opened with retention by time only today has segments from before it had a clock.
- * Their age is unknown: if that counted as very old, they would all be gone within a second. */
+/* Segments from before the first clock record have an unknown age and must not count as old. */
 TEST(retention, by_time_turned_on_later_deletes_nothing_at_once)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -219,7 +214,6 @@ TEST(retention, by_time_turned_on_later_deletes_nothing_at_once)
     sim_disk_destroy(disk);
 }
 
-/* A log that is to roll by age, and expires nothing, needs the clock as well. */
 TEST(clock, stamps_a_log_that_rolls_by_age)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -236,8 +230,8 @@ TEST(clock, stamps_a_log_that_rolls_by_age)
     sim_disk_destroy(disk);
 }
 
-/* A log that expired by time once, and was then opened without, goes on with its clock: its
- * segments of that time would pass for as old as the last stamp, and go when expiry is back. */
+/* The clock keeps running while retention is off. Otherwise newer segments would look old and
+ * expire when it is turned on again. */
 TEST(clock, goes_on_once_there_was_a_stamp)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -259,7 +253,6 @@ TEST(clock, goes_on_once_there_was_a_stamp)
     sim_disk_destroy(disk);
 }
 
-/* A log that keeps everything by default must never begin to compact. */
 TEST(compaction, leaves_other_logs_alone)
 {
     struct sim_disk *disk = sim_disk_create();

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a shard knows again after a start: partition/cleanup/hints.c, with trash.c and scrub.c.
+ * Tests that grace periods and the scrub position survive restarts: partition/cleanup/hints.c, with
+ * trash.c and scrub.c.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
@@ -18,7 +19,7 @@ enum { LOG = 0, OTHER = 2, TURNS_MAX = 1000 };
 
 /* -- Helpers -- */
 
-/* A store that keeps deleted logs for an hour, and scrubs at @rate. */
+/* Open a store with a one-hour grace period that scrubs at @rate. */
 static void life_begin(struct shard_life *life, struct sim_disk *disk, uint32_t mask, uint64_t rate)
 {
     shard_case_init(life, disk, 5);
@@ -28,7 +29,7 @@ static void life_begin(struct shard_life *life, struct sim_disk *disk, uint32_t 
     assert_int_equal(shard_case_open(life), PYR_OK);
 }
 
-/* Nobody does anything for @seconds. */
+/* Run the idle shard for @seconds. */
 static void rest(struct shard_life *life, uint64_t seconds)
 {
     uint64_t end_ns = io_now_mono_ns(life->io) + seconds * SECOND_NS;
@@ -67,7 +68,7 @@ static void delete_log(struct shard_life *life)
     delete_one(life, LOG);
 }
 
-/* Make a store with a deleted log. */
+/* Open a store and delete one of its logs. */
 static void deleted_begin(struct shard_life *life, struct sim_disk *disk)
 {
     life_begin(life, disk, 1U << LOG | 1U << OTHER, 0);
@@ -82,10 +83,10 @@ static bool has_notes(struct shard_life *life)
     return io_stat(life->io, NOTES, &stat) == 0;
 }
 
-/* -- Graces -- */
+/* -- Grace periods -- */
 
-/* The grace goes on where it was: a store that is open for ten minutes a day removes a log whose
- * grace is an hour on the seventh day, and not before. */
+/* With ten minutes of uptime per run, a one-hour grace period ends after six runs, and not
+ * before. */
 TEST(notes, add_up_the_waits_of_short_lives)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -106,7 +107,7 @@ TEST(notes, add_up_the_waits_of_short_lives)
     sim_disk_destroy(disk);
 }
 
-/* Who is killed loses a minute or two of the wait, not all of it. */
+/* A crash loses only a minute or two of the elapsed grace period. */
 TEST(notes, survive_a_kill)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -128,8 +129,7 @@ TEST(notes, survive_a_kill)
     sim_disk_destroy(disk);
 }
 
-/* NTE-1: a log that comes back and is deleted again has its whole grace again, whatever crash is
- * between. */
+/* NTE-1: a log that is restored and deleted again gets a full grace period, even across a crash. */
 TEST(notes, forget_a_log_that_is_restored)
 {
     for (int round = 0; round < 2; round++) {
@@ -162,8 +162,8 @@ TEST(notes, forget_a_log_that_is_restored)
     }
 }
 
-/* A restore takes the file of all the shard's deleted logs away. With a long grace it is written
- * seldom, but again soon after that: the others would lose hours by a kill. */
+/* A restore removes the hints file. It must be rewritten soon, or a crash would lose the other
+ * logs' elapsed time. */
 TEST(notes, of_other_logs_are_written_soon_after_a_restore)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -195,7 +195,7 @@ TEST(notes, of_other_logs_are_written_soon_after_a_restore)
     sim_disk_destroy(disk);
 }
 
-/* NTE-1: so does a log whose folder was given its name back by hand while the store was closed. */
+/* NTE-1: the same holds for a directory that was renamed back while the store was closed. */
 TEST(notes, forget_a_log_that_is_restored_by_hand)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -229,7 +229,7 @@ TEST(notes, forget_a_log_that_is_restored_by_hand)
     sim_disk_destroy(disk);
 }
 
-/* A log is not restored while its notes are being written: what they say of it would come back. */
+/* Otherwise the running write would bring back the log's old entry. */
 TEST(notes, hold_up_a_restore_while_they_are_written)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -253,7 +253,7 @@ TEST(notes, hold_up_a_restore_while_they_are_written)
     sim_disk_destroy(disk);
 }
 
-/* A wall clock that was set ten years forward while the store was closed ends no grace. */
+/* Setting the wall clock ten years ahead while the store is closed ends no grace period. */
 TEST(notes, believe_no_wall_clock)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -272,7 +272,7 @@ TEST(notes, believe_no_wall_clock)
     sim_disk_destroy(disk);
 }
 
-/* Notes that are damaged anywhere, or cut short, say nothing: the wait begins anew. */
+/* After any bit flip or truncation, the grace period starts over. */
 TEST(notes, are_believed_whole_or_not_at_all)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -311,7 +311,6 @@ TEST(notes, are_believed_whole_or_not_at_all)
     sim_disk_destroy(disk);
 }
 
-/* Who has nothing to say writes nothing. */
 TEST(notes, are_not_written_without_need)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -327,9 +326,9 @@ TEST(notes, are_not_written_without_need)
     sim_disk_destroy(disk);
 }
 
-/* -- The scrub's place -- */
+/* -- The scrub position -- */
 
-/* Make a store with two logs, and return what a pass over them reads. */
+/* Create a store with two logs, and return the bytes that one scrub pass reads. */
 static uint64_t scrubbed_begin(struct sim_disk *disk)
 {
     struct shard_life life;
@@ -346,8 +345,7 @@ static uint64_t scrubbed_begin(struct sim_disk *disk)
     return report.bytes;
 }
 
-/* Short lives get through the logs together: each goes on where the one before was, and a pass is
- * over when all has been read once. */
+/* Each short run resumes the pass, so that all data is read about once. */
 TEST(notes, keep_the_place_of_the_scrub)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -372,7 +370,7 @@ TEST(notes, keep_the_place_of_the_scrub)
     sim_disk_destroy(disk);
 }
 
-/* So do lives that end by a kill, but for what was read since the last note. */
+/* After a crash, the scrub repeats only the part since the last hints write. */
 TEST(notes, keep_the_place_of_the_scrub_through_kills)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -398,8 +396,7 @@ TEST(notes, keep_the_place_of_the_scrub_through_kills)
     sim_disk_destroy(disk);
 }
 
-/* A log that the scrub stood at and that is gone takes the place with it, and the pass goes on
- * behind it. */
+/* If the log at the saved position is gone, the pass continues with the next id. */
 TEST(notes, lose_the_place_with_its_log)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -418,11 +415,11 @@ TEST(notes, lose_the_place_with_its_log)
 
     struct shard_scrub_report report;
     shard_scrub_report(life.shard, &report);
-    CHECK_INT(report.passes, 1); /* Nothing is behind it: */
+    CHECK_INT(report.passes, 1); /* No log follows the saved position. */
     CHECK_INT(report.bytes, 0);
     rest(&life, 25 * HOUR_S);
     shard_scrub_report(life.shard, &report);
-    CHECK_INT(report.passes, 2); /* the next begins with the first. */
+    CHECK_INT(report.passes, 2); /* The next pass starts from the first log. */
     CHECK(report.bytes > 0);
     shard_case_end(&life);
     sim_disk_destroy(disk);

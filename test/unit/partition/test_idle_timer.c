@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a shard does when nobody touches it, driven by its timers alone: partition/shard/idle_timer.c, with
+ * Tests an idle shard that is driven only by its timers: partition/shard/idle_timer.c, with
  * retention.c, clock.c and compaction.c.
  */
 #include "base/limits.h"
@@ -26,8 +26,8 @@ static void life_begin(struct shard_life *life, struct sim_disk *disk, uint32_t 
     assert_int_equal(shard_case_open(life), PYR_OK);
 }
 
-/* Nobody does anything for @seconds: the loop turns when something is due, as a store's keeper has
- * it. Return how often. */
+/* Run the shard for @seconds, stepping only when the event loop wakes. Returns the number of
+ * steps. */
 static int rest(struct shard_life *life, uint64_t seconds)
 {
     int turns = 0;
@@ -53,7 +53,7 @@ static void fill(struct shard_life *life, size_t index, int rounds, uint64_t sec
     }
 }
 
-/* Give log @index its limits of age, as its options would. */
+/* Set the retention time and maximum segment age of log @index. */
 static struct partition *limit(struct shard_life *life,
                                size_t index,
                                int64_t keep_ms,
@@ -69,8 +69,7 @@ static struct partition *limit(struct shard_life *life,
 
 /* -- Expiry -- */
 
-/* What is old goes though nobody appends: a log that was filled and left must not keep for ever
- * what it was told to keep for a day. */
+/* Retention applies even without appends. */
 TEST(idle, lets_records_expire)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -90,15 +89,16 @@ TEST(idle, lets_records_expire)
     CHECK_INT(segment_log_segments(log->segments), 1); /* The newest stays. */
     CHECK_INT(log->start_durable, log->offset_start);
     CHECK(log->offset_start > 300);
-    CHECK(log->offset_end - end <= (int64_t)segments); /* A stamp for each that went, at most. */
+    /* At most one clock record per deleted segment. */
+    CHECK(log->offset_end - end <= (int64_t)segments);
     CHECK(turns < 2000);
     shard_case_end(&life);
     CHECK_INT(life.allocations_live, 0);
     sim_disk_destroy(disk);
 }
 
-/* Stamps are a second apart, and a record is younger than the one before it: that must not come off
- * the time for which it was promised to stay. */
+/* A record can be up to a second younger than the preceding clock record, which must not shorten
+ * its retention. */
 TEST(idle, lets_no_record_expire_early)
 {
     enum { ROUNDS = 300, KEEP_MS = 3000 };
@@ -125,8 +125,7 @@ TEST(idle, lets_no_record_expire_early)
     sim_disk_destroy(disk);
 }
 
-/* Where nothing can expire yet no stamp is written, however busy the shard is with other logs: a
- * stamp a second would make a quiet log grow by itself. */
+/* A quiet log must not grow by a clock record every second just because its shard is busy. */
 TEST(idle, writes_no_stamp_that_lets_nothing_expire)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -145,8 +144,8 @@ TEST(idle, writes_no_stamp_that_lets_nothing_expire)
     sim_disk_destroy(disk);
 }
 
-/* The age of what was there before retention was turned on counts from the first stamp, and where
- * nobody appends one has to come by itself. */
+/* When retention is enabled later, ages count from the first clock record, so an idle log must
+ * write one. */
 TEST(idle, begins_the_clock_of_a_log_without_one)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -167,7 +166,7 @@ TEST(idle, begins_the_clock_of_a_log_without_one)
     sim_disk_destroy(disk);
 }
 
-/* A wall clock that is set forward, by less than what is held back, is followed within a minute. */
+/* A forward step below the limit is followed within a minute. */
 TEST(idle, follows_a_wall_clock_that_is_set_forward)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -186,7 +185,6 @@ TEST(idle, follows_a_wall_clock_that_is_set_forward)
     sim_disk_destroy(disk);
 }
 
-/* A wall clock ten years on does nothing here either. */
 TEST(idle, lets_nothing_expire_by_a_clock_that_jumps)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -208,8 +206,8 @@ TEST(idle, lets_nothing_expire_by_a_clock_that_jumps)
 
 /* -- Age of segments -- */
 
-/* The segment that is written to is left for its age, once, and so may expire; and then there is
- * rest, or a quiet log would fill its folder with segments of stamps. */
+/* The active segment rolls once so that it can expire. Further rolls would fill the directory with
+ * segments of clock records. */
 TEST(idle, leaves_an_old_segment_once)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -227,11 +225,11 @@ TEST(idle, leaves_an_old_segment_once)
     CHECK_INT(segment_log_segments(log->segments), 2);
     (void)rest(&life, DAY_S);
 
-    CHECK_INT(log->offset_start, end); /* Every record is gone, */
+    CHECK_INT(log->offset_start, end); /* All data records are gone. */
     int64_t stamps_end = log->offset_end;
     CHECK(stamps_end <= end + 2);
     int turns = rest(&life, 40 * DAY_S);
-    CHECK_INT(log->offset_end, stamps_end); /* and what is left is left alone. */
+    CHECK_INT(log->offset_end, stamps_end); /* No more clock records are written. */
     CHECK(turns < 10);
     shard_case_end(&life);
     life_begin(&life, disk, 1U << ORDERS);
@@ -259,8 +257,8 @@ static void append_one(struct shard_life *life, struct partition *log, size_t by
     assert_int_equal(shard_case_settle(life), PYR_OK);
 }
 
-/* A start that finds one record alone in the last segment must not take it for a stamp: it would
- * keep it for ever, as stamps are kept. A large batch stands alone, and a small one may. */
+/* After a restart, a single data record in the last segment must not be mistaken for a clock
+ * record, which would never expire. */
 TEST(idle, lets_a_record_expire_that_stands_alone)
 {
     const size_t bytes[] = {8 << 10, 1};
@@ -285,9 +283,9 @@ TEST(idle, lets_a_record_expire_that_stands_alone)
         CHECK_INT(segment_log_end(log->segments).segment, end - 1);
         (void)rest(&life, 3 * DAY_S);
 
-        CHECK(log->offset_start >= end); /* Nothing but stamps is left, */
+        CHECK(log->offset_start >= end); /* Only clock records are left. */
         CHECK(log->offset_end <= end + 2);
-        CHECK(rest(&life, 40 * DAY_S) < 10); /* and they rest. */
+        CHECK(rest(&life, 40 * DAY_S) < 10); /* The shard sleeps. */
         shard_case_end(&life);
         sim_disk_destroy(disk);
     }
@@ -295,8 +293,7 @@ TEST(idle, lets_a_record_expire_that_stands_alone)
 
 /* -- Compaction -- */
 
-/* A log of keys that is left alone is compacted: the checkpoint that it waits for comes, because
- * nobody else will make the journal full. */
+/* An idle shard never fills its WAL, so it must request the checkpoint that compaction needs. */
 TEST(idle, compacts)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -320,7 +317,7 @@ TEST(idle, compacts)
     sim_disk_destroy(disk);
 }
 
-/* A reader holds up a compaction, and says nothing when it goes. */
+/* A reader blocks compaction and sends no notification when it finishes. */
 TEST(idle, compacts_when_a_reader_has_gone)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -345,9 +342,8 @@ TEST(idle, compacts_when_a_reader_has_gone)
     sim_disk_destroy(disk);
 }
 
-/* -- The rest -- */
+/* -- Checkpoints, flushes and sleeping -- */
 
-/* A checkpoint that found no memory is made later. */
 TEST(idle, makes_a_checkpoint_that_failed)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -373,8 +369,8 @@ TEST(idle, makes_a_checkpoint_that_failed)
     sim_disk_destroy(disk);
 }
 
-/* A look between the failure of a checkpoint and the time to try again must not end the waiting:
- * nothing has moved, and nobody else would ever ask. */
+/* A maintenance check between a checkpoint's failure and its retry time must not cancel the retry
+ * timer. */
 TEST(idle, makes_a_checkpoint_that_failed_just_before_a_look)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -385,7 +381,7 @@ TEST(idle, makes_a_checkpoint_that_failed_just_before_a_look)
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     (void)rest(&life, 10);
     CHECK_INT(life.shard->checkpoints, 1);
-    shard_step(life.shard); /* A look. */
+    shard_step(life.shard); /* Runs a maintenance check. */
     sim_advance(life.sim, SECOND_NS - SECOND_NS / 20);
     shard_checkpoint_request(life.shard);
     io_testing_fail_allocation(life.io, 1);
@@ -401,8 +397,7 @@ TEST(idle, makes_a_checkpoint_that_failed_just_before_a_look)
     sim_disk_destroy(disk);
 }
 
-/* Whatever allocation of a checkpoint fails, that of the write it begins with among them, it is
- * made though nobody asks again. */
+/* Fails each allocation of a checkpoint in turn, including those of its flush. */
 TEST(idle, makes_a_checkpoint_though_memory_fails_anywhere)
 {
     for (uint64_t nth = 1; nth <= 32; nth++) {
@@ -413,7 +408,7 @@ TEST(idle, makes_a_checkpoint_though_memory_fails_anywhere)
         fill(&life, ORDERS, 1, 3);
         CHECK_INT(life.logs[ORDERS]->offset_written, 0);
         CHECK_INT(life.shard->checkpoints, 0);
-        shard_step(life.shard); /* A look. */
+        shard_step(life.shard); /* Runs a maintenance check. */
         sim_advance(life.sim, SECOND_NS - SECOND_NS / 20);
         shard_checkpoint_request(life.shard);
         io_testing_fail_allocation(life.io, nth);
@@ -429,8 +424,7 @@ TEST(idle, makes_a_checkpoint_though_memory_fails_anywhere)
     }
 }
 
-/* A write that is due and finds no memory is tried again though the timer has fired, wherever it
- * ran out: what was acknowledged from memory would stay there until somebody appends. */
+/* A flush that runs out of memory after its timer fired must be retried without another append. */
 TEST(idle, writes_though_memory_fails_anywhere)
 {
     for (uint64_t nth = 1; nth <= 32; nth++) {
@@ -458,8 +452,8 @@ TEST(idle, writes_though_memory_fails_anywhere)
     }
 }
 
-/* What is committed once its segment is synced is committed, whichever allocation of write and sync
- * fails: its writer waits, and nobody else drives. */
+/* With sync_on_write the appender is blocked, so the shard must retry a failed flush or sync by
+ * itself. */
 TEST(idle, syncs_though_memory_fails_anywhere)
 {
     for (uint64_t nth = 1; nth <= 32; nth++) {
@@ -482,8 +476,7 @@ TEST(idle, syncs_though_memory_fails_anywhere)
     }
 }
 
-/* What was appended is in its segments when the buffer time is over, though it fills several of
- * them: each is a write of its own, and none begins the time anew. */
+/* Each segment needs its own write, and none of them restarts the buffer time. */
 TEST(idle, writes_all_segments_within_the_buffer_time)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -503,8 +496,8 @@ TEST(idle, writes_all_segments_within_the_buffer_time)
     sim_disk_destroy(disk);
 }
 
-/* A large write that ends with its segment leaves a rest that is neither large nor old. It stands
- * in front of older logs, and must not make them wait for its own time. */
+/* A large flush that ends at a roll leaves a small remainder at the front of the dirty list. It
+ * must not delay the older logs after it. */
 TEST(idle, writes_others_in_time_behind_the_rest_of_a_cut_append)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -520,7 +513,7 @@ TEST(idle, writes_others_in_time_behind_the_rest_of_a_cut_append)
     fill(&life, AUDIT, 1, 8);
     while (large->cached.bytes_unwritten < FLUSH_BYTES_TARGET + FLUSH_BYTES_TARGET / 5) {
         CHECK_INT(shard_case_append(&life, ORDERS, 10), PYR_OK);
-        shard_case_turn(&life); /* So that the journal has room for the next. */
+        shard_case_turn(&life); /* Lets the WAL make space for the next append. */
         CHECK_INT(large->offset_written, 0);
     }
     CHECK_INT(life.shard->checkpoints, 0);
@@ -537,7 +530,6 @@ TEST(idle, writes_others_in_time_behind_the_rest_of_a_cut_append)
     sim_disk_destroy(disk);
 }
 
-/* A shard of which nothing will expire sleeps, though it was busy: days pass in a few turns. */
 TEST(idle, sleeps_where_nothing_is_due)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -554,7 +546,6 @@ TEST(idle, sleeps_where_nothing_is_due)
     sim_disk_destroy(disk);
 }
 
-/* A store that is opened and never used removes what was deleted before. */
 TEST(idle, clears_a_deleted_log_it_found)
 {
     struct sim_disk *disk = sim_disk_create();

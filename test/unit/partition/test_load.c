@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Logs that a start opens side by side, and the tables in which a shard finds them:
- * partition/recovery/load.c, partition/shard/shard.c and partition/recovery/orphans.c.
+ * Tests opening logs in parallel at startup, and the shard's log lookup: partition/recovery/load.c,
+ * partition/shard/shard.c and partition/recovery/orphans.c.
  */
 #include <sched.h>
 #include <stdatomic.h>
@@ -41,7 +41,7 @@ static struct partition *log_open(struct shard_life *life, int number)
     return log;
 }
 
-/* Make MANY logs, and fill in their ids. */
+/* Create MANY logs and store their ids in @ids. */
 static void logs_make(struct shard_life *life, struct log_id *ids)
 {
     for (int number = 0; number < MANY; number++) {
@@ -53,7 +53,7 @@ static void logs_make(struct shard_life *life, struct log_id *ids)
     CHECK_INT(shard_case_settle(life), PYR_OK);
 }
 
-/* Check that each log of @ids is in the shard, under its name, and nothing else is. */
+/* Check that the shard has exactly the logs in @ids, under the right names. */
 static void logs_check(struct shard_life *life, const struct log_id *ids)
 {
     CHECK_INT(shard_partitions(life->shard), MANY + 1);
@@ -79,10 +79,9 @@ static void remove_metadata(struct shard_life *life, const char *log)
     CHECK_INT(io_remove(life->io, path), 0);
 }
 
-/* -- A start -- */
+/* -- Startup -- */
 
-/* More logs than are opened at once come back, whether the checkpoint knows them or, after a crash,
- * only their folders and the journal do. */
+/* Opens more logs than there are job slots, both as orphans after a crash and from a checkpoint. */
 TEST(start, opens_many_logs)
 {
     static struct log_id ids[MANY];
@@ -106,7 +105,7 @@ TEST(start, opens_many_logs)
     sim_disk_destroy(disk);
 }
 
-/* Make the log @name on the pool, while the shard goes on. */
+/* Create the log @name on the thread pool while stepping the shard. */
 static enum pyr_err log_make_beside(struct shard_life *life, const char *name)
 {
     const struct partition_options options = {.is_cached = true};
@@ -122,8 +121,7 @@ static enum pyr_err log_make_beside(struct shard_life *life, const char *name)
     return shard_making_end(making, &life->error);
 }
 
-/* Thousands of logs are made while beats go out. What is made so is in the shard like any other;
- * what cannot be made is not, says why, and leaves no memory (PAR-7). */
+/* Background creation adds a normal log. A failure reports its cause and leaks nothing (PAR-7). */
 TEST(shard_making, makes_a_log_beside_the_shard)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -139,7 +137,7 @@ TEST(shard_making, makes_a_log_beside_the_shard)
     CHECK_INT(log_make_beside(&life, "many-1"), PYR_ERR_IO);
     CHECK(!shard_partition_find(life.shard, "many-1"));
     for (uint64_t blocks = 0; !shard_partition_find(life.shard, "many-1"); blocks++) {
-        sim_disk_set_space(disk, blocks); /* It ends a step later each time, and leaves nothing. */
+        sim_disk_set_space(disk, blocks); /* Creation fails one step later each time. */
         enum pyr_err err = log_make_beside(&life, "many-1");
         CHECK(err == PYR_OK || err == PYR_ERR_DISK_FULL);
         CHECK(blocks < 20);
@@ -150,8 +148,8 @@ TEST(shard_making, makes_a_log_beside_the_shard)
     sim_disk_destroy(disk);
 }
 
-/* Of two broken logs the same one is named at each try, whichever job ends first, and nothing that
- * was opened beside it stays open (PAR-7). */
+/* With two broken logs, the same one is reported whichever job finishes first, and no log stays
+ * open (PAR-7). */
 TEST(start, reports_the_first_error)
 {
     static struct log_id ids[MANY];
@@ -177,8 +175,7 @@ TEST(start, reports_the_first_error)
     sim_disk_destroy(disk);
 }
 
-/* A folder that someone has copied has the log id of another: two logs that both took the journal's
- * entries of that id would be mixed up, so the copy is put aside (PAR-6). */
+/* A copied directory has another log's id and would receive its WAL entries (PAR-6). */
 TEST(start, puts_a_copied_log_aside)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -211,7 +208,7 @@ TEST(start, puts_a_copied_log_aside)
     sim_disk_destroy(disk);
 }
 
-/* Copy the files of folder @from to the new folder @to, each with a byte behind it. */
+/* Copy the directory @from to @to, adding one byte to each segment file. */
 static void copy_and_extend(struct shard_life *life, const char *from, const char *to)
 {
     enum { ROOM_BYTES = 1 << 20 };
@@ -260,8 +257,7 @@ static int64_t log_bytes(struct shard_life *life, const char *folder)
     return bytes;
 }
 
-/* The copy of a log that was restored says itself what it holds. It is put aside as it is, and not
- * first cut to what it says: nobody knows what somebody wants of it (FLD-3). */
+/* A copy of a restored log is quarantined without being truncated to its deleted.state (FLD-3). */
 TEST(start, leaves_a_copied_log_as_it_is)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -302,9 +298,9 @@ TEST(start, leaves_a_copied_log_as_it_is)
     sim_disk_destroy(disk);
 }
 
-/* -- Side by side -- */
+/* -- Parallelism -- */
 
-/* Wait on the pool until another one is here too. */
+/* Wait until another job is running at the same time. */
 static bool look_together(struct opening *opening)
 {
     atomic_int *here = opening->ctx;
@@ -316,7 +312,7 @@ static bool look_together(struct opening *opening)
     }
     opening->err = atomic_load(here) >= TOGETHER
                        ? PYR_OK
-                       : err_set(&opening->error, PYR_ERR_TIMEOUT, "nobody else came");
+                       : err_set(&opening->error, PYR_ERR_TIMEOUT, "no other job ran concurrently");
     return false;
 }
 
@@ -330,8 +326,7 @@ static enum pyr_err take_none(struct openings *openings,
     return PYR_OK;
 }
 
-/* While one log waits for the disk another one is opened: else a start with cold folders would take
- * the sum of all waits. */
+/* Otherwise a cold startup would take the sum of all disk waits. */
 TEST(openings, run_side_by_side)
 {
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .job_threads = TOGETHER};
@@ -367,7 +362,7 @@ TEST(openings, run_side_by_side)
 
 /* -- Tables -- */
 
-/* A log that was taken out is found no more, and those that share its chain still are. */
+/* Removing a log must not break its hash chain. */
 TEST(logs, are_found_until_removed)
 {
     struct shard *shard = calloc(1, sizeof *shard);

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Letters of replicas on the wire: nothing that the core says may be missing on the other side.
+ * Tests of node/peer/codec.c: replica messages survive wire encoding with all their fields.
  */
 #include "lib/case.h"
 #include "node/peer/codec.h"
 
 enum { FRAME_BYTES = 1024, KINDS = REPLICA_MESSAGE_KINDS };
 
-/* A letter of each kind; no two numbers are the same, so that none can stand for another. */
+/* One message of each kind. All values differ, so swapped fields are detected. */
 static const struct replica_message messages[KINDS] = {
     [REPLICA_PREVOTE] = {.as.candidacy = {.log = {11, 12}, .handed_over = 13}},
     [REPLICA_PREVOTE_ANSWER] = {.as.ballot = {.is_granted = false, .is_removed = true}},
@@ -27,7 +27,7 @@ static const struct replica_envelope envelope = {.log = {{1, 2}},
                                                  .incarnation = 6,
                                                  .run = 7};
 
-/* Send @letter as a frame, and return what comes out at the other end. */
+/* Encode @letter as a frame and decode it again. */
 static struct member_letter pass(const struct member_letter *letter)
 {
     static uint8_t frame[FRAME_BYTES];
@@ -100,7 +100,6 @@ static bool is_same(const struct replica_message *left, const struct replica_mes
     return false;
 }
 
-/* Whatever one core says, the other hears: kind, fields, batches, and from whom. */
 TEST(letter, comes_as_it_went)
 {
     for (int kind = REPLICA_PREVOTE; kind < REPLICA_MESSAGE_KINDS; kind++) {
@@ -128,7 +127,7 @@ TEST(letter, comes_as_it_went)
     }
 }
 
-/* What is no letter, or says what no replica says, does not reach the core. */
+/* Other frame kinds and out-of-range values must not reach the consensus state machine. */
 TEST(letter, is_not_made_of_anything_else)
 {
     struct member_letter letter;

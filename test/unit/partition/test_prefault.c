@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Memory of the cache that is there before an append needs it.
+ * Tests that cache memory is touched before appends need it: partition/cache/prefault.c.
  */
 #include "base/limits.h"
 #include "io/testing.h"
@@ -39,7 +39,6 @@ static void stove_close(struct stove *stove)
     io_destroy(stove->io);
 }
 
-/* Append one batch. */
 static void stove_put(struct stove *stove)
 {
     size_t room_bytes = 0;
@@ -53,21 +52,20 @@ static void stove_put(struct stove *stove)
     stove->offset++;
 }
 
-/* Append one batch, and let the warm step look. */
+/* Append one batch and run the prefault step. */
 static void stove_turn(struct stove *stove)
 {
     stove_put(stove);
     warm_step(&stove->warm);
 }
 
-/* Memory that the next chunk finds touched. */
+/* Return the free bytes that are already touched. */
 static uint64_t stove_ready_bytes(const struct stove *stove)
 {
     return cache_free_bytes(&stove->cache) - stove->cache.arenas.bytes_cold;
 }
 
-/* The point of it: an append that begins a new chunk allocates nothing, and so waits for nothing;
- * and what it gets was touched. */
+/* An append that starts a new chunk finds touched memory and allocates nothing. */
 TEST(warm, has_the_next_pages_ready_before_they_are_needed)
 {
     struct stove stove;
@@ -75,15 +73,16 @@ TEST(warm, has_the_next_pages_ready_before_they_are_needed)
     warm_step(&stove.warm);
     CHECK(!stove.warm.block); /* No log is busy. */
     while (!stove.warm.block) {
-        stove_turn(&stove); /* Through the small chunks. */
+        stove_turn(&stove); /* Get past the small chunks. */
     }
     CHECK(stove.warm.block->bytes == IO_LARGE_PAGE_BYTES);
-    CHECK_INT(stove_ready_bytes(&stove), IO_LARGE_PAGE_BYTES); /* It counts as free meanwhile. */
+    /* The block being prefaulted counts as free. */
+    CHECK_INT(stove_ready_bytes(&stove), IO_LARGE_PAGE_BYTES);
     for (int turn = 0; turn < 4; turn++) {
-        warm_end(&stove.warm); /* The job had its time. */
+        warm_end(&stove.warm); /* Wait for the job. */
         warm_step(&stove.warm);
     }
-    CHECK(!stove.warm.block); /* The arena is touched to its end. */
+    CHECK(!stove.warm.block); /* The whole arena is touched. */
     CHECK_INT(stove_ready_bytes(&stove), CACHE_ARENA_BYTES_MAX);
 
     uint64_t arenas = 1;
@@ -101,7 +100,7 @@ TEST(warm, has_the_next_pages_ready_before_they_are_needed)
     stove_close(&stove);
 }
 
-/* Beside a full cache, too, one arena is ahead, of which all is touched, and then no more. */
+/* With a full cache, exactly one extra arena is kept and fully touched. */
 TEST(warm, ends_one_arena_above_a_full_cache)
 {
     struct stove stove;
@@ -118,7 +117,7 @@ TEST(warm, ends_one_arena_above_a_full_cache)
         stove_turn(&stove);
         cache_written(&stove.cache, &stove.log, PUT_BYTES);
         warm_end(&stove.warm);
-        /* Once the small chunks of the beginning are gone, what is evicted is used again. */
+        /* Once the initial small chunks are gone, evicted memory is reused. */
         allocations = batch < 300 ? io_testing_allocations(stove.io) : allocations;
         CHECK_INT(io_testing_allocations(stove.io), allocations);
         CHECK(cache_footprint(&stove.cache) <= bytes_max + CACHE_ARENA_BYTES_MAX);
@@ -130,7 +129,7 @@ TEST(warm, ends_one_arena_above_a_full_cache)
     stove_close(&stove);
 }
 
-/* A page that is only read is the kernel's page of zeros: each has to be written to. */
+/* Reading a page would only map the kernel's shared zero page. */
 TEST(warm, writes_to_each_page)
 {
     struct stove stove;
@@ -153,8 +152,8 @@ TEST(warm, writes_to_each_page)
     stove_close(&stove);
 }
 
-/* An appender that is faster than the job takes what is left, touched or not, and the job's step
- * stays the job's (ARN-4). */
+/* An appender that outruns the job uses other memory, touched or not, and never the job's block
+ * (ARN-4). */
 TEST(warm, does_not_hold_up_an_append)
 {
     struct stove stove;
@@ -175,12 +174,12 @@ TEST(warm, does_not_hold_up_an_append)
     stove_close(&stove);
 }
 
-/* Without memory nothing is ahead, and the append makes its arena itself. */
+/* If prefaulting cannot allocate, the append allocates the arena itself. */
 TEST(warm, does_without_where_there_is_no_memory)
 {
     struct stove stove;
     stove_open(&stove, UINT64_C(64) << 20);
-    for (uint64_t nth = 1; nth <= 2; nth++) { /* What describes the arena, and its memory. */
+    for (uint64_t nth = 1; nth <= 2; nth++) { /* Fail the arena's descriptor, then its memory. */
         while (stove.cache.next_bytes == 0) {
             stove_put(&stove);
         }
@@ -191,8 +190,8 @@ TEST(warm, does_without_where_there_is_no_memory)
         CHECK(!stove.warm.block);
         CHECK_INT(cache_free_bytes(&stove.cache), free_bytes);
         warm_step(&stove.warm);
-        CHECK(!stove.warm.block); /* Not again and again: when the next chunk is taken. */
-        stove.log.chunk_bytes = CACHE_CHUNK_BYTES_MAX / 2; /* Which is a small one here. */
+        CHECK(!stove.warm.block); /* No retry until the next chunk is allocated. */
+        stove.log.chunk_bytes = CACHE_CHUNK_BYTES_MAX / 2; /* Make that chunk a small one. */
     }
     int64_t offset = stove.offset;
     while (stove.offset < offset + 100) {

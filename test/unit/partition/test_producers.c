@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/state/producers, held against a model that keeps the whole history in an array and folds
- * it from the front for every question.
- *
- * The model knows no rows, chains or undos: a producer is what the batches of the log say, and who
- * has a row is told from the front of the log each time.
+ * Tests partition/state/producers.c against a model that keeps the whole log in an array and
+ * replays it from the start for every query. The model has no hash table and no undo records.
  */
 #include <stdlib.h>
 
@@ -14,10 +11,10 @@
 
 enum { ROWS = 4, IDS = 7, UNDOS = 12, HISTORY_MAX = 160, EXPIRY_MS = 40, STATE_BYTES_MAX = 2304 };
 
-/* One batch of the log: a producer's, or a stamp of the clock. */
+/* One batch of the log: a producer's batch or a clock record. */
 struct step {
     struct producer_batch batch;
-    int64_t stamp_ms; /* -1: a producer's. */
+    int64_t stamp_ms; /* -1 for a producer's batch. */
 };
 
 struct history {
@@ -47,14 +44,14 @@ static void fixture_init(struct fixture *fixture, uint32_t undos, int64_t expiry
 
 /* -- The model -- */
 
-/* What the front of the history says of one producer. */
+/* The model's state of one producer. */
 struct known {
     bool has_row;
     bool is_expired;
     int16_t epoch;
     int64_t stamp_ms;
     int newest;                             /* Index of its last step. */
-    int count;                              /* Remembered. */
+    int count;                              /* Number of remembered batches. */
     int steps[PRODUCER_BATCHES_REMEMBERED]; /* Oldest first. */
 };
 
@@ -73,7 +70,7 @@ static int32_t model_next(const struct producer_batch *batch)
     return (int32_t)(next > INT32_MAX ? next - INT32_MAX - 1 : next);
 }
 
-/* The longest idle producer that has a row; -1: a row is empty, and it has not expired. */
+/* Return the producer to evict, or -1 if there is an empty row and no producer has expired. */
 static int model_idle(const struct model *model)
 {
     int count = 0;
@@ -88,7 +85,7 @@ static int model_idle(const struct model *model)
     return count < ROWS && !is_over ? -1 : idle;
 }
 
-/* Take the row of @idle, if it is one, and remember who lost it. */
+/* Evict the producer @idle, unless it is -1. */
 static void model_lose(struct model *model, int idle, int64_t offset_end)
 {
     if (idle < 0) {
@@ -155,7 +152,7 @@ static void model_fold(struct model *model, const struct history *history, int64
     }
 }
 
-/* What a producer is told that is not known, or not any more. */
+/* Return the expected result for an unknown or expired producer. */
 static struct producer_answer model_unknown(const struct model *model,
                                             const struct history *history,
                                             int64_t expiry_ms,
@@ -183,7 +180,7 @@ static struct producer_answer model_unknown(const struct model *model,
     return answer;
 }
 
-/* What one is told in the epoch that it had. */
+/* Return the expected result for a producer in its current epoch. */
 static struct producer_answer model_known(const struct known *known,
                                           const struct history *history,
                                           const struct producer_batch *batch)
@@ -229,7 +226,7 @@ static struct producer_answer model_check(const struct model *model,
                                     .offset_end = history->steps[known->newest].batch.offset_end};
 }
 
-/* -- The walk -- */
+/* -- Randomized test -- */
 
 static void check_answer(struct producer_answer found, struct producer_answer wanted)
 {
@@ -249,7 +246,7 @@ static void check_both(const struct producers *producers,
                  model_check(model, history, producers->expiry_ms, batch));
 }
 
-/* Ask both about producer @id around its last sequence and epoch. */
+/* Compare both for producer @id, around its last sequence number and epoch. */
 static void check_around(const struct producers *producers,
                          const struct model *model,
                          const struct history *history,
@@ -267,7 +264,7 @@ static void check_around(const struct producers *producers,
     }
 }
 
-/* Ask both about every producer, and about every batch that was sent. */
+/* Compare both for every producer and every batch sent. */
 static void check_equal(const struct producers *producers, const struct history *history)
 {
     struct model model;
@@ -307,7 +304,7 @@ static void history_cut(struct history *history, int64_t offset_end)
     history->offset_end = offset_end;
 }
 
-/* A batch that is mostly the next of its producer, at times a repeat or wrong. */
+/* Return a random batch: usually its producer's next, sometimes a duplicate or out of order. */
 static struct producer_batch draw_batch(struct prng *prng, const struct history *history)
 {
     struct producer_batch batch = {.id = (int64_t)prng_below(prng, IDS),
@@ -344,7 +341,8 @@ static void walk_append(struct prng *prng, struct producers *producers, struct h
     } else {
         struct producer_answer answer = producers_check(producers, &step.batch);
         check_answer(answer, model_check(&model, history, producers->expiry_ms, &step.batch));
-        /* A leader does as the answer says; what another one wrote is taken as it is. */
+        /* Occasionally apply a rejected batch, since a follower applies whatever its leader
+         * wrote. */
         if (answer.verdict != PRODUCER_ACCEPTED && !prng_chance(prng, 1, 30)) {
             return;
         }
@@ -356,14 +354,14 @@ static void walk_append(struct prng *prng, struct producers *producers, struct h
     fold_step(producers, &step);
 }
 
-/* Other memory, taken in turns. */
+/* Two sets of arrays, used alternately. */
 static struct {
     struct producer_row rows[2][ROWS];
     int32_t heads[2][ROWS];
     struct producer_undo undos[2][UNDOS];
 } pool;
 
-/* Move to memory with room for one more producer, up to ROWS, and one more undo. */
+/* Move to arrays with space for one more producer, up to ROWS, and one more undo record. */
 static void walk_grow(struct producers *producers)
 {
     int turn = producers->rows == pool.rows[0];
@@ -394,7 +392,7 @@ static void walk_copy(struct producers *producers, const struct history *history
     free(other);
 }
 
-/* A copy can be taken back to what is committed, and the state itself stays as it is. */
+/* Check that a copy can be truncated to the commit offset without affecting the original. */
 static void walk_back(struct producers *producers, const struct history *history)
 {
     struct producer_row rows[ROWS];
@@ -421,12 +419,12 @@ static void walk_cut(struct prng *prng, struct producers *producers, struct hist
     if (producers_truncate(producers, history->offset_end)) {
         return;
     }
-    /* Only a ring that was too short, or a copy, makes it necessary. */
+    /* Only a too-short undo ring or a decoded state requires a rebuild. */
     CHECK(history->offset_end < producers->undo_start);
     fold_history(producers, history);
 }
 
-/* The state is the one that a fold from the front leaves, in whatever memory. */
+/* Check that the state equals that of a full replay. */
 static void check_plain(const struct producers *producers, const struct history *history)
 {
     struct fixture *plain = calloc(1, sizeof *plain);
@@ -438,7 +436,7 @@ static void check_plain(const struct producers *producers, const struct history 
     free(plain);
 }
 
-/* @undos 0: rows and undos begin with none, and grow. */
+/* If @undos is 0, the arrays start empty and grow on demand. */
 static void walk(uint64_t seed, uint32_t undos, int64_t expiry_ms)
 {
     struct prng prng = prng_of(seed, 1);
@@ -476,7 +474,8 @@ static void walk(uint64_t seed, uint32_t undos, int64_t expiry_ms)
     free(fixture);
 }
 
-/* PRD-1, PRD-2, PRD-3, PRD-5: after every step both answer alike, whatever was cut or rebuilt. */
+/* PRD-1, PRD-2, PRD-3, PRD-5: the state agrees with the model after every append, truncation and
+ * rebuild. */
 TEST(producers, are_what_the_log_says)
 {
     for (uint64_t seed = 1; seed <= 60; seed++) {
@@ -486,7 +485,7 @@ TEST(producers, are_what_the_log_says)
     }
 }
 
-/* -- Drawn cases -- */
+/* -- Specific cases -- */
 
 static struct producer_batch batch_of(int64_t id, int16_t epoch, int32_t sequence, int32_t count)
 {
@@ -509,8 +508,8 @@ static enum producer_verdict verdict_of(const struct producers *producers,
     return producers_check(producers, &batch).verdict;
 }
 
-/* A new producer takes the row of an expired one before an empty one: with two rows or with four,
- * the same are known afterwards. */
+/* A new producer takes an expired row before an empty one, so the state does not depend on the
+ * table size. */
 TEST(producers, take_rows_by_what_is_known)
 {
     struct fixture small;
@@ -537,7 +536,7 @@ struct row {
     enum producer_verdict verdict;
 };
 
-/* After 10..14 and 15..16 in epoch 3. */
+/* The results after sequences 10..14 and 15..16 in epoch 3. */
 TEST(producers, judge_as_the_table_says)
 {
     static const struct row rows_wanted[] = {
@@ -563,7 +562,7 @@ TEST(producers, judge_as_the_table_says)
     CHECK_INT(verdict_of(&fixture.producers, batch_of(8, 0, 12345, 1)), PRODUCER_GAP);
 }
 
-/* Kafka's: INT32_MAX is followed by 0, also within a batch. */
+/* INT32_MAX is followed by 0, even within a batch. */
 TEST(producers, wrap_where_kafka_wraps)
 {
     struct fixture fixture;
@@ -576,7 +575,7 @@ TEST(producers, wrap_where_kafka_wraps)
     CHECK_INT(verdict_of(&fixture.producers, batch_of(2, 0, INT32_MAX, 3)), PRODUCER_DUPLICATE);
 }
 
-/* A client may have 16 batches in flight, and repeat every one of them (PRD-1). */
+/* A client may have 16 batches in flight and retry all of them (PRD-1). */
 TEST(producers, remember_sixteen)
 {
     struct fixture fixture;
@@ -593,7 +592,8 @@ TEST(producers, remember_sixteen)
     }
 }
 
-/* PRD-4: a repeat of what is not committed waits for it, and a refusal for what it rests on. */
+/* PRD-4: a duplicate or a refusal is answered only once the batch that it depends on is
+ * committed. */
 TEST(producers, hold_answers_until_what_they_rest_on_is_committed)
 {
     struct fixture fixture;
@@ -613,7 +613,8 @@ TEST(producers, hold_answers_until_what_they_rest_on_is_committed)
     CHECK(producers_is_settled(producers, &refused));
 }
 
-/* PRD-5: full, then the longest idle one below the commit end gives way, and learns that it did. */
+/* PRD-5: the least recently used producer is evicted once its batches are committed, and then gets
+ * PRODUCER_LOST. */
 TEST(producers, tell_who_lost_its_row)
 {
     struct fixture fixture;
@@ -634,8 +635,8 @@ TEST(producers, tell_who_lost_its_row)
     CHECK_INT(verdict_of(producers, batch_of(10, 0, 0, 1)), PRODUCER_ACCEPTED);
 }
 
-/* PRD-6: the first two batches of a new producer are under way, and the leader begins to take some
- * between them. Was the second taken for the first, the first would be called old, and be lost. */
+/* PRD-6: if a producer's second batch were accepted as its first, the retried first batch would be
+ * reported as old and be lost. */
 TEST(producers, begin_with_their_first_batch)
 {
     struct fixture fixture;
@@ -646,7 +647,7 @@ TEST(producers, begin_with_their_first_batch)
     CHECK_INT(verdict_of(&fixture.producers, batch_of(1, 0, 2, 1)), PRODUCER_ACCEPTED);
 }
 
-/* The log's clock alone makes a producer old, and a cut clock makes it young again. */
+/* Truncating the clock record also undoes the expiry. */
 TEST(producers, expire_by_the_clock_of_the_log)
 {
     struct fixture fixture;
@@ -662,7 +663,7 @@ TEST(producers, expire_by_the_clock_of_the_log)
     CHECK_INT(verdict_of(producers, batch_of(1, 0, 7, 1)), PRODUCER_FENCED);
 }
 
-/* A copy that was damaged is refused or gives a state that can be encoded again, byte for byte. */
+/* A damaged encoding is either rejected or re-encodes to the same bytes. */
 TEST(producers, take_no_copy_that_nobody_made)
 {
     struct fixture fixture;
@@ -702,7 +703,7 @@ TEST(producers, take_no_copy_that_nobody_made)
     free(other);
 }
 
-/* Rows that no fold leaves behind: two of one producer, batches that overlap, or leave a gap. */
+/* Covers duplicate producers, overlapping batches and sequence gaps. */
 TEST(producers, take_no_copy_that_contradicts_itself)
 {
     enum { ENTRY = 56 + 24 + 32, ROW = ENTRY + 32 };

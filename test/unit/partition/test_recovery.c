@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a start makes of the journal: partition/recovery/recovery.c, where a whole life does not lead.
- * Entries that nobody writes yet, or only a damaged store holds, are put into the journal by hand.
+ * Tests WAL replay in partition/recovery/recovery.c with hand-written entries that normal operation
+ * does not produce.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
@@ -15,7 +15,7 @@ enum { HOUR_NS_LOW = 3600, BATCH_ROOM = 4096 };
 
 static const uint64_t hour_ns = HOUR_NS_LOW * UINT64_C(1000000000);
 
-/* Begin a life that leaves everything in the journal, as far as its cache goes. */
+/* Open a store that flushes only when its cache is full. */
 static enum pyr_err life_open(struct shard_life *life, struct sim_disk *disk, uint64_t cache_bytes)
 {
     shard_case_init(life, disk, 5);
@@ -29,7 +29,7 @@ static enum pyr_err life_open(struct shard_life *life, struct sim_disk *disk, ui
     return err;
 }
 
-/* Append @count batches of a record each to log 0 and wait until they are durable. */
+/* Append @count one-record batches to log 0 and wait until they are durable. */
 static void append_each(struct shard_life *life, int count)
 {
     for (int index = 0; index < count; index++) {
@@ -38,7 +38,7 @@ static void append_each(struct shard_life *life, int count)
     CHECK_INT(shard_case_settle(life), PYR_OK);
 }
 
-/* Put @entry into the journal and crash once it is durable. */
+/* Write @entry to the WAL and crash once it is durable. */
 static void journal_and_crash(struct shard_life *life, const struct wal_entry *entry)
 {
     const struct wal_need need = {.kind = WAL_NEED_DURABLE_NOW};
@@ -51,7 +51,7 @@ static void journal_and_crash(struct shard_life *life, const struct wal_entry *e
     shard_case_abandon(life);
 }
 
-/* Return an entry for @log, of a leader above its own, at @offset. */
+/* Return a WAL entry for @log at @offset, with the next higher epoch. */
 static struct wal_entry entry_above(const struct partition *log,
                                     enum wal_entry_kind kind,
                                     int64_t offset)
@@ -63,8 +63,8 @@ static struct wal_entry entry_above(const struct partition *log,
                               .number = log->entry_number + 1};
 }
 
-/* A new leader cut the log: what was cut may not come back, and what the next life appends in its
- * place is found by the one after it, though the journal still has both. */
+/* Truncated records must not reappear, and their replacements must survive another crash, although
+ * the WAL holds both. */
 TEST(recovery, cuts_what_the_journal_truncates)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -78,14 +78,14 @@ TEST(recovery, cuts_what_the_journal_truncates)
 
     CHECK_INT(err, PYR_OK);
     CHECK_INT(life.logs[0]->offset_end, 3);
-    CHECK(life.logs[0]->epoch > entry.epoch); /* That of this life. */
+    CHECK(life.logs[0]->epoch > entry.epoch); /* Opening raised the epoch. */
     CHECK(shard_case_check(&life, 0, false));
     life.salt = 2;
     append_each(&life, 4);
     CHECK(shard_case_check(&life, 0, false));
     shard_case_abandon(&life);
     CHECK_INT(life_open(&life, disk, 0), PYR_OK);
-    life.ends[0] = 3; /* The others are of the second life. */
+    life.ends[0] = 3; /* The later records are from the second run. */
     life.salt = 2;
     CHECK_INT(life.logs[0]->offset_end, 7);
     CHECK(shard_case_check(&life, 0, false));
@@ -93,7 +93,7 @@ TEST(recovery, cuts_what_the_journal_truncates)
     sim_disk_destroy(disk);
 }
 
-/* An append of a higher leader behind no truncation says the same: its offset is the log's end. */
+/* An append with a higher epoch implies a truncation to its offset. */
 TEST(recovery, cuts_where_a_higher_leader_appends)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -118,10 +118,10 @@ TEST(recovery, cuts_where_a_higher_leader_appends)
 
     CHECK_INT(err, PYR_OK);
     CHECK_INT(life.logs[0]->offset_end, 3);
-    CHECK(life.logs[0]->epoch > entry.epoch);  /* That of this life. */
-    CHECK(!shard_case_check(&life, 0, false)); /* Record 2 is not the workload's, */
+    CHECK(life.logs[0]->epoch > entry.epoch);  /* Opening raised the epoch. */
+    CHECK(!shard_case_check(&life, 0, false)); /* Record 2 was replaced. */
     life.logs[0]->offset_committed = 2;
-    CHECK(shard_case_check(&life, 0, false)); /* and those before it are. */
+    CHECK(shard_case_check(&life, 0, false)); /* The earlier records are intact. */
     shard_case_abandon(&life);
     sim_disk_destroy(disk);
 }
@@ -136,7 +136,7 @@ static int64_t written_in_all(const struct shard_life *life)
     return written;
 }
 
-/* The cache may have been larger when the journal was written: the rest goes to the segments. */
+/* The cache may have been larger when the WAL was written. The excess is flushed during replay. */
 TEST(recovery, replays_more_than_the_cache_holds)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -148,15 +148,16 @@ TEST(recovery, replays_more_than_the_cache_holds)
 
     for (size_t index = 0; index < (size_t)2 * CACHED; index++) {
         CHECK_INT(shard_case_append(&life, cached[index % CACHED], 30), PYR_OK);
-        shard_case_turn(&life); /* An append that has to wait asks for a checkpoint. */
+        shard_case_turn(&life); /* Avoid blocked appends, which would request a checkpoint. */
     }
-    for (size_t index = 1; index < CACHED; index++) { /* Before them, the one of policy os is. */
+    /* The log with policy `os` was written first, so it is durable too. */
+    for (size_t index = 1; index < CACHED; index++) {
         const struct partition *log = life.logs[cached[index]];
         while (log->offset_durable < log->offset_end) {
             shard_case_turn(&life);
         }
     }
-    CHECK_INT(written_in_all(&life), 0); /* All of it is in journal and cache only. */
+    CHECK_INT(written_in_all(&life), 0); /* Nothing has been flushed. */
     shard_case_abandon(&life);
 
     enum pyr_err err = life_open(&life, disk, CACHE_CHUNKS_MIN * CACHE_CHUNK_BYTES_MIN);
@@ -171,7 +172,6 @@ TEST(recovery, replays_more_than_the_cache_holds)
     sim_disk_destroy(disk);
 }
 
-/* A log whose folder is gone is not forgotten quietly: its entries say that it was there. */
 TEST(recovery, refuses_entries_of_a_log_whose_folder_is_missing)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -185,13 +185,13 @@ TEST(recovery, refuses_entries_of_a_log_whose_folder_is_missing)
     enum pyr_err err = life_open(&life, disk, 0);
 
     CHECK_INT(err, PYR_ERR_CORRUPT);
-    CHECK(strstr(life.error.message, "whose folder is missing") != NULL);
+    CHECK(strstr(life.error.message, "whose directory is missing") != NULL);
     CHECK(strstr(life.error.message, "pyralog log repair") != NULL);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
 
-/* What this version cannot replay it says, instead of leaving a hole. */
+/* Skipping an unsupported entry would leave a gap. */
 TEST(recovery, refuses_an_append_that_lies_elsewhere)
 {
     struct sim_disk *disk = sim_disk_create();

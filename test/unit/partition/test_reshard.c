@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Changing the number of shards of a folder. What a crash or an error in the middle leaves stands
- * in fault/test_reshard.c.
+ * Tests changing the shard count of a data directory: partition/reshard.c. Crashes and I/O errors
+ * are covered by fault/test_reshard.c.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
@@ -38,7 +38,7 @@ static void append_to_all(struct shard_life *life, size_t count)
     }
 }
 
-/* A disk as a power cut leaves it, with records of all logs in the journals of @shards shards. */
+/* Return a disk after a power failure, with records of all logs in the WALs of @shards shards. */
 static struct sim_disk *disk_with(uint32_t shards)
 {
     static struct shard_life life;
@@ -51,7 +51,6 @@ static struct sim_disk *disk_with(uint32_t shards)
     return image;
 }
 
-/* The reason for all of this: a machine with more cores, or fewer, takes the folder over. */
 TEST(reshard_run, keeps_every_record_from_1_to_3_to_2)
 {
     static const uint32_t numbers[] = {3, 2, 1};
@@ -75,7 +74,7 @@ TEST(reshard_run, keeps_every_record_from_1_to_3_to_2)
     sim_disk_destroy(disk);
 }
 
-/* The folder's number wins over the default: a program that does not care changes nothing. */
+/* Requesting 0 shards keeps the stored count. */
 TEST(reshard_run, leaves_the_number_that_the_folder_has)
 {
     static struct shard_life life;
@@ -89,7 +88,7 @@ TEST(reshard_run, leaves_the_number_that_the_folder_has)
     sim_disk_destroy(disk);
 }
 
-/* RSH-3: a log that stood in two journals would have two ends. */
+/* RSH-3: each log is in exactly the shard that its name maps to. */
 TEST(reshard_run, spreads_the_logs_by_their_names)
 {
     static struct shard_life life;
@@ -110,7 +109,7 @@ TEST(reshard_run, spreads_the_logs_by_their_names)
     sim_disk_destroy(disk);
 }
 
-/* What a recovery found is told, although the shards that found it are gone when the open ends. */
+/* The recovery statistics of the old shards must survive their closing. */
 TEST(reshard_run, reports_what_the_old_shards_replayed)
 {
     static struct shard_life plain;
@@ -132,7 +131,6 @@ TEST(reshard_run, reports_what_the_old_shards_replayed)
     sim_disk_destroy(disk);
 }
 
-/* A typing mistake must not make ten thousand journals. */
 TEST(reshard_run, refuses_more_shards_than_the_limit_and_changes_nothing)
 {
     static struct shard_life life;
@@ -150,12 +148,11 @@ TEST(reshard_run, refuses_more_shards_than_the_limit_and_changes_nothing)
     sim_disk_destroy(disk);
 }
 
-/* A disk without room for more journals refuses the change; the folder works on as it was. */
 TEST(reshard_run, on_a_full_disk_keeps_the_old_number)
 {
     static struct shard_life life;
     struct sim_disk *disk = disk_with(1);
-    life_begin(&life, disk, 0); /* Everything is in its segments. */
+    life_begin(&life, disk, 0); /* Flushes everything to segments. */
     shard_case_end(&life);
     sim_disk_set_space(disk, 40);
 
@@ -186,7 +183,7 @@ static bool is_there(struct shard_life *life, const char *path)
     return io_stat(life->io, path, &stat) == 0;
 }
 
-/* A first open that was cut off has made journals, and no log yet: the number can just be set. */
+/* An interrupted first open leaves WALs but no logs, so the count can simply be set. */
 TEST(reshard_run, of_a_folder_that_was_never_ready_sets_the_number)
 {
     static struct shard_life life;
@@ -216,7 +213,7 @@ TEST(reshard_run, of_a_folder_that_was_never_ready_sets_the_number)
     sim_disk_destroy(disk);
 }
 
-/* RSH-2: what a repair put aside in a journal's folder is somebody's last copy. */
+/* RSH-2: a file that a repair left in a WAL directory may be the only copy of its data. */
 TEST(reshard_sweep, removes_what_a_journal_is_made_of_and_nothing_else)
 {
     static struct shard_life life;
@@ -238,7 +235,7 @@ TEST(reshard_sweep, removes_what_a_journal_is_made_of_and_nothing_else)
     sim_disk_destroy(disk);
 }
 
-/* A set's number is never used twice: what an earlier try left must not be taken for this one's. */
+/* Leftovers of an earlier attempt must not be mistaken for the new generation. */
 TEST(reshard_run, takes_a_number_of_journals_that_no_folder_has)
 {
     static struct shard_life life;
@@ -256,7 +253,7 @@ TEST(reshard_run, takes_a_number_of_journals_that_no_folder_has)
     sim_disk_destroy(disk);
 }
 
-/* RSH-3: a marker that was edited by hand is found out before a log gets a second journal. */
+/* RSH-3: a hand-edited marker file is detected before a log gets a second WAL. */
 TEST(recovery_run, refuses_the_row_of_a_log_that_is_another_shards)
 {
     static struct shard_life life;

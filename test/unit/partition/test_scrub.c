@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The background scrub on a virtual disk: partition/cleanup/scrub.c, and segment/scrub.c and direct_reader.c below
- * it.
+ * Tests the background scrub on a simulated disk: partition/cleanup/scrub.c, with segment/scrub.c
+ * and direct_reader.c.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -20,8 +20,7 @@ enum {
 
 /* -- Helpers -- */
 
-/* A shard that scrubs at @rate bytes a second, pass after pass, and whose logs of @mask are open.
- */
+/* Open the logs in @mask on a shard that scrubs continuously at @rate bytes per second. */
 static void life_begin(struct shard_life *life, struct sim_disk *disk, uint64_t rate, uint32_t mask)
 {
     shard_case_init(life, disk, 5);
@@ -37,7 +36,7 @@ static void fill(struct shard_life *life, size_t log, int rounds)
         shard_case_turn(life);
     }
     assert_int_equal(shard_case_settle(life), PYR_OK);
-    shard_checkpoint_request(life->shard); /* What is synced is what the scrub reads. */
+    shard_checkpoint_request(life->shard); /* The scrub reads only synced data. */
     for (int turn = 0; turn < 60; turn++) {
         shard_case_turn(life);
     }
@@ -50,7 +49,7 @@ static struct shard_scrub_report report_of(const struct shard_life *life)
     return report;
 }
 
-/* Turn until @passes more passes are over. */
+/* Run until @count more passes have completed. */
 static void passes(struct shard_life *life, uint64_t count)
 {
     uint64_t goal = report_of(life).passes + count;
@@ -60,7 +59,7 @@ static void passes(struct shard_life *life, uint64_t count)
     }
 }
 
-/* The path of the .log of log @index's segment number @number. */
+/* Return the path of segment @number of log @index. */
 static const char *log_path(const struct shard_life *life, size_t index, int number, char *path)
 {
     int64_t base = 0;
@@ -75,9 +74,8 @@ static const char *log_path(const struct shard_life *life, size_t index, int num
     return path;
 }
 
-/* -- What it finds -- */
+/* -- Detection -- */
 
-/* A pass reads every byte that is on stable storage, and finds nothing in a sound log. */
 TEST(scrub, reads_everything_that_is_synced)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -105,8 +103,8 @@ TEST(scrub, reads_everything_that_is_synced)
     sim_disk_destroy(disk);
 }
 
-/* Damage anywhere, in closed segments and in the open one, is found within one pass and named; and
- * the log goes on: readers get the same error, appends and other records are not touched. */
+/* Damage in a closed or the active segment is reported with its location, and the log keeps
+ * accepting appends. */
 TEST(scrub, finds_damage_within_one_pass)
 {
     for (int number = 0; number < 4; number += 3) {
@@ -120,7 +118,7 @@ TEST(scrub, finds_damage_within_one_pass)
         CHECK_INT(report_of(&life).damages, 0);
 
         CHECK(sim_disk_flip(disk, log_path(&life, 0, segment, path), 300, 3));
-        passes(&life, 2); /* One may be under way. */
+        passes(&life, 2); /* The first pass may already be past the damage. */
 
         struct shard_scrub_report report = report_of(&life);
         CHECK(report.damages >= 1 && report.damages <= 2);
@@ -136,7 +134,7 @@ TEST(scrub, finds_damage_within_one_pass)
     }
 }
 
-/* What the page cache still remembers is not what the disk has: the scrub reads past it. */
+/* The scrub must check the disk's contents, not the page cache's. */
 TEST(scrub, reads_past_the_page_cache)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -154,7 +152,7 @@ TEST(scrub, reads_past_the_page_cache)
     sim_disk_destroy(disk);
 }
 
-/* A read that fails is counted and named, and the pass goes on: the disk may answer next time. */
+/* A failed read is counted and reported, and the pass continues. */
 TEST(scrub, counts_reads_that_fail)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -175,9 +173,8 @@ TEST(scrub, counts_reads_that_fail)
     sim_disk_destroy(disk);
 }
 
-/* -- Its pace -- */
+/* -- Scheduling -- */
 
-/* The rate is kept by the clock, neither faster nor much slower. */
 TEST(scrub, keeps_its_rate)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -198,7 +195,7 @@ TEST(scrub, keeps_its_rate)
     sim_disk_destroy(disk);
 }
 
-/* With a rate of 0 nothing is read; a pass does not begin before its time. */
+/* A rate of 0 disables the scrub; otherwise passes start on schedule. */
 TEST(scrub, begins_when_it_is_due_and_not_before)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -234,7 +231,6 @@ TEST(scrub, begins_when_it_is_due_and_not_before)
     sim_disk_destroy(disk);
 }
 
-/* While a full disk is waited for, the scrub stays away from it. */
 TEST(scrub, gives_way_on_a_full_disk)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -259,9 +255,9 @@ TEST(scrub, gives_way_on_a_full_disk)
     sim_disk_destroy(disk);
 }
 
-/* -- What happens under it -- */
+/* -- Concurrent changes -- */
 
-/* Segments are compacted, removed and appended to while they are read: none of it is damage. */
+/* Compaction, retention and appends during a pass are not reported as damage. */
 TEST(scrub, takes_no_change_for_damage)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -293,7 +289,7 @@ TEST(scrub, takes_no_change_for_damage)
     sim_disk_destroy(disk);
 }
 
-/* A shard closes in the middle of a pass, a step under way included, and nothing is left. */
+/* Closing the shard at any point of a pass leaks nothing. */
 TEST(scrub, ends_with_the_shard)
 {
     for (int turns = 0; turns < 12; turns++) {
@@ -313,7 +309,6 @@ TEST(scrub, ends_with_the_shard)
     }
 }
 
-/* Without memory a pass or a step is put off; nothing else happens. */
 TEST(scrub, waits_for_memory)
 {
     struct sim_disk *disk = sim_disk_create();

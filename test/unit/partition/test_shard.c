@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A shard and its logs on a virtual disk: partition/log/append.c, partition/shard/commit.c, partition/log/read.c,
- * partition/shard/flush.c, partition/shard/flush.c, partition/shard/jobs.c, partition/shard/checkpoint.c,
- * partition/shard/shard.c, partition/open.c, partition/recovery/recovery.c and partition/recovery/orphans.c.
+ * Tests a shard and its logs on a simulated disk: partition/log/append.c, partition/shard/commit.c,
+ * partition/log/read.c, partition/shard/flush.c, partition/shard/jobs.c,
+ * partition/shard/checkpoint.c, partition/shard/shard.c, partition/open.c, partition/lifecycle.c,
+ * partition/recovery/recovery.c and partition/recovery/orphans.c.
  *
- * The records are numbered (fault/shard_case.h), so that a wrong one is seen. What a crash may do
- * to all of this stands in test/fault.
- *
- * Also covers partition/lifecycle.c.
+ * Records are numbered (fault/shard_case.h) so that wrong ones are detected. Crash tests are in
+ * test/fault.
  */
 #include <errno.h>
 
@@ -35,7 +34,7 @@ static void turn_many(struct shard_life *life, int count)
     }
 }
 
-/* PAR-2 and PAR-4: what is not on stable storage is not acknowledged and not shown to a reader. */
+/* PAR-2, PAR-4: data that is not durable is neither committed nor visible to readers. */
 TEST(partition_append, commits_only_what_the_journal_has_durable)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -59,7 +58,7 @@ TEST(partition_append, commits_only_what_the_journal_has_durable)
     sim_disk_destroy(disk);
 }
 
-/* The policy `batch` acknowledges from memory, and the disk follows within its interval. */
+/* The data must also become durable within the sync interval. */
 TEST(partition_append, commits_from_memory_under_the_policy_batch)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -80,7 +79,7 @@ TEST(partition_append, commits_from_memory_under_the_policy_batch)
     sim_disk_destroy(disk);
 }
 
-/* Who looks at a node while appends wait for their turn to be written must not end it. */
+/* Reading the counters while WAL writes are queued must not trip an assertion. */
 TEST(shard_count, counts_what_is_not_written_yet)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -99,7 +98,7 @@ TEST(shard_count, counts_what_is_not_written_yet)
     sim_disk_destroy(disk);
 }
 
-/* PAR-3: whatever comes in which order, a reader's end never moves back. */
+/* PAR-3: the commit offset never decreases. */
 TEST(partition_commit, never_moves_back)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -118,8 +117,7 @@ TEST(partition_commit, never_moves_back)
     sim_disk_destroy(disk);
 }
 
-/* What is appended reaches its segment within the buffer time, and is read back from there after
- * the cache has let go of it. */
+/* Also checks that evicted data is read back from the segment. */
 TEST(partition_flush, writes_within_the_buffer_time)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -144,8 +142,8 @@ TEST(partition_flush, writes_within_the_buffer_time)
 
 enum { BURST_BYTES = 900 << 10 };
 
-/* Return how long a burst waits for its write, in a cache of @cache_bytes, while a few
- * more records come for @going_ns. Elsewhere the log is committed up to @offset_awaited. */
+/* Return how long the flush of a burst is postponed in a cache of @cache_bytes, while small appends
+ * continue for @going_ns. @offset_awaited is the catch-up target. */
 static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns, int64_t offset_awaited)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -163,7 +161,7 @@ static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns, int64_t o
     }
     int64_t written = log->offset_written;
     log->offset_awaited = offset_awaited;
-    log->is_large = true; /* As if that were enough for a good write, and had come just now. */
+    log->is_large = true; /* Pretend that the flush threshold was just reached. */
     log->dirty_since_ns = io_now_mono_ns(life.io);
 
     uint64_t begin_ns = io_now_mono_ns(life.io);
@@ -180,9 +178,8 @@ static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns, int64_t o
     return waited_ns;
 }
 
-/* A write that nobody waits for leaves the device to the journal while a burst goes on and the
- * cache has room, and not for longer: what only trickles must not pile up in front of the journal.
- */
+/* A size-triggered flush is postponed only until appends pause, slow to a trickle, or fill the
+ * cache. */
 TEST(partition_flush, gives_way_while_a_burst_goes_on)
 {
     const uint64_t burst_ns = (uint64_t)BURST_BYTES / FLUSH_BURST_BYTES_PER_US * 1000;
@@ -197,14 +194,13 @@ TEST(partition_flush, gives_way_while_a_burst_goes_on)
     CHECK(until_full_ns < FLUSH_QUIET_NS);
 }
 
-/* What a follower is fed is written as it comes, however fast that is. */
 TEST(partition_flush, lets_nothing_gather_while_a_log_catches_up)
 {
     CHECK(burst_wait_ns(16 << 20, UINT64_MAX, INT64_MAX) < FLUSH_QUIET_NS);
 }
 
-/* An append that writes back can be given the error that was the sync's: until it is over, a sync
- * that went well proves nothing, and no checkpoint may count on it. */
+/* The kernel may report a sync's writeback error to a concurrent write, so the sync counts only
+ * after that write has finished. */
 TEST(partition_flush, believes_no_sync_beside_an_append)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -230,8 +226,8 @@ TEST(partition_flush, believes_no_sync_beside_an_append)
     sim_disk_destroy(disk);
 }
 
-/* One write takes no more than it may, however large the chunks are: on a full disk what is worth a
- * write, so that a little room is enough to go on. It ends with a batch. */
+/* On a full disk, a flush is limited to FLUSH_BYTES_TARGET of whole batches, so that a little free
+ * space is enough. */
 TEST(partition_flush, writes_no_more_at_once_than_it_may)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -268,8 +264,7 @@ TEST(partition_flush, writes_no_more_at_once_than_it_may)
     sim_disk_destroy(disk);
 }
 
-/* A full cache is back-pressure: the append is refused, nothing is lost, and it goes through later.
- */
+/* Backpressure: the append is rejected, and succeeds after a flush. */
 TEST(partition_reserve, refuses_while_the_cache_is_full_of_unwritten_bytes)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -292,8 +287,7 @@ TEST(partition_reserve, refuses_while_the_cache_is_full_of_unwritten_bytes)
     sim_disk_destroy(disk);
 }
 
-/* SHD-1: many journal files' worth of appends go through a journal of four, because checkpoints
- * free them. */
+/* SHD-1: checkpoints let a four-file WAL carry many files' worth of appends. */
 TEST(shard_checkpoint, lets_the_journal_run_round)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -316,8 +310,6 @@ TEST(shard_checkpoint, lets_the_journal_run_round)
     sim_disk_destroy(disk);
 }
 
-/* A clean stop leaves a checkpoint: the next start has nothing to replay but what opening itself
- * wrote. */
 TEST(shard_open, after_a_clean_stop_replays_nothing)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -339,8 +331,7 @@ TEST(shard_open, after_a_clean_stop_replays_nothing)
     sim_disk_destroy(disk);
 }
 
-/* Each opening appends under a higher epoch, so that what was torn and what replaced it differ by
- * name. */
+/* A new epoch distinguishes a torn batch from its replacement. */
 TEST(shard_partition_open, raises_the_epoch)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -358,7 +349,6 @@ TEST(shard_partition_open, raises_the_epoch)
     sim_disk_destroy(disk);
 }
 
-/* One log has one owner; a second opener is told so by name. */
 TEST(shard_partition_open, refuses_bad_names_and_a_second_holder)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -379,8 +369,7 @@ TEST(shard_partition_open, refuses_bad_names_and_a_second_holder)
     sim_disk_destroy(disk);
 }
 
-/* A sync that failed is the end: nothing more is acknowledged, reads go on, and a new start sorts
- * it out. */
+/* After a WAL write fails, appends fail and reads work. A restart recovers the log. */
 TEST(shard_health, stays_failed_after_a_failed_write_and_reads_go_on)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -405,7 +394,7 @@ TEST(shard_health, stays_failed_after_a_failed_write_and_reads_go_on)
     sim_disk_destroy(disk);
 }
 
-/* Append to log 0 with its running number moved by @step, crash, and return what a start says. */
+/* Shift the entry numbers of log 0 by @step, append, crash, and return the result of reopening. */
 static enum pyr_err start_after_step(int step, struct shard_life *life, struct sim_disk *disk)
 {
     *life = life_begin(disk);
@@ -418,8 +407,7 @@ static enum pyr_err start_after_step(int step, struct shard_life *life, struct s
     return shard_case_begin(life, disk, 4);
 }
 
-/* PAR-5: the chain of flushes says that no flush is missing; the running numbers say that of each
- * log's entries, whatever made one disappear or come twice. The place is named. */
+/* PAR-5: entry numbers detect a missing or repeated entry, and the error gives its position. */
 TEST(shard_open, refuses_a_log_whose_entry_is_missing_or_comes_twice)
 {
     for (int step = -1; step <= 1; step++) {
@@ -431,15 +419,15 @@ TEST(shard_open, refuses_a_log_whose_entry_is_missing_or_comes_twice)
         CHECK_INT(err, step == 0 ? PYR_OK : PYR_ERR_CORRUPT);
         CHECK(step == 0 || strstr(life.error.message, "/00000000.wal' at position ") != NULL);
         CHECK(step == 0 || strstr(life.error.message, shard_case_name(0)) != NULL);
-        CHECK(step <= 0 || strstr(life.error.message, "entry 4 behind entry 2") != NULL);
-        CHECK(step >= 0 || strstr(life.error.message, "entry 2 behind entry 2") != NULL);
+        CHECK(step <= 0 || strstr(life.error.message, "entry 4 after entry 2") != NULL);
+        CHECK(step >= 0 || strstr(life.error.message, "entry 2 after entry 2") != NULL);
         shard_case_end(&life);
         sim_disk_destroy(disk);
     }
 }
 
-/* PAR-5: what the checkpoint covers may be missing from the journal, as after a crash under a
- * policy that leaves it to the kernel: the row says 8, the journal gives 4, 5, 9. */
+/* PAR-5: entries that the checkpoint covers may be missing after a crash. Here it covers up to 8,
+ * and the WAL has 4, 5 and 9. */
 TEST(shard_open, takes_a_gap_that_the_checkpoint_covers)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -470,8 +458,8 @@ TEST(shard_open, takes_a_gap_that_the_checkpoint_covers)
     sim_disk_destroy(disk);
 }
 
-/* FLD-3: a folder of batches that neither checkpoint nor journal knows is kept aside, and reported.
- */
+/* FLD-3: a directory with segments that neither the checkpoint nor the WAL mentions is quarantined
+ * and reported. */
 TEST(strangers, that_hold_batches_go_to_quarantine)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -496,7 +484,7 @@ TEST(strangers, that_hold_batches_go_to_quarantine)
     struct io_stat stat;
     CHECK_INT(io_stat(life.io, "/data/odd-0", &stat), ENOENT);
     CHECK_INT(io_stat(life.io, "/data/quarantine/odd-0.0", &stat), 0);
-    CHECK_INT(io_stat(life.io, "/data/fresh-0", &stat), 0); /* Empty: taken as a log being made. */
+    CHECK_INT(io_stat(life.io, "/data/fresh-0", &stat), 0); /* Empty, so treated as a new log. */
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }

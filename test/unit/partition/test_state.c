@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a replica knows by folding its log: partition/state/state.c, and its snapshots:
- * partition/state/snapshot_format.c.
+ * Tests partition/state/state.c and partition/state/snapshot_format.c.
  *
- * A log on paper is an array of real batches; what is known after appends, commits and cuts is held
- * against a plain fold over the array from its front.
+ * The model log is an array of real batches. After appends, commits and truncations, the state is
+ * compared with a full replay of that array.
  */
 #include "base/endian.h"
 #include "base/prng.h"
@@ -17,7 +16,7 @@ enum { BATCHES_MAX = 260, BATCH_ROOM = 192, EPOCHS_MAX = BATCHES_MAX, PRODUCERS 
 
 static const struct log_id log_id = {.value = {7, 7}};
 
-/* The log: batches as they stand there, and whose they are. */
+/* The model log. */
 struct paper {
     uint8_t batches[BATCHES_MAX][BATCH_ROOM];
     size_t bytes[BATCHES_MAX];
@@ -61,7 +60,7 @@ static void fold_one(struct fold *fold, int index)
     fold_append(fold, (struct bytes){paper.batches[index], paper.bytes[index]}, &header);
 }
 
-/* Put the sealed @batch at the log's end, of @epoch, and fold it in. */
+/* Append the sealed @batch in @epoch, and apply it to @fold unless that is NULL. */
 static void paper_put(struct fold *fold, struct bytes_mut batch, int32_t epoch)
 {
     int index = paper.count++;
@@ -81,7 +80,8 @@ static struct bytes_mut next_room(void)
     return (struct bytes_mut){paper.batches[paper.count], BATCH_ROOM};
 }
 
-/* Append @count records of producer @id, or of none, in its order. */
+/* Append @count records with the next sequence numbers of producer @id, which may be
+ * PRODUCER_NO_ID. */
 static void put_records(struct fold *fold, int64_t id, int32_t count, int32_t epoch)
 {
     struct builder builder;
@@ -141,7 +141,7 @@ static void paper_commit(struct fold *fold, int64_t offset)
     fold_commit(fold, offset);
 }
 
-/* Cut the log behind batch @count. */
+/* Truncate the log to its first @count batches. */
 static void paper_cut(struct fold *fold, int count)
 {
     paper.count = count;
@@ -160,7 +160,7 @@ static int batches_below(int64_t offset)
     return count;
 }
 
-/* Fold the first @count batches plainly. */
+/* Build @plain by applying the first @count batches. */
 static void plain_fold(struct fold *plain, int count)
 {
     fold_init(plain, io);
@@ -179,8 +179,8 @@ static void check_plain(const struct fold *fold, int count)
     fold_forget(&plain);
 }
 
-/* A snapshot is what a plain fold of what is committed is, and with the rest of the log it is the
- * whole (FOL-3). */
+/* Check that a snapshot equals a replay of the committed batches (FOL-3), and that applying the
+ * rest gives the full state. */
 static void check_snapshot(const struct fold *fold)
 {
     struct fold other;
@@ -203,7 +203,6 @@ static void check_snapshot(const struct fold *fold)
     fold_forget(&other);
 }
 
-/* Cut, commit or append, as drawn. */
 static void happen(struct fold *fold, struct prng *prng, int32_t epoch)
 {
     uint64_t draw = prng_below(prng, 40);
@@ -236,7 +235,7 @@ static void walk(uint64_t seed)
     paper_end();
 }
 
-/* FOL-1: whatever is appended, committed and cut. */
+/* FOL-1: random appends, commits and truncations. */
 TEST(fold, is_what_the_log_says)
 {
     for (uint64_t seed = 1; seed <= 40; seed++) {
@@ -244,8 +243,7 @@ TEST(fold, is_what_the_log_says)
     }
 }
 
-/* Thousands of logs have no producers: what they know takes no rows, and once all is committed
- * large undos are given back. */
+/* Also checks that large undo arrays are freed once everything is committed. */
 TEST(fold, takes_no_row_before_the_first_producer)
 {
     struct fold fold;
@@ -271,11 +269,11 @@ TEST(fold, takes_no_row_before_the_first_producer)
     paper_end();
 }
 
-/* Without memory nothing is known any more; a batch that was reserved for is folded without. */
+/* Applying a batch after a successful reservation allocates nothing. */
 TEST(fold, says_so_when_it_has_no_memory)
 {
     struct fold fold;
-    for (uint64_t nth = 1; nth <= 4; nth++) { /* Undos of both, rows, heads. */
+    for (uint64_t nth = 1; nth <= 4; nth++) { /* Two undo arrays, the rows and the hash buckets. */
         paper_begin();
         fold_init(&fold, io);
         fold_begin(&fold, 0, 0);
@@ -301,7 +299,7 @@ TEST(fold, says_so_when_it_has_no_memory)
     }
 }
 
-/* A cut that goes below what a snapshot holds cannot be undone from it. */
+/* A state loaded from a snapshot has no undo records below it. */
 TEST(fold, is_forgotten_when_a_cut_is_too_deep)
 {
     struct fold fold;
@@ -317,7 +315,7 @@ TEST(fold, is_forgotten_when_a_cut_is_too_deep)
     uint8_t *data = fold_encode(&fold, &log_id, &paper.epochs, &count);
     struct bytes snapshot = {data, count};
 
-    /* What it is of is committed, but this replica has not heard of it yet. */
+    /* The snapshot's offset is committed, but this replica does not know that yet. */
     CHECK_INT(fold_decode(&other, snapshot, &log_id, &paper.epochs, 0), PYR_OK);
     fold_truncate(&other, 1);
     CHECK(!other.is_known);
@@ -326,7 +324,7 @@ TEST(fold, is_forgotten_when_a_cut_is_too_deep)
     paper_end();
 }
 
-/* FOL-2: the log has to have its place, by epoch and offset. */
+/* FOL-2: the log must contain the snapshot's epoch and offset. */
 TEST(fold, takes_no_snapshot_of_another_place)
 {
     struct fold fold;
@@ -346,9 +344,9 @@ TEST(fold, takes_no_snapshot_of_another_place)
     CHECK_INT(fold_decode(&other, snapshot, &foreign, &paper.epochs, 0), PYR_ERR_FOREIGN);
     CHECK(!other.is_known);
 
-    epochs_truncate(&paper.epochs, 3); /* The log ends before. */
+    epochs_truncate(&paper.epochs, 3); /* The log is too short. */
     CHECK_INT(fold_decode(&other, snapshot, &log_id, &paper.epochs, 0), PYR_ERR_OUT_OF_RANGE);
-    epochs_append(&paper.epochs, 2050, 7); /* Another leader's batches stand there. */
+    epochs_append(&paper.epochs, 2050, 7); /* The log has another epoch there. */
     CHECK_INT(fold_decode(&other, snapshot, &log_id, &paper.epochs, 0), PYR_ERR_OUT_OF_RANGE);
     CHECK(!other.is_known);
     fold_forget(&fold);
@@ -356,7 +354,6 @@ TEST(fold, takes_no_snapshot_of_another_place)
     paper_end();
 }
 
-/* A damaged snapshot is none, whatever is damaged. */
 TEST(fold, takes_no_damaged_snapshot)
 {
     struct fold fold;
@@ -390,36 +387,28 @@ TEST(fold, takes_no_damaged_snapshot)
     paper_end();
 }
 
-/* The format stands for ever: a snapshot of one batch, from docs/reference/formats/snapshot.md. */
+/* The format must never change; see docs/reference/formats/snapshot.md. */
 TEST(fold, gives_the_golden_bytes)
 {
-    static const uint8_t golden[] = {'P',  'F',  'L',  'D',  2,    0,    0,    0, /* Magic, version.
+    static const uint8_t golden[] = {
+        'P', 'F', 'L', 'D', 2, 0, 0, 0,                   /* Magic, version.
                                                                                    */
-                                     7,    7,    0,    0,    0,    0,    0,    0,    0,
-                                     0,    0,    0,    0,    0,    0,    0, /* Log id. */
-                                     4,    0,    0,    0,    0,    0,    0,    0,    1,
-                                     4,    0,    0,    112,  0,    0,    0, /* Offset 4, epoch 1025,
+        7, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,   /* Log id. */
+        4, 0, 0, 0, 0, 0, 0, 0, 1, 4, 0, 0, 112, 0, 0, 0, /* Offset 4, epoch 1025,
                                                                                112 bytes. */
-                                     2,    0,    0,    0,    0,    0,    0,    0,    42,
-                                     0,    0,    0,    0,    0,    0,    0,       /* Users' end 2,
-                                                                                     token 42, */
-                                     1,    0,    0,    0,    0,    0,    0,    0, /* start 1. */
-                                     1,    0,    0,    0,    1,    0,    0,    0,    2,
-                                     0,    0,    0,    0,    0,    0,    0, /* Producers: version, a
+        2, 0, 0, 0, 0, 0, 0, 0, 42,
+        /* Data end 2, token 42,. */
+        0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0,    /* start 1. */
+        1, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, /* Producers: version, a
                                                                                row, end 2, */
-                                     0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0,
-                                     0,    0,    0,    0,    0,    0,    0, /* no stamp, */
-                                     0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0,
-                                     0,    0,    0,    0,    0,    0,    0, /* nobody lost. */
-                                     0xff, 0xff, 0,    0,    0,    0,    0,    0,    9,
-                                     0,    0,    0,    0,    0,    0,    0,    0xff, 0xff,
-                                     0xff, 0xff, 0xff, 0xff, 0xff, 0xff,          /* Producer 9, */
-                                     1,    0,    1,    0,    0,    0,    0,    0, /* epoch 1, one
+        0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 0, 0, 0, /* no clock, */
+        0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 0, 0, 0, /* no eviction. */
+        0xff, 0xff, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
+        0xff, 0xff,                                      /* Producer 9, */
+        1, 0, 1, 0, 0, 0, 0, 0,                          /* epoch 1, one
                                                                                      batch: */
-                                     0,    0,    0,    0,    0,    0,    0,    0,    2,
-                                     0,    0,    0,    0,    0,    0,    0, /* at 0 to 2, */
-                                     0,    0,    0,    0,    2,    0,    0,    0,    0,
-                                     0,    0,    0,    0,    0,    0,    0}; /* sequences 0 and 1,
+        0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0,  /* at 0 to 2, */
+        0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}; /* sequences 0 and 1,
                                                                                 no refusal. */
     struct fold fold;
     const struct control token = {.type = CONTROL_TOKEN, .as.token = 42};

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * partition/shard/throttle against a disk on paper, whose commits are late more often the faster it is fed.
+ * Tests partition/shard/throttle.c against a model disk whose commits are late more often as
+ * catch-up traffic grows.
  */
 #include "base/limits.h"
 #include "base/prng.h"
@@ -13,13 +14,13 @@ struct paper {
     struct pace pace;
     struct prng prng;
     uint64_t now_ns;
-    uint64_t due_ns; /* Of the next piece. */
+    uint64_t due_ns; /* When the next catch-up message is sent. */
     uint64_t pieces;
     uint64_t late;
 };
 
-/* Go on for @count commits, one a millisecond. Each takes up to 1 ms; or 2 ms, if it comes with one
- * of the @harm pieces in a thousand that are in its way. @harm below 0: nobody is fed. */
+/* Simulate @count commits, one per millisecond. Each takes up to 1 ms, but @harm catch-up messages
+ * in a thousand delay one to 2 ms. A negative @harm means no catch-up traffic. */
 static void paper_run(struct paper *paper, int count, int harm)
 {
     paper->pieces = 0;
@@ -48,7 +49,7 @@ static struct paper paper_of(int harm)
     return paper;
 }
 
-/* It goes as fast as leaves the 99th percentile where it was: here that is a piece in 2 ms. */
+/* In this model, the p99 latency is preserved at one message per 2 ms. */
 TEST(pace, settles_where_one_commit_in_a_hundred_is_late)
 {
     struct paper paper = paper_of(20);
@@ -58,7 +59,7 @@ TEST(pace, settles_where_one_commit_in_a_hundred_is_late)
     CHECK(paper.pieces > 7000 && paper.pieces < 14000);
 }
 
-/* Return the rest after a commit of @spent_ns, in thousandths of what it was. */
+/* Return the pause after a commit of @spent_ns, in thousandths of its previous value. */
 static uint64_t rest_after(uint64_t spent_ns)
 {
     struct paper paper = paper_of(0);
@@ -67,7 +68,7 @@ static uint64_t rest_after(uint64_t spent_ns)
     return 1000 * paper.pace.rest_ns / before_ns;
 }
 
-/* Commits that come while one is timed wait with it; but a disk that stands still is no verdict. */
+/* A later commit weighs more, but the weight of a single stall is capped. */
 TEST(pace, weighs_a_late_commit_by_those_that_waited_with_it)
 {
     uint64_t barely = rest_after(3 * MS / 2);
@@ -77,15 +78,14 @@ TEST(pace, weighs_a_late_commit_by_those_that_waited_with_it)
     CHECK(rest_after(150 * MS) < 5000);
 }
 
-/* Where feeding hurts nobody it is hardly held up; where all of it hurts, it goes on all the same.
- */
+/* Harmless catch-up is barely slowed, and harmful catch-up still makes progress. */
 TEST(pace, keeps_between_its_limits)
 {
     CHECK(paper_of(0).pieces > 100000);
     CHECK(paper_of(1000).pieces >= 20000 * MS / PACE_REST_NS_MAX);
 }
 
-/* Thousands of logs share one pace: none may be put off for long, or without a reason (PAC-1). */
+/* PAC-1: even with thousands of logs the delay is bounded, and without commits there is none. */
 TEST(pace, lets_nobody_wait_long_or_in_vain)
 {
     struct paper paper = paper_of(1000);
@@ -100,9 +100,8 @@ TEST(pace, lets_nobody_wait_long_or_in_vain)
     CHECK_INT(pace_book(&paper.pace, PACE_PIECE_BYTES, later_ns), later_ns);
 }
 
-/* Return whether a follower that lacks a million records, and is sent only what is owed in pieces
- * of
- * @piece, is level when as many again were appended, @appended at a time. */
+/* Return whether a follower that is a million records behind, and is sent only its debt in messages
+ * of @piece records, catches up after about a million more are appended, @appended at a time. */
 static bool comes_level(int64_t appended, int64_t piece)
 {
     struct pace_debt debt = {0};
@@ -115,7 +114,7 @@ static bool comes_level(int64_t appended, int64_t piece)
     return end > 1900000 && end < 2100000;
 }
 
-/* However fast the log grows, giving way must come to an end (PAC-2). */
+/* PAC-2: a throttled follower catches up at any append rate. */
 TEST(pace_debt, lets_a_follower_gain)
 {
     CHECK(comes_level(1, 1000));
