@@ -389,7 +389,6 @@ void effects_shorten(struct member *member)
 
 bool effects_allow_durable(const struct member *member)
 {
-    /* MEM-2: a deferred append leaves the log merely short, but a deferred truncation leaves wrong
-     * data in it. */
+    /* MEM-2: a deferred append only leaves the log short; a deferred truncation does not. */
     return !member_waits(member) || member->rest[member->rest_first].kind == REPLICA_EFFECT_APPEND;
 }
