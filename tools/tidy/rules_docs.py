@@ -47,6 +47,10 @@ def cited(tree):
                 near = source.code_lines[max(0, line - 4):line]
                 if is_test or any("ASSERT" in text for text in near):
                     places.setdefault(match[0], []).append((source.path, line))
+    for path in sorted((tree.root / "test").rglob("test_*.py")):
+        for line, text in enumerate(path.read_text().split("\n"), 1):
+            for name in CITATION.findall(text):
+                places.setdefault(name, []).append((path.relative_to(tree.root).as_posix(), line))
     return places
 
 

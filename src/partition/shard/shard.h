@@ -23,7 +23,7 @@
 #define SHARD_SHARD_H
 
 #include "partition/datadir/datadir.h"
-#include "partition/shard/partition_state.h"
+#include "partition/shard/partition.h"
 
 struct shard_options {
     struct folder *folder;    /* Must stay valid until shard_close(). */

@@ -141,7 +141,7 @@ static enum pyr_err node_begin(struct town_node *node, struct pyr_error *reterr)
                               .beat_ns = town->options.timeout_ns / 10,
                               .delete_grace_ns = town->options.grace_ns,
                               .replace_after_ns = town->options.replace_after_ns,
-                              .cluster_name = "town",
+                              .cluster_name = "test",
                               .client_address = node->address,
                               .rack = "",
                               .seats = town->seats,

@@ -143,7 +143,7 @@ static enum wire_verdict join_step(struct readers *readers, struct reader *reade
                                                       .member = bytes_of_text(reader->id),
                                                       .is_new = reader->is_new,
                                                       .instance = bytes_of_text(reader->instance),
-                                                      .client = bytes_of_text("town"),
+                                                      .client = bytes_of_text("test"),
                                                       .session_ms = SESSION_MS,
                                                       .rebalance_ms = REBALANCE_MS,
                                                       .wait_ms = WAIT_MS,

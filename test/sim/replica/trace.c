@@ -76,9 +76,19 @@ void history_line(struct world *world, int32_t node, uint32_t log, const char *f
 
 static void put_message(struct text *text, const struct replica_message *message)
 {
-    static const char *const names[REPLICA_MESSAGE_KINDS] = {
-        "none",   "prevote",         "prevote response",    "vote",        "vote response",
-        "append", "append response", "transfer leadership", "get log end", "get log end response"};
+    static const char *const names[REPLICA_MESSAGE_KINDS] = {"none",
+                                                             "prevote",
+                                                             "prevote response",
+                                                             "vote",
+                                                             "vote response",
+                                                             "append",
+                                                             "append response",
+                                                             "transfer leadership",
+                                                             "get log end",
+                                                             "get log end response",
+                                                             "install snapshot",
+                                                             "repair",
+                                                             "repair response"};
     static const char *const outcomes[] = {"refused", "match", "diverged", "unknown"};
     text_format(text, "%s epoch ", names[message->kind]);
     put_epoch(text, message->epoch);

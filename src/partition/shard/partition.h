@@ -5,8 +5,8 @@
  *
  * Threads: only the thread that owns the shard.
  */
-#ifndef SHARD_PARTITION_STATE_H
-#define SHARD_PARTITION_STATE_H
+#ifndef SHARD_PARTITION_H
+#define SHARD_PARTITION_H
 
 #include "base/log_id.h"
 #include "partition/cache/cache.h"
@@ -74,10 +74,10 @@ struct partition_haste {
 /* The only calls from the storage layers up to a replica. member_open installs them. */
 struct partition_hooks {
     /* Schedule a step of @member: its log has changed, or the shard has failed. */
-    void (*wake)(struct member *member);
+    void (*wake)(struct member *replica);
 
     /* Update partition->heard, which is about to be written to the WAL. */
-    void (*collect_peer_acks)(struct member *member);
+    void (*collect_peer_acks)(struct member *replica);
 };
 
 /* One log. */
@@ -201,4 +201,4 @@ struct partition {
     uint64_t appends_waited; /* Appends rejected for lack of space, which callers retry. */
 };
 
-#endif /* SHARD_PARTITION_STATE_H */
+#endif /* SHARD_PARTITION_H */
